@@ -132,7 +132,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 
 /// Maximum lines in a source file whose header gives no `Long file:` reason. Comment lines are not
 /// counted, so that the limit never discourages a clear explanation.
-const LONGEST_FILE_LINES: usize = 500;
+const MAX_FILE_LINES: usize = 500;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().expect("the repository")
@@ -146,7 +146,7 @@ struct File {
 
 impl File {
     fn is_source(&self) -> bool {
-        has_end(&self.path, &["rs"])
+        has_extension(&self.path, &["rs"])
     }
 }
 
@@ -160,7 +160,7 @@ fn files() -> Vec<File> {
             let entry = entry.expect("a readable entry");
             let name = entry.file_name().to_string_lossy().into_owned();
             let kind = entry.file_type().expect("a kind of file");
-            if kind.is_dir() && !is_passed_over(&name) {
+            if kind.is_dir() && !is_skipped(&name) {
                 open.push(entry.path());
             } else if kind.is_file() && is_text(&name) {
                 let path = entry.path();
@@ -175,7 +175,7 @@ fn files() -> Vec<File> {
     found
 }
 
-fn is_passed_over(name: &str) -> bool {
+fn is_skipped(name: &str) -> bool {
     (name.starts_with('.') && name != ".ci")
         || name.ends_with("quorate-data")
         || ["target", "node_modules", "corpus", "artifacts", "stage"].contains(&name)
@@ -183,16 +183,16 @@ fn is_passed_over(name: &str) -> bool {
 
 fn is_text(name: &str) -> bool {
     let ends = ["rs", "toml", "proto", "md", "sh", "yaml", "yml", "json", "txt", "py", "js"];
-    name == "Dockerfile" || name == "justfile" || name == "run" || has_end(name, &ends)
+    name == "Dockerfile" || name == "justfile" || name == "run" || has_extension(name, &ends)
 }
 
-fn has_end(name: &str, ends: &[&str]) -> bool {
+fn has_extension(name: &str, ends: &[&str]) -> bool {
     name.rsplit_once('.').is_some_and(|(_, end)| ends.contains(&end))
 }
 
 /// Numbered lines that come under the rules of code: documents may talk about them.
 fn code_lines(file: &File) -> impl Iterator<Item = (usize, &str)> {
-    let is_code = !has_end(&file.path, &["md", "json", "txt"]);
+    let is_code = !has_extension(&file.path, &["md", "json", "txt"]);
     file.text.lines().filter(move |_| is_code).enumerate().map(|(index, line)| (index + 1, line))
 }
 
@@ -202,34 +202,34 @@ fn assert_none(what: &str, findings: &[String]) {
 }
 
 #[test]
-fn source_files_are_short_or_say_why_not() {
+fn source_files_stay_within_line_limit() {
     let long = |file: &File| {
         let lines = file.text.lines().filter(|line| !line.trim_start().starts_with("//")).count();
         let excused = file.text.lines().take(20).any(|line| line.contains("Long file:"));
-        (lines > LONGEST_FILE_LINES && !excused).then(|| format!("{}: {lines} lines", file.path))
+        (lines > MAX_FILE_LINES && !excused).then(|| format!("{}: {lines} lines", file.path))
     };
     let findings: Vec<_> = files().iter().filter(|it| it.is_source()).filter_map(long).collect();
     assert_none("split by subject, or give a `Long file:` reason in the head", &findings);
 }
 
 #[test]
-fn source_files_open_with_what_they_are_for() {
-    let headless = |file: &File| !file.text.starts_with("//! ");
+fn source_files_start_with_module_doc() {
+    let lacks_module_doc = |file: &File| !file.text.starts_with("//! ");
     let findings: Vec<_> = files()
         .iter()
-        .filter(|file| file.is_source() && headless(file))
+        .filter(|file| file.is_source() && lacks_module_doc(file))
         .map(|file| file.path.clone())
         .collect();
     assert_none("open with `//!`: what the file is for, and what it leaves to others", &findings);
 }
 
 #[test]
-fn file_names_are_nouns_of_the_subject() {
-    let empty_words =
+fn file_names_avoid_vague_words() {
+    let vague_words =
         ["manager", "util", "utils", "helper", "helpers", "common", "misc", "traits", "impls"];
     let bad = |path: &str| {
         let mut words = path.split(['/', '_', '-', '.']);
-        path.ends_with("/mod.rs") || words.any(|word| empty_words.contains(&word))
+        path.ends_with("/mod.rs") || words.any(|word| vague_words.contains(&word))
     };
     let findings: Vec<_> =
         files().into_iter().map(|file| file.path).filter(|path| bad(path)).collect();
@@ -237,7 +237,7 @@ fn file_names_are_nouns_of_the_subject() {
 }
 
 #[test]
-fn postponed_work_has_an_issue() {
+fn work_markers_cite_an_issue() {
     // In pieces, so that this file does not find itself.
     let (later, now) = (concat!("TO", "DO"), concat!("FIX", "ME"));
     let has_issue = |rest: &str| {
@@ -257,7 +257,7 @@ fn postponed_work_has_an_issue() {
 }
 
 #[test]
-fn crates_depend_on_what_they_may() {
+fn crates_use_only_allowed_dependencies() {
     for (name, allowed) in DEPENDENCIES {
         let path = root().join("crates").join(name).join("Cargo.toml");
         let manifest: toml::Table = fs::read_to_string(&path).unwrap().parse().unwrap();
@@ -309,7 +309,7 @@ fn registered_metrics() -> BTreeSet<String> {
 }
 
 #[test]
-fn documents_list_every_metric_and_no_other() {
+fn metrics_page_matches_registered_metrics() {
     let text = fs::read_to_string(root().join("docs/metrics.md")).unwrap();
     let listed: BTreeSet<_> = text
         .lines()
@@ -323,7 +323,7 @@ fn documents_list_every_metric_and_no_other() {
         .cloned()
         .collect();
     assert_none("add a row to docs/metrics.md", &missing);
-    let gone: Vec<_> = listed
+    let stale: Vec<_> = listed
         .iter()
         .filter(|name| {
             let base = name.strip_suffix("_total").unwrap_or(name);
@@ -331,12 +331,12 @@ fn documents_list_every_metric_and_no_other() {
         })
         .map(|name| (*name).to_owned())
         .collect();
-    assert_none("docs/metrics.md lists what no source registers", &gone);
+    assert_none("docs/metrics.md lists what no source registers", &stale);
 }
 
 /// Names as they are written out, by kind: a histogram `x` has no sample called `x`.
 #[test]
-fn alerts_ask_for_metrics_that_exist() {
+fn alerts_reference_existing_metrics() {
     let metrics = fs::read_to_string(root().join("docs/metrics.md")).unwrap();
     let mut samples = BTreeSet::new();
     for row in metrics.lines().filter_map(|line| line.strip_prefix("| `")) {
@@ -346,37 +346,37 @@ fn alerts_ask_for_metrics_that_exist() {
         samples.extend(ends.iter().map(|end| format!("{name}{end}")));
     }
     let rules = fs::read_to_string(root().join("deploy/prometheus/alerts.yaml")).unwrap();
-    let is_part = |letter: char| letter == '_' || letter.is_ascii_alphanumeric();
-    let asked: BTreeSet<_> = rules
+    let is_part = |character: char| character == '_' || character.is_ascii_alphanumeric();
+    let referenced: BTreeSet<_> = rules
         .lines()
         .filter(|line| !line.starts_with('#'))
-        .flat_map(|line| line.split(|letter| !is_part(letter)))
+        .flat_map(|line| line.split(|character| !is_part(character)))
         .filter(|word| word.starts_with("quorate_"))
         .collect();
-    assert!(asked.len() > 10, "{asked:?}");
+    assert!(referenced.len() > 10, "{referenced:?}");
     let missing: Vec<_> =
-        asked.into_iter().filter(|name| !samples.contains(*name)).map(str::to_owned).collect();
+        referenced.into_iter().filter(|name| !samples.contains(*name)).map(str::to_owned).collect();
     assert_none("deploy/prometheus/alerts.yaml asks for what no node has", &missing);
 }
 
 #[test]
-fn documents_point_at_files_that_exist() {
+fn docs_reference_existing_files() {
     let root = root();
     let mut findings = Vec::new();
-    for file in files().into_iter().filter(|file| has_end(&file.path, &["md"])) {
-        let folder = root.join(&file.path);
-        let folder = folder.parent().expect("a folder");
+    for file in files().into_iter().filter(|file| has_extension(&file.path, &["md"])) {
+        let directory = root.join(&file.path);
+        let directory = directory.parent().expect("a folder");
         for target in file.text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             let path = target.split('#').next().unwrap_or_default();
-            if !path.is_empty() && !path.contains("://") && !folder.join(path).exists() {
+            if !path.is_empty() && !path.contains("://") && !directory.join(path).exists() {
                 findings.push(format!("{}: link to {target}", file.path));
             }
         }
         for quoted in file.text.split('`').skip(1).step_by(2) {
             let starts = ["crates/", "tests/", "deploy/", "docs/", "proto/", ".ci/"];
             let is_path = starts.iter().any(|start| quoted.starts_with(start))
-                && !quoted.contains(|letter: char| "{}*<>… \n".contains(letter));
-            if is_path && !root.join(quoted).exists() && !is_made(&root.join(quoted)) {
+                && !quoted.contains(|character: char| "{}*<>… \n".contains(character));
+            if is_path && !root.join(quoted).exists() && !is_generated(&root.join(quoted)) {
                 findings.push(format!("{}: `{quoted}`", file.path));
             }
         }
@@ -385,7 +385,7 @@ fn documents_point_at_files_that_exist() {
 }
 
 /// Whether a run makes the file: the `.gitignore` beside it names it.
-fn is_made(path: &Path) -> bool {
+fn is_generated(path: &Path) -> bool {
     let Some(name) = path.file_name().and_then(|name| name.to_str()) else { return false };
     let ignored = fs::read_to_string(path.with_file_name(".gitignore")).unwrap_or_default();
     ignored.lines().any(|line| line.strip_prefix('/') == Some(name))
@@ -393,15 +393,15 @@ fn is_made(path: &Path) -> bool {
 
 /// The fuzz targets are built by the gate alone.
 #[test]
-fn modules_that_are_named_by_their_path_are_there() {
+fn path_attributes_reference_existing_files() {
     let mut findings = Vec::new();
     for file in files().iter().filter(|it| it.path.ends_with(".rs")) {
-        let beside = root().join(&file.path);
+        let source = root().join(&file.path);
         let named = file
             .text
             .lines()
             .filter_map(|line| line.trim().strip_prefix("#[path = \"")?.strip_suffix("\"]"));
-        let absent = named.filter(|path| !beside.with_file_name(path).exists());
+        let absent = named.filter(|path| !source.with_file_name(path).exists());
         findings.extend(absent.map(|path| format!("{}: {path}", file.path)));
     }
     assert_none("a module is not where its path says", &findings);
@@ -409,15 +409,15 @@ fn modules_that_are_named_by_their_path_are_there() {
 
 /// What the simulation must notice: tests/simulation/mutants.sh breaks a copy with it.
 #[test]
-fn the_mutants_fit_the_code() {
+fn mutants_patch_applies_cleanly() {
     let patch = root().join("tests/simulation/mutants.patch");
     let mut apply = std::process::Command::new("git");
     // No repository: a patch for files, wherever they lie.
     apply.args(["apply", "--check"]).arg(&patch).current_dir(root());
     match apply.output() {
         Ok(applied) => {
-            let told = String::from_utf8_lossy(&applied.stderr).into_owned();
-            assert!(applied.status.success(), "mend {}:\n{told}", patch.display());
+            let stderr = String::from_utf8_lossy(&applied.stderr).into_owned();
+            assert!(applied.status.success(), "mend {}:\n{stderr}", patch.display());
         }
         Err(error) => println!("SKIP the mutants: no git ({error})"),
     }
@@ -438,16 +438,16 @@ fn decisions_have_context_decision_and_consequence() {
 }
 
 #[test]
-fn no_file_names_a_place_on_one_machine() {
+fn files_contain_no_machine_specific_paths() {
     // In pieces, so that this file does not find itself.
-    let places = [concat!("/ro", "ot/"), concat!("/wo", "rk/"), concat!("/Us", "ers/")];
+    let prefixes = [concat!("/ro", "ot/"), concat!("/wo", "rk/"), concat!("/Us", "ers/")];
     let home = concat!("/ho", "me/");
     let mut findings = Vec::new();
     for file in files() {
         for (number, line) in file.text.lines().enumerate() {
             let at_home =
                 line.split(home).skip(1).any(|rest| rest.starts_with(char::is_alphabetic));
-            if at_home || places.iter().any(|place| line.contains(place)) {
+            if at_home || prefixes.iter().any(|place| line.contains(place)) {
                 findings.push(format!("{}:{}: {}", file.path, number + 1, line.trim()));
             }
         }

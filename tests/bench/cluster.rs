@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use tempfile::TempDir;
 
 use crate::http::{config_path, data_id};
-use crate::measure::Spent;
+use crate::measure::ResourceUsage;
 use crate::options::Options;
 use crate::process::{self, Launch, Server};
 use crate::{control, etcd, http, nodes, rnacos, wait};
@@ -17,7 +17,7 @@ use crate::{control, etcd, http, nodes, rnacos, wait};
 /// A key that only the readiness checks write.
 const PROBE_KEY: u64 = 99_999_999;
 /// Time limit for all nodes of a new cluster to acknowledge a write.
-const FORMATION: Duration = Duration::from_secs(60);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Nacos serves gRPC at its HTTP port plus this offset.
 const NACOS_GRPC_PORT_OFFSET: u16 = 1000;
@@ -53,7 +53,7 @@ impl Kind {
 
     /// Returns whether this is a built-in baseline: one stateless process that chooses its own
     /// port.
-    pub(crate) const fn is_bare(self) -> bool {
+    pub(crate) const fn is_builtin_baseline(self) -> bool {
         matches!(self, Self::Echo | Self::Sends)
     }
 
@@ -82,7 +82,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Starts `count` nodes with empty data directories and waits until each acknowledges a write.
-    pub(crate) fn form(kind: Kind, count: usize, options: &Options) -> anyhow::Result<Self> {
+    pub(crate) fn start(kind: Kind, count: usize, options: &Options) -> anyhow::Result<Self> {
         let mut cluster = Self::prepare(kind, count, options)?;
         cluster.spawn_all()?;
         cluster.await_writes()?;
@@ -102,13 +102,15 @@ impl Cluster {
             Kind::Etcd => etcd::launches(count, directory.path())?,
             Kind::Rnacos => rnacos::launches(count, directory.path())?,
             Kind::Nacos => (vec![options.nacos.context("--nacos is not set")?], Vec::new()),
-            Kind::Echo | Kind::Sends => (Vec::new(), vec![bare_launch(kind, directory.path())?]),
+            Kind::Echo | Kind::Sends => {
+                (Vec::new(), vec![baseline_launch(kind, directory.path())?])
+            }
         };
-        let placed = |launch: Launch| match &options.servers_on {
-            Some(processors) => launch.on(processors),
+        let pinned = |launch: Launch| match &options.servers_on {
+            Some(processors) => launch.pinned_to(processors),
             None => launch,
         };
-        let launches = launches.into_iter().map(placed).collect();
+        let launches = launches.into_iter().map(pinned).collect();
         let external_pid = options.nacos_pid.filter(|_| kind == Kind::Nacos);
         Ok(Self { kind, addresses, launches, servers: Vec::new(), external_pid, directory })
     }
@@ -120,12 +122,14 @@ impl Cluster {
             self.servers.push(Server::spawn(launch)?);
             if self.kind == Kind::Rnacos && self.launches.len() > 1 {
                 let address = *self.addresses.get(index).context("an address for each node")?;
-                wait::until("r-nacos to listen", FORMATION, || Ok(read(address, PROBE_KEY).ok()))?;
+                wait::until("r-nacos to listen", STARTUP_TIMEOUT, || {
+                    Ok(read(address, PROBE_KEY).ok())
+                })?;
             }
         }
-        if self.kind.is_bare() && self.addresses.is_empty() {
+        if self.kind.is_builtin_baseline() && self.addresses.is_empty() {
             let log = &self.launches.first().context("one bare server")?.log;
-            let address = wait::until("the baseline server's address", FORMATION, || {
+            let address = wait::until("the baseline server's address", STARTUP_TIMEOUT, || {
                 let text = std::fs::read_to_string(log)?;
                 Ok(text.lines().next().and_then(|line| line.parse().ok()))
             })?;
@@ -136,13 +140,13 @@ impl Cluster {
 
     /// Waits until every node acknowledges a write.
     pub(crate) fn await_writes(&mut self) -> anyhow::Result<()> {
-        if self.kind.is_bare() {
+        if self.kind.is_builtin_baseline() {
             return Ok(());
         }
         for index in 0..self.addresses.len() {
             let address = self.address(index)?;
-            wait::until("a first acknowledged write", FORMATION, || {
-                self.all_alive()?;
+            wait::until("a first acknowledged write", STARTUP_TIMEOUT, || {
+                self.check_alive()?;
                 Ok(self.write(address, PROBE_KEY, "probe").then_some(()))
             })?;
         }
@@ -168,24 +172,24 @@ impl Cluster {
         read(address, key)
     }
 
-    /// Stops one node with SIGTERM if `is_planned`, otherwise with SIGKILL.
-    pub(crate) fn end(&mut self, node: usize, is_planned: bool) -> anyhow::Result<()> {
+    /// Stops one node with SIGTERM if `is_graceful`, otherwise with SIGKILL.
+    pub(crate) fn stop_node(&mut self, node: usize, is_graceful: bool) -> anyhow::Result<()> {
         ensure!(node < self.servers.len(), "no such node");
         let server = self.servers.remove(node);
-        if is_planned { server.terminate() } else { server.kill() }
+        if is_graceful { server.terminate() } else { server.kill() }
     }
 
-    /// Restarts a node that was stopped with [`Cluster::end`].
-    pub(crate) fn start_again(&mut self, node: usize) -> anyhow::Result<()> {
+    /// Restarts a node that was stopped with [`Cluster::stop_node`].
+    pub(crate) fn restart_node(&mut self, node: usize) -> anyhow::Result<()> {
         let launch = self.launches.get(node).context("no such node")?;
         self.servers.insert(node, Server::spawn(launch)?);
         Ok(())
     }
 
     /// Fails with the last lines of its log if a server has exited.
-    pub(crate) fn all_alive(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn check_alive(&mut self) -> anyhow::Result<()> {
         for (server, launch) in self.servers.iter_mut().zip(&self.launches) {
-            if let Some(status) = server.ended()? {
+            if let Some(status) = server.exit_status()? {
                 let log = std::fs::read_to_string(&launch.log).unwrap_or_default();
                 let mut tail: Vec<&str> = log.lines().rev().take(5).collect();
                 tail.reverse();
@@ -235,8 +239,8 @@ impl Cluster {
     }
 
     /// Returns the cumulative counters and current memory usage, summed over all nodes.
-    pub(crate) fn spent(&self) -> anyhow::Result<Spent> {
-        let mut total = Spent::default();
+    pub(crate) fn resource_usage(&self) -> anyhow::Result<ResourceUsage> {
+        let mut total = ResourceUsage::default();
         for pid in self.pids() {
             total.cpu += process::cpu_time(pid)?;
             total.rss_bytes += process::resident_bytes(pid)?;
@@ -268,7 +272,7 @@ fn read(address: SocketAddr, key: u64) -> anyhow::Result<Option<String>> {
     }
 }
 
-fn bare_launch(kind: Kind, directory: &Path) -> anyhow::Result<Launch> {
+fn baseline_launch(kind: Kind, directory: &Path) -> anyhow::Result<Launch> {
     Ok(Launch {
         program: std::env::current_exe()?.into(),
         arguments: vec![kind.name().into()],
@@ -288,7 +292,7 @@ pub(crate) fn free_ports(address: Ipv4Addr, count: usize) -> anyhow::Result<Vec<
 
 /// Returns a separate loopback address for each node. Its free ports stay free, because outgoing
 /// connections use ephemeral ports on 127.0.0.1.
-pub(crate) fn own_address(node: usize) -> Ipv4Addr {
+pub(crate) fn node_address(node: usize) -> Ipv4Addr {
     let [.., high, low] = std::process::id().to_be_bytes();
     let node = u8::try_from(node).unwrap_or(u8::MAX);
     Ipv4Addr::new(127, 16 + (node & 0x0f), high, low.clamp(1, 254))

@@ -4,11 +4,11 @@ use anyhow::Context as _;
 
 use crate::chart::{self, Comparison, Unit};
 use crate::cluster::{Cluster, Kind};
-use crate::fleet::Work;
+use crate::fleet::Workload;
 use crate::grpc::{self, SIZE};
-use crate::measure::{Figures, Window, median};
+use crate::measure::{Stats, Window, median};
 use crate::options::Options;
-use crate::publish::{self, add_rows, by_turns, form, settle};
+use crate::publish::{self, add_rows, measure_in_turn, start_systems, wait_until_idle};
 use crate::report::{self, LOAD_HEADER, Table};
 use crate::{get, naming, wait};
 
@@ -27,9 +27,9 @@ impl Results {
         self.summary.push(Comparison { workload: workload.to_owned(), unit, values });
     }
 
-    fn add_throughput(&mut self, workload: &str, medians: &[(Kind, Figures)]) {
+    fn add_throughput(&mut self, workload: &str, medians: &[(Kind, Stats)]) {
         add_rows(&mut self.details, workload, None, medians, |_| None);
-        let rates = medians.iter().map(|(kind, figures)| (*kind, figures.rate));
+        let rates = medians.iter().map(|(kind, stats)| (*kind, stats.rate));
         self.add(workload, Unit::PerSecond, rates.collect());
     }
 }
@@ -53,8 +53,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 }
 
 fn against_nacos(options: &Options, results: &mut Results) -> anyhow::Result<()> {
-    let mut servers = form(&[Kind::Quorate, Kind::Nacos], 1, options);
-    settle(&servers);
+    let mut servers = start_systems(&[Kind::Quorate, Kind::Nacos], 1, options);
+    wait_until_idle(&servers);
     results.add("Memory before any load", Unit::Mebibytes, memory(&servers)?);
     for server in &servers {
         load_keys(server, options.keys)?;
@@ -63,12 +63,12 @@ fn against_nacos(options: &Options, results: &mut Results) -> anyhow::Result<()>
     let mut throughput = |workload: &str, measure: &dyn Fn(&Cluster) -> anyhow::Result<Window>| {
         report::progress(workload);
         // These rounds are discarded. They let the JVM compile the code that this workload runs.
-        by_turns(&mut servers, options, measure);
-        results.add_throughput(workload, &by_turns(&mut servers, options, measure));
+        measure_in_turn(&mut servers, options, measure);
+        results.add_throughput(workload, &measure_in_turn(&mut servers, options, measure));
     };
-    throughput("Config read, gRPC", &|it| grpc::measure(it, Work::Get(SIZE), CLIENTS, options));
+    throughput("Config read, gRPC", &|it| grpc::measure(it, Workload::Get(SIZE), CLIENTS, options));
     throughput("Config publish, gRPC", &|it| {
-        grpc::measure(it, Work::Publish(SIZE), CLIENTS, options)
+        grpc::measure(it, Workload::Publish(SIZE), CLIENTS, options)
     });
     throughput("Instance registration, gRPC", &|it| {
         naming::measure_grpc_registrations(it, options)
@@ -78,7 +78,7 @@ fn against_nacos(options: &Options, results: &mut Results) -> anyhow::Result<()>
         report::progress(workload);
         let mut medians = Vec::new();
         for server in &servers {
-            settle(&servers);
+            wait_until_idle(&servers);
             match measure(server) {
                 Ok(times) => medians.push((server.kind, median(times.into_iter()))),
                 Err(error) => report::skip(server.kind, &error),
@@ -87,20 +87,23 @@ fn against_nacos(options: &Options, results: &mut Results) -> anyhow::Result<()>
         results.add(workload, Unit::Milliseconds, medians);
     };
     latency("Config push to 1,000 clients", &|it| Ok(grpc::fan_out(it, options)?.0));
-    latency("Instance push to 1,000 clients", &|it| naming::reach(it, options.threads.max(1)));
+    latency("Instance push to 1,000 clients", &|it| {
+        naming::measure_push_latency(it, options.threads.max(1))
+    });
     results.add("Memory after all workloads", Unit::Mebibytes, memory(&servers)?);
     Ok(())
 }
 
 fn against_etcd(options: &Options, results: &mut Results) {
-    let mut clusters = form(&[Kind::Quorate, Kind::Etcd], 3, options);
+    let mut clusters = start_systems(&[Kind::Quorate, Kind::Etcd], 3, options);
     for &clients in &options.clients {
         let noun = if clients == 1 { "client" } else { "clients" };
         let workload = format!("Publish to three nodes, {clients} {noun}");
         report::progress(&workload);
         let plan = options.plan(clients, None);
-        let measure = |cluster: &Cluster| publish::by_plan(cluster, &plan, options.keys, SIZE);
-        results.add_throughput(&workload, &by_turns(&mut clusters, options, measure));
+        let measure =
+            |cluster: &Cluster| publish::measure_publishes(cluster, &plan, options.keys, SIZE);
+        results.add_throughput(&workload, &measure_in_turn(&mut clusters, options, measure));
     }
 }
 
@@ -120,7 +123,7 @@ fn load_keys(server: &Cluster, keys: u64) -> anyhow::Result<()> {
 fn memory(servers: &[Cluster]) -> anyhow::Result<Vec<(Kind, f64)>> {
     let mut sizes = Vec::new();
     for server in servers {
-        let bytes = server.spent()?.rss_bytes;
+        let bytes = server.resource_usage()?.rss_bytes;
         if bytes > 0 {
             sizes.push((server.kind, bytes as f64 / f64::from(1 << 20)));
         }

@@ -11,29 +11,29 @@ mod rules;
 use std::hint::black_box;
 use std::time::Instant;
 
-use self::rules::{Action, Kind, Place, Rights};
+use self::rules::{Action, PermissionSet, ResourceKind, ResourcePath};
 use crate::report::{Table, at_most};
 
 /// Target for one decision, in nanoseconds.
-const CEILING: f64 = 1000.0;
+const TARGET_NANOS: f64 = 1000.0;
 const DECISIONS: u32 = 1_000_000;
 /// Size of the largest permission set, which has one permission per group in each namespace.
 const NAMESPACES: usize = 1000;
 const GROUPS: usize = 100;
 
-fn rights(permissions: impl Iterator<Item = String>) -> Rights {
-    let mut rights = Rights::default();
-    permissions.for_each(|resource| rights.grant(&resource, "r"));
-    rights
+fn rights(permissions: impl Iterator<Item = String>) -> PermissionSet {
+    let mut permission_set = PermissionSet::default();
+    permissions.for_each(|resource| permission_set.grant(&resource, "r"));
+    permission_set
 }
 
 /// Returns the mean time of one decision, in nanoseconds.
-fn measure(rights: &Rights, place: Place<'_>) -> f64 {
-    let begun = Instant::now();
+fn measure(rights: &PermissionSet, resource_path: ResourcePath<'_>) -> f64 {
+    let started = Instant::now();
     for _ in 0..DECISIONS {
-        black_box(black_box(rights).may(Action::Read, black_box(place)));
+        black_box(black_box(rights).allows(Action::Read, black_box(resource_path)));
     }
-    begun.elapsed().as_secs_f64() * 1e9 / f64::from(DECISIONS)
+    started.elapsed().as_secs_f64() * 1e9 / f64::from(DECISIONS)
 }
 
 /// Prints the decision time for small and large permission sets.
@@ -42,16 +42,17 @@ pub(crate) fn run() {
     let all = (0..NAMESPACES * GROUPS)
         .map(|at| format!("n-{}:g-{}:config/app-*", at / GROUPS, at % GROUPS));
     let all = rights(all);
-    let stars = rights((0..GROUPS).map(|at| format!("n-7:g-{at}*:config/app-*")));
-    let place = |name| Place { namespace: "n-7", group: "g-7", kind: Kind::Config, name };
+    let patterns = rights((0..GROUPS).map(|at| format!("n-7:g-{at}*:config/app-*")));
+    let resource_path =
+        |name| ResourcePath { namespace: "n-7", group: "g-7", kind: ResourceKind::Config, name };
     let mut table = Table::new(&["permissions of the caller", "allowed, ns", "denied, ns"]);
     for (name, rights) in [
         ("1", &one),
         ("100,000 in 1,000 namespaces", &all),
-        ("100 group patterns in one namespace", &stars),
+        ("100 group patterns in one namespace", &patterns),
     ] {
-        let of = |name| at_most(measure(rights, place(name)), 0, Some(CEILING));
-        table.row(vec![name.to_owned(), of("app-orders.yaml"), of("other.yaml")]);
+        let cell = |name| at_most(measure(rights, resource_path(name)), 0, Some(TARGET_NANOS));
+        table.row(vec![name.to_owned(), cell("app-orders.yaml"), cell("other.yaml")]);
     }
     table.print("authorization: one decision for one key");
 }

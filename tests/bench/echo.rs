@@ -56,7 +56,7 @@ async fn accept() -> anyhow::Result<()> {
         stream.set_nodelay(true)?;
         let publishes = publishes.clone();
         connections.spawn(async move {
-            let service = service_fn(|request| answer(request, &publishes));
+            let service = service_fn(|request| handle(request, &publishes));
             // The client reports connection errors.
             drop(http1::Builder::new().serve_connection(TokioIo::new(stream), service).await);
         });
@@ -66,7 +66,7 @@ async fn accept() -> anyhow::Result<()> {
 
 /// Responds to `GET /3000` with 3000 bytes, to a publish with `true`, and otherwise with
 /// [`BODY_BYTES`] bytes.
-async fn answer(
+async fn handle(
     request: Request<Incoming>,
     publishes: &watch::Sender<u64>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {

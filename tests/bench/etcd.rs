@@ -17,9 +17,9 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::http::{Request, Response, Uri};
 use tonic_prost::ProstCodec;
 
-use crate::cluster::{free_ports, own_address};
+use crate::cluster::{free_ports, node_address};
 use crate::http::{data_id, value};
-use crate::load::{Client, Fleet, Pick};
+use crate::load::{Client, Fleet, KeyGenerator};
 use crate::process::Launch;
 
 /// The subset of etcd's protobuf messages that the benchmark uses.
@@ -76,7 +76,7 @@ pub(crate) fn launches(
     let mut members = Vec::new();
     for member in 0..count {
         // Avoid the addresses of the Quorate nodes.
-        let address = own_address(member + 8);
+        let address = node_address(member + 8);
         let ports = free_ports(address, 2)?;
         let at = |index: usize| Some(SocketAddr::new(IpAddr::V4(address), *ports.get(index)?));
         members.push((at(0).context("client port")?, at(1).context("peer port")?));
@@ -114,9 +114,9 @@ pub(crate) fn launches(
 /// Adapts a hyper HTTP/2 connection for tonic. The queue and extra task of tonic's own channel
 /// would cost the load generator more than the call itself.
 #[derive(Clone)]
-struct Lane(http2::SendRequest<tonic::body::Body>);
+struct Http2Channel(http2::SendRequest<tonic::body::Body>);
 
-impl tonic::codegen::Service<Request<tonic::body::Body>> for Lane {
+impl tonic::codegen::Service<Request<tonic::body::Body>> for Http2Channel {
     type Response = Response<Incoming>;
     type Error = hyper::Error;
     type Future = Pin<Box<dyn Future<Output = hyper::Result<Self::Response>> + Send>>;
@@ -132,7 +132,7 @@ impl tonic::codegen::Service<Request<tonic::body::Body>> for Lane {
 
 /// A client for etcd's KV service.
 #[derive(Clone)]
-struct Kv(Grpc<Lane>);
+struct Kv(Grpc<Http2Channel>);
 
 impl Kv {
     /// Connects and spawns the connection task in `drivers`.
@@ -144,7 +144,7 @@ impl Kv {
         // Connection errors surface in the calls.
         drivers.spawn(async move { drop(connection.await) });
         let origin: Uri = format!("http://{address}").parse()?;
-        Ok(Self(Grpc::with_origin(Lane(sender), origin)))
+        Ok(Self(Grpc::with_origin(Http2Channel(sender), origin)))
     }
 
     async fn put(&mut self, key: String, content: String) -> anyhow::Result<()> {
@@ -152,8 +152,8 @@ impl Kv {
         let codec: ProstCodec<_, message::PutResponse> = ProstCodec::default();
         let path = PathAndQuery::from_static("/etcdserverpb.KV/Put");
         self.0.ready().await?;
-        let answer = self.0.unary(tonic::Request::new(message), path, codec).await?;
-        let revision = answer.into_inner().header.map_or(0, |header| header.revision);
+        let response = self.0.unary(tonic::Request::new(message), path, codec).await?;
+        let revision = response.into_inner().header.map_or(0, |header| header.revision);
         anyhow::ensure!(revision > 0, "the put response has no revision");
         Ok(())
     }
@@ -163,21 +163,21 @@ impl Kv {
         let codec: ProstCodec<_, message::RangeResponse> = ProstCodec::default();
         let path = PathAndQuery::from_static("/etcdserverpb.KV/Range");
         self.0.ready().await?;
-        let answer = self.0.unary(tonic::Request::new(message), path, codec).await?;
-        let found = answer.into_inner().kvs.into_iter().next();
+        let response = self.0.unary(tonic::Request::new(message), path, codec).await?;
+        let found = response.into_inner().kvs.into_iter().next();
         Ok(found.map(|pair| String::from_utf8_lossy(&pair.value).into_owned()))
     }
 }
 
-fn once<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+fn block_on_with_timeout<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let patience = std::time::Duration::from_secs(5);
-    runtime.block_on(async { tokio::time::timeout(patience, work).await? })
+    let timeout = std::time::Duration::from_secs(5);
+    runtime.block_on(async { tokio::time::timeout(timeout, work).await? })
 }
 
 /// Writes one key on a new connection.
 pub(crate) fn put_once(address: SocketAddr, key: &str, content: &str) -> anyhow::Result<()> {
-    once(async {
+    block_on_with_timeout(async {
         let mut drivers = JoinSet::new();
         let mut client = Kv::connect(address, &mut drivers).await?;
         client.put(key.to_owned(), content.to_owned()).await
@@ -186,7 +186,7 @@ pub(crate) fn put_once(address: SocketAddr, key: &str, content: &str) -> anyhow:
 
 /// Performs one linearizable read on a new connection.
 pub(crate) fn get_once(address: SocketAddr, key: &str) -> anyhow::Result<Option<String>> {
-    once(async {
+    block_on_with_timeout(async {
         let mut drivers = JoinSet::new();
         Kv::connect(address, &mut drivers).await?.get(key.to_owned()).await
     })
@@ -202,7 +202,7 @@ pub(crate) struct PutFleet {
 /// One client of a [`PutFleet`].
 pub(crate) struct PutClient {
     kv: Kv,
-    pick: Pick,
+    pick: KeyGenerator,
     size: usize,
 }
 
@@ -224,7 +224,11 @@ impl Fleet for PutFleet {
                 Some(kv) => kv.clone(),
                 None => slot.insert(Kv::connect(address, drivers).await?).clone(),
             };
-            clients.push(PutClient { kv, pick: Pick::new(*index, self.keys), size: self.size });
+            clients.push(PutClient {
+                kv,
+                pick: KeyGenerator::new(*index, self.keys),
+                size: self.size,
+            });
         }
         Ok(clients)
     }

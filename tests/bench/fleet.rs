@@ -6,11 +6,11 @@ use anyhow::{Context as _, ensure};
 use tokio::task::JoinSet;
 
 use crate::http::{Connection, Template};
-use crate::load::{Client, Fleet, Pick};
+use crate::load::{Client, Fleet, KeyGenerator};
 
 /// The operation that the clients perform.
 #[derive(Clone, Copy)]
-pub(crate) enum Work {
+pub(crate) enum Workload {
     /// Publish a new value of this many bytes.
     Publish(usize),
     /// Read a value of this many bytes.
@@ -21,7 +21,7 @@ pub(crate) enum Work {
 pub(crate) struct HttpFleet {
     pub(crate) nodes: Vec<SocketAddr>,
     pub(crate) keys: u64,
-    pub(crate) work: Work,
+    pub(crate) workload: Workload,
     /// Access token for reads. Empty for anonymous requests.
     pub(crate) token: String,
 }
@@ -30,8 +30,8 @@ pub(crate) struct HttpFleet {
 pub(crate) struct HttpClient {
     connection: Connection,
     template: Template,
-    pick: Pick,
-    work: Work,
+    key_generator: KeyGenerator,
+    workload: Workload,
 }
 
 impl Fleet for HttpFleet {
@@ -46,14 +46,19 @@ impl Fleet for HttpFleet {
         for index in indices {
             let node = index % self.nodes.len().max(1);
             let address = *self.nodes.get(node).context("no node")?;
-            let template = match self.work {
-                Work::Publish(size) => Template::publish(address, size),
-                Work::Get(_) => Template::get(address, &self.token),
+            let template = match self.workload {
+                Workload::Publish(size) => Template::publish(address, size),
+                Workload::Get(_) => Template::get(address, &self.token),
             };
             let mut connection = Connection::new(address);
             connection.open().await?;
-            let pick = Pick::new(*index, self.keys);
-            clients.push(HttpClient { connection, template, pick, work: self.work });
+            let key_generator = KeyGenerator::new(*index, self.keys);
+            clients.push(HttpClient {
+                connection,
+                template,
+                key_generator,
+                workload: self.workload,
+            });
         }
         Ok(clients)
     }
@@ -61,14 +66,18 @@ impl Fleet for HttpFleet {
 
 impl Client for HttpClient {
     async fn call(&mut self) -> anyhow::Result<()> {
-        let (key, stamp) = self.pick.next();
+        let (key, stamp) = self.key_generator.next();
         self.connection.send(self.template.fill(key, stamp)).await?;
-        let (answer, body) = self.connection.receive().await?;
-        let expected = match self.work {
-            Work::Publish(_) => body == b"true",
-            Work::Get(size) => answer.length == size,
+        let (response, body) = self.connection.receive().await?;
+        let expected = match self.workload {
+            Workload::Publish(_) => body == b"true",
+            Workload::Get(size) => response.length == size,
         };
-        ensure!(answer.status == 200 && expected, "unexpected response (HTTP {})", answer.status);
+        ensure!(
+            response.status == 200 && expected,
+            "unexpected response (HTTP {})",
+            response.status
+        );
         Ok(())
     }
 }

@@ -6,23 +6,23 @@ use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, Kind};
 use crate::echo;
-use crate::fleet::{HttpFleet, Work};
+use crate::fleet::{HttpFleet, Workload};
 use crate::http::{Connection, Template};
 use crate::load;
-use crate::measure::{Figures, Window};
+use crate::measure::{Stats, Window};
 use crate::options::Options;
-use crate::publish::{add_rows, by_turns, form};
+use crate::publish::{add_rows, measure_in_turn, start_systems};
 use crate::report::{self, LOAD_HEADER, Table};
 
 /// Number of connections in both closed-loop and open-loop mode.
 const CLIENTS: usize = 64;
 /// Target throughput, as a fraction of the echo server's.
-const ECHO_FLOOR: f64 = 0.8;
+const MIN_ECHO_RATIO: f64 = 0.8;
 
 /// Writes the keys, then reads them from the first node of each system in turn.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let mut clusters = form(&[Kind::Quorate, Kind::Rnacos], 3, options);
-    clusters.extend(form(&[Kind::Echo], 1, options));
+    let mut clusters = start_systems(&[Kind::Quorate, Kind::Rnacos], 3, options);
+    clusters.extend(start_systems(&[Kind::Echo], 1, options));
     for cluster in &clusters {
         if cluster.kind != Kind::Echo {
             report::progress(&format!("writing {} keys to {}", options.keys, cluster.kind.name()));
@@ -37,8 +37,9 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             continue;
         }
         report::progress(&format!("get, {name}"));
-        let medians = by_turns(&mut clusters, options, |cluster| measure(cluster, rate, options));
-        let floor = |kind| (kind == Kind::Echo && rate.is_none()).then_some(ECHO_FLOOR);
+        let medians =
+            measure_in_turn(&mut clusters, options, |cluster| measure(cluster, rate, options));
+        let floor = |kind| (kind == Kind::Echo && rate.is_none()).then_some(MIN_ECHO_RATIO);
         add_rows(&mut table, &name, rate, &medians, floor);
         if rate.is_none() {
             compare_cpu(&medians);
@@ -49,9 +50,12 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 }
 
 /// Prints whether Quorate uses less CPU per read than r-nacos.
-fn compare_cpu(medians: &[(Kind, Figures)]) {
-    let of = |wanted| medians.iter().find(|(kind, _)| *kind == wanted).map(|(_, figures)| figures);
-    let (Some(ours), Some(theirs)) = (of(Kind::Quorate), of(Kind::Rnacos)) else { return };
+fn compare_cpu(medians: &[(Kind, Stats)]) {
+    let stats_for =
+        |system| medians.iter().find(|(kind, _)| *kind == system).map(|(_, stats)| stats);
+    let (Some(ours), Some(theirs)) = (stats_for(Kind::Quorate), stats_for(Kind::Rnacos)) else {
+        return;
+    };
     let verdict = report::at_most(ours.cpu_per_1000, 4, Some(theirs.cpu_per_1000));
     report::progress(&format!(
         "server CPU seconds per 1000 reads, compared with r-nacos: {verdict}"
@@ -64,10 +68,10 @@ fn measure(cluster: &Cluster, rate: Option<u32>, options: &Options) -> anyhow::R
     let fleet = HttpFleet {
         nodes,
         keys: options.keys,
-        work: Work::Get(echo::BODY_BYTES),
+        workload: Workload::Get(echo::BODY_BYTES),
         token: String::new(),
     };
-    load::run(&plan, &fleet, || cluster.spent())
+    load::run(&plan, &fleet, || cluster.resource_usage())
 }
 
 /// Publishes each key of the range once, through 64 connections over all nodes.
@@ -89,12 +93,12 @@ pub(crate) fn fill(
                 let mut key = range.start + writer;
                 while key < range.end {
                     connection.send(template.fill(key, key)).await?;
-                    let (answer, body) = connection.receive().await?;
+                    let (response, body) = connection.receive().await?;
                     let text = String::from_utf8_lossy(body).into_owned();
                     anyhow::ensure!(
                         body == b"true",
                         "publish returned HTTP {}: {text}",
-                        answer.status
+                        response.status
                     );
                     key += CLIENTS as u64;
                 }

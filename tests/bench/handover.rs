@@ -18,15 +18,15 @@ use crate::wait;
 
 const NODES: usize = 3;
 /// Time spent writing before the leader stops, and after writes resume.
-const AROUND: Duration = Duration::from_millis(700);
-const PATIENCE: Duration = Duration::from_secs(30);
+const WRITE_PERIOD: Duration = Duration::from_millis(700);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A way to stop the leader, and its targets.
 #[derive(Clone, Copy)]
-struct Way {
+struct StopMethod {
     name: &'static str,
     runs: usize,
-    is_planned: bool,
+    is_graceful: bool,
     /// Targets for the median and maximum outage, in milliseconds.
     median: f64,
     max: Option<f64>,
@@ -34,27 +34,33 @@ struct Way {
 
 /// Prints one row for SIGTERM and one for SIGKILL.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let ways = [
-        Way { name: "SIGTERM", runs: 20, is_planned: true, median: 100.0, max: None },
-        Way { name: "kill -9", runs: 50, is_planned: false, median: 2000.0, max: Some(4000.0) },
+    let methods = [
+        StopMethod { name: "SIGTERM", runs: 20, is_graceful: true, median: 100.0, max: None },
+        StopMethod {
+            name: "kill -9",
+            runs: 50,
+            is_graceful: false,
+            median: 2000.0,
+            max: Some(4000.0),
+        },
     ];
     let mut table = Table::new(&["signal to leader", "runs", "median ms", "max ms", "deposed"]);
-    let mut cluster = Cluster::form(Kind::Quorate, NODES, options)?;
-    for way in ways {
-        report::progress(&format!("handover, {} runs of {}", way.runs, way.name));
+    let mut cluster = Cluster::start(Kind::Quorate, NODES, options)?;
+    for method in methods {
+        report::progress(&format!("handover, {} runs of {}", method.runs, method.name));
         let mut gaps = Vec::new();
         let mut deposed = 0;
-        for _ in 0..way.runs {
-            let (gap, was_deposed) = once(&mut cluster, way)?;
+        for _ in 0..method.runs {
+            let (gap, was_deposed) = measure_failover(&mut cluster, method)?;
             gaps.push(gap.as_secs_f64() * 1000.0);
             deposed += u32::from(was_deposed);
         }
         let longest = gaps.iter().copied().fold(0.0, f64::max);
         table.row(vec![
-            way.name.to_owned(),
-            way.runs.to_string(),
-            at_most(median(gaps.into_iter()), 0, Some(way.median)),
-            at_most(longest, 0, way.max),
+            method.name.to_owned(),
+            method.runs.to_string(),
+            at_most(median(gaps.into_iter()), 0, Some(method.median)),
+            at_most(longest, 0, method.max),
             format!("{deposed} leaders by a restart"),
         ]);
     }
@@ -63,26 +69,26 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 }
 
 #[derive(Deserialize)]
-struct Standing {
+struct RaftState {
     term: u64,
     role: String,
 }
 
 /// Returns a node's term and whether it is the leader.
-fn standing(address: SocketAddr) -> anyhow::Result<(u64, bool)> {
+fn raft_state(address: SocketAddr) -> anyhow::Result<(u64, bool)> {
     let request = http::get(address, "/nacos/v1/ns/raft/state");
     let (status, text) = control::exchange(address, &request, Duration::from_secs(2))?;
     ensure!(status == 200, "the Raft state request returned HTTP {status}");
-    let Standing { term, role } = serde_json::from_str(&text)?;
+    let RaftState { term, role } = serde_json::from_str(&text)?;
     Ok((term, role == "LEADER"))
 }
 
 fn leader(cluster: &Cluster) -> anyhow::Result<usize> {
-    wait::until("one leader", PATIENCE, || {
+    wait::until("one leader", TIMEOUT, || {
         let mut found = None;
         let mut terms = Vec::new();
         for node in 0..NODES {
-            let Ok((term, leads)) = standing(cluster.address(node)?) else { return Ok(None) };
+            let Ok((term, leads)) = raft_state(cluster.address(node)?) else { return Ok(None) };
             terms.push(term);
             if leads {
                 found = Some(node);
@@ -95,27 +101,27 @@ fn leader(cluster: &Cluster) -> anyhow::Result<usize> {
 
 /// Stops and restarts the leader once. Returns the write gap and whether the restart caused another
 /// election.
-fn once(cluster: &mut Cluster, way: Way) -> anyhow::Result<(Duration, bool)> {
+fn measure_failover(cluster: &mut Cluster, method: StopMethod) -> anyhow::Result<(Duration, bool)> {
     let leader = leader(cluster)?;
     let client = cluster.address((leader + 1) % NODES)?;
     let stop = AtomicBool::new(false);
     let gap = std::thread::scope(|scope| {
         let writer = scope.spawn(|| write(client, &stop));
-        std::thread::sleep(AROUND);
-        let gone = cluster.end(leader, way.is_planned);
-        let resumed = wait::until("an acknowledged write", PATIENCE, || {
+        std::thread::sleep(WRITE_PERIOD);
+        let stopped = cluster.stop_node(leader, method.is_graceful);
+        let resumed = wait::until("an acknowledged write", TIMEOUT, || {
             Ok(control::publish(client, "resumed", "x").then_some(()))
         });
-        std::thread::sleep(AROUND);
+        std::thread::sleep(WRITE_PERIOD);
         stop.store(true, Ordering::Relaxed);
         let gap = writer.join().map_err(|_| anyhow::anyhow!("the writer panicked"))?;
-        gone.and(resumed).map(|()| gap)
+        stopped.and(resumed).map(|()| gap)
     })?;
-    let (term, _) = standing(client)?;
-    cluster.start_again(leader)?;
+    let (term, _) = raft_state(client)?;
+    cluster.restart_node(leader)?;
     cluster.await_writes()?;
-    std::thread::sleep(AROUND);
-    let (after, _) = standing(client)?;
+    std::thread::sleep(WRITE_PERIOD);
+    let (after, _) = raft_state(client)?;
     Ok((gap, after != term))
 }
 

@@ -112,7 +112,7 @@ fn hex_md5(content: &str) -> String {
 }
 
 /// The status of a response and the position of its body in the read buffer.
-pub(crate) struct Answer {
+pub(crate) struct ParsedResponse {
     pub(crate) status: u16,
     /// Empty for a chunked response, which the benchmark does not reassemble.
     pub(crate) body: Range<usize>,
@@ -124,7 +124,7 @@ pub(crate) struct Answer {
 ///
 /// # Errors
 /// Fails unless this is an HTTP/1.x response with a content length or chunked encoding.
-pub(crate) fn scan(bytes: &[u8]) -> anyhow::Result<Option<Answer>> {
+pub(crate) fn parse_response(bytes: &[u8]) -> anyhow::Result<Option<ParsedResponse>> {
     let Some(head) = find(bytes, b"\r\n\r\n") else { return Ok(None) };
     let (head, body) = bytes.split_at_checked(head + 4).context("split")?;
     let digits = head.get(9..12).context("short status line")?;
@@ -136,16 +136,16 @@ pub(crate) fn scan(bytes: &[u8]) -> anyhow::Result<Option<Answer>> {
         if name.eq_ignore_ascii_case(b"content-length") {
             let length: usize = std::str::from_utf8(value)?.parse()?;
             let at = head.len();
-            let answer = Answer { status, body: at..at + length, length };
-            return Ok((body.len() >= length).then_some(answer));
+            let response = ParsedResponse { status, body: at..at + length, length };
+            return Ok((body.len() >= length).then_some(response));
         }
         if name.eq_ignore_ascii_case(b"transfer-encoding") {
             let length = chunked_length(body)?;
-            return Ok(length.map(|length| Answer { status, body: 0..0, length }));
+            return Ok(length.map(|length| ParsedResponse { status, body: 0..0, length }));
         }
     }
     if status == 204 {
-        return Ok(Some(Answer { status, body: 0..0, length: 0 }));
+        return Ok(Some(ParsedResponse { status, body: 0..0, length: 0 }));
     }
     bail!("the response has no content length")
 }
@@ -166,8 +166,8 @@ fn chunked_length(mut body: &[u8]) -> anyhow::Result<Option<usize>> {
     }
 }
 
-fn find(bytes: &[u8], what: &[u8]) -> Option<usize> {
-    bytes.windows(what.len()).position(|window| window == what)
+fn find(bytes: &[u8], needle: &[u8]) -> Option<usize> {
+    bytes.windows(needle.len()).position(|window| window == needle)
 }
 
 /// One keep-alive connection, opened on first use and again after a failure.
@@ -207,17 +207,17 @@ impl Connection {
     }
 
     /// Waits for the response to the last request and returns it with its body.
-    pub(crate) async fn receive(&mut self) -> anyhow::Result<(Answer, &[u8])> {
-        let answer = self.read_answer().await;
-        if answer.is_err() {
+    pub(crate) async fn receive(&mut self) -> anyhow::Result<(ParsedResponse, &[u8])> {
+        let response = self.read_response().await;
+        if response.is_err() {
             self.stream = None;
         }
-        let answer = answer?;
-        let body = self.buffer.get(answer.body.clone()).unwrap_or_default();
-        Ok((answer, body))
+        let response = response?;
+        let body = self.buffer.get(response.body.clone()).unwrap_or_default();
+        Ok((response, body))
     }
 
-    async fn read_answer(&mut self) -> anyhow::Result<Answer> {
+    async fn read_response(&mut self) -> anyhow::Result<ParsedResponse> {
         let stream = self.stream.as_mut().context("not connected")?;
         self.buffer.clear();
         loop {
@@ -225,8 +225,8 @@ impl Connection {
             if stream.read_buf(&mut self.buffer).await? == 0 {
                 bail!("the server closed the connection");
             }
-            if let Some(answer) = scan(&self.buffer)? {
-                return Ok(answer);
+            if let Some(response) = parse_response(&self.buffer)? {
+                return Ok(response);
             }
         }
     }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::measure::{Spent, Window, histogram, micros};
+use crate::measure::{ResourceUsage, Window, histogram, micros};
 
 const WARM_UP: u8 = 0;
 const RECORD: u8 = 1;
@@ -43,13 +43,13 @@ pub(crate) trait Fleet: Sync {
 }
 
 /// Per-client generator of pseudorandom keys and unique stamps.
-pub(crate) struct Pick {
+pub(crate) struct KeyGenerator {
     state: u64,
     stamp: u64,
     keys: u64,
 }
 
-impl Pick {
+impl KeyGenerator {
     pub(crate) fn new(client: usize, keys: u64) -> Self {
         let client = client as u64 + 1;
         let since_epoch = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
@@ -85,17 +85,17 @@ pub(crate) struct Plan {
 #[derive(Clone, Copy)]
 struct Arrival {
     due: Instant,
-    counts: bool,
+    is_measured: bool,
 }
 
-struct Tally {
+struct Recorder {
     phase: Arc<AtomicU8>,
     latencies: Mutex<Histogram<u64>>,
     errors: AtomicU64,
 }
 
-impl Tally {
-    fn note(&self, outcome: &anyhow::Result<()>, latency: Duration) {
+impl Recorder {
+    fn record(&self, outcome: &anyhow::Result<()>, latency: Duration) {
         if outcome.is_ok() {
             // The histogram saturates at two minutes, far beyond every other timeout.
             self.latencies.lock().saturating_record(micros(latency));
@@ -106,15 +106,15 @@ impl Tally {
 }
 
 /// Connects all clients, runs the warm-up and the measurement window, and returns the results.
-/// Calls `spent` at both ends of the window to read the servers' counters.
+/// Calls `usage` at both ends of the window to read the servers' counters.
 pub(crate) fn run<F: Fleet>(
     plan: &Plan,
     fleet: &F,
-    spent: impl Fn() -> anyhow::Result<Spent>,
+    usage: impl Fn() -> anyhow::Result<ResourceUsage>,
 ) -> anyhow::Result<Window> {
     let threads = plan.threads.clamp(1, plan.clients.max(1));
     let phase = Arc::new(AtomicU8::new(WARM_UP));
-    let gate = Barrier::new(threads + 1);
+    let barrier = Barrier::new(threads + 1);
     let mut feeds = Vec::new();
     let mut queues = Vec::new();
     for _ in 0..threads {
@@ -130,70 +130,73 @@ pub(crate) fn run<F: Fleet>(
     std::thread::scope(|scope| {
         let mut workers = Vec::new();
         for (indices, queue) in queues {
-            let tally = Arc::new(Tally {
+            let recorder = Arc::new(Recorder {
                 phase: Arc::clone(&phase),
                 latencies: Mutex::new(histogram()?),
                 errors: AtomicU64::new(0),
             });
-            let gate = &gate;
-            let kept = Arc::clone(&tally);
-            workers.push((kept, scope.spawn(move || work(fleet, &indices, queue, &tally, gate))));
+            let barrier = &barrier;
+            let shared = Arc::clone(&recorder);
+            workers.push((
+                shared,
+                scope.spawn(move || run_thread(fleet, &indices, queue, &recorder, barrier)),
+            ));
         }
-        gate.wait();
-        let timed = time(plan, &phase, feeds, spent);
+        barrier.wait();
+        let timed = run_phases(plan, &phase, feeds, usage);
         // Stop the threads even if reading the counters failed.
         phase.store(STOP, Ordering::Relaxed);
         let mut latencies = histogram()?;
         let mut errors = 0;
-        for (tally, worker) in workers {
+        for (recorder, worker) in workers {
             worker.join().map_err(|_| anyhow::anyhow!("a load thread panicked"))??;
-            latencies.add(&*tally.latencies.lock())?;
-            errors += tally.errors.load(Ordering::Relaxed);
+            latencies.add(&*recorder.latencies.lock())?;
+            errors += recorder.errors.load(Ordering::Relaxed);
         }
-        let (elapsed, spent, dropped) = timed?;
-        Ok(Window { elapsed, latencies, errors: errors + dropped, spent })
+        let (elapsed, usage, dropped) = timed?;
+        Ok(Window { elapsed, latencies, errors: errors + dropped, usage })
     })
 }
 
 /// Runs the phases. Returns the window's length, the servers' resource usage and the number of
 /// dropped arrivals.
-fn time(
+fn run_phases(
     plan: &Plan,
     phase: &AtomicU8,
     feeds: Vec<mpsc::Sender<Arrival>>,
-    spent: impl Fn() -> anyhow::Result<Spent>,
-) -> anyhow::Result<(Duration, Spent, u64)> {
+    usage: impl Fn() -> anyhow::Result<ResourceUsage>,
+) -> anyhow::Result<(Duration, ResourceUsage, u64)> {
     pace(plan, &feeds, plan.warm_up, false);
-    let before = spent()?;
+    let before = usage()?;
     phase.store(RECORD, Ordering::Relaxed);
-    let begun = Instant::now();
+    let started = Instant::now();
     let dropped = pace(plan, &feeds, plan.window, true);
     phase.store(STOP, Ordering::Relaxed);
-    let elapsed = begun.elapsed();
+    let elapsed = started.elapsed();
     drop(feeds);
-    let after = spent()?;
+    let after = usage()?;
     let fsyncs = after.fsyncs.zip(before.fsyncs).map(|(after, before)| after - before);
     let cpu = after.cpu.saturating_sub(before.cpu);
-    Ok((elapsed, Spent { cpu, fsyncs, rss_bytes: after.rss_bytes }, dropped))
+    Ok((elapsed, ResourceUsage { cpu, fsyncs, rss_bytes: after.rss_bytes }, dropped))
 }
 
 /// Waits for `length`, distributing arrivals round-robin in open-loop mode. Returns the number
 /// dropped because a client's queue was full.
-fn pace(plan: &Plan, feeds: &[mpsc::Sender<Arrival>], length: Duration, counts: bool) -> u64 {
-    let begun = Instant::now();
+fn pace(plan: &Plan, feeds: &[mpsc::Sender<Arrival>], length: Duration, is_measured: bool) -> u64 {
+    let started = Instant::now();
     let Some(rate) = plan.rate.filter(|rate| *rate > 0 && !feeds.is_empty()) else {
         std::thread::sleep(length);
         return 0;
     };
     let mut dropped = 0;
     for (count, feed) in (0_u32..).zip(feeds.iter().cycle()) {
-        let due = begun + Duration::from_secs_f64(f64::from(count) / f64::from(rate));
-        if due >= begun + length {
+        let due = started + Duration::from_secs_f64(f64::from(count) / f64::from(rate));
+        if due >= started + length {
             break;
         }
         // `thread::sleep` is accurate to about 50 µs, tokio's timer only to 1 ms.
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
-        if feed.try_send(Arrival { due, counts }).is_err() {
+        if feed.try_send(Arrival { due, is_measured }).is_err() {
             dropped += 1;
         }
     }
@@ -202,12 +205,12 @@ fn pace(plan: &Plan, feeds: &[mpsc::Sender<Arrival>], length: Duration, counts: 
 
 /// Runs one load thread: connects its clients, waits for the other threads, and sends load until
 /// stopped.
-fn work<F: Fleet>(
+fn run_thread<F: Fleet>(
     fleet: &F,
     indices: &[usize],
     queue: Vec<mpsc::Receiver<Arrival>>,
-    tally: &Arc<Tally>,
-    gate: &Barrier,
+    recorder: &Arc<Recorder>,
+    barrier: &Barrier,
 ) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let mut drivers = JoinSet::new();
@@ -215,59 +218,59 @@ fn work<F: Fleet>(
         .as_ref()
         .map(|runtime| runtime.block_on(async { fleet.connect(indices, &mut drivers).await }));
     // Reach the barrier even after an error, because the other threads wait for it.
-    gate.wait();
+    barrier.wait();
     let clients = connected.ok().context("no runtime")?.context("connecting the clients")?;
     let runtime = runtime?;
     runtime.block_on(async {
         let mut loops = JoinSet::new();
         let mut queue = queue.into_iter();
         for client in clients {
-            let tally = Arc::clone(tally);
+            let recorder = Arc::clone(recorder);
             match queue.next() {
-                Some(arrivals) => loops.spawn(open_loop(client, arrivals, tally)),
-                None => loops.spawn(closed_loop(client, tally)),
+                Some(arrivals) => loops.spawn(open_loop(client, arrivals, recorder)),
+                None => loops.spawn(closed_loop(client, recorder)),
             };
         }
-        while tally.phase.load(Ordering::Relaxed) != STOP && !loops.is_empty() {
+        while recorder.phase.load(Ordering::Relaxed) != STOP && !loops.is_empty() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let drained = async { while loops.join_next().await.is_some() {} };
         let in_time = tokio::time::timeout(GRACE, drained).await.is_ok();
         if !in_time {
             // Count unfinished requests as errors.
-            tally.errors.fetch_add(loops.len() as u64, Ordering::Relaxed);
+            recorder.errors.fetch_add(loops.len() as u64, Ordering::Relaxed);
         }
         Ok(())
     })
 }
 
-async fn closed_loop(mut client: impl Client, tally: Arc<Tally>) {
-    while tally.phase.load(Ordering::Relaxed) != STOP {
-        let begun = Instant::now();
+async fn closed_loop(mut client: impl Client, recorder: Arc<Recorder>) {
+    while recorder.phase.load(Ordering::Relaxed) != STOP {
+        let started = Instant::now();
         let outcome = client.call().await;
-        if tally.phase.load(Ordering::Relaxed) == RECORD {
-            tally.note(&outcome, begun.elapsed());
+        if recorder.phase.load(Ordering::Relaxed) == RECORD {
+            recorder.record(&outcome, started.elapsed());
         }
-        rest_after_error(&outcome).await;
+        back_off_after_error(&outcome).await;
     }
 }
 
 async fn open_loop(
     mut client: impl Client,
     mut arrivals: mpsc::Receiver<Arrival>,
-    tally: Arc<Tally>,
+    recorder: Arc<Recorder>,
 ) {
     while let Some(arrival) = arrivals.recv().await {
         let outcome = client.call().await;
-        if arrival.counts {
-            tally.note(&outcome, arrival.due.elapsed());
+        if arrival.is_measured {
+            recorder.record(&outcome, arrival.due.elapsed());
         }
-        rest_after_error(&outcome).await;
+        back_off_after_error(&outcome).await;
     }
 }
 
 /// Backs off after an error, to avoid a busy loop against a server that fails fast.
-async fn rest_after_error(outcome: &anyhow::Result<()>) {
+async fn back_off_after_error(outcome: &anyhow::Result<()>) {
     if outcome.is_err() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

@@ -60,11 +60,11 @@ fn main() -> anyhow::Result<()> {
     let limit = process::raise_open_files()?;
     let mut options = options;
     if options.apart {
-        let [servers, load] = process::halves()?;
-        process::stay_on(&load)?;
+        let [servers, load] = process::split_cpus()?;
+        process::pin_to_cpus(&load)?;
         options.servers_on = Some(servers);
     }
-    report::machine(&options, limit);
+    report::print_environment(&options, limit);
     if scenario == Scenario::Compare {
         return compare::run(&options);
     }

@@ -6,7 +6,7 @@ use hdrhistogram::Histogram;
 
 /// Resource usage of a system's servers over an interval.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Spent {
+pub(crate) struct ResourceUsage {
     pub(crate) cpu: Duration,
     /// Total fsyncs of all nodes, if the system reports them.
     pub(crate) fsyncs: Option<f64>,
@@ -20,12 +20,12 @@ pub(crate) struct Window {
     /// Latencies in microseconds, one for each operation that succeeded.
     pub(crate) latencies: Histogram<u64>,
     pub(crate) errors: u64,
-    pub(crate) spent: Spent,
+    pub(crate) usage: ResourceUsage,
 }
 
 /// Summary statistics of one window, or the medians of several.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Figures {
+pub(crate) struct Stats {
     /// Operations per second.
     pub(crate) rate: f64,
     pub(crate) p50_ms: f64,
@@ -40,35 +40,35 @@ pub(crate) struct Figures {
 }
 
 impl Window {
-    pub(crate) fn figures(&self) -> Figures {
+    pub(crate) fn stats(&self) -> Stats {
         let operations = self.latencies.len().max(1) as f64;
         let thousands = operations / 1000.0;
-        Figures {
+        Stats {
             rate: self.latencies.len() as f64 / self.elapsed.as_secs_f64(),
             p50_ms: self.latencies.value_at_quantile(0.5) as f64 / 1000.0,
             p99_ms: self.latencies.value_at_quantile(0.99) as f64 / 1000.0,
             max_ms: self.latencies.max() as f64 / 1000.0,
-            cpu_per_1000: self.spent.cpu.as_secs_f64() / thousands,
-            fsyncs_per_1000: self.spent.fsyncs.map(|count| count / thousands),
-            rss_mib: self.spent.rss_bytes as f64 / f64::from(1 << 20),
+            cpu_per_1000: self.usage.cpu.as_secs_f64() / thousands,
+            fsyncs_per_1000: self.usage.fsyncs.map(|count| count / thousands),
+            rss_mib: self.usage.rss_bytes as f64 / f64::from(1 << 20),
             errors: self.errors as f64,
         }
     }
 }
 
 /// Returns the median of each statistic. Errors are summed so that none is hidden.
-pub(crate) fn median_figures(rounds: &[Figures]) -> Figures {
-    let of = |pick: fn(&Figures) -> f64| median(rounds.iter().map(pick));
+pub(crate) fn median_stats(rounds: &[Stats]) -> Stats {
+    let median_of = |field: fn(&Stats) -> f64| median(rounds.iter().map(field));
     let counted = rounds.iter().any(|round| round.fsyncs_per_1000.is_some());
-    Figures {
-        rate: of(|round| round.rate),
-        p50_ms: of(|round| round.p50_ms),
-        p99_ms: of(|round| round.p99_ms),
-        max_ms: of(|round| round.max_ms),
-        cpu_per_1000: of(|round| round.cpu_per_1000),
+    Stats {
+        rate: median_of(|round| round.rate),
+        p50_ms: median_of(|round| round.p50_ms),
+        p99_ms: median_of(|round| round.p99_ms),
+        max_ms: median_of(|round| round.max_ms),
+        cpu_per_1000: median_of(|round| round.cpu_per_1000),
         fsyncs_per_1000: counted
             .then(|| median(rounds.iter().filter_map(|round| round.fsyncs_per_1000))),
-        rss_mib: of(|round| round.rss_mib),
+        rss_mib: median_of(|round| round.rss_mib),
         errors: rounds.iter().map(|round| round.errors).sum(),
     }
 }
@@ -89,7 +89,7 @@ pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
 
 /// Returns an approximate 95% confidence interval for the median: the values √n ranks from the
 /// middle.
-pub(crate) fn median_bounds(values: impl Iterator<Item = f64>) -> (f64, f64) {
+pub(crate) fn median_confidence_interval(values: impl Iterator<Item = f64>) -> (f64, f64) {
     let mut sorted: Vec<f64> = values.collect();
     sorted.sort_by(f64::total_cmp);
     let outside = (sorted.len() / 2).saturating_sub(sorted.len().isqrt() + 1);

@@ -14,33 +14,33 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::{Cluster, Kind};
 use crate::control;
-use crate::grpc::Caller;
+use crate::grpc::GrpcClient;
 use crate::http::{self, Connection};
-use crate::load::{self, Client, Fleet, Pick};
+use crate::load::{self, Client, Fleet, KeyGenerator};
 use crate::measure::{Window, median, micros};
 use crate::options::Options;
-use crate::publish::{add_rows, by_turns, form};
+use crate::publish::{add_rows, measure_in_turn, start_systems};
 use crate::report::{self, LOAD_HEADER, Table, at_most};
 use crate::wait;
 
 const CLIENTS: usize = 64;
-const REGISTER_FLOOR: f64 = 2.5;
-const ECHO_FLOOR: f64 = 0.7;
+const MIN_REGISTER_RATIO: f64 = 2.5;
+const MIN_ECHO_RATIO: f64 = 0.7;
 /// Number of services that the instances are spread over.
 const SERVICES: u64 = 1000;
 const SUBSCRIBERS: usize = 1000;
 const REGISTRATIONS: u16 = 20;
 /// Target p99 time for a change to reach the last subscriber, in milliseconds.
-const REACH_CEILING_MS: f64 = 50.0;
+const MAX_PUSH_LATENCY_MS: f64 = 50.0;
 /// Number of instances in the memory measurement, and the target bytes per instance on each node.
-const KEPT: u64 = 100_000;
-const KEPT_CEILING: f64 = 600.0;
-const PATIENCE: Duration = Duration::from_secs(30);
+const MEMORY_INSTANCES: u64 = 100_000;
+const MAX_BYTES_PER_INSTANCE: f64 = 600.0;
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Work {
+enum NamingWorkload {
     Register,
-    Beat,
+    Heartbeat,
     /// Lists a service. Holds the number of instances and the response size in bytes.
     List(usize, usize),
     RegisterGrpc,
@@ -48,24 +48,24 @@ enum Work {
 
 /// Runs all naming measurements.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let mut clusters = form(&[Kind::Quorate, Kind::Rnacos], 3, options);
+    let mut clusters = start_systems(&[Kind::Quorate, Kind::Rnacos], 3, options);
     let mut table = Table::new(&LOAD_HEADER);
-    for (name, work, floor) in [
-        ("register, HTTP", Work::Register, Some(REGISTER_FLOOR)),
-        ("beat, HTTP", Work::Beat, None),
-        ("register, gRPC", Work::RegisterGrpc, Some(REGISTER_FLOOR)),
+    for (name, workload, floor) in [
+        ("register, HTTP", NamingWorkload::Register, Some(MIN_REGISTER_RATIO)),
+        ("beat, HTTP", NamingWorkload::Heartbeat, None),
+        ("register, gRPC", NamingWorkload::RegisterGrpc, Some(MIN_REGISTER_RATIO)),
     ] {
-        if !options.wants_load(name) {
+        if !options.includes_workload(name) {
             continue;
         }
         report::progress(name);
-        let medians = by_turns(&mut clusters, options, |it| measure(it, work, options));
+        let medians = measure_in_turn(&mut clusters, options, |it| measure(it, workload, options));
         add_rows(&mut table, name, None, &medians, |kind| floor.filter(|_| kind == Kind::Rnacos));
     }
-    clusters.extend(form(&[Kind::Echo], 1, options));
+    clusters.extend(start_systems(&[Kind::Echo], 1, options));
     for count in [10, 100] {
         let name = format!("list of {count}");
-        if !options.wants_load(&name) {
+        if !options.includes_workload(&name) {
             continue;
         }
         report::progress(&name);
@@ -74,21 +74,21 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         for cluster in clusters.iter().filter(|cluster| cluster.kind == Kind::Rnacos) {
             fill_list(cluster, count)?;
         }
-        let work = Work::List(count, length);
-        let medians = by_turns(&mut clusters, options, |it| measure(it, work, options));
+        let workload = NamingWorkload::List(count, length);
+        let medians = measure_in_turn(&mut clusters, options, |it| measure(it, workload, options));
         add_rows(&mut table, &name, None, &medians, |kind| {
-            (kind == Kind::Echo).then_some(ECHO_FLOOR)
+            (kind == Kind::Echo).then_some(MIN_ECHO_RATIO)
         });
     }
     table.print(
         "services: 64 clients on three nodes (lists from one node); total CPU and RSS of all \
          nodes",
     );
-    if options.wants_load("reach") {
-        reach_table(&clusters, options)?;
+    if options.includes_workload("reach") {
+        push_latency_table(&clusters, options)?;
     }
     drop(clusters);
-    if options.wants_load("memory") { memory_table(options) } else { Ok(()) }
+    if options.includes_workload("memory") { memory_table(options) } else { Ok(()) }
 }
 
 fn instance(key: u64) -> String {
@@ -110,108 +110,126 @@ fn fill_list(cluster: &Cluster, count: usize) -> anyhow::Result<usize> {
     for port in 0..count {
         let body = format!("serviceName=list-{count}&ip=10.1.1.1&port={}", 8000 + port);
         let request = http::post(address, "/nacos/v1/ns/instance", "", &body);
-        let (status, _) = control::exchange(address, &request, PATIENCE)?;
+        let (status, _) = control::exchange(address, &request, TIMEOUT)?;
         ensure!(status == 200, "registration returned HTTP {status}");
     }
     let request = http::get(address, &list_path(count));
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
-        let (_, body) = control::exchange(address, &request, PATIENCE)?;
+        let (_, body) = control::exchange(address, &request, TIMEOUT)?;
         if body.matches("\"ip\":").count() == count {
             return Ok(body.len());
         }
         ensure!(
-            begun.elapsed() < PATIENCE,
+            started.elapsed() < TIMEOUT,
             "timed out waiting for all {count} instances to be listed"
         );
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
-struct Services {
+struct NamingFleet {
     nodes: Vec<SocketAddr>,
     keys: u64,
-    work: Work,
+    workload: NamingWorkload,
     is_echo: bool,
 }
 
-enum Way {
+enum Transport {
     Http(Connection, SocketAddr),
-    Grpc(Caller),
+    Grpc(GrpcClient),
 }
 
-struct Calling {
-    way: Way,
-    pick: Pick,
-    work: Work,
+struct NamingClient {
+    transport: Transport,
+    key_generator: KeyGenerator,
+    workload: NamingWorkload,
     is_echo: bool,
 }
 
-impl Fleet for Services {
-    type Client = Calling;
+impl Fleet for NamingFleet {
+    type Client = NamingClient;
 
     async fn connect(
         &self,
         indices: &[usize],
         _drivers: &mut JoinSet<()>,
-    ) -> anyhow::Result<Vec<Calling>> {
+    ) -> anyhow::Result<Vec<NamingClient>> {
         let mut clients = Vec::new();
         for index in indices {
             let address = *self.nodes.get(index % self.nodes.len().max(1)).context("no node")?;
-            let way = if self.work == Work::RegisterGrpc {
-                Way::Grpc(Caller::set_up(address).await?)
+            let transport = if self.workload == NamingWorkload::RegisterGrpc {
+                Transport::Grpc(GrpcClient::set_up(address).await?)
             } else {
                 let mut connection = Connection::new(address);
                 connection.open().await?;
-                Way::Http(connection, address)
+                Transport::Http(connection, address)
             };
-            let pick = Pick::new(*index, self.keys);
-            clients.push(Calling { way, pick, work: self.work, is_echo: self.is_echo });
+            let key_generator = KeyGenerator::new(*index, self.keys);
+            clients.push(NamingClient {
+                transport,
+                key_generator,
+                workload: self.workload,
+                is_echo: self.is_echo,
+            });
         }
         Ok(clients)
     }
 }
 
-impl Client for Calling {
+impl Client for NamingClient {
     async fn call(&mut self) -> anyhow::Result<()> {
-        let (key, stamp) = self.pick.next();
-        let (connection, host) = match &mut self.way {
+        let (key, stamp) = self.key_generator.next();
+        let (connection, host) = match &mut self.transport {
             // A connection has one instance per service, so each new port replaces the previous
             // one.
-            Way::Grpc(caller) => {
+            Transport::Grpc(client) => {
                 let port = u16::try_from(stamp % 60_000)?;
-                return caller.register(&format!("grpc-{}", key % SERVICES), port).await;
+                return client.register(&format!("grpc-{}", key % SERVICES), port).await;
             }
-            Way::Http(connection, host) => (connection, *host),
+            Transport::Http(connection, host) => (connection, *host),
         };
-        let request = match self.work {
-            Work::Register => {
+        let request = match self.workload {
+            NamingWorkload::Register => {
                 // Vary the weight, because an identical registration changes nothing.
                 let body = format!("{}&weight={}", instance(key), stamp % 1000 + 1);
                 http::post(host, "/nacos/v1/ns/instance", "", &body)
             }
-            Work::Beat => put(host, &format!("/nacos/v1/ns/instance/beat?{}", instance(key))),
-            Work::List(_, length) if self.is_echo => http::get(host, &format!("/{length}")),
-            Work::List(count, _) => http::get(host, &list_path(count)),
-            Work::RegisterGrpc => return Ok(()),
+            NamingWorkload::Heartbeat => {
+                put(host, &format!("/nacos/v1/ns/instance/beat?{}", instance(key)))
+            }
+            NamingWorkload::List(_, length) if self.is_echo => {
+                http::get(host, &format!("/{length}"))
+            }
+            NamingWorkload::List(count, _) => http::get(host, &list_path(count)),
+            NamingWorkload::RegisterGrpc => return Ok(()),
         };
         connection.send(&request).await?;
-        let (answer, _) = connection.receive().await?;
-        ensure!(answer.status == 200, "unexpected response (HTTP {})", answer.status);
+        let (response, _) = connection.receive().await?;
+        ensure!(response.status == 200, "unexpected response (HTTP {})", response.status);
         Ok(())
     }
 }
 
-fn measure(cluster: &Cluster, work: Work, options: &Options) -> anyhow::Result<Window> {
+fn measure(
+    cluster: &Cluster,
+    workload: NamingWorkload,
+    options: &Options,
+) -> anyhow::Result<Window> {
     let plan = options.plan(CLIENTS, None);
     let is_echo = cluster.kind == Kind::Echo;
-    let count = if matches!(work, Work::List(..)) { 1 } else { cluster.addresses.len() };
-    let address = |at| match work {
-        Work::RegisterGrpc => cluster.grpc_address(at),
-        Work::Register | Work::Beat | Work::List(..) => cluster.address(at),
+    let count =
+        if matches!(workload, NamingWorkload::List(..)) { 1 } else { cluster.addresses.len() };
+    let address = |at| match workload {
+        NamingWorkload::RegisterGrpc => cluster.grpc_address(at),
+        NamingWorkload::Register | NamingWorkload::Heartbeat | NamingWorkload::List(..) => {
+            cluster.address(at)
+        }
     };
     let nodes = (0..count).map(address).collect::<anyhow::Result<_>>()?;
-    load::run(&plan, &Services { nodes, keys: options.keys, work, is_echo }, || cluster.spent())
+    load::run(&plan, &NamingFleet { nodes, keys: options.keys, workload, is_echo }, || {
+        cluster.resource_usage()
+    })
 }
 
 /// Measures one window of instance registrations over gRPC.
@@ -219,30 +237,30 @@ pub(crate) fn measure_grpc_registrations(
     cluster: &Cluster,
     options: &Options,
 ) -> anyhow::Result<Window> {
-    measure(cluster, Work::RegisterGrpc, options)
+    measure(cluster, NamingWorkload::RegisterGrpc, options)
 }
 
 /// Prints the time from a registration on one node until all subscribers on another are notified.
-fn reach_table(clusters: &[Cluster], options: &Options) -> anyhow::Result<()> {
+fn push_latency_table(clusters: &[Cluster], options: &Options) -> anyhow::Result<()> {
     let mut table = Table::new(&["system", "subscribers", "median ms", "p99 ms"]);
     for cluster in clusters.iter().filter(|cluster| cluster.kind != Kind::Echo) {
         report::progress(&format!(
             "pushing a registration to {SUBSCRIBERS} subscribers on {}",
             cluster.kind.name()
         ));
-        match reach(cluster, options.threads.max(1)) {
+        match measure_push_latency(cluster, options.threads.max(1)) {
             Ok(mut times) => {
                 times.sort_by(f64::total_cmp);
                 let ours = cluster.kind == Kind::Quorate;
-                let most = times.last().copied().unwrap_or_default();
+                let max = times.last().copied().unwrap_or_default();
                 table.row(vec![
                     cluster.kind.name().to_owned(),
                     SUBSCRIBERS.to_string(),
                     format!("{:.1}", median(times.iter().copied())),
-                    at_most(most, 1, ours.then_some(REACH_CEILING_MS)),
+                    at_most(max, 1, ours.then_some(MAX_PUSH_LATENCY_MS)),
                 ]);
             }
-            Err(why) => report::skip(cluster.kind, &why),
+            Err(error) => report::skip(cluster.kind, &error),
         }
     }
     table.print("services: time from a registration on one node to the last subscriber on another");
@@ -251,7 +269,7 @@ fn reach_table(clusters: &[Cluster], options: &Options) -> anyhow::Result<()> {
 
 /// Progress shared by the subscribers.
 #[derive(Default)]
-struct Heard {
+struct SubscriberProgress {
     ready: AtomicUsize,
     /// The most recently registered port.
     port: AtomicU64,
@@ -264,35 +282,39 @@ struct Heard {
 }
 
 /// Returns, for each registration, the milliseconds until the last subscriber received it.
-pub(crate) fn reach(cluster: &Cluster, threads: usize) -> anyhow::Result<Vec<f64>> {
+pub(crate) fn measure_push_latency(cluster: &Cluster, threads: usize) -> anyhow::Result<Vec<f64>> {
     let last_node = cluster.addresses.len().saturating_sub(1);
     let (publisher, subscribers) = (cluster.grpc_address(0)?, cluster.grpc_address(last_node)?);
-    let (heard, stop) = (Arc::<Heard>::default(), CancellationToken::new());
+    let (progress, stop) = (Arc::<SubscriberProgress>::default(), CancellationToken::new());
     std::thread::scope(|scope| {
         let _ends = stop.clone().drop_guard();
         for thread in 0..threads {
-            let (heard, stop) = (Arc::clone(&heard), stop.clone());
+            let (progress, stop) = (Arc::clone(&progress), stop.clone());
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             scope.spawn(move || {
                 let count = (thread..SUBSCRIBERS).step_by(threads).len();
-                let all = subscribe(subscribers, count, &heard);
+                let all = subscribe(subscribers, count, &progress);
                 if let Some(Err(error)) = runtime.block_on(stop.run_until_cancelled(all)) {
-                    heard.failed.lock().get_or_insert(error);
+                    progress.failed.lock().get_or_insert(error);
                 }
             });
         }
-        register_all(publisher, &heard)
+        register_all(publisher, &progress)
     })
 }
 
 /// Opens `count` subscriber connections and handles their pushes until canceled.
-async fn subscribe(address: SocketAddr, count: usize, heard: &Arc<Heard>) -> anyhow::Result<()> {
+async fn subscribe(
+    address: SocketAddr,
+    count: usize,
+    progress: &Arc<SubscriberProgress>,
+) -> anyhow::Result<()> {
     let mut listening = JoinSet::new();
     for _ in 0..count {
-        let mut caller = Caller::set_up(address).await?;
-        caller.subscribe("reach").await?;
-        heard.ready.fetch_add(1, Ordering::AcqRel);
-        listening.spawn(listen(caller, Arc::clone(heard)));
+        let mut client = GrpcClient::set_up(address).await?;
+        client.subscribe("reach").await?;
+        progress.ready.fetch_add(1, Ordering::AcqRel);
+        listening.spawn(listen(client, Arc::clone(progress)));
     }
     while let Some(ended) = listening.join_next().await {
         ended??;
@@ -300,41 +322,41 @@ async fn subscribe(address: SocketAddr, count: usize, heard: &Arc<Heard>) -> any
     Ok(())
 }
 
-async fn listen(mut caller: Caller, heard: Arc<Heard>) -> anyhow::Result<()> {
+async fn listen(mut client: GrpcClient, progress: Arc<SubscriberProgress>) -> anyhow::Result<()> {
     let mut highest = None;
     loop {
-        let push = caller.next_push().await?;
+        let push = client.next_push().await?;
         // A push may be repeated.
-        if push.port > highest && push.port == Some(heard.port.load(Ordering::Acquire)) {
-            *heard.last.lock() = Some(Instant::now());
-            heard.count.fetch_add(1, Ordering::AcqRel);
+        if push.port > highest && push.port == Some(progress.port.load(Ordering::Acquire)) {
+            *progress.last.lock() = Some(Instant::now());
+            progress.count.fetch_add(1, Ordering::AcqRel);
         }
         highest = highest.max(push.port);
-        caller.acknowledge(&push).await?;
+        client.acknowledge(&push).await?;
     }
 }
 
-fn register_all(address: SocketAddr, heard: &Heard) -> anyhow::Result<Vec<f64>> {
-    let reached = |what: &str, count: &AtomicUsize| {
-        wait::until(what, PATIENCE, || match heard.failed.lock().take() {
+fn register_all(address: SocketAddr, progress: &SubscriberProgress) -> anyhow::Result<Vec<f64>> {
+    let wait_for_all = |description: &str, count: &AtomicUsize| {
+        wait::until(description, TIMEOUT, || match progress.failed.lock().take() {
             Some(error) => Err(error),
             None => Ok((count.load(Ordering::Acquire) >= SUBSCRIBERS).then_some(())),
         })
     };
-    reached("all clients to subscribe", &heard.ready)?;
+    wait_for_all("all clients to subscribe", &progress.ready)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let mut publisher = runtime.block_on(Caller::set_up(address))?;
+    let mut publisher = runtime.block_on(GrpcClient::set_up(address))?;
     let mut times = Vec::new();
     for port in 1..=REGISTRATIONS {
         // Wait longer than any window in which a server batches changes.
         std::thread::sleep(Duration::from_millis(1500));
-        heard.count.store(0, Ordering::Release);
-        heard.port.store(port.into(), Ordering::Release);
-        let begun = Instant::now();
+        progress.count.store(0, Ordering::Release);
+        progress.port.store(port.into(), Ordering::Release);
+        let started = Instant::now();
         runtime.block_on(publisher.register("reach", port))?;
-        reached("the last subscriber", &heard.count)?;
-        let last = (*heard.last.lock()).context("no subscriber was notified")?;
-        times.push(micros(last.duration_since(begun)) as f64 / 1000.0);
+        wait_for_all("the last subscriber", &progress.count)?;
+        let last = (*progress.last.lock()).context("no subscriber was notified")?;
+        times.push(micros(last.duration_since(started)) as f64 / 1000.0);
     }
     Ok(times)
 }
@@ -342,19 +364,21 @@ fn register_all(address: SocketAddr, heard: &Heard) -> anyhow::Result<Vec<f64>> 
 /// Prints the memory per instance. Each instance is registered separately over HTTP.
 fn memory_table(options: &Options) -> anyhow::Result<()> {
     let mut table = Table::new(&["system", "instances", "RSS before MiB", "RSS MiB", "B each"]);
-    for kind in [Kind::Quorate, Kind::Rnacos].into_iter().filter(|kind| options.wants(*kind)) {
-        report::progress(&format!("registering {KEPT} instances on {}", kind.name()));
-        let cluster = Cluster::form(kind, 3, options);
-        match cluster.and_then(|cluster| keep(&cluster)) {
+    for kind in
+        [Kind::Quorate, Kind::Rnacos].into_iter().filter(|kind| options.includes_system(*kind))
+    {
+        report::progress(&format!("registering {MEMORY_INSTANCES} instances on {}", kind.name()));
+        let cluster = Cluster::start(kind, 3, options);
+        match cluster.and_then(|cluster| measure_memory(&cluster)) {
             Ok(row) => table.row(row),
-            Err(why) => report::skip(kind, &why),
+            Err(error) => report::skip(kind, &error),
         }
     }
     table.print("services: memory of ephemeral instances, on the node with the largest increase");
     Ok(())
 }
 
-fn keep(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
+fn measure_memory(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
     let all = 0..cluster.addresses.len();
     let rss = || all.clone().map(|node| cluster.server(node)?.rss()).collect::<Result<Vec<_>, _>>();
     let before = rss()?;
@@ -373,28 +397,34 @@ fn keep(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
     // Allow time for replication and for freed memory to be returned to the OS.
     std::thread::sleep(Duration::from_secs(3));
     let ours = cluster.kind == Kind::Quorate;
-    let (most, had) = rss()?
+    let (max, initial) = rss()?
         .into_iter()
         .zip(before)
         .max_by_key(|(now, before)| now.saturating_sub(*before))
         .context("no node")?;
     let mib = |bytes: u64| format!("{:.1}", bytes as f64 / f64::from(1 << 20));
-    let each = most.saturating_sub(had) as f64 / KEPT as f64;
-    let each = at_most(each, 0, ours.then_some(KEPT_CEILING));
-    Ok(vec![cluster.kind.name().to_owned(), KEPT.to_string(), mib(had), mib(most), each])
+    let each = max.saturating_sub(initial) as f64 / MEMORY_INSTANCES as f64;
+    let each = at_most(each, 0, ours.then_some(MAX_BYTES_PER_INSTANCE));
+    Ok(vec![
+        cluster.kind.name().to_owned(),
+        MEMORY_INSTANCES.to_string(),
+        mib(initial),
+        mib(max),
+        each,
+    ])
 }
 
 /// Registers every `CLIENTS`-th instance, starting at `first`.
 async fn register_share(address: SocketAddr, first: u64) -> anyhow::Result<()> {
     let mut connection = Connection::new(address);
     connection.open().await?;
-    for key in (first..KEPT).step_by(CLIENTS) {
+    for key in (first..MEMORY_INSTANCES).step_by(CLIENTS) {
         let (service, ip) =
             (key % SERVICES, format!("10.{}.{}.{}", key >> 16, key >> 8 & 255, key & 255));
         let body = format!("serviceName=kept-{service}&ip={ip}&port=8080");
         connection.send(&http::post(address, "/nacos/v1/ns/instance", "", &body)).await?;
-        let (answer, _) = connection.receive().await?;
-        ensure!(answer.status == 200, "registration returned HTTP {}", answer.status);
+        let (response, _) = connection.receive().await?;
+        ensure!(response.status == 200, "registration returned HTTP {}", response.status);
     }
     Ok(())
 }

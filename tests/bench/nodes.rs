@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use crate::cluster::{free_ports, own_address};
+use crate::cluster::{free_ports, node_address};
 use crate::process::Launch;
 
 /// Returns `QUORATE_BIN` if it is set, otherwise the binary that cargo built.
@@ -19,7 +19,7 @@ pub(crate) fn launches(
 ) -> anyhow::Result<(Vec<SocketAddr>, Vec<Launch>)> {
     let mut ports = Vec::new();
     for node in 0..count {
-        ports.push((own_address(node), free_ports(own_address(node), 3)?));
+        ports.push((node_address(node), free_ports(node_address(node), 3)?));
     }
     let at = |node: usize, port: usize| {
         let (address, free) = ports.get(node)?;

@@ -146,7 +146,7 @@ impl Options {
     }
 
     /// Returns whether `--only` selects this workload or table.
-    pub(crate) fn wants_load(&self, name: &str) -> bool {
+    pub(crate) fn includes_workload(&self, name: &str) -> bool {
         self.only.as_deref().is_none_or(|only| name.contains(only))
     }
 
@@ -165,7 +165,7 @@ impl Options {
     }
 
     /// Returns whether `--systems` selects this system. Does not check that its binary exists.
-    pub(crate) fn wants(&self, kind: Kind) -> bool {
+    pub(crate) fn includes_system(&self, kind: Kind) -> bool {
         self.systems.is_empty() || self.systems.contains(&kind)
     }
 }

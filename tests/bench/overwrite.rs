@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, Kind};
 use crate::load::Plan;
 use crate::measure::Window;
 use crate::options::Options;
-use crate::publish::{by_plan, form, settle};
+use crate::publish::{measure_publishes, start_systems, wait_until_idle};
 use crate::report::{self, Table, at_most};
 
 /// Few enough keys that each is written hundreds of times.
@@ -15,18 +15,18 @@ const KEYS: u64 = 1000;
 /// Value sizes in bytes for the first and second half of the run.
 const SIZES: [usize; 2] = [4096, 128];
 /// Target for the maximum write latency, in milliseconds.
-const CEILING: f64 = 250.0;
+const MAX_LATENCY_MS: f64 = 250.0;
 
 /// Runs the load on each system in turn for `seconds` and prints one table.
 pub(crate) fn run(options: &Options, seconds: f64) -> anyhow::Result<()> {
-    let clusters = form(&[Kind::Quorate, Kind::Etcd], 3, options);
+    let clusters = start_systems(&[Kind::Quorate, Kind::Etcd], 3, options);
     let clients = options.clients.iter().copied().max().unwrap_or(1);
     let mut table = Table::new(&[
         "load", "system", "ops/s", "p50 ms", "p99 ms", "p99.9 ms", "max ms", "errors",
     ]);
     let half = Duration::from_secs_f64(seconds.max(1.0) / 2.0);
     for cluster in &clusters {
-        settle(&clusters);
+        wait_until_idle(&clusters);
         for size in SIZES {
             report::progress(&format!("{}, {size} B for {half:?}", cluster.kind.name()));
             let plan = Plan {
@@ -36,9 +36,9 @@ pub(crate) fn run(options: &Options, seconds: f64) -> anyhow::Result<()> {
                 window: half,
                 rate: None,
             };
-            match by_plan(cluster, &plan, KEYS, size) {
+            match measure_publishes(cluster, &plan, KEYS, size) {
                 Ok(window) => table.row(row(cluster, size, &window)),
-                Err(why) => report::skip(cluster.kind, &why),
+                Err(error) => report::skip(cluster.kind, &error),
             }
         }
     }
@@ -48,7 +48,7 @@ pub(crate) fn run(options: &Options, seconds: f64) -> anyhow::Result<()> {
 
 fn row(cluster: &Cluster, size: usize, window: &Window) -> Vec<String> {
     let at = |quantile| window.latencies.value_at_quantile(quantile) as f64 / 1000.0;
-    let ceiling = (cluster.kind == Kind::Quorate).then_some(CEILING);
+    let ceiling = (cluster.kind == Kind::Quorate).then_some(MAX_LATENCY_MS);
     vec![
         format!("{size} B"),
         cluster.kind.name().to_owned(),

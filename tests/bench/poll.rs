@@ -12,7 +12,7 @@ use crate::measure::{median, micros};
 use crate::options::Options;
 use crate::report::{self, Table, at_most};
 use crate::wait;
-use crate::waiters::{Ask, Waiters};
+use crate::waiters::{PollTarget, Waiters};
 
 /// File descriptors reserved for uses other than long polls.
 const DESCRIPTOR_MARGIN: usize = 2000;
@@ -21,26 +21,26 @@ const SETTLE: Duration = Duration::from_secs(2);
 /// Number of publishes per set of waiters.
 const PUBLISHES: u64 = 3;
 /// Timeout for sending all long polls, and for receiving all responses.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-const RSS_CEILING_KIB: f64 = 10.0;
-const IDLE_CEILING_CORES: f64 = 0.05;
-const CPU_CEILING: f64 = 0.02;
-const TIME_RATIO_CEILING: f64 = 0.5;
+const MAX_RSS_KIB: f64 = 10.0;
+const MAX_IDLE_CORES: f64 = 0.05;
+const MAX_CPU_PER_1000: f64 = 0.02;
+const MAX_TIME_RATIO: f64 = 0.5;
 
 /// Runs the idle and fan-out measurements for each system.
 pub(crate) fn run(options: &Options, open_files: usize) -> anyhow::Result<()> {
-    let most = open_files.saturating_sub(DESCRIPTOR_MARGIN);
-    let polls = options.polls.unwrap_or(most).min(most);
-    hold_table(polls, options)?;
-    fan_out_table(options.waiters.min(most), options)
+    let max_polls = open_files.saturating_sub(DESCRIPTOR_MARGIN);
+    let polls = options.polls.unwrap_or(max_polls).min(max_polls);
+    idle_polls_table(polls, options)?;
+    fan_out_table(options.waiters.min(max_polls), options)
 }
 
-fn wanted(options: &Options) -> impl Iterator<Item = Kind> {
-    [Kind::Quorate, Kind::Rnacos].into_iter().filter(|kind| options.wants(*kind))
+fn selected_systems(options: &Options) -> impl Iterator<Item = Kind> {
+    [Kind::Quorate, Kind::Rnacos].into_iter().filter(|kind| options.includes_system(*kind))
 }
 
-fn hold_table(polls: usize, options: &Options) -> anyhow::Result<()> {
+fn idle_polls_table(polls: usize, options: &Options) -> anyhow::Result<()> {
     let mut table = Table::new(&[
         "system",
         "polls",
@@ -50,11 +50,11 @@ fn hold_table(polls: usize, options: &Options) -> anyhow::Result<()> {
         "idle cores before",
         "idle cores held",
     ]);
-    for kind in wanted(options) {
-        let cluster = Cluster::form(kind, 3, options);
-        match cluster.and_then(|cluster| hold(&cluster, polls, options)) {
+    for kind in selected_systems(options) {
+        let cluster = Cluster::start(kind, 3, options);
+        match cluster.and_then(|cluster| measure_idle_polls(&cluster, polls, options)) {
             Ok(row) => table.row(row),
-            Err(why) => report::skip(kind, &why),
+            Err(error) => report::skip(kind, &error),
         }
     }
     table.print(
@@ -63,25 +63,29 @@ fn hold_table(polls: usize, options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn hold(cluster: &Cluster, polls: usize, options: &Options) -> anyhow::Result<Vec<String>> {
+fn measure_idle_polls(
+    cluster: &Cluster,
+    polls: usize,
+    options: &Options,
+) -> anyhow::Result<Vec<String>> {
     report::progress(&format!("holding {polls} polls on {}", cluster.kind.name()));
     let server = cluster.server(0)?;
     let busy = |length: Duration| -> anyhow::Result<f64> {
         let before = server.cpu()?;
-        let begun = Instant::now();
+        let started = Instant::now();
         std::thread::sleep(length);
-        Ok((server.cpu()? - before).as_secs_f64() / begun.elapsed().as_secs_f64())
+        Ok((server.cpu()? - before).as_secs_f64() / started.elapsed().as_secs_f64())
     };
-    let alone = busy(options.idle().min(Duration::from_secs(5)))?;
+    let idle_before = busy(options.idle().min(Duration::from_secs(5)))?;
     let before = server.rss()?;
-    let ask = Ask::OwnAbsentKey(cluster.address(0)?);
-    let waiters = Waiters::open(ask, polls, options.threads)?;
-    waiters.arm(0, PATIENCE)?;
+    let target = PollTarget::OwnAbsentKey(cluster.address(0)?);
+    let waiters = Waiters::open(target, polls, options.threads)?;
+    waiters.arm(0, TIMEOUT)?;
     std::thread::sleep(SETTLE);
     let held = server.rss()?;
     let idle = busy(options.idle())?;
     // The results are valid only if every long poll stayed open.
-    let lost = waiters.answered();
+    let lost = waiters.responses();
     anyhow::ensure!(lost == 0 && waiters.failed() == 0, "{lost} of {polls} polls were not held");
     let ours = cluster.kind == Kind::Quorate;
     let per_poll = held.saturating_sub(before) as f64 / polls as f64 / 1024.0;
@@ -91,9 +95,9 @@ fn hold(cluster: &Cluster, polls: usize, options: &Options) -> anyhow::Result<Ve
         polls.to_string(),
         mib(before),
         mib(held),
-        at_most(per_poll, 2, ours.then_some(RSS_CEILING_KIB)),
-        format!("{alone:.3}"),
-        at_most(idle, 3, ours.then_some(IDLE_CEILING_CORES)),
+        at_most(per_poll, 2, ours.then_some(MAX_RSS_KIB)),
+        format!("{idle_before:.3}"),
+        at_most(idle, 3, ours.then_some(MAX_IDLE_CORES)),
     ])
 }
 
@@ -110,14 +114,14 @@ struct FanOut {
 fn fan_out_table(waiters: usize, options: &Options) -> anyhow::Result<()> {
     let mut results: Vec<(Kind, Vec<FanOut>)> = Vec::new();
     let mut clusters = Vec::new();
-    let bare = [Kind::Echo, Kind::Sends].into_iter().filter(|kind| options.wants(*kind));
-    for kind in wanted(options).chain(bare) {
-        match Cluster::form(kind, if kind.is_bare() { 1 } else { 3 }, options) {
+    let bare = [Kind::Echo, Kind::Sends].into_iter().filter(|kind| options.includes_system(*kind));
+    for kind in selected_systems(options).chain(bare) {
+        match Cluster::start(kind, if kind.is_builtin_baseline() { 1 } else { 3 }, options) {
             Ok(cluster) => {
                 clusters.push(cluster);
                 results.push((kind, Vec::new()));
             }
-            Err(why) => report::skip(kind, &why),
+            Err(error) => report::skip(kind, &error),
         }
     }
     for round in 0..options.rounds as u64 {
@@ -125,7 +129,7 @@ fn fan_out_table(waiters: usize, options: &Options) -> anyhow::Result<()> {
             report::progress(&format!("waking {waiters} waiters on {}", cluster.kind.name()));
             match fan_out(cluster, waiters, round * (PUBLISHES + 1), options) {
                 Ok(more) => runs.extend(more),
-                Err(why) => report::skip(cluster.kind, &why),
+                Err(error) => report::skip(cluster.kind, &error),
             }
         }
     }
@@ -133,15 +137,15 @@ fn fan_out_table(waiters: usize, options: &Options) -> anyhow::Result<()> {
     let medians: Vec<(Kind, f64, f64, f64)> = results
         .iter()
         .map(|(kind, runs)| {
-            let of = |pick: fn(&FanOut) -> Duration| {
-                median(runs.iter().map(|run| micros(pick(run)) as f64 / 1000.0))
+            let of = |field: fn(&FanOut) -> Duration| {
+                median(runs.iter().map(|run| micros(field(run)) as f64 / 1000.0))
             };
-            let answers = waiters as f64 / 1000.0;
-            let cpu_per_1000 = of(|run| run.cpu) / 1000.0 / answers;
+            let thousands = waiters as f64 / 1000.0;
+            let cpu_per_1000 = of(|run| run.cpu) / 1000.0 / thousands;
             (*kind, of(|run| run.acknowledged), of(|run| run.last), cpu_per_1000)
         })
         .collect();
-    let of = |wanted| medians.iter().find(|(kind, ..)| *kind == wanted);
+    let of = |system| medians.iter().find(|(kind, ..)| *kind == system);
     let (theirs, bare) = (of(Kind::Rnacos), of(Kind::Echo));
     let mut table = Table::new(&[
         "system",
@@ -163,14 +167,14 @@ fn fan_out_table(waiters: usize, options: &Options) -> anyhow::Result<()> {
             });
             texts.unwrap_or_default()
         };
-        let [time, spent] = part(theirs, Some(TIME_RATIO_CEILING));
+        let [time, spent] = part(theirs, Some(MAX_TIME_RATIO));
         let [bare_time, bare_spent] = part(bare, None);
         table.row(vec![
             kind.name().to_owned(),
             waiters.to_string(),
             format!("{acknowledged:.2}"),
             format!("{last:.1}"),
-            at_most(*cpu, 4, ours.then_some(CPU_CEILING)),
+            at_most(*cpu, 4, ours.then_some(MAX_CPU_PER_1000)),
             time,
             spent,
             bare_time,
@@ -192,29 +196,34 @@ fn fan_out(
     let address = cluster.address(0)?;
     let server = cluster.server(0)?;
     anyhow::ensure!(
-        control::publish(address, Ask::SHARED_KEY, &Ask::shared_content(first)),
+        control::publish(address, PollTarget::SHARED_KEY, &PollTarget::shared_content(first)),
         "the first content was not acknowledged"
     );
-    let waiters = Waiters::open(Ask::SharedKey { address, first }, count, options.threads)?;
+    let waiters = Waiters::open(PollTarget::SharedKey { address, first }, count, options.threads)?;
     let mut runs = Vec::new();
     for round in 0..PUBLISHES {
-        waiters.arm(round, PATIENCE)?;
+        waiters.arm(round, TIMEOUT)?;
         std::thread::sleep(SETTLE);
         let expected = (round + 1) * count as u64;
-        anyhow::ensure!(waiters.answered() == expected - count as u64, "polls were not held");
-        let content = Ask::shared_content(first + round + 1);
-        let request = http::publish(address, Ask::SHARED_KEY, &content);
+        anyhow::ensure!(waiters.responses() == expected - count as u64, "polls were not held");
+        let content = PollTarget::shared_content(first + round + 1);
+        let request = http::publish(address, PollTarget::SHARED_KEY, &content);
         let before = server.cpu()?;
-        let begun = Instant::now();
-        let answer = control::exchange(address, &request, PATIENCE)?;
-        let acknowledged = begun.elapsed();
-        anyhow::ensure!(answer == (200, "true".to_owned()), "publish returned HTTP {}", answer.0);
-        wait::until("the last response", PATIENCE, || {
-            Ok((waiters.answered() + waiters.failed() >= expected).then_some(()))
+        let started = Instant::now();
+        let response = control::exchange(address, &request, TIMEOUT)?;
+        let acknowledged = started.elapsed();
+        anyhow::ensure!(
+            response == (200, "true".to_owned()),
+            "publish returned HTTP {}",
+            response.0
+        );
+        wait::until("the last response", TIMEOUT, || {
+            Ok((waiters.responses() + waiters.failed() >= expected).then_some(()))
         })?;
         anyhow::ensure!(waiters.failed() == 0, "{} polls failed", waiters.failed());
         let cpu = server.cpu()? - before;
-        let last = waiters.last_answer().context("no response was received")?.duration_since(begun);
+        let last =
+            waiters.last_response().context("no response was received")?.duration_since(started);
         runs.push(FanOut { acknowledged, last, cpu });
     }
     Ok(runs)

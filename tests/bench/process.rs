@@ -23,15 +23,15 @@ pub(crate) struct Launch {
 
 impl Launch {
     /// Wraps the command in `taskset` to pin it to these CPUs.
-    pub(crate) fn on(self, processors: &str) -> Self {
-        let before = ["-c".into(), processors.into(), self.program];
+    pub(crate) fn pinned_to(self, cpus: &str) -> Self {
+        let before = ["-c".into(), cpus.into(), self.program];
         let arguments = before.into_iter().chain(self.arguments).collect();
         Self { program: "taskset".into(), arguments, ..self }
     }
 
     fn log_file(&self) -> anyhow::Result<File> {
-        let mut how = OpenOptions::new();
-        how.create(true).append(true).open(&self.log).context("log file of a server")
+        let mut open_options = OpenOptions::new();
+        open_options.create(true).append(true).open(&self.log).context("log file of a server")
     }
 }
 
@@ -61,7 +61,7 @@ impl Server {
     }
 
     /// Returns the exit status if the server has exited.
-    pub(crate) fn ended(&mut self) -> anyhow::Result<Option<ExitStatus>> {
+    pub(crate) fn exit_status(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }
 
@@ -92,7 +92,7 @@ impl Server {
         rustix::process::kill_process(pid, Signal::TERM)?;
         let deadline = Instant::now() + Duration::from_secs(20);
         while Instant::now() < deadline {
-            if self.ended()?.is_some() {
+            if self.exit_status()?.is_some() {
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(5));
@@ -132,7 +132,7 @@ pub(crate) fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
 }
 
 /// Splits the CPUs into two ranges in `taskset` syntax.
-pub(crate) fn halves() -> anyhow::Result<[String; 2]> {
+pub(crate) fn split_cpus() -> anyhow::Result<[String; 2]> {
     let count = std::thread::available_parallelism()?.get();
     ensure!(count > 1, "--apart requires at least two CPUs");
     let half = count / 2;
@@ -140,9 +140,9 @@ pub(crate) fn halves() -> anyhow::Result<[String; 2]> {
 }
 
 /// Pins this process and its future threads to these CPUs.
-pub(crate) fn stay_on(processors: &str) -> anyhow::Result<()> {
+pub(crate) fn pin_to_cpus(cpus: &str) -> anyhow::Result<()> {
     let me = std::process::id().to_string();
-    let done = Command::new("taskset").args(["-c", "-p", processors, &me]).output()?;
+    let done = Command::new("taskset").args(["-c", "-p", cpus, &me]).output()?;
     ensure!(done.status.success(), "taskset: {}", String::from_utf8_lossy(&done.stderr));
     Ok(())
 }
@@ -152,5 +152,5 @@ pub(crate) fn raise_open_files() -> anyhow::Result<usize> {
     let limit = rustix::process::getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
     rustix::process::setrlimit(Resource::Nofile, raised).context("raising the open-file limit")?;
-    Ok(limit.maximum.map_or(1 << 20, |most| usize::try_from(most).unwrap_or(usize::MAX)))
+    Ok(limit.maximum.map_or(1 << 20, |max| usize::try_from(max).unwrap_or(usize::MAX)))
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use crate::cluster::{Cluster, Kind};
 use crate::etcd::PutFleet;
-use crate::fleet::{HttpFleet, Work};
+use crate::fleet::{HttpFleet, Workload};
 use crate::load::{self, Plan};
-use crate::measure::{Figures, Window, median_figures};
+use crate::measure::{Stats, Window, median_stats};
 use crate::options::Options;
 use crate::overwrite;
 use crate::report::{self, LOAD_HEADER, Table, load_row};
@@ -15,11 +15,11 @@ use crate::report::{self, LOAD_HEADER, Table, load_row};
 const OPEN_LOOP_CLIENTS: usize = 64;
 /// Interval for checking that all systems are idle before a window. One of them takes seconds to
 /// remove the instances of disconnected clients.
-const SETTLE: Duration = Duration::from_millis(500);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Total CPU usage, in cores, below which the systems count as idle.
-const REST: f64 = 0.1;
+const MAX_IDLE_CORES: f64 = 0.1;
 /// Maximum number of idle checks before continuing anyway.
-const LOOKS: usize = 40;
+const MAX_IDLE_CHECKS: usize = 40;
 
 /// One workload. It produces one table row per system.
 struct Load {
@@ -38,16 +38,16 @@ impl Load {
 
     /// Returns the target throughput ratio to a baseline. Targets exist only for 128-byte values.
     fn floor(&self, baseline: Kind) -> Option<f64> {
-        let of = |etcd, rnacos| match baseline {
+        let target = |etcd, rnacos| match baseline {
             Kind::Etcd => Some(etcd),
             Kind::Rnacos => Some(rnacos),
             Kind::Quorate | Kind::Nacos | Kind::Echo | Kind::Sends => None,
         };
         match (self.size, self.clients, self.rate) {
-            (128, 1, None) => of(0.8, 0.6),
-            (128, 16, None) => of(1.2, 1.5),
-            (128, 64, None) => of(1.4, 2.0),
-            (128, 256, None) => of(1.4, 4.0),
+            (128, 1, None) => target(0.8, 0.6),
+            (128, 16, None) => target(1.2, 1.5),
+            (128, 64, None) => target(1.4, 2.0),
+            (128, 256, None) => target(1.4, 4.0),
             _ => None,
         }
     }
@@ -58,11 +58,12 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     if let Some(seconds) = options.overwrite {
         return overwrite::run(options, seconds);
     }
-    let mut clusters = form(&[Kind::Quorate, Kind::Etcd, Kind::Rnacos], 3, options);
+    let mut clusters = start_systems(&[Kind::Quorate, Kind::Etcd, Kind::Rnacos], 3, options);
     let mut table = Table::new(&LOAD_HEADER);
     for load in loads(options) {
         report::progress(&format!("publish, {}", load.name()));
-        let medians = by_turns(&mut clusters, options, |cluster| measure(cluster, &load, options));
+        let medians =
+            measure_in_turn(&mut clusters, options, |cluster| measure(cluster, &load, options));
         add_rows(&mut table, &load.name(), load.rate, &medians, |kind| load.floor(kind));
     }
     table.print("publish: three nodes, clients spread over all of them");
@@ -71,51 +72,51 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 
 /// Measures each system once per round and returns the medians. A failed window is reported and
 /// skipped.
-pub(crate) fn by_turns(
+pub(crate) fn measure_in_turn(
     clusters: &mut [Cluster],
     options: &Options,
     measure: impl Fn(&Cluster) -> anyhow::Result<Window>,
-) -> Vec<(Kind, Figures)> {
-    let mut results: Vec<Vec<Figures>> = vec![Vec::new(); clusters.len()];
+) -> Vec<(Kind, Stats)> {
+    let mut results: Vec<Vec<Stats>> = vec![Vec::new(); clusters.len()];
     for _ in 0..options.rounds {
-        for (at, figures) in results.iter_mut().enumerate() {
-            settle(clusters);
+        for (at, stats) in results.iter_mut().enumerate() {
+            wait_until_idle(clusters);
             let Some(cluster) = clusters.get_mut(at) else { continue };
-            match cluster.all_alive().and_then(|()| measure(cluster)) {
-                Ok(window) => figures.push(window.figures()),
-                Err(why) => report::skip(cluster.kind, &why),
+            match cluster.check_alive().and_then(|()| measure(cluster)) {
+                Ok(window) => stats.push(window.stats()),
+                Err(error) => report::skip(cluster.kind, &error),
             }
         }
     }
-    let of_each = clusters.iter().zip(&results).filter(|(_, figures)| !figures.is_empty());
-    of_each.map(|(cluster, figures)| (cluster.kind, median_figures(figures))).collect()
+    let measured = clusters.iter().zip(&results).filter(|(_, stats)| !stats.is_empty());
+    measured.map(|(cluster, stats)| (cluster.kind, median_stats(stats))).collect()
 }
 
 /// Waits until all systems are idle.
-pub(crate) fn settle(clusters: &[Cluster]) {
+pub(crate) fn wait_until_idle(clusters: &[Cluster]) {
     let cpu = || -> f64 {
-        let spent = clusters.iter().filter_map(|cluster| cluster.spent().ok());
-        spent.map(|spent| spent.cpu.as_secs_f64()).sum()
+        let usage = clusters.iter().filter_map(|cluster| cluster.resource_usage().ok());
+        usage.map(|usage| usage.cpu.as_secs_f64()).sum()
     };
-    for _ in 0..LOOKS {
+    for _ in 0..MAX_IDLE_CHECKS {
         let before = cpu();
-        std::thread::sleep(SETTLE);
-        if cpu() - before < REST * SETTLE.as_secs_f64() {
+        std::thread::sleep(IDLE_CHECK_INTERVAL);
+        if cpu() - before < MAX_IDLE_CORES * IDLE_CHECK_INTERVAL.as_secs_f64() {
             return;
         }
     }
 }
 
 /// Starts the selected systems. Any that fail to start are reported and skipped.
-pub(crate) fn form(kinds: &[Kind], nodes: usize, options: &Options) -> Vec<Cluster> {
+pub(crate) fn start_systems(kinds: &[Kind], nodes: usize, options: &Options) -> Vec<Cluster> {
     let mut clusters = Vec::new();
     for kind in kinds {
-        if !options.wants(*kind) {
+        if !options.includes_system(*kind) {
             continue;
         }
-        match Cluster::form(*kind, nodes, options) {
+        match Cluster::start(*kind, nodes, options) {
             Ok(cluster) => clusters.push(cluster),
-            Err(why) => report::skip(*kind, &why),
+            Err(error) => report::skip(*kind, &error),
         }
     }
     clusters
@@ -127,17 +128,17 @@ pub(crate) fn add_rows(
     table: &mut Table,
     load: &str,
     rate: Option<u32>,
-    medians: &[(Kind, Figures)],
+    medians: &[(Kind, Stats)],
     floor: impl Fn(Kind) -> Option<f64>,
 ) {
     let ours = medians.iter().find(|(kind, _)| *kind == Kind::Quorate).map(|(_, own)| own);
-    for (kind, figures) in medians {
-        let standing = match ours.filter(|_| *kind != Kind::Quorate) {
+    for (kind, stats) in medians {
+        let comparison = match ours.filter(|_| *kind != Kind::Quorate) {
             None => String::new(),
-            Some(own) if rate.is_some() => format!("p99 {:.2}x", own.p99_ms / figures.p99_ms),
-            Some(own) => report::ratio(own.rate / figures.rate, floor(*kind)),
+            Some(own) if rate.is_some() => format!("p99 {:.2}x", own.p99_ms / stats.p99_ms),
+            Some(own) => report::ratio(own.rate / stats.rate, floor(*kind)),
         };
-        table.row(load_row(load, *kind, figures, standing));
+        table.row(load_row(load, *kind, stats, comparison));
     }
 }
 
@@ -157,24 +158,24 @@ fn loads(options: &Options) -> Vec<Load> {
 
 fn measure(cluster: &Cluster, load: &Load, options: &Options) -> anyhow::Result<Window> {
     let plan = options.plan(load.clients, load.rate);
-    by_plan(cluster, &plan, options.keys, load.size)
+    measure_publishes(cluster, &plan, options.keys, load.size)
 }
 
 /// Publishes values of one size.
-pub(crate) fn by_plan(
+pub(crate) fn measure_publishes(
     cluster: &Cluster,
     plan: &Plan,
     keys: u64,
     size: usize,
 ) -> anyhow::Result<Window> {
     let nodes = cluster.addresses.clone();
-    let spent = || cluster.spent();
+    let usage = || cluster.resource_usage();
     if cluster.kind == Kind::Etcd {
-        return load::run(plan, &PutFleet { members: nodes, keys, size }, spent);
+        return load::run(plan, &PutFleet { members: nodes, keys, size }, usage);
     }
     load::run(
         plan,
-        &HttpFleet { nodes, keys, work: Work::Publish(size), token: String::new() },
-        spent,
+        &HttpFleet { nodes, keys, workload: Workload::Publish(size), token: String::new() },
+        usage,
     )
 }

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::cluster::Kind;
-use crate::measure::Figures;
+use crate::measure::Stats;
 use crate::options::Options;
 use crate::{etcd, nodes, rnacos};
 
@@ -60,21 +60,21 @@ pub(crate) const LOAD_HEADER: [&str; 11] = [
     "quorate vs this",
 ];
 
-/// Returns one system's row. `standing` compares Quorate with it, and is empty in Quorate's own
+/// Returns one system's row. `comparison` compares Quorate with it, and is empty in Quorate's own
 /// row.
-pub(crate) fn load_row(load: &str, kind: Kind, figures: &Figures, standing: String) -> Vec<String> {
+pub(crate) fn load_row(load: &str, kind: Kind, stats: &Stats, comparison: String) -> Vec<String> {
     vec![
         load.to_owned(),
         kind.name().to_owned(),
-        format!("{:.0}", figures.rate),
-        format!("{:.2}", figures.p50_ms),
-        format!("{:.2}", figures.p99_ms),
-        format!("{:.1}", figures.max_ms),
-        format!("{:.4}", figures.cpu_per_1000),
-        figures.fsyncs_per_1000.map_or_else(|| "-".to_owned(), |count| format!("{count:.1}")),
-        format!("{:.1}", figures.rss_mib),
-        format!("{:.0}", figures.errors),
-        standing,
+        format!("{:.0}", stats.rate),
+        format!("{:.2}", stats.p50_ms),
+        format!("{:.2}", stats.p99_ms),
+        format!("{:.1}", stats.max_ms),
+        format!("{:.4}", stats.cpu_per_1000),
+        stats.fsyncs_per_1000.map_or_else(|| "-".to_owned(), |count| format!("{count:.1}")),
+        format!("{:.1}", stats.rss_mib),
+        format!("{:.0}", stats.errors),
+        comparison,
     ]
 }
 
@@ -97,17 +97,17 @@ pub(crate) fn at_most(value: f64, digits: usize, ceiling: Option<f64>) -> String
 }
 
 /// Reports that a system is skipped, and why.
-pub(crate) fn skip(kind: Kind, why: &anyhow::Error) {
-    println!("SKIP {}: {why:#}", kind.name());
+pub(crate) fn skip(kind: Kind, error: &anyhow::Error) {
+    println!("SKIP {}: {error:#}", kind.name());
 }
 
 /// Prints a progress line.
-pub(crate) fn progress(what: &str) {
-    println!("... {what}");
+pub(crate) fn progress(message: &str) {
+    println!("... {message}");
 }
 
 /// Prints a description of the machine and the version of each system.
-pub(crate) fn machine(options: &Options, open_files: usize) {
+pub(crate) fn print_environment(options: &Options, open_files: usize) {
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     println!("{cores} cores, Linux {}, {open_files} open files", kernel.trim());
@@ -125,7 +125,7 @@ pub(crate) fn machine(options: &Options, open_files: usize) {
         (Kind::Rnacos, rnacos),
     ];
     for (kind, program) in programs {
-        let Some(program) = program.filter(|_| options.wants(kind)) else { continue };
+        let Some(program) = program.filter(|_| options.includes_system(kind)) else { continue };
         let output = Command::new(&program).arg("--version").output();
         let text = output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
         let text = text.unwrap_or_else(|error| error.to_string());

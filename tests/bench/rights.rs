@@ -12,40 +12,40 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Kind};
 use crate::control::exchange;
-use crate::fleet::{HttpFleet, Work};
-use crate::grpc::Calls;
+use crate::fleet::{HttpFleet, Workload};
+use crate::grpc::GrpcFleet;
 use crate::load::{self, Plan};
-use crate::measure::{median, median_bounds};
+use crate::measure::{median, median_confidence_interval};
 use crate::options::Options;
-use crate::publish::settle;
+use crate::publish::wait_until_idle;
 use crate::report::{self, Table};
 use crate::{decision, echo, get, http, nodes};
 
 /// Number of connections, each with one request in flight.
 const CLIENTS: usize = 64;
 /// Target throughput, as a fraction of the throughput without authorization.
-const FLOOR: f64 = 0.97;
+const MIN_THROUGHPUT_RATIO: f64 = 0.97;
 const WINDOW: Duration = Duration::from_millis(150);
 const WARM_UP: Duration = Duration::from_millis(20);
 /// Number of trials for each of `--rounds`.
-const TURNS: usize = 30;
+const TRIALS_PER_ROUND: usize = 30;
 const PASSWORD: &str = "of the benchmark";
 /// Size of the large data set: users, roles, and permissions per role.
 const USERS: usize = 10_000;
 const ROLES: usize = 1000;
 const PERMISSIONS: usize = 100;
 /// Number of users or roles per import request.
-const AT_ONCE: usize = 500;
+const IMPORT_BATCH_SIZE: usize = 500;
 /// A placeholder bcrypt hash. These users never log in.
 const HASH: &str = "$2a$10$7EqJtq98hPqEX7fNZaFWoOhi5uJcGqGkQhUYgkVjaZQNiWf4dkW1W";
 
 /// Reads per second in the three windows of one trial.
-struct Turn {
+struct Trial {
     enforced: f64,
     /// The same requests under `off`.
     off: f64,
     /// Under `off` and without a token, which also makes the requests smaller.
-    bare: f64,
+    anonymous: f64,
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
@@ -58,101 +58,106 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         "vs off, no token",
         "95% CI",
     ]);
-    for (name, is_crowded) in [("1 permission", false), ("100 000 permissions", true)] {
-        let cluster = Cluster::form(Kind::Quorate, 1, options)?;
+    for (name, is_large) in [("1 permission", false), ("100 000 permissions", true)] {
+        let cluster = Cluster::start(Kind::Quorate, 1, options)?;
         get::fill(&cluster, 0..options.keys, echo::BODY_BYTES)?;
-        if is_crowded {
+        if is_large {
             report::progress(&format!("{USERS} users, {ROLES} roles"));
-            crowd(&cluster)?;
+            import_large_policy(&cluster)?;
         }
-        let token = guard(&cluster)?;
-        settle(std::slice::from_ref(&cluster));
-        for dialect in ["HTTP", "gRPC"] {
-            let load = format!("{dialect}, {name}");
-            if options.wants_load(&load) {
+        let token = enforce_and_log_in(&cluster)?;
+        wait_until_idle(std::slice::from_ref(&cluster));
+        for protocol in ["HTTP", "gRPC"] {
+            let load = format!("{protocol}, {name}");
+            if options.includes_workload(&load) {
                 report::progress(&load);
-                table.row(row(load, &turns(&cluster, dialect, &token, options)?));
+                table.row(row(load, &run_trials(&cluster, protocol, &token, options)?));
             }
         }
     }
     table.print(&format!(
         "get under enforce: 128 B from a single node, {CLIENTS} clients, medians of {} trials \
          with windows of {WINDOW:?}",
-        options.rounds * TURNS
+        options.rounds * TRIALS_PER_ROUND
     ));
     Ok(())
 }
 
-fn row(load: String, turns: &[Turn]) -> Vec<String> {
-    let beside = |baseline: fn(&Turn) -> f64, floor| {
-        let ratios = || turns.iter().map(|turn| turn.enforced / baseline(turn));
-        let (low, high) = median_bounds(ratios());
+fn row(load: String, trials: &[Trial]) -> Vec<String> {
+    let compare_with = |baseline: fn(&Trial) -> f64, floor| {
+        let ratios = || trials.iter().map(|trial| trial.enforced / baseline(trial));
+        let (low, high) = median_confidence_interval(ratios());
         [report::ratio(median(ratios()), floor), format!("{low:.3} to {high:.3}")]
     };
-    let rate = format!("{:.0}", median(turns.iter().map(|turn| turn.enforced)));
-    [[load, rate], beside(|turn| turn.off, Some(FLOOR)), beside(|turn| turn.bare, Some(FLOOR))]
-        .concat()
+    let rate = format!("{:.0}", median(trials.iter().map(|trial| trial.enforced)));
+    [
+        [load, rate],
+        compare_with(|trial| trial.off, Some(MIN_THROUGHPUT_RATIO)),
+        compare_with(|trial| trial.anonymous, Some(MIN_THROUGHPUT_RATIO)),
+    ]
+    .concat()
 }
 
-fn turns(
+fn run_trials(
     cluster: &Cluster,
-    dialect: &str,
+    protocol: &str,
     token: &str,
     options: &Options,
-) -> anyhow::Result<Vec<Turn>> {
-    let turn = |number: usize| {
-        let mut turn = Turn { enforced: 0.0, off: 0.0, bare: 0.0 };
+) -> anyhow::Result<Vec<Trial>> {
+    let trial = |number: usize| {
+        let mut trial = Trial { enforced: 0.0, off: 0.0, anonymous: 0.0 };
         let mut windows = [
-            (&mut turn.off, &["off"][..], token),
-            (&mut turn.enforced, &["enforce", "--anyway"], token),
-            (&mut turn.bare, &["off"], ""),
+            (&mut trial.off, &["off"][..], token),
+            (&mut trial.enforced, &["enforce", "--anyway"], token),
+            (&mut trial.anonymous, &["off"], ""),
         ];
         // Rotate the order so that each window takes each position equally often.
         windows.rotate_left(number % 3);
         for (found, mode, token) in windows {
             // A mode change causes work on the node, so force one before every window, including
             // consecutive `off` windows.
-            administer(cluster, "auth", &["observe"])?;
-            administer(cluster, "auth", mode)?;
-            *found = rate(cluster, dialect, token, options)?;
+            run_cli(cluster, "auth", &["observe"])?;
+            run_cli(cluster, "auth", mode)?;
+            *found = rate(cluster, protocol, token, options)?;
         }
-        Ok(turn)
+        Ok(trial)
     };
-    (0..options.rounds * TURNS).map(turn).collect()
+    (0..options.rounds * TRIALS_PER_ROUND).map(trial).collect()
 }
 
 /// Returns the reads per second in one window.
-fn rate(cluster: &Cluster, dialect: &str, token: &str, options: &Options) -> anyhow::Result<f64> {
+fn rate(cluster: &Cluster, protocol: &str, token: &str, options: &Options) -> anyhow::Result<f64> {
     let plan = Plan { warm_up: WARM_UP, window: WINDOW, ..options.plan(CLIENTS, None) };
-    let (keys, work, token) = (options.keys, Work::Get(echo::BODY_BYTES), token.to_owned());
-    let window = if dialect == "gRPC" {
-        let calls = Calls { nodes: vec![cluster.grpc_address(0)?], keys, work, token };
-        load::run(&plan, &calls, || cluster.spent())?
+    let (keys, work, token) = (options.keys, Workload::Get(echo::BODY_BYTES), token.to_owned());
+    let window = if protocol == "gRPC" {
+        let fleet =
+            GrpcFleet { nodes: vec![cluster.grpc_address(0)?], keys, workload: work, token };
+        load::run(&plan, &fleet, || cluster.resource_usage())?
     } else {
-        let fleet = HttpFleet { nodes: vec![cluster.address(0)?], keys, work, token };
-        load::run(&plan, &fleet, || cluster.spent())?
+        let fleet = HttpFleet { nodes: vec![cluster.address(0)?], keys, workload: work, token };
+        load::run(&plan, &fleet, || cluster.resource_usage())?
     };
-    ensure!(window.errors == 0, "{} reads over {dialect} failed", window.errors);
-    Ok(window.figures().rate)
+    ensure!(window.errors == 0, "{} reads over {protocol} failed", window.errors);
+    Ok(window.stats().rate)
 }
 
 /// Runs a CLI command with the node's operator key.
-fn administer(cluster: &Cluster, group: &str, words: &[&str]) -> anyhow::Result<()> {
+fn run_cli(cluster: &Cluster, group: &str, args: &[&str]) -> anyhow::Result<()> {
     let mut command = Command::new(nodes::program());
     command.args([group, "--server", &format!("http://{}", cluster.address(0)?), "--data-dir"]);
-    let output = command.arg(cluster.data_dir(0)).args(words).output()?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "quorate {group} {words:?}: {said}");
+    let output = command.arg(cluster.data_dir(0)).args(args).output()?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "quorate {group} {args:?}: {stderr}");
     Ok(())
 }
 
 /// Imports many users, roles and permissions that are unrelated to the benchmark's user.
-fn crowd(cluster: &Cluster) -> anyhow::Result<()> {
+fn import_large_policy(cluster: &Cluster) -> anyhow::Result<()> {
     let address = cluster.address(0)?;
     let key = std::fs::read_to_string(cluster.data_dir(0).join("operator.key"))?;
     let header = format!("Authorization: Bearer {}\r\n", key.trim());
     let send = |all: Vec<Value>, kind: &str| -> anyhow::Result<()> {
-        for some in all.chunks(AT_ONCE) {
+        for some in all.chunks(IMPORT_BATCH_SIZE) {
             let body = json!({"import": {kind: some}}).to_string();
             let request = http::post(address, "/quorate/v1/access", &header, &body);
             let (status, text) = exchange(address, &request, Duration::from_secs(60))?;
@@ -175,11 +180,11 @@ fn crowd(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 /// Enforces authorization and returns the access token of a user with read permission.
-fn guard(cluster: &Cluster) -> anyhow::Result<String> {
+fn enforce_and_log_in(cluster: &Cluster) -> anyhow::Result<String> {
     let address = cluster.address(0)?;
     let file = cluster.data_dir(0).join("password-of-the-benchmark");
     std::fs::write(&file, PASSWORD)?;
-    let run = |group, words: &[&str]| administer(cluster, group, words);
+    let run = |group, args: &[&str]| run_cli(cluster, group, args);
     let path = file.to_str().context("the password file path is not UTF-8")?;
     run("user", &["add", "keeper", "--admin", "--generate"])?;
     run("user", &["add", "bench", "--password-file", path])?;

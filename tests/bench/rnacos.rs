@@ -23,7 +23,7 @@ pub(crate) fn launches(
     // r-nacos listens on all addresses, so each port must be free on all of them.
     let ports = free_ports(Ipv4Addr::UNSPECIFIED, 2 * count)?;
     let (http_ports, grpc_ports) = ports.split_at_checked(count).context("two ports a node")?;
-    let founder = format!("127.0.0.1:{}", grpc_ports.first().context("no node")?);
+    let bootstrap_address = format!("127.0.0.1:{}", grpc_ports.first().context("no node")?);
     let mut addresses = Vec::new();
     let mut launches = Vec::new();
     for (index, (http, grpc)) in http_ports.iter().zip(grpc_ports).enumerate() {
@@ -41,7 +41,7 @@ pub(crate) fn launches(
         if index == 0 {
             environment.push(("RNACOS_RAFT_AUTO_INIT", "true".to_owned()));
         } else {
-            environment.push(("RNACOS_RAFT_JOIN_ADDR", founder.clone()));
+            environment.push(("RNACOS_RAFT_JOIN_ADDR", bootstrap_address.clone()));
         }
         addresses.push(SocketAddr::from((Ipv4Addr::LOCALHOST, *http)));
         launches.push(Launch {

@@ -18,7 +18,7 @@ const PUBLISHED: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ntrue";
 /// Each connection has a thread, which sleeps while its poll is held.
 const STACK_BYTES: usize = 64 * 1024;
 
-type Held = Mutex<Vec<Arc<TcpStream>>>;
+type HeldPolls = Mutex<Vec<Arc<TcpStream>>>;
 
 /// Serves until killed. Prints the listen address as the first line of stdout.
 pub(crate) fn serve() -> anyhow::Result<()> {
@@ -26,19 +26,19 @@ pub(crate) fn serve() -> anyhow::Result<()> {
     // The default listen backlog is too small for thousands of simultaneous connections.
     rustix::net::listen(&listener, i32::MAX)?;
     writeln!(std::io::stdout(), "{}", listener.local_addr()?)?;
-    let held = Arc::<Held>::default();
+    let held = Arc::<HeldPolls>::default();
     loop {
         let (stream, _) = listener.accept()?;
         stream.set_nodelay(true)?;
         let held = Arc::clone(&held);
         // The client reports connection errors.
-        let serve = move || drop(answer(&Arc::new(stream), &held));
+        let serve = move || drop(handle_connection(&Arc::new(stream), &held));
         thread::Builder::new().stack_size(STACK_BYTES).spawn(serve)?;
     }
 }
 
 /// Holds the polls of one connection. Any other request is a publish.
-fn answer(stream: &Arc<TcpStream>, held: &Held) -> anyhow::Result<()> {
+fn handle_connection(stream: &Arc<TcpStream>, held: &HeldPolls) -> anyhow::Result<()> {
     let mut requests = BufReader::with_capacity(1024, &**stream);
     loop {
         if next_request(&mut requests)?.contains("/listener") {

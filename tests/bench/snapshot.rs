@@ -10,10 +10,10 @@ use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, Kind};
 use crate::control;
-use crate::fleet::{HttpFleet, Work};
+use crate::fleet::{HttpFleet, Workload};
 use crate::http::{self, Connection, data_id};
 use crate::load;
-use crate::measure::{Figures, Window, median, median_figures};
+use crate::measure::{Stats, Window, median, median_stats};
 use crate::options::Options;
 use crate::report::{self, LOAD_HEADER, Table, at_most, load_row};
 
@@ -22,13 +22,13 @@ const CONTENT_BYTES: usize = 64 * 1024;
 /// Number of connections in open-loop mode.
 const CLIENTS: usize = 64;
 /// Target for the ratio of p99 publish latency with and without snapshots.
-const CEILING: f64 = 3.0;
+const MAX_P99_RATIO: f64 = 3.0;
 /// Timeout for a rate-limited snapshot of several gigabytes.
-const PATIENCE: Duration = Duration::from_secs(300);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Prints a latency table and a disk usage table.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let mut cluster = Cluster::form(Kind::Quorate, 3, options)?;
+    let mut cluster = Cluster::start(Kind::Quorate, 3, options)?;
     let count = options.state_mib * 1024 * 1024 / CONTENT_BYTES as u64;
     report::progress(&format!("writing {} MiB in {count} configs", options.state_mib));
     // Overwrite the state repeatedly. By default this writes ten times the snapshot threshold.
@@ -40,18 +40,18 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let mut during = Vec::new();
     let mut took = Vec::new();
     for _ in 0..options.rounds {
-        cluster.all_alive()?;
+        cluster.check_alive()?;
         report::progress("publish without a snapshot");
-        without.push(measure(&cluster, options)?.figures());
+        without.push(measure(&cluster, options)?.stats());
         report::progress("publish while all three nodes build snapshots");
-        let (figures, seconds) = while_building(&cluster, options)?;
-        during.push(figures);
+        let (stats, seconds) = while_building(&cluster, options)?;
+        during.push(stats);
         took.push(seconds);
     }
-    let (without, during) = (median_figures(&without), median_figures(&during));
+    let (without, during) = (median_stats(&without), median_stats(&during));
     let mut table = Table::new(&LOAD_HEADER);
     table.row(load_row("no snapshot", Kind::Quorate, &without, String::new()));
-    let ratio = at_most(during.p99_ms / without.p99_ms, 2, Some(CEILING));
+    let ratio = at_most(during.p99_ms / without.p99_ms, 2, Some(MAX_P99_RATIO));
     table.row(load_row("three snapshots", Kind::Quorate, &during, format!("p99 {ratio}")));
     table.print(&format!(
         "snapshot: publishes of 128 B at {}/s over a state of {} MiB; a snapshot takes {:.1} s",
@@ -61,9 +61,9 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     ));
     let mut disk = Table::new(&["node", "disk MiB", "6 x state + 512 MiB"]);
     for node in 0..3 {
-        let mib = bytes_under(&cluster.data_dir(node))? as f64 / f64::from(1 << 20);
-        let most = 6.0 * options.state_mib as f64 + 512.0;
-        disk.row(vec![format!("{node}"), at_most(mib, 0, Some(most)), format!("{most:.0}")]);
+        let mib = disk_usage(&cluster.data_dir(node))? as f64 / f64::from(1 << 20);
+        let max_mib = 6.0 * options.state_mib as f64 + 512.0;
+        disk.row(vec![format!("{node}"), at_most(mib, 0, Some(max_mib)), format!("{max_mib:.0}")]);
     }
     disk.print(&format!("disk, after {} MiB of writes", passes * options.state_mib));
     Ok(())
@@ -72,13 +72,14 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 fn measure(cluster: &Cluster, options: &Options) -> anyhow::Result<Window> {
     let plan = options.plan(CLIENTS, Some(options.publish_rate.max(1)));
     let nodes = cluster.addresses.clone();
-    let fleet = HttpFleet { nodes, keys: 1000, work: Work::Publish(128), token: String::new() };
-    load::run(&plan, &fleet, || cluster.spent())
+    let fleet =
+        HttpFleet { nodes, keys: 1000, workload: Workload::Publish(128), token: String::new() };
+    load::run(&plan, &fleet, || cluster.resource_usage())
 }
 
 /// Measures one window while snapshots are built continuously. Also returns the duration of the
 /// first snapshot in seconds.
-fn while_building(cluster: &Cluster, options: &Options) -> anyhow::Result<(Figures, f64)> {
+fn while_building(cluster: &Cluster, options: &Options) -> anyhow::Result<(Stats, f64)> {
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let builders: Vec<_> = (0..3)
@@ -88,11 +89,12 @@ fn while_building(cluster: &Cluster, options: &Options) -> anyhow::Result<(Figur
                     let address = address?;
                     let mut first = None;
                     while !done.load(Ordering::Relaxed) {
-                        let begun = Instant::now();
+                        let started = Instant::now();
                         let request = http::post(address, "/quorate/v1/cluster/snapshot", "", "");
-                        let (status, text) = control::exchange(address, &request, PATIENCE)?;
+                        let (status, text) =
+                            control::exchange(address, &request, SNAPSHOT_TIMEOUT)?;
                         ensure!(status == 200, "snapshot request returned HTTP {status}: {text}");
-                        first.get_or_insert(begun.elapsed().as_secs_f64());
+                        first.get_or_insert(started.elapsed().as_secs_f64());
                     }
                     first.context("no snapshot was built")
                 })
@@ -104,7 +106,7 @@ fn while_building(cluster: &Cluster, options: &Options) -> anyhow::Result<(Figur
         for builder in builders {
             seconds.push(builder.join().map_err(|_| anyhow::anyhow!("a thread panicked"))??);
         }
-        Ok((window?.figures(), median(seconds.into_iter())))
+        Ok((window?.stats(), median(seconds.into_iter())))
     })
 }
 
@@ -122,10 +124,11 @@ fn fill(cluster: &Cluster, count: u64, pass: u64) -> anyhow::Result<()> {
                 for number in (writer as u64..count).step_by(WRITERS) {
                     // Avoid the keys of the measured load.
                     let key = data_id(1_000_000 + number);
-                    let request = http::publish(address, &key, &noise(number + pass * count));
+                    let request =
+                        http::publish(address, &key, &random_content(number + pass * count));
                     connection.send(&request).await?;
-                    let (answer, body) = connection.receive().await?;
-                    ensure!(body == b"true", "publish returned HTTP {}", answer.status);
+                    let (response, body) = connection.receive().await?;
+                    ensure!(body == b"true", "publish returned HTTP {}", response.status);
                 }
                 Ok(())
             });
@@ -138,8 +141,8 @@ fn fill(cluster: &Cluster, count: u64, pass: u64) -> anyhow::Result<()> {
 }
 
 /// Returns pseudorandom URL-safe characters from an xorshift generator.
-fn noise(seed: u64) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+fn random_content(seed: u64) -> String {
+    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let mut state = (seed + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let mut text = String::with_capacity(CONTENT_BYTES);
     while text.len() < CONTENT_BYTES {
@@ -147,8 +150,8 @@ fn noise(seed: u64) -> String {
         state ^= state >> 7;
         state ^= state << 17;
         for piece in 0..10 {
-            let letter = LETTERS.get((state >> (6 * piece) & 63) as usize);
-            text.push(char::from(*letter.unwrap_or(&b'x')));
+            let character = ALPHABET.get((state >> (6 * piece) & 63) as usize);
+            text.push(char::from(*character.unwrap_or(&b'x')));
         }
     }
     text.truncate(CONTENT_BYTES);
@@ -157,14 +160,15 @@ fn noise(seed: u64) -> String {
 
 /// Returns the disk usage of a directory in allocated blocks, converted to bytes. Includes
 /// preallocated space.
-fn bytes_under(dir: &Path) -> anyhow::Result<u64> {
+fn disk_usage(dir: &Path) -> anyhow::Result<u64> {
     use std::os::unix::fs::MetadataExt as _;
     let mut bytes = 0;
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         // Skip files that were deleted during the scan.
-        let Ok(about) = entry.metadata() else { continue };
-        bytes += if about.is_dir() { bytes_under(&entry.path())? } else { about.blocks() * 512 };
+        let Ok(metadata) = entry.metadata() else { continue };
+        bytes +=
+            if metadata.is_dir() { disk_usage(&entry.path())? } else { metadata.blocks() * 512 };
     }
     Ok(bytes)
 }

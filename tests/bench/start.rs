@@ -14,11 +14,11 @@ use crate::wait;
 /// Size of each config.
 const CONTENT_BYTES: usize = 100;
 /// Startup timeout.
-const PATIENCE: Duration = Duration::from_secs(120);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
 /// Delay before reading memory usage, so that memory freed after startup is returned to the OS.
 const SETTLE: Duration = Duration::from_secs(3);
 /// Target memory of an empty node: 25 MB plus 26 MB for openraft's statistics tables.
-const EMPTY_CEILING_MB: f64 = 51.0;
+const MAX_EMPTY_RSS_MB: f64 = 51.0;
 
 /// Prints one table for single nodes and one for whole clusters.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
@@ -38,17 +38,17 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         "RSS MB of each node",
     ]);
     for kind in [Kind::Quorate, Kind::Etcd, Kind::Rnacos] {
-        if !options.wants(kind) {
+        if !options.includes_system(kind) {
             continue;
         }
-        if let Err(why) = singles(kind, options, &mut table) {
-            report::skip(kind, &why);
+        if let Err(error) = measure_single_node(kind, options, &mut table) {
+            report::skip(kind, &error);
             continue;
         }
         if kind != Kind::Etcd {
             match restarted_cluster(kind, options) {
                 Ok(row) => clusters.row(row),
-                Err(why) => report::skip(kind, &why),
+                Err(error) => report::skip(kind, &error),
             }
         }
     }
@@ -57,14 +57,14 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn singles(kind: Kind, options: &Options, table: &mut Table) -> anyhow::Result<()> {
+fn measure_single_node(kind: Kind, options: &Options, table: &mut Table) -> anyhow::Result<()> {
     let ours = kind == Kind::Quorate;
     let (empty_ms, empty_rss) = empty_starts(kind, options)?;
     table.row(vec![
         "empty".to_owned(),
         kind.name().to_owned(),
         at_most(empty_ms, 0, ours.then_some(300.0)),
-        at_most(empty_rss / 1e6, 1, ours.then_some(EMPTY_CEILING_MB)),
+        at_most(empty_rss / 1e6, 1, ours.then_some(MAX_EMPTY_RSS_MB)),
         String::new(),
     ]);
     if kind == Kind::Etcd {
@@ -74,13 +74,13 @@ fn singles(kind: Kind, options: &Options, table: &mut Table) -> anyhow::Result<(
     let (full_ms, full_rss) = full_starts(kind, options)?;
     let configs = options.configs as f64;
     let content = data_id(0).len() + http::GROUP.len() + CONTENT_BYTES;
-    let over = (full_rss - empty_rss) / configs - content as f64;
+    let overhead = (full_rss - empty_rss) / configs - content as f64;
     table.row(vec![
         format!("{} configs", options.configs),
         kind.name().to_owned(),
         at_most(full_ms, 0, ours.then_some(3000.0)),
         format!("{:.1}", full_rss / 1e6),
-        at_most(over, 0, ours.then_some(200.0)),
+        at_most(overhead, 0, ours.then_some(200.0)),
     ]);
     Ok(())
 }
@@ -103,7 +103,7 @@ fn empty_starts(kind: Kind, options: &Options) -> anyhow::Result<(f64, f64)> {
 /// Returns the median startup time and memory of a node with many configs.
 fn full_starts(kind: Kind, options: &Options) -> anyhow::Result<(f64, f64)> {
     report::progress(&format!("{}, publishing {} configs", kind.name(), options.configs));
-    let mut cluster = Cluster::form(kind, 1, options)?;
+    let mut cluster = Cluster::start(kind, 1, options)?;
     fill(&cluster, 0..options.configs, CONTENT_BYTES)?;
     let last = options.configs.saturating_sub(1);
     let expected = http::value(last, CONTENT_BYTES);
@@ -124,7 +124,7 @@ fn full_starts(kind: Kind, options: &Options) -> anyhow::Result<(f64, f64)> {
 /// process start.
 fn restarted_cluster(kind: Kind, options: &Options) -> anyhow::Result<Vec<String>> {
     report::progress(&format!("{}, three nodes, {} configs", kind.name(), options.configs));
-    let mut cluster = Cluster::form(kind, 3, options)?;
+    let mut cluster = Cluster::start(kind, 3, options)?;
     fill(&cluster, 0..options.configs, CONTENT_BYTES)?;
     let last = options.configs.saturating_sub(1);
     let expected = http::value(last, CONTENT_BYTES);
@@ -133,19 +133,19 @@ fn restarted_cluster(kind: Kind, options: &Options) -> anyhow::Result<Vec<String
     let mut sizes = Vec::new();
     for round in 0..options.rounds.max(1) {
         cluster.kill_all()?;
-        let begun = Instant::now();
+        let started = Instant::now();
         cluster.spawn_all()?;
         for node in 0..cluster.addresses.len() {
             first_read(&mut cluster, node, last, Some(&expected))?;
         }
-        reads.push(millis(begun.elapsed()));
+        reads.push(millis(started.elapsed()));
         let address = cluster.address(round % cluster.addresses.len())?;
         let content = format!("after restart {round}");
-        wait::until("the first write", PATIENCE, || {
-            cluster.all_alive()?;
+        wait::until("the first write", STARTUP_TIMEOUT, || {
+            cluster.check_alive()?;
             Ok(cluster.write(address, options.configs, &content.replace(' ', "-")).then_some(()))
         })?;
-        writes.push(millis(begun.elapsed()));
+        writes.push(millis(started.elapsed()));
         std::thread::sleep(SETTLE);
         let mut each = Vec::new();
         for node in 0..cluster.addresses.len() {
@@ -172,8 +172,8 @@ fn first_read(
     expected: Option<&str>,
 ) -> anyhow::Result<Duration> {
     let address = cluster.address(node)?;
-    wait::until("the first correct read", PATIENCE, || {
-        cluster.all_alive()?;
+    wait::until("the first correct read", STARTUP_TIMEOUT, || {
+        cluster.check_alive()?;
         let read = cluster.read(address, key);
         Ok(read.is_ok_and(|found| found.as_deref() == expected).then_some(()))
     })?;

@@ -7,19 +7,19 @@ use anyhow::bail;
 /// Calls `attempt` every millisecond until it returns a value.
 ///
 /// # Errors
-/// Fails if `attempt` fails or returns no value within `patience`.
+/// Fails if `attempt` fails or returns no value within `timeout`.
 pub(crate) fn until<T>(
-    what: &str,
-    patience: Duration,
+    description: &str,
+    timeout: Duration,
     mut attempt: impl FnMut() -> anyhow::Result<Option<T>>,
 ) -> anyhow::Result<T> {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     loop {
         if let Some(found) = attempt()? {
             return Ok(found);
         }
         if Instant::now() >= deadline {
-            bail!("timed out after {patience:?} waiting for {what}");
+            bail!("timed out after {timeout:?} waiting for {description}");
         }
         std::thread::sleep(Duration::from_millis(1));
     }

@@ -16,18 +16,18 @@ use crate::wait;
 
 /// Maximum number of concurrent connection attempts per thread, to avoid overflowing the listen
 /// backlog.
-const CONNECTING: usize = 64;
+const MAX_CONCURRENT_CONNECTS: usize = 64;
 
 /// The key that each waiter watches.
 #[derive(Clone, Copy)]
-pub(crate) enum Ask {
+pub(crate) enum PollTarget {
     /// A separate key per waiter that never exists.
     OwnAbsentKey(SocketAddr),
     /// One key for all waiters, with the MD5 of content number `first + round`.
     SharedKey { address: SocketAddr, first: u64 },
 }
 
-impl Ask {
+impl PollTarget {
     /// The data ID of the shared key.
     pub(crate) const SHARED_KEY: &'static str = "shared-by-all";
 
@@ -56,9 +56,9 @@ impl Ask {
 #[derive(Default)]
 struct Counts {
     armed: AtomicU64,
-    answered: AtomicU64,
+    responses: AtomicU64,
     failed: AtomicU64,
-    last_answer: Mutex<Option<Instant>>,
+    last_response: Mutex<Option<Instant>>,
 }
 
 /// Running waiters; their connections are closed when this is dropped.
@@ -72,7 +72,7 @@ pub(crate) struct Waiters {
 
 impl Waiters {
     /// Starts the waiters. They connect when first armed.
-    pub(crate) fn open(ask: Ask, count: usize, threads: usize) -> anyhow::Result<Self> {
+    pub(crate) fn open(target: PollTarget, count: usize, threads: usize) -> anyhow::Result<Self> {
         let (sender, receiver) = watch::channel(0);
         let counts = Arc::new(Counts::default());
         let mut running = Vec::new();
@@ -82,16 +82,16 @@ impl Waiters {
             let counts = Arc::clone(&counts);
             let rounds = receiver.clone();
             running.push(std::thread::spawn(move || {
-                runtime.block_on(hold_all(ask, &indices, &counts, &rounds));
+                runtime.block_on(hold_all(target, &indices, &counts, &rounds));
             }));
         }
         Ok(Self { count: count as u64, counts, rounds: Some(sender), threads: running })
     }
 
     /// Lets every waiter send the poll of this round, and waits until all have.
-    pub(crate) fn arm(&self, round: u64, patience: Duration) -> anyhow::Result<()> {
+    pub(crate) fn arm(&self, round: u64, timeout: Duration) -> anyhow::Result<()> {
         self.rounds.as_ref().context("open")?.send_replace(round + 1);
-        wait::until("all polls to be sent", patience, || {
+        wait::until("all polls to be sent", timeout, || {
             ensure!(self.failed() == 0, "{} polls failed", self.failed());
             let armed = self.counts.armed.load(Ordering::Acquire);
             Ok((armed >= (round + 1) * self.count).then_some(()))
@@ -99,8 +99,8 @@ impl Waiters {
     }
 
     /// Returns the number of responses over all rounds.
-    pub(crate) fn answered(&self) -> u64 {
-        self.counts.answered.load(Ordering::Acquire)
+    pub(crate) fn responses(&self) -> u64 {
+        self.counts.responses.load(Ordering::Acquire)
     }
 
     /// Returns the number of long polls that failed.
@@ -109,8 +109,8 @@ impl Waiters {
     }
 
     /// Returns the time of the latest response.
-    pub(crate) fn last_answer(&self) -> Option<Instant> {
-        *self.counts.last_answer.lock()
+    pub(crate) fn last_response(&self) -> Option<Instant> {
+        *self.counts.last_response.lock()
     }
 }
 
@@ -125,19 +125,19 @@ impl Drop for Waiters {
 }
 
 async fn hold_all(
-    ask: Ask,
+    target: PollTarget,
     indices: &[usize],
     counts: &Arc<Counts>,
     rounds: &watch::Receiver<u64>,
 ) {
-    let connecting = Arc::new(Semaphore::new(CONNECTING));
+    let connecting = Arc::new(Semaphore::new(MAX_CONCURRENT_CONNECTS));
     let mut tasks = JoinSet::new();
     for index in indices.iter().copied() {
         let (counts, rounds) = (Arc::clone(counts), rounds.clone());
         let connecting = Arc::clone(&connecting);
         tasks.spawn(async move {
             let mut closed = rounds.clone();
-            let work = hold(ask, index, &counts, rounds, &connecting);
+            let work = hold(target, index, &counts, rounds, &connecting);
             tokio::select! {
                 outcome = work => if outcome.is_err() {
                     counts.failed.fetch_add(1, Ordering::AcqRel);
@@ -152,33 +152,33 @@ async fn hold_all(
 
 /// Sends each round's long poll when the round is armed, and waits for the response.
 async fn hold(
-    ask: Ask,
+    target: PollTarget,
     index: usize,
     counts: &Counts,
     mut rounds: watch::Receiver<u64>,
     connecting: &Semaphore,
 ) -> anyhow::Result<()> {
-    let mut connection = Connection::new(ask.address());
+    let mut connection = Connection::new(target.address());
     for round in 0.. {
         rounds.wait_for(|allowed| *allowed > round).await?;
-        let request = ask.request(index, round);
+        let request = target.request(index, round);
         {
             let _permit = connecting.acquire().await?;
             connection.send(&request).await?;
         }
         drop(request);
         counts.armed.fetch_add(1, Ordering::AcqRel);
-        let (answer, _) = connection.receive().await?;
+        let (response, _) = connection.receive().await?;
         let now = Instant::now();
         ensure!(
-            answer.status == 200 && answer.length > 0,
+            response.status == 200 && response.length > 0,
             "the long-poll response reports no change"
         );
         {
-            let mut last = counts.last_answer.lock();
+            let mut last = counts.last_response.lock();
             *last = (*last).max(Some(now));
         }
-        counts.answered.fetch_add(1, Ordering::AcqRel);
+        counts.responses.fetch_add(1, Ordering::AcqRel);
     }
     Ok(())
 }

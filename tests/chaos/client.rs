@@ -8,25 +8,25 @@ use quorate_core::content::Md5;
 use quorate_core::time::Revision;
 use tokio::time::{sleep, timeout};
 
-use crate::harness::{Answer, Client, Outcome as Told, Read, Seed};
+use crate::harness::{Client, Outcome as Told, ReadConsistency, TestResponse, TestRng};
 use crate::history::{Action, Outcome, Value, content};
 use crate::world::{NODES, World, key};
 
 /// Request timeout. Longer than the server's write deadline.
-const PATIENCE: Duration = Duration::from_secs(7);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 /// Delay before the next request after a failure.
 const BACK_OFF: Duration = Duration::from_millis(30);
 /// Delay between requests, to avoid overloading the test machine.
 const PAUSE: Duration = Duration::from_millis(5);
 
-fn own(seed: u64) -> Seed {
-    Seed::of(seed)
+fn client_seed(seed: u64) -> TestRng {
+    TestRng::from_seed(seed)
 }
 
 /// Writes until the run is over. The first writers use one node each, so that an unresponsive node
 /// cannot block all writers and cause a write gap. The others pick a node for each request.
 pub(crate) async fn write(world: Arc<World>, number: usize, seed: u64) {
-    let mut seed = own(seed);
+    let mut seed = client_seed(seed);
     while !world.is_over() {
         let key = world.key(&mut seed);
         let node = if number < NODES { number } else { seed.below(NODES) };
@@ -34,18 +34,18 @@ pub(crate) async fn write(world: Arc<World>, number: usize, seed: u64) {
             0 => Action::Remove,
             1 | 2 => match last_seen(&world, key) {
                 Some(expected) => {
-                    let value = world.history.lock().fresh();
+                    let value = world.history.lock().next_value();
                     Action::CompareAndSet { expected, value }
                 }
-                None => Action::Publish(world.history.lock().fresh()),
+                None => Action::Publish(world.history.lock().next_value()),
             },
-            _ => Action::Publish(world.history.lock().fresh()),
+            _ => Action::Publish(world.history.lock().next_value()),
         };
         let operation = world.history.lock().invoke(number, key, action);
-        let asked = ask(&world.clients[node], key, action);
-        let outcome = timeout(PATIENCE, asked).await.unwrap_or(Outcome::Unknown);
+        let request = execute(&world.clients[node], key, action);
+        let outcome = timeout(REQUEST_TIMEOUT, request).await.unwrap_or(Outcome::Unknown);
         world.history.lock().complete(operation, outcome);
-        note(&world, outcome);
+        count_outcome(&world, outcome);
         match outcome {
             Outcome::Done(revision) if action.value().is_some() => {
                 // Only a publish proves a commit: removing an absent key writes nothing.
@@ -53,25 +53,25 @@ pub(crate) async fn write(world: Arc<World>, number: usize, seed: u64) {
                 own_write(&world, node, key, action, revision).await;
                 sleep(PAUSE).await;
             }
-            Outcome::Refused | Outcome::Unknown => sleep(BACK_OFF).await,
+            Outcome::Rejected | Outcome::Unknown => sleep(BACK_OFF).await,
             Outcome::Done(_)
-            | Outcome::Gone(_)
+            | Outcome::RemovedOrAbsent(_)
             | Outcome::Mismatch(_)
-            | Outcome::Differed
+            | Outcome::MismatchAtUnknownRevision
             | Outcome::Absent(_)
             | Outcome::Value(_) => sleep(PAUSE).await,
         }
     }
 }
 
-fn note(world: &World, outcome: Outcome) {
+fn count_outcome(world: &World, outcome: Outcome) {
     match outcome {
-        Outcome::Refused => drop(world.refused.fetch_add(1, Ordering::Relaxed)),
+        Outcome::Rejected => drop(world.rejected.fetch_add(1, Ordering::Relaxed)),
         Outcome::Unknown => drop(world.unknown.fetch_add(1, Ordering::Relaxed)),
         Outcome::Done(_)
-        | Outcome::Gone(_)
+        | Outcome::RemovedOrAbsent(_)
         | Outcome::Mismatch(_)
-        | Outcome::Differed
+        | Outcome::MismatchAtUnknownRevision
         | Outcome::Absent(_)
         | Outcome::Value(_) => world.acknowledged(),
     }
@@ -86,39 +86,43 @@ fn last_seen(world: &World, key: usize) -> Option<Value> {
     if let Outcome::Value(value) = last.outcome { value } else { last.action.value() }
 }
 
-async fn ask(client: &Client, number: usize, action: Action) -> Outcome {
+async fn execute(client: &Client, number: usize, action: Action) -> Outcome {
     let key = key(number);
     match action {
         Action::Publish(value) => match client.publish(&key, &content(value)).await {
             Told::Acknowledged { revision } => Outcome::Done(Revision(revision)),
-            told @ (Told::Refused(_) | Told::Unknown(_)) => failed(&told),
+            result @ (Told::Rejected(_) | Told::Unknown(_)) => failure_outcome(&result),
         },
         Action::Remove => match client.remove(&key).await {
-            Told::Acknowledged { revision } => Outcome::Gone(Revision(revision)),
-            told @ (Told::Refused(_) | Told::Unknown(_)) => failed(&told),
+            Told::Acknowledged { revision } => Outcome::RemovedOrAbsent(Revision(revision)),
+            result @ (Told::Rejected(_) | Told::Unknown(_)) => failure_outcome(&result),
         },
         Action::CompareAndSet { expected, value } => {
-            let md5 = Md5::of(content(expected).as_bytes()).to_string();
+            let md5 = Md5::compute(content(expected).as_bytes()).to_string();
             match client.compare_and_set(&key, &content(value), &md5).await {
                 Some(Told::Acknowledged { revision }) => Outcome::Done(Revision(revision)),
-                Some(told @ (Told::Refused(_) | Told::Unknown(_))) => failed(&told),
-                None => Outcome::Differed,
+                Some(result @ (Told::Rejected(_) | Told::Unknown(_))) => failure_outcome(&result),
+                None => Outcome::MismatchAtUnknownRevision,
             }
         }
-        Action::Read => match client.get(&key, Read::Linearizable).await {
-            Ok(answer) if matches!(answer.status, 200 | 404) => Outcome::Value(found(&answer)),
+        Action::Read => match client.get(&key, ReadConsistency::Linearizable).await {
+            Ok(response) if matches!(response.status, 200 | 404) => {
+                Outcome::Value(parse_read_value(&response))
+            }
             Ok(_) | Err(_) => Outcome::Unknown,
         },
     }
 }
 
-fn found(answer: &Answer) -> Option<Value> {
-    answer.content().map(|text| crate::history::number(text).expect("content written by this test"))
+fn parse_read_value(response: &TestResponse) -> Option<Value> {
+    response
+        .content()
+        .map(|text| crate::history::parse_value(text).expect("content written by this test"))
 }
 
-const fn failed(told: &Told) -> Outcome {
-    match told {
-        Told::Refused(_) => Outcome::Refused,
+const fn failure_outcome(result: &Told) -> Outcome {
+    match result {
+        Told::Rejected(_) => Outcome::Rejected,
         Told::Acknowledged { .. } | Told::Unknown(_) => Outcome::Unknown,
     }
 }
@@ -126,16 +130,16 @@ const fn failed(told: &Told) -> Outcome {
 /// Checks read-your-writes: the node that acknowledged a write returns that value or a later one.
 async fn own_write(world: &World, node: usize, number: usize, action: Action, at: Revision) {
     let name = key(number);
-    let asked = world.clients[node].get(&name, Read::Local);
-    let Ok(Ok(answer)) = timeout(PATIENCE, asked).await else { return };
-    if !matches!(answer.status, 200 | 404) {
+    let request = world.clients[node].get(&name, ReadConsistency::Local);
+    let Ok(Ok(response)) = timeout(REQUEST_TIMEOUT, request).await else { return };
+    if !matches!(response.status, 200 | 404) {
         return;
     }
-    let value = answer.content().map(str::to_owned);
+    let value = response.content().map(str::to_owned);
     let mut history = world.history.lock();
-    let value = value.and_then(|text| history.see(number, text.as_bytes()));
-    let is_right = value == action.value()
-        || answer.revision() > at.0
+    let value = value.and_then(|text| history.observe(number, text.as_bytes()));
+    let is_visible = value == action.value()
+        || response.revision() > at.0
             && history.operations.iter().rev().any(|it| {
                 let writes = match value {
                     Some(_) => it.action.value() == value,
@@ -145,10 +149,10 @@ async fn own_write(world: &World, node: usize, number: usize, action: Action, at
                 it.key == number && writes && later
             });
     drop(history);
-    if !is_right {
-        world.broken(format!(
+    if !is_visible {
+        world.report_violation(format!(
             "n{node} has {value:?} at revision {} for key{number} after {action:?} at {at}",
-            answer.revision()
+            response.revision()
         ));
     }
 }
@@ -156,15 +160,15 @@ async fn own_write(world: &World, node: usize, number: usize, action: Action, at
 /// Reads until the run is over. Each reader uses one node, so that reads continue while another node
 /// is unresponsive.
 pub(crate) async fn read(world: Arc<World>, number: usize, seed: u64) {
-    let mut seed = own(seed);
+    let mut seed = client_seed(seed);
     while !world.is_over() {
         let (key, node) = (world.key(&mut seed), number % NODES);
         let operation = world.history.lock().invoke(number, key, Action::Read);
-        let asked = ask(&world.clients[node], key, Action::Read);
-        let outcome = timeout(PATIENCE, asked).await.unwrap_or(Outcome::Unknown);
+        let request = execute(&world.clients[node], key, Action::Read);
+        let outcome = timeout(REQUEST_TIMEOUT, request).await.unwrap_or(Outcome::Unknown);
         world.history.lock().complete(operation, outcome);
         if let Outcome::Value(Some(value)) = outcome {
-            world.history.lock().see(key, content(value).as_bytes());
+            world.history.lock().observe(key, content(value).as_bytes());
         }
         if matches!(outcome, Outcome::Value(_)) {
             world.reads.fetch_add(1, Ordering::Relaxed);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use crate::harness::{Key, Node, Role, Seed, signal};
+use crate::harness::{Key, Node, Role, TestRng, signal};
 use crate::net::{self, Cut};
 use crate::world::{NODES, SMALL_DISK, World};
 
@@ -37,24 +37,24 @@ const KINDS: [&str; 14] = [
 pub(crate) async fn run(
     world: &World,
     nodes: &mut [Node],
-    seed: &mut Seed,
+    seed: &mut TestRng,
     length: Duration,
 ) -> BTreeMap<&'static str, u32> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut done = BTreeMap::new();
-    let loses_some = net::loses_some();
-    if !loses_some {
+    let supports_packet_loss = net::supports_packet_loss();
+    if !supports_packet_loss {
         println!("SKIP lossy: the kernel's iptables has no statistic match");
     }
     let kinds = kinds();
     // Run every kind once before repeating any.
     let mut waiting: Vec<&str> = Vec::new();
-    while begun.elapsed() < length {
+    while started.elapsed() < length {
         if waiting.is_empty() {
-            waiting = seed.order(kinds.len()).into_iter().map(|at| kinds[at]).collect();
+            waiting = seed.permutation(kinds.len()).into_iter().map(|at| kinds[at]).collect();
         }
         let Some(kind) = waiting.pop() else { continue };
-        if kind == "lossy" && !loses_some {
+        if kind == "lossy" && !supports_packet_loss {
             continue;
         }
         let leader = leader(nodes).await;
@@ -64,22 +64,22 @@ pub(crate) async fn run(
             _ => seed.below(NODES),
         };
         println!("{:5.1} s: {kind}, n{victim}", world.elapsed().as_secs_f64());
-        let hold = Duration::from_millis(500 + u64::try_from(seed.below(3500)).expect("small"));
-        let is_death = kind == "kill the leader" && leader.is_some();
-        if is_death {
+        let duration = Duration::from_millis(500 + u64::try_from(seed.below(3500)).expect("small"));
+        let is_leader_kill = kind == "kill the leader" && leader.is_some();
+        if is_leader_kill {
             world.begin_outage();
         }
         if kind == "disk full then kill another" {
-            disk_full_then_kill(world, nodes, hold * 2).await;
+            disk_full_then_kill(world, nodes, duration * 2).await;
         } else {
             let victims = match kind {
                 "kill two" => vec![victim, (victim + 1) % NODES],
                 "kill all" => (0..NODES).collect(),
                 _ => vec![victim],
             };
-            record(world, kind, &victims, one(nodes, kind, &victims, hold)).await;
+            record(world, kind, &victims, inject(nodes, kind, &victims, duration)).await;
         }
-        if is_death {
+        if is_leader_kill {
             println!("         no write for {:.1?}", world.end_outage().await);
         }
         *done.entry(kind).or_insert(0) += 1;
@@ -100,8 +100,8 @@ fn kinds() -> Vec<&'static str> {
 
 async fn leader(nodes: &[Node]) -> Option<usize> {
     for (number, node) in nodes.iter().enumerate() {
-        let asked = tokio::time::timeout(Duration::from_secs(1), node.client().state());
-        if asked.await.ok()?.is_ok_and(|state| state.role == Role::Leader) {
+        let request = tokio::time::timeout(Duration::from_secs(1), node.client().state());
+        if request.await.ok()?.is_ok_and(|state| state.role == Role::Leader) {
             return Some(number);
         }
     }
@@ -120,48 +120,48 @@ async fn record(
     world.timeline.lock().end_fault(world.elapsed());
 }
 
-async fn one(nodes: &mut [Node], kind: &str, victims: &[usize], hold: Duration) {
+async fn inject(nodes: &mut [Node], kind: &str, victims: &[usize], duration: Duration) {
     let victim = victims[0];
     match kind {
         "kill one" | "kill the leader" | "kill two" | "kill all" => {
-            killed(nodes, victims, hold).await
+            kill_and_restart(nodes, victims, duration).await
         }
         "stop one" | "stop the leader" => {
             signal("STOP", [&nodes[victim]]);
-            sleep(hold.max(if kind == "stop one" { hold } else { LONG_STOP })).await;
+            sleep(duration.max(if kind == "stop one" { duration } else { LONG_STOP })).await;
             signal("CONT", [&nodes[victim]]);
         }
-        "cut off" | "cut off the leader" => cut(victim, Cut::Both, hold * 2).await,
-        "mute" => cut(victim, Cut::Mute, hold * 2).await,
-        "deaf" => cut(victim, Cut::Deaf, hold * 2).await,
-        "lossy" => cut(victim, Cut::Lossy(20), hold * 2).await,
-        "reset" => cut(victim, Cut::Reset, hold).await,
-        "disk full" => disk_full(nodes, hold * 2).await,
+        "cut off" | "cut off the leader" => cut(victim, Cut::Both, duration * 2).await,
+        "mute" => cut(victim, Cut::Outbound, duration * 2).await,
+        "deaf" => cut(victim, Cut::Inbound, duration * 2).await,
+        "lossy" => cut(victim, Cut::Lossy(20), duration * 2).await,
+        "reset" => cut(victim, Cut::Reset, duration).await,
+        "disk full" => disk_full(nodes, duration * 2).await,
         other => panic!("unknown fault {other}"),
     }
 }
 
-async fn killed(nodes: &mut [Node], victims: &[usize], hold: Duration) {
+async fn kill_and_restart(nodes: &mut [Node], victims: &[usize], duration: Duration) {
     // Pause all victims first, so that none reacts to the death of another.
     signal("STOP", victims.iter().map(|victim| &nodes[*victim]));
     victims.iter().for_each(|victim| nodes[*victim].kill());
-    sleep(hold).await;
+    sleep(duration).await;
     victims.iter().for_each(|victim| nodes[*victim].start());
     // The fault lasts until the processes have read their data and listen again.
     for victim in victims {
-        nodes[*victim].answering().await;
+        nodes[*victim].wait_responding().await;
     }
 }
 
-async fn cut(victim: usize, how: Cut, hold: Duration) {
-    net::cut(victim, NODES, how);
-    sleep(hold).await;
+async fn cut(victim: usize, kind: Cut, duration: Duration) {
+    net::cut(victim, NODES, kind);
+    sleep(duration).await;
     net::heal(victim);
 }
 
 /// Fills the small disk while the other nodes purge their logs, then frees it and kills another
 /// node. Writes resume only once the freed node has installed a snapshot.
-async fn disk_full_then_kill(world: &World, nodes: &mut [Node], hold: Duration) {
+async fn disk_full_then_kill(world: &World, nodes: &mut [Node], duration: Duration) {
     let other = (SMALL_DISK + 1) % NODES;
     let outrun_log = async {
         let (key, content) = (Key::new("filler"), "x".repeat(64 << 10));
@@ -173,20 +173,20 @@ async fn disk_full_then_kill(world: &World, nodes: &mut [Node], hold: Duration) 
     };
     let full = async {
         tokio::select! {
-            () = disk_full(nodes, hold.max(LONG_STOP)) => {}
+            () = disk_full(nodes, duration.max(LONG_STOP)) => {}
             () = outrun_log => {}
         }
     };
     record(world, "disk full", &[SMALL_DISK], full).await;
     let other = leader(nodes).await.filter(|at| *at == other).map_or(other, |at| (at + 1) % NODES);
-    record(world, "kill one", &[other], killed(nodes, &[other], LONG_DOWNTIME)).await;
+    record(world, "kill one", &[other], kill_and_restart(nodes, &[other], LONG_DOWNTIME)).await;
 }
 
-/// Keeps the small disk full for `hold`.
-async fn disk_full(nodes: &[Node], hold: Duration) {
-    let path = nodes[SMALL_DISK].data().join("ballast");
+/// Keeps the small disk full for `duration`.
+async fn disk_full(nodes: &[Node], duration: Duration) {
+    let path = nodes[SMALL_DISK].data_dir().join("ballast");
     let block = vec![0x5a; 64 * 1024];
-    let until = Instant::now() + hold;
+    let until = Instant::now() + duration;
     let mut file = fs::File::create(&path).expect("a file");
     while Instant::now() < until {
         // Also fill any space that the node has freed.

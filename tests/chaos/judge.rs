@@ -10,21 +10,21 @@ use crate::world::{World, key};
 use crate::{linearizable, phantom};
 
 /// Time limit for convergence after the last fault.
-const BOUND: Duration = Duration::from_secs(30);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit, after convergence, for all listeners to receive the latest content.
-const LAST_NEWS: Duration = Duration::from_secs(10);
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checks that admin writes from a non-loopback address are denied. Without authorization, only
 /// localhost may use them.
-pub(crate) async fn refuses_strangers(world: &World) {
+pub(crate) async fn remote_admin_denied(world: &World) {
     for (method, path) in [
         ("POST", "/nacos/v3/admin/cs/config?groupName=G&dataId=stranger&content=x"),
         ("POST", "/v3/console/cs/config?groupName=G&dataId=stranger&content=x"),
         ("DELETE", "/nacos/v3/admin/ns/instance?serviceName=s&ip=1.1.1.1&port=1"),
         ("PUT", "/nacos/v1/ns/operator/switches?entry=push&value=false"),
     ] {
-        let answer = world.clients[0].call(method, path).await.expect("a response");
-        assert_eq!(answer.status, 403, "{method} {path}: {answer:?}");
+        let response = world.clients[0].call(method, path).await.expect("a response");
+        assert_eq!(response.status, 403, "{method} {path}: {response:?}");
     }
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn write_gaps(world: &World, end: Duration) {
     let gaps = world.timeline.lock().finish(end);
     for gap in gaps {
         if gap.is_too_long() {
-            world.broken(gap.to_string());
+            world.report_violation(gap.to_string());
         } else {
             println!("{gap}");
         }
@@ -42,7 +42,7 @@ pub(crate) fn write_gaps(world: &World, end: Duration) {
 
 /// Checks that the nodes converge in time and that every listener has the latest content.
 pub(crate) async fn converged(world: &World, nodes: &[Node]) {
-    wait_until("all nodes ready", BOUND, async || {
+    wait_until("all nodes ready", CONVERGENCE_TIMEOUT, async || {
         for node in nodes {
             if !node.client().is_ready().await {
                 return None;
@@ -51,7 +51,7 @@ pub(crate) async fn converged(world: &World, nodes: &[Node]) {
         Some(())
     })
     .await;
-    let states = wait_until("one revision on all nodes", BOUND, async || {
+    let states = wait_until("one revision on all nodes", CONVERGENCE_TIMEOUT, async || {
         let mut states: Vec<RaftState> = Vec::new();
         for node in nodes {
             states.push(node.client().state().await.ok()?);
@@ -60,13 +60,13 @@ pub(crate) async fn converged(world: &World, nodes: &[Node]) {
     })
     .await;
     if states.iter().any(|it| it.state_hash != states[0].state_hash) {
-        world.broken(format!("replicas differ: {states:#?}"));
+        world.report_violation(format!("replicas differ: {states:#?}"));
     }
-    wait_until("the latest content on all listeners", LAST_NEWS, async || {
-        let beliefs = world.beliefs.lock().clone();
-        for belief in beliefs.values() {
-            for (number, believed) in &belief.contents {
-                if world.clients[belief.node].read(&key(*number)).await != *believed {
+    wait_until("the latest content on all listeners", NOTIFY_TIMEOUT, async || {
+        let listener_states = world.listener_states.lock().clone();
+        for state in listener_states.values() {
+            for (number, last_read) in &state.contents {
+                if world.clients[state.node].read(&key(*number)).await != *last_read {
                     return None;
                 }
             }
@@ -85,29 +85,30 @@ pub(crate) async fn converged(world: &World, nodes: &[Node]) {
 /// Checks that no acknowledged write is lost. The final value of each key must come from its last
 /// acknowledged write, or from a write with an unknown outcome.
 fn acknowledged(world: &World, stored: &BTreeMap<usize, Option<String>>) {
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     let history = world.history.lock();
     for (number, stored) in stored {
-        let of_key = || history.operations.iter().filter(|it| it.key == *number);
-        let written =
-            of_key().filter(|it| matches!(it.outcome, Outcome::Done(_) | Outcome::Gone(_)));
+        let key_operations = || history.operations.iter().filter(|it| it.key == *number);
+        let written = key_operations()
+            .filter(|it| matches!(it.outcome, Outcome::Done(_) | Outcome::RemovedOrAbsent(_)));
         let Some(last) = written.max_by_key(|it| it.outcome.revision()) else { continue };
-        let is = |action: Action| action.value().map(content) == *stored;
-        let perhaps = of_key()
-            .any(|it| it.outcome == Outcome::Unknown && it.action != Action::Read && is(it.action));
-        if !is(last.action) && !perhaps {
-            wrong.push(format!("acknowledged write lost: {last:?}, now {stored:?}"));
+        let matches_stored = |action: Action| action.value().map(content) == *stored;
+        let is_unknown_write = key_operations().any(|it| {
+            it.outcome == Outcome::Unknown && it.action != Action::Read && matches_stored(it.action)
+        });
+        if !matches_stored(last.action) && !is_unknown_write {
+            violations.push(format!("acknowledged write lost: {last:?}, now {stored:?}"));
         }
     }
     drop(history);
-    wrong.into_iter().for_each(|why| world.broken(why));
+    violations.into_iter().for_each(|violation| world.report_violation(violation));
 }
 
 /// Checks the history for linearizability and for reads of content that was never written.
 pub(crate) fn history(world: &World) {
     let history = world.history.lock();
-    let mut wrong = phantom::check(&history);
-    wrong.extend(linearizable::check(&history, world.keys()));
+    let mut violations = phantom::check(&history);
+    violations.extend(linearizable::check(&history, world.keys()));
     drop(history);
-    wrong.into_iter().for_each(|why| world.broken(why));
+    violations.into_iter().for_each(|violation| world.report_violation(violation));
 }

@@ -32,19 +32,24 @@ const INSIDE: &str = "QUORATE_CHAOS_INSIDE";
 /// Re-executes itself in new namespaces, so that everything it creates is removed when it exits.
 #[test]
 #[ignore = "long: a minute of faults"]
-fn promises_hold_over_real_processes() {
+fn invariants_hold_with_real_processes() {
     if std::env::var_os(INSIDE).is_some() {
         return world::run(seconds());
     }
-    if let Some(why) = net::cannot() {
-        println!("SKIP chaos: {why}");
+    if let Some(reason) = net::unsupported_reason() {
+        println!("SKIP chaos: {reason}");
         return;
     }
-    let own = std::env::current_exe().expect("this test");
+    let executable = std::env::current_exe().expect("this test");
     let status = Command::new("unshare")
         .args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"])
-        .arg(own)
-        .args(["--nocapture", "--include-ignored", "--exact", "promises_hold_over_real_processes"])
+        .arg(executable)
+        .args([
+            "--nocapture",
+            "--include-ignored",
+            "--exact",
+            "invariants_hold_with_real_processes",
+        ])
         .env(INSIDE, "1")
         .status()
         .expect("run unshare");
@@ -53,6 +58,8 @@ fn promises_hold_over_real_processes() {
 
 /// Returns the duration of the fault phase.
 fn seconds() -> Duration {
-    let seconds = std::env::var("QUORATE_CHAOS_SECONDS").ok();
-    Duration::from_secs(seconds.map_or(60, |text| text.parse().expect("a number of seconds")))
+    let fault_duration = std::env::var("QUORATE_CHAOS_SECONDS").ok();
+    Duration::from_secs(
+        fault_duration.map_or(60, |text| text.parse().expect("a number of seconds")),
+    )
 }

@@ -8,32 +8,32 @@ use std::process::Command;
 const CLIENTS: &str = "10.78.0.254/24";
 
 /// Returns the reason why network namespaces are unavailable, if they are.
-pub(crate) fn cannot() -> Option<String> {
+pub(crate) fn unsupported_reason() -> Option<String> {
     for tool in ["unshare", "ip", "iptables", "mount"] {
-        if !quiet(&["sh", "-c", &format!("command -v {tool}")]) {
+        if !succeeds(&["sh", "-c", &format!("command -v {tool}")]) {
             return Some(format!("no {tool}"));
         }
     }
     let probe = "ip link add q0 type veth peer name q1 && ip link add q2 type bridge && \
                  iptables -A INPUT -s 10.0.0.1 -j DROP";
     let probe = ["unshare", "--net", "--mount", "--pid", "--fork", "sh", "-c", probe];
-    (!quiet(&probe)).then(|| "no network namespaces with veth, bridge and iptables".to_owned())
+    (!succeeds(&probe)).then(|| "no network namespaces with veth, bridge and iptables".to_owned())
 }
 
-fn quiet(words: &[&str]) -> bool {
-    let output = Command::new(words[0]).args(&words[1..]).output();
+fn succeeds(args: &[&str]) -> bool {
+    let output = Command::new(args[0]).args(&args[1..]).output();
     output.is_ok_and(|output| output.status.success())
 }
 
 /// Runs a command and panics if it fails.
 pub(crate) fn run(line: &str) {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let output = Command::new(words[0]).args(&words[1..]).output().expect("start the command");
+    let args: Vec<&str> = line.split_whitespace().collect();
+    let output = Command::new(args[0]).args(&args[1..]).output().expect("start the command");
     assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Creates the bridge and one namespace per node.
-pub(crate) fn lay(nodes: usize) {
+pub(crate) fn set_up(nodes: usize) {
     // Namespace names are files under /run. A private mount keeps them off the host.
     run("mount -t tmpfs tmpfs /run");
     run("ip link set lo up");
@@ -44,9 +44,9 @@ pub(crate) fn lay(nodes: usize) {
         run(&format!("ip netns add n{node}"));
         run(&format!("ip link add v{node} type veth peer name eth0 netns n{node}"));
         run(&format!("ip link set v{node} master bridge up"));
-        inside(node, "ip link set lo up");
-        inside(node, &format!("ip addr add {}/24 dev eth0", ip(node)));
-        inside(node, "ip link set eth0 up");
+        run_in_namespace(node, "ip link set lo up");
+        run_in_namespace(node, &format!("ip addr add {}/24 dev eth0", ip(node)));
+        run_in_namespace(node, "ip link set eth0 up");
     }
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn wrapper(node: usize) -> Vec<String> {
     ["ip", "netns", "exec", &format!("n{node}")].map(str::to_owned).to_vec()
 }
 
-fn inside(node: usize, line: &str) {
+fn run_in_namespace(node: usize, line: &str) {
     run(&format!("ip netns exec n{node} {line}"));
 }
 
@@ -74,9 +74,9 @@ pub(crate) enum Cut {
     /// Drops packets in both directions.
     Both,
     /// Drops outbound packets.
-    Mute,
+    Outbound,
     /// Drops inbound packets.
-    Deaf,
+    Inbound,
     /// Drops this percentage of packets. TCP retransmits them with backoff.
     Lossy(u8),
     /// Connections are reset.
@@ -89,26 +89,26 @@ pub(crate) fn cut(node: usize, nodes: usize, cut: Cut) {
         let (from, to) = (format!("INPUT -s {}", ip(other)), format!("OUTPUT -d {}", ip(other)));
         let drops = match cut {
             Cut::Both => vec![format!("{from} -j DROP"), format!("{to} -j DROP")],
-            Cut::Mute => vec![format!("{to} -j DROP")],
-            Cut::Deaf => vec![format!("{from} -j DROP")],
+            Cut::Outbound => vec![format!("{to} -j DROP")],
+            Cut::Inbound => vec![format!("{from} -j DROP")],
             Cut::Lossy(percent) => {
                 let some = format!("-m statistic --mode random --probability 0.{percent:02}");
                 vec![format!("{from} {some} -j DROP"), format!("{to} {some} -j DROP")]
             }
             Cut::Reset => vec![format!("{from} -p tcp -j REJECT --reject-with tcp-reset")],
         };
-        drops.iter().for_each(|rule| inside(node, &format!("iptables -A {rule}")));
+        drops.iter().for_each(|rule| run_in_namespace(node, &format!("iptables -A {rule}")));
     }
 }
 
 /// Removes all of a node's iptables rules.
 pub(crate) fn heal(node: usize) {
-    inside(node, "iptables -F");
+    run_in_namespace(node, "iptables -F");
 }
 
 /// Returns whether iptables has the `statistic` match, which random packet loss requires.
-pub(crate) fn loses_some() -> bool {
+pub(crate) fn supports_packet_loss() -> bool {
     let rule =
         "iptables -A INPUT -s 10.78.9.9 -m statistic --mode random --probability 0.1 -j DROP";
-    quiet(&rule.split(' ').collect::<Vec<_>>())
+    succeeds(&rule.split(' ').collect::<Vec<_>>())
 }

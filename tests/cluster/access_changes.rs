@@ -2,21 +2,22 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Options, READY, wait_until};
-use crate::rights::{Guarded, PASSWORD, config, operate, run};
+use crate::harness::{Cluster, Options, READY_TIMEOUT, wait_until};
+use crate::rights::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path};
 use crate::secret::secret_file;
 
 #[tokio::test]
-async fn java_client_is_told_to_log_in_every_ten_minutes() {
-    let guarded = Guarded::start(1).await;
+async fn login_reports_ten_minute_ttl_to_java_clients() {
+    let auth_cluster = AuthCluster::start(1).await;
     let form = format!("username=dev&password={PASSWORD}");
     for (agent, ttl) in
         [("Java/1.8.0_412", 600), ("Nacos-Java-Client:v2.4.3", 600), ("curl/8", 18_000)]
     {
         let headers = [("User-Agent", agent)];
-        let client = guarded.cluster.client(0);
-        let answer = client.post_form("/nacos/v1/auth/users/login", &headers, &form).await.unwrap();
-        let body: Value = serde_json::from_str(answer.text()).unwrap();
+        let client = auth_cluster.cluster.client(0);
+        let response =
+            client.post_form("/nacos/v1/auth/users/login", &headers, &form).await.unwrap();
+        let body: Value = serde_json::from_str(response.text()).unwrap();
         assert_eq!(body["tokenTtl"], ttl, "{agent}");
         // The token outlives the reported time, so a client survives a failed login.
         let path = format!(
@@ -31,11 +32,11 @@ async fn java_client_is_told_to_log_in_every_ten_minutes() {
 
 #[tokio::test]
 async fn disable_and_enable_warn_about_old_java_clients() {
-    let guarded = Guarded::start(1).await;
+    let auth_cluster = AuthCluster::start(1).await;
     for command in ["disable", "enable"] {
-        let printed = operate(&guarded.cluster, &["user", command, "dev"]).await;
-        assert!(printed.err.contains("Java clients older than 2.5"), "{printed:?}");
-        assert_eq!(printed.done(), format!("{command}d user \"dev\"\n"));
+        let printed = admin_command(&auth_cluster.cluster, &["user", command, "dev"]).await;
+        assert!(printed.stderr.contains("Java clients older than 2.5"), "{printed:?}");
+        assert_eq!(printed.expect_success(), format!("{command}d user \"dev\"\n"));
     }
 }
 
@@ -46,55 +47,58 @@ async fn node_warns_while_secret_is_rotated() {
         let options = Options::default()
             .with("--cluster-secret-file", secret_file(&home, "new"))
             .with("--other-cluster-secret-file", secret_file(&home, other));
-        let log = Cluster::alone(&options).await.nodes()[0].log();
+        let log = Cluster::start_standalone(&options).await.nodes()[0].log();
         assert_eq!(log.contains("wait for token_ttl"), expected, "{log}");
     }
 }
 
 #[tokio::test]
 async fn unmatchable_lock_grant_is_rejected() {
-    let guarded = Guarded::start(1).await;
-    let cluster = &guarded.cluster;
+    let auth_cluster = AuthCluster::start(1).await;
+    let cluster = &auth_cluster.cluster;
     for resource in ["dev:*:lock/*", "public:DEFAULT_GROUP:lock/*"] {
-        let error =
-            operate(cluster, &["role", "grant", "developer", resource, "w"]).await.refused();
+        let error = admin_command(cluster, &["role", "grant", "developer", resource, "w"])
+            .await
+            .expect_failure();
         assert!(error.contains("public:*:lock/NAME"), "{error}");
         for route in ["/nacos/v1/auth/permissions", "/nacos/v3/auth/permission"] {
             let path = format!("{route}?role=developer&resource={resource}&action=w");
-            let (status, text) = guarded.ask("nacos", "POST", &path).await;
+            let (status, text) = auth_cluster.request_as("nacos", "POST", &path).await;
             assert!(status == 400 && text.contains("public:*:lock/NAME"), "{status} {text}");
         }
     }
-    run(cluster, &["role", "grant", "developer", "public:*:lock/*", "w"]).await;
+    admin_ok(cluster, &["role", "grant", "developer", "public:*:lock/*", "w"]).await;
 }
 
 #[tokio::test]
 async fn stored_unmatchable_lock_grant_loads_and_can_be_revoked() {
-    let guarded = Guarded::start(1).await;
-    let cluster = &guarded.cluster;
+    let auth_cluster = AuthCluster::start(1).await;
+    let cluster = &auth_cluster.cluster;
     let permissions = json!([{"resource": "dev:*:lock/*", "action": "w"}, {"resource": "dev:*:*", "action": "r"}]);
     let import =
         json!({"import": {"users": [], "roles": [{"name": "old", "permissions": permissions}]}});
-    let (headers, body) = ([("accessToken", guarded.token("nacos"))], import.to_string());
-    let answer = cluster.client(0).post_form("/quorate/v1/access", &headers, &body).await.unwrap();
-    assert!(answer.text().contains("dev:*:lock/* w: grants nothing"), "{answer:?}");
-    run(cluster, &["role", "bind", "old", "one"]).await;
-    assert_eq!(guarded.ask("one", "GET", &config("dev", "a")).await.0, 200);
-    assert!(run(cluster, &["role", "list"]).await.contains("dev:*:lock/* (grants nothing)"));
-    run(cluster, &["role", "revoke", "old", "dev:*:lock/*", "w"]).await;
+    let (headers, body) = ([("accessToken", auth_cluster.token("nacos"))], import.to_string());
+    let response =
+        cluster.client(0).post_form("/quorate/v1/access", &headers, &body).await.unwrap();
+    assert!(response.text().contains("dev:*:lock/* w: grants nothing"), "{response:?}");
+    admin_ok(cluster, &["role", "bind", "old", "one"]).await;
+    assert_eq!(auth_cluster.request_as("one", "GET", &config_path("dev", "a")).await.0, 200);
+    assert!(admin_ok(cluster, &["role", "list"]).await.contains("dev:*:lock/* (grants nothing)"));
+    admin_ok(cluster, &["role", "revoke", "old", "dev:*:lock/*", "w"]).await;
 }
 
 #[tokio::test]
 async fn auth_setting_that_differs_from_cluster_mode_is_logged() {
     const WARNING: &str = "the auth setting differs";
-    let mut cluster = Cluster::alone(&Options::default().with("--auth", "observe")).await;
+    let mut cluster =
+        Cluster::start_standalone(&Options::default().with("--auth", "observe")).await;
     for mode in ["observe", "enforce"] {
         cluster.node(0).stop().await;
         cluster.node(0).set_flag("--auth", mode);
         cluster.node(0).start();
-        cluster.ready().await;
+        cluster.wait_ready().await;
     }
-    let log = wait_until("the warning", READY, async || {
+    let log = wait_until("the warning", READY_TIMEOUT, async || {
         Some(cluster.nodes()[0].log()).filter(|log| log.contains(WARNING))
     })
     .await;

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use crate::harness::{READY, wait_until};
-use crate::rights::{Guarded, PASSWORD, config, log_in, operate, run};
+use crate::harness::{READY_TIMEOUT, wait_until};
+use crate::rights::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path, log_in};
 
 /// Returns the user, action, resource and outcome of each audit record.
-async fn audit(guarded: &Guarded, words: &[&str]) -> Vec<[String; 4]> {
-    let text = run(&guarded.cluster, &[&["audit", "--json"], words].concat()).await;
+async fn audit_records(auth_cluster: &AuthCluster, args: &[&str]) -> Vec<[String; 4]> {
+    let text = admin_ok(&auth_cluster.cluster, &[&["audit", "--json"], args].concat()).await;
     let found: Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!((&found["silentNodes"], &found["isCut"]), (&0.into(), &false.into()), "{found}");
     let text = |record: &Value, key: &str| record[key].as_str().expect("a text").to_owned();
@@ -19,20 +19,22 @@ async fn audit(guarded: &Guarded, words: &[&str]) -> Vec<[String; 4]> {
 }
 
 #[tokio::test]
-async fn what_was_done_at_any_node_is_listed() {
-    let guarded = Guarded::start(3).await;
-    let cluster = &guarded.cluster;
-    guarded.is_refused("dev", "GET", &config("prod", "app.yml"), "authorization failed").await;
+async fn audit_lists_actions_from_all_nodes() {
+    let auth_cluster = AuthCluster::start(3).await;
+    let cluster = &auth_cluster.cluster;
+    auth_cluster
+        .assert_denied("dev", "GET", &config_path("prod", "app.yml"), "authorization failed")
+        .await;
     assert_eq!(log_in(cluster.client(0), "dev", "wrong").await, None);
     // Permissions reach the other node a moment later.
-    let made = "/nacos/v1/console/namespaces?customNamespaceId=n1&namespaceName=n";
-    let header = [("accessToken", guarded.token("nacos"))];
-    wait_until("a namespace created through another node", READY, async || {
-        let answer = cluster.client(1).call_with("POST", made, &header).await.unwrap();
-        (answer.text() == "true").then_some(())
+    let create_path = "/nacos/v1/console/namespaces?customNamespaceId=n1&namespaceName=n";
+    let header = [("accessToken", auth_cluster.token("nacos"))];
+    wait_until("a namespace created through another node", READY_TIMEOUT, async || {
+        let response = cluster.client(1).call_with("POST", create_path, &header).await.unwrap();
+        (response.text() == "true").then_some(())
     })
     .await;
-    let all = audit(&guarded, &[]).await;
+    let records = audit_records(&auth_cluster, &[]).await;
     for (user, action, resource, outcome) in [
         ("operator", "user add", "dev", "done"),
         ("operator", "role grant", "developer: dev:*:* rw", "done"),
@@ -44,41 +46,44 @@ async fn what_was_done_at_any_node_is_listed() {
         ("", "start", env!("CARGO_PKG_VERSION"), "done"),
     ] {
         let row = [user, action, resource, outcome].map(str::to_owned);
-        assert!(all.contains(&row), "{row:?} in {all:#?}");
+        assert!(records.contains(&row), "{row:?} in {records:#?}");
     }
-    let starts = all.iter().filter(|[_, action, ..]| action == "start").count();
+    let starts = records.iter().filter(|[_, action, ..]| action == "start").count();
     assert_eq!(starts, 3, "expected one start record per node");
-    let refused = audit(&guarded, &["--refused"]).await;
-    assert!(refused.len() >= 2 && refused.iter().all(|row| row[3] == "refused"), "{refused:?}");
-    let of_dev = audit(&guarded, &["--user", "dev", "--since", "1h"]).await;
-    assert!(of_dev.len() >= 2 && of_dev.iter().all(|row| row[0] == "dev"), "{of_dev:?}");
-    let table = run(cluster, &["audit"]).await;
+    let denied = audit_records(&auth_cluster, &["--refused"]).await;
+    assert!(denied.len() >= 2 && denied.iter().all(|row| row[3] == "refused"), "{denied:?}");
+    let dev_records = audit_records(&auth_cluster, &["--user", "dev", "--since", "1h"]).await;
+    assert!(
+        dev_records.len() >= 2 && dev_records.iter().all(|row| row[0] == "dev"),
+        "{dev_records:?}"
+    );
+    let table = admin_ok(cluster, &["audit"]).await;
     assert!(table.contains("user add") && !table.contains(PASSWORD), "{table}");
-    assert!(!table.contains(guarded.token("nacos")));
+    assert!(!table.contains(auth_cluster.token("nacos")));
     // Reading the audit log requires permission.
-    guarded.is_refused("dev", "GET", "/quorate/v1/audit", "authorization failed").await;
+    auth_cluster.assert_denied("dev", "GET", "/quorate/v1/audit", "authorization failed").await;
 }
 
 /// Check 59.
 #[tokio::test]
-async fn whoever_changes_it_is_found() {
-    let guarded = Guarded::start(1).await;
-    let is_whole = async |count: usize| {
-        let told = run(&guarded.cluster, &["audit", "verify"]).await;
+async fn audit_verify_detects_modified_or_deleted_line() {
+    let auth_cluster = AuthCluster::start(1).await;
+    let assert_intact = async |count: usize| {
+        let report = admin_ok(&auth_cluster.cluster, &["audit", "verify"]).await;
         let shared = format!("replicated log: intact, {count} records");
-        assert!(told.contains(&shared), "{told}");
+        assert!(report.contains(&shared), "{report}");
     };
-    is_whole(8).await;
+    assert_intact(8).await;
     // Administrative changes to replicated state are recorded on every node.
     for (method, path) in [
         ("POST", "/nacos/v1/console/namespaces?customNamespaceId=n&namespaceName=n"),
         ("PUT", "/nacos/v1/ns/operator/switches?entry=pushCacheMillis&value=20000"),
         ("POST", "/nacos/v1/cs/capacity?tenant=n&quota=9"),
     ] {
-        assert_eq!(guarded.ask("nacos", method, path).await.0, 200, "{path}");
+        assert_eq!(auth_cluster.request_as("nacos", method, path).await.0, 200, "{path}");
     }
-    is_whole(11).await;
-    let directory = guarded.cluster.nodes()[0].data().join("audit");
+    assert_intact(11).await;
+    let directory = auth_cluster.cluster.nodes()[0].data_dir().join("audit");
     let files: Vec<PathBuf> =
         fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     let [path] = &files[..] else { panic!("one file: {files:?}") };
@@ -89,7 +94,8 @@ async fn whoever_changes_it_is_found() {
     let without = [&lines[..1], &lines[2..]].concat();
     for (after, line) in [([&lines[..1], &[&*changed], &lines[2..]].concat(), 2), (without, 2)] {
         fs::write(path, after.join("\n") + "\n").unwrap();
-        let broken = operate(&guarded.cluster, &["audit", "verify"]).await.refused();
+        let broken =
+            admin_command(&auth_cluster.cluster, &["audit", "verify"]).await.expect_failure();
         assert!(
             broken.contains(&format!(", line {line}: ")) && broken.contains("BROKEN"),
             "{broken}"

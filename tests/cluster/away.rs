@@ -10,9 +10,10 @@ use tokio_util::task::TaskTracker;
 
 use crate::damage::files_under;
 use crate::harness::{
-    Client, Cluster, Key, Options, Probe, QUORATE, READY, RaftState, Seed, wait_until,
+    Client, Cluster, Key, ListenEntry, Options, QUORATE, READY_TIMEOUT, RaftState, TestRng,
+    wait_until,
 };
-use crate::poll::{answer, hold};
+use crate::poll::{hold_polls, poll_response};
 use crate::upgrade::old_binary;
 
 /// More than the socket buffers and HTTP/2 windows of a paused process can hold.
@@ -20,7 +21,7 @@ const BUFFERED_BYTES: usize = 24 * 1024 * 1024;
 
 /// Publishes at least `bytes` bytes, and continues until the node has taken a snapshot and purged
 /// its log beyond `index`. Also waits for a snapshot that is still being built.
-pub(crate) async fn outrun(client: &Client, index: u64, bytes: usize) -> RaftState {
+pub(crate) async fn write_until_purged(client: &Client, index: u64, bytes: usize) -> RaftState {
     let purged = async || {
         let state = client.state().await.unwrap();
         let purged = state.snapshot_index > Some(index) && state.purged_index > Some(index);
@@ -29,7 +30,7 @@ pub(crate) async fn outrun(client: &Client, index: u64, bytes: usize) -> RaftSta
     // Use a few large writes that compress poorly.
     let filler = match bytes {
         0 => "f".repeat(16 * 1024),
-        many => noise(&mut Seed::new("filler"), many / 64),
+        many => random_text(&mut TestRng::new("filler"), many / 64),
     };
     let mut written = 0;
     while written < bytes + 16 * 1024 * 1024 {
@@ -42,64 +43,64 @@ pub(crate) async fn outrun(client: &Client, index: u64, bytes: usize) -> RaftSta
             return state;
         }
     }
-    wait_until(&format!("a purge beyond {index}"), READY, purged).await
+    wait_until(&format!("a purge beyond {index}"), READY_TIMEOUT, purged).await
 }
 
-async fn applied(client: &Client) -> u64 {
+async fn applied_index(client: &Client) -> u64 {
     client.state().await.unwrap().applied_index.expect("something is applied")
 }
 
 #[tokio::test]
-async fn a_killed_node_catches_up_by_a_snapshot() {
+async fn killed_node_catches_up_from_snapshot() {
     let mut cluster = Cluster::start_with(3, &Options::small_log()).await;
     let removed = Key::new("removed");
     cluster.client(0).publish(&removed, "x").await.acknowledged();
-    cluster.agree().await;
+    cluster.wait_converged().await;
     let leader = cluster.leader().await;
-    let away = (leader + 1) % 3;
-    let left_at = applied(cluster.client(away)).await;
-    cluster.node(away).kill();
+    let lagging = (leader + 1) % 3;
+    let last_applied = applied_index(cluster.client(lagging)).await;
+    cluster.node(lagging).kill();
     cluster.client(leader).remove(&removed).await.acknowledged();
-    let outrun = outrun(cluster.client(leader), left_at, 0).await;
+    let leader_state = write_until_purged(cluster.client(leader), last_applied, 0).await;
 
-    cluster.node(away).start();
-    cluster.ready().await;
-    let state = cluster.agree().await;
+    cluster.node(lagging).start();
+    cluster.wait_ready().await;
+    let state = cluster.wait_converged().await;
     // The snapshot's data is readable before the node reports the snapshot.
-    let own = wait_until("the received snapshot", READY, async || {
-        let own = cluster.client(away).state().await.ok()?;
-        (own.snapshot_index >= outrun.purged_index).then_some(own)
+    let own = wait_until("the received snapshot", READY_TIMEOUT, async || {
+        let own = cluster.client(lagging).state().await.ok()?;
+        (own.snapshot_index >= leader_state.purged_index).then_some(own)
     })
     .await;
     assert_eq!(own.config_count, state.config_count);
-    assert_eq!(cluster.client(away).read(&removed).await, None);
+    assert_eq!(cluster.client(lagging).read(&removed).await, None);
     // The snapshot must also be durable.
-    cluster.node(away).kill();
-    cluster.node(away).start();
-    cluster.ready().await;
-    cluster.agree().await;
+    cluster.node(lagging).kill();
+    cluster.node(lagging).start();
+    cluster.wait_ready().await;
+    cluster.wait_converged().await;
 }
 
 #[tokio::test]
-async fn polls_held_through_a_snapshot_hear_of_what_changed() {
+async fn long_polls_report_changes_after_snapshot_install() {
     let cluster = Cluster::start_with(3, &Options::small_log()).await;
-    let [changed, removed, born, same] =
+    let [changed, removed, created, same] =
         ["changed", "removed", "born", "same"].map(|name| Key::new(name.to_owned()));
     for key in [&changed, &removed, &same] {
         cluster.client(0).publish(key, "1").await.acknowledged();
     }
-    cluster.agree().await;
+    cluster.wait_converged().await;
     let leader = cluster.leader().await;
     let paused = (leader + 1) % 3;
     let client = cluster.client(paused);
-    let left_at = applied(client).await;
-    let mut held = hold(
+    let last_applied = applied_index(client).await;
+    let mut held = hold_polls(
         client,
         &[
-            Probe::of(&changed, "1"),
-            Probe::of(&removed, "1"),
-            Probe::absent(&born),
-            Probe::of(&same, "1"),
+            ListenEntry::new(&changed, "1"),
+            ListenEntry::new(&removed, "1"),
+            ListenEntry::absent(&created),
+            ListenEntry::new(&same, "1"),
         ],
     )
     .await;
@@ -107,80 +108,85 @@ async fn polls_held_through_a_snapshot_hear_of_what_changed() {
     cluster.nodes()[paused].signal("STOP");
     // Entries sent during the pause wait in socket buffers and arrive as log entries. Once the
     // buffers are full, later changes can only arrive in a snapshot.
-    outrun(cluster.client(leader), left_at, BUFFERED_BYTES).await;
+    write_until_purged(cluster.client(leader), last_applied, BUFFERED_BYTES).await;
     cluster.client(leader).publish(&changed, "2").await.acknowledged();
     cluster.client(leader).remove(&removed).await.acknowledged();
-    cluster.client(leader).publish(&born, "1").await.acknowledged();
+    cluster.client(leader).publish(&created, "1").await.acknowledged();
     cluster.client(leader).publish(&same, "2").await.acknowledged();
     cluster.client(leader).publish(&same, "1").await.acknowledged();
-    let index = applied(cluster.client(leader)).await;
-    let outrun = outrun(cluster.client(leader), index, 0).await;
+    let index = applied_index(cluster.client(leader)).await;
+    let leader_state = write_until_purged(cluster.client(leader), index, 0).await;
     cluster.nodes()[paused].signal("CONT");
 
-    wait_until("the snapshot on the lagging node", READY, async || {
+    wait_until("the snapshot on the lagging node", READY_TIMEOUT, async || {
         let state = client.state().await.ok()?;
-        (state.snapshot_index >= outrun.purged_index).then_some(())
+        (state.snapshot_index >= leader_state.purged_index).then_some(())
     })
     .await;
     let still_held = held.pop().expect("four polls");
-    for (poll, key) in held.into_iter().zip([&changed, &removed, &born]) {
-        assert_eq!(answer(poll).await, key.changed());
+    for (poll, key) in held.into_iter().zip([&changed, &removed, &created]) {
+        assert_eq!(poll_response(poll).await, key.change_line());
     }
     assert_eq!(client.read(&changed).await.as_deref(), Some("2"));
     assert_eq!(client.read(&removed).await, None);
-    cluster.agree().await;
+    cluster.wait_converged().await;
     // This key was written twice and again has the content that its listener has.
     assert!(!still_held.is_finished(), "the poll completed although the content is unchanged");
     cluster.client(paused).publish(&same, "3").await.acknowledged();
-    assert_eq!(answer(still_held).await, same.changed());
+    assert_eq!(poll_response(still_held).await, same.change_line());
 }
 
 #[tokio::test]
-async fn the_log_does_not_grow_without_bound() {
+async fn log_size_stays_bounded() {
     let cluster = Cluster::start_with(3, &Options::small_log()).await;
     let leader = cluster.leader().await;
     let mut purged = 0;
     for _ in 0..4 {
-        let state = outrun(cluster.client(leader), purged, 0).await;
+        let state = write_until_purged(cluster.client(leader), purged, 0).await;
         purged = state.purged_index.expect("purged");
     }
-    cluster.agree().await;
+    cluster.wait_converged().await;
     for node in cluster.nodes() {
         // The purge follows the snapshot, which is built in the background.
-        wait_until("a bounded log", READY, async || {
-            let segments = files_under(&node.data().join("raft"));
+        wait_until("a bounded log", READY_TIMEOUT, async || {
+            let segments = files_under(&node.data_dir().join("raft"));
             let bytes: u64 =
                 segments.iter().map(|path| path.metadata().map_or(0, |m| m.len())).sum();
             (bytes <= 4 * 1024 * 1024).then_some(())
         })
         .await;
         // The newest two are retained. A third exists between its rename and the next pruning.
-        wait_until("two snapshots at most", READY, async || {
-            let snapshots = files_under(&node.data().join("snapshot"));
-            let whole = snapshots.iter().filter(|it| it.extension().is_some_and(|e| e == "snap"));
-            (whole.count() <= 2).then_some(())
+        wait_until("two snapshots at most", READY_TIMEOUT, async || {
+            let snapshots = files_under(&node.data_dir().join("snapshot"));
+            let complete =
+                snapshots.iter().filter(|it| it.extension().is_some_and(|e| e == "snap"));
+            (complete.count() <= 2).then_some(())
         })
         .await;
     }
 }
 
-/// Starts a proxy to `node`. Until `is_mended` is set, it drops each connection after forwarding
-/// `carried` bytes to the node.
-async fn frail(node: SocketAddr, carried: u64, is_mended: Arc<AtomicBool>) -> SocketAddr {
+/// Starts a proxy to `node`. Until `is_repaired` is set, it drops each connection after forwarding
+/// `byte_limit` bytes to the node.
+async fn start_flaky_proxy(
+    node: SocketAddr,
+    byte_limit: u64,
+    is_repaired: Arc<AtomicBool>,
+) -> SocketAddr {
     let listener = TcpListener::bind((node.ip(), 0)).await.unwrap();
     let address = listener.local_addr().unwrap();
     let tasks = TaskTracker::new();
     tasks.clone().spawn(async move {
-        while let Ok((mut caller, _)) = listener.accept().await {
-            let limit = if is_mended.load(Ordering::Relaxed) { u64::MAX } else { carried };
+        while let Ok((mut client, _)) = listener.accept().await {
+            let limit = if is_repaired.load(Ordering::Relaxed) { u64::MAX } else { byte_limit };
             tasks.spawn(async move {
-                let Ok(mut called) = TcpStream::connect(node).await else { return };
-                let (questions, mut answers) = caller.split();
-                let (mut answered, mut asked) = called.split();
-                let mut questions = questions.take(limit);
+                let Ok(mut upstream) = TcpStream::connect(node).await else { return };
+                let (from_client, mut to_client) = client.split();
+                let (mut from_node, mut to_node) = upstream.split();
+                let mut from_client = from_client.take(limit);
                 tokio::select! {
-                    _ = copy(&mut questions, &mut asked) => {}
-                    _ = copy(&mut answered, &mut answers) => {}
+                    _ = copy(&mut from_client, &mut to_node) => {}
+                    _ = copy(&mut from_node, &mut to_client) => {}
                 }
             });
         }
@@ -189,86 +195,89 @@ async fn frail(node: SocketAddr, carried: u64, is_mended: Arc<AtomicBool>) -> So
 }
 
 /// Returns random text that compresses poorly.
-pub(crate) fn noise(seed: &mut Seed, bytes: usize) -> String {
-    let letters = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_";
-    (0..bytes).map(|_| char::from(letters[seed.below(letters.len())])).collect()
+pub(crate) fn random_text(seed: &mut TestRng, bytes: usize) -> String {
+    let alphabet = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_";
+    (0..bytes).map(|_| char::from(alphabet[seed.below(alphabet.len())])).collect()
 }
 
 #[tokio::test]
-async fn a_snapshot_gets_through_connections_that_break() {
-    let mut cluster = Cluster::start_with(3, &Options::small_log().steady()).await;
+async fn snapshot_transfer_resumes_after_disconnect() {
+    let mut cluster = Cluster::start_with(3, &Options::small_log().stable_leader()).await;
     let leader = cluster.leader().await;
-    let away = (leader + 1) % 3;
-    cluster.node(away).kill();
-    let mut seed = Seed::new("contents");
+    let lagging = (leader + 1) % 3;
+    cluster.node(lagging).kill();
+    let mut seed = TestRng::new("contents");
     for number in 0..6 {
-        let content = noise(&mut seed, 2 * 1024 * 1024);
+        let content = random_text(&mut seed, 2 * 1024 * 1024);
         cluster
             .client(leader)
             .publish(&Key::new(format!("{number}")), &content)
             .await
             .acknowledged();
     }
-    let index = applied(cluster.client(leader)).await;
-    let outrun = outrun(cluster.client(leader), index, 0).await;
+    let index = applied_index(cluster.client(leader)).await;
+    let leader_state = write_until_purged(cluster.client(leader), index, 0).await;
 
     // The snapshot is about 18 MiB.
-    let (address, is_mended) = (cluster.nodes()[away].peer_address(), Arc::<AtomicBool>::default());
-    let frail = frail(address, 2 * 1024 * 1024, Arc::clone(&is_mended)).await.to_string();
-    let own = cluster.nodes()[away].peer();
+    let (address, is_repaired) =
+        (cluster.nodes()[lagging].peer_address(), Arc::<AtomicBool>::default());
+    let proxy =
+        start_flaky_proxy(address, 2 * 1024 * 1024, Arc::clone(&is_repaired)).await.to_string();
+    let own = cluster.nodes()[lagging].peer();
     let peers = cluster.nodes().iter().map(|node| node.peer());
-    let peers: Vec<_> = peers.map(|peer| if peer == own { frail.clone() } else { peer }).collect();
-    cluster.node(away).set_flag("--peers", &peers.join(","));
-    cluster.node(away).set_flag("--advertise", &frail);
+    let peers: Vec<_> = peers.map(|peer| if peer == own { proxy.clone() } else { peer }).collect();
+    cluster.node(lagging).set_flag("--peers", &peers.join(","));
+    cluster.node(lagging).set_flag("--advertise", &proxy);
     let before = cluster.nodes()[leader].log();
-    cluster.node(away).start();
-    let (begins, goes_on) = ("sending a snapshot", "resuming the snapshot transfer");
+    cluster.node(lagging).start();
+    let (started_message, resumed_message) =
+        ("sending a snapshot", "resuming the snapshot transfer");
     // Keep writing, so that newer snapshots are built and the log could be purged up to them.
-    wait_until("the snapshot on the lagging node", READY, async || {
+    wait_until("the snapshot on the lagging node", READY_TIMEOUT, async || {
         // Count resumptions, not disconnects: a disconnect before the first chunk leaves nothing to
         // resume.
-        let resumed = cluster.nodes()[leader].log().matches(goes_on).count();
-        is_mended.store(resumed >= 4, Ordering::Relaxed);
+        let resumed = cluster.nodes()[leader].log().matches(resumed_message).count();
+        is_repaired.store(resumed >= 4, Ordering::Relaxed);
         cluster.client(leader).publish(&Key::new("more"), &"m".repeat(4096)).await.acknowledged();
-        let state = cluster.client(away).state().await.ok()?;
-        (state.snapshot_index >= outrun.purged_index).then_some(())
+        let state = cluster.client(lagging).state().await.ok()?;
+        (state.snapshot_index >= leader_state.purged_index).then_some(())
     })
     .await;
-    cluster.agree().await;
+    cluster.wait_converged().await;
     let log = cluster.nodes()[leader].log();
     let log = log.strip_prefix(&before).unwrap();
-    assert!(log.matches(goes_on).count() >= 4, "{log}");
+    assert!(log.matches(resumed_message).count() >= 4, "{log}");
     // A newer snapshot may replace the one in transfer only until the node has received a chunk.
-    let (_, since) = log.split_once(goes_on).unwrap();
-    assert!(!since.contains(begins), "{log}");
-    wait_until("no partial snapshots", READY, async || {
-        let files = files_under(&cluster.nodes()[away].data().join("snapshot"));
+    let (_, since) = log.split_once(resumed_message).unwrap();
+    assert!(!since.contains(started_message), "{log}");
+    wait_until("no partial snapshots", READY_TIMEOUT, async || {
+        let files = files_under(&cluster.nodes()[lagging].data_dir().join("snapshot"));
         files.iter().all(|it| it.extension().is_some_and(|it| it == "snap")).then_some(())
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_snapshot_goes_from_and_to_an_earlier_release() {
+async fn snapshot_transfer_works_with_earlier_release() {
     let Some(old) = old_binary() else { return };
     for (sender, receiver) in [(QUORATE, old.as_str()), (old.as_str(), QUORATE)] {
-        let mut cluster = Cluster::prepare(3, &Options::small_log().steady()).await;
+        let mut cluster = Cluster::prepare(3, &Options::small_log().stable_leader()).await;
         for (at, binary) in [sender, sender, receiver].into_iter().enumerate() {
             cluster.node(at).set_binary(binary);
         }
         cluster.start_all();
-        cluster.ready().await;
-        cluster.agree().await;
-        let left_at = applied(cluster.client(2)).await;
+        cluster.wait_ready().await;
+        cluster.wait_converged().await;
+        let last_applied = applied_index(cluster.client(2)).await;
         cluster.node(2).kill();
         let leader = cluster.leader().await;
-        let outrun = outrun(cluster.client(leader), left_at, 0).await;
+        let leader_state = write_until_purged(cluster.client(leader), last_applied, 0).await;
         cluster.node(2).start();
-        wait_until("the snapshot on the lagging node", READY, async || {
+        wait_until("the snapshot on the lagging node", READY_TIMEOUT, async || {
             let state = cluster.client(2).state().await.ok()?;
-            (state.snapshot_index >= outrun.purged_index).then_some(())
+            (state.snapshot_index >= leader_state.purged_index).then_some(())
         })
         .await;
-        cluster.agree().await;
+        cluster.wait_converged().await;
     }
 }

@@ -7,33 +7,35 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::away::noise;
+use crate::away::random_text;
 use crate::disk::SmallDisk;
-use crate::harness::{Cluster, Key, Options, Printed, QUORATE, READY, Seed, Writers, quorate};
+use crate::harness::{
+    Cluster, CommandOutput, Key, Options, QUORATE, READY_TIMEOUT, TestRng, Writers, quorate,
+};
 
-pub(crate) async fn backup(all: &Cluster, at: usize, out: &Path) -> Printed {
-    let server = format!("http://{}", all.client(at).address());
+pub(crate) async fn backup(cluster: &Cluster, at: usize, out: &Path) -> CommandOutput {
+    let server = format!("http://{}", cluster.client(at).address());
     quorate(&["backup", "--server", &server, "--out", out.to_str().unwrap()]).await
 }
 
-pub(crate) async fn restore(from: &Path, to: &Path) -> Printed {
+pub(crate) async fn restore(from: &Path, to: &Path) -> CommandOutput {
     let (from, to) = (from.to_str().unwrap(), to.to_str().unwrap());
     quorate(&["restore", "--from", from, "--data-dir", to]).await
 }
 
-pub(crate) async fn restore_with_bump(from: &Path, to: &Path, bump: &str) -> Printed {
+pub(crate) async fn restore_with_bump(from: &Path, to: &Path, bump: &str) -> CommandOutput {
     let (from, to) = (from.to_str().unwrap(), to.to_str().unwrap());
     quorate(&["restore", "--from", from, "--data-dir", to, "--bump-revision", bump]).await
 }
 
-fn flip_a_byte(path: &Path, offset: u64) {
+fn corrupt_byte(path: &Path, offset: u64) {
     let file = OpenOptions::new().read(true).write(true).open(path).unwrap();
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset).unwrap();
     file.write_all_at(&[byte[0] ^ 0x40], offset).unwrap();
 }
 
-fn only_file(dir: &Path, suffix: &str) -> PathBuf {
+fn first_file(dir: &Path, suffix: &str) -> PathBuf {
     let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let mut files: Vec<_> =
         files.filter(|path| path.extension().is_some_and(|it| it == suffix)).collect();
@@ -42,221 +44,222 @@ fn only_file(dir: &Path, suffix: &str) -> PathBuf {
 }
 
 #[tokio::test]
-async fn a_backup_restored_is_the_state_at_its_revision() {
-    let all = Cluster::start_with(3, &Options::small_log().steady()).await;
+async fn restore_reproduces_state_at_backup_revision() {
+    let cluster = Cluster::start_with(3, &Options::small_log().stable_leader()).await;
     let key = |number: usize| Key::new(format!("key-{number}"));
     for number in 0..300 {
         let content = format!("{number} {}", "x".repeat(number * 20));
-        all.client(number % 3).publish(&key(number), &content).await.acknowledged();
+        cluster.client(number % 3).publish(&key(number), &content).await.acknowledged();
     }
-    all.client(0).remove(&key(7)).await.acknowledged();
-    all.own_level().await;
-    let before = all.agree().await;
+    cluster.client(0).remove(&key(7)).await.acknowledged();
+    cluster.wait_for_feature_level().await;
+    let before = cluster.wait_converged().await;
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("backup");
-    let said = backup(&all, 1, &file).await.done();
-    assert!(said.contains(&format!("revision {},", before.revision)), "{said} {before:?}");
-    assert!(said.contains(&before.state_hash), "{said} {before:?}");
+    let output = backup(&cluster, 1, &file).await.expect_success();
+    assert!(output.contains(&format!("revision {},", before.revision)), "{output} {before:?}");
+    assert!(output.contains(&before.state_hash), "{output} {before:?}");
 
-    let mut new = all.beside(&Options::small_log());
-    let data = new.nodes()[0].data();
-    let said = restore(&file, &data).await.done();
-    assert!(said.contains(&before.state_hash), "{said} {before:?}");
-    let again = restore(&file, &data).await.refused();
+    let mut new = cluster.prepare_second(&Options::small_log());
+    let data = new.nodes()[0].data_dir();
+    let output = restore(&file, &data).await.expect_success();
+    assert!(output.contains(&before.state_hash), "{output} {before:?}");
+    let again = restore(&file, &data).await.expect_failure();
     assert!(again.contains("is not empty"), "{again}");
     new.start_all();
-    new.ready().await;
+    new.wait_ready().await;
     let after = new.client(0).state().await.unwrap();
     assert_ne!(after.cluster_id, before.cluster_id);
     assert_ne!(after.node_id, before.node_id);
     assert!(after.revision >= before.revision, "{after:?} {before:?}");
     for number in 0..300 {
         let key = key(number);
-        let old = all.client(0).read(&key).await;
+        let old = cluster.client(0).read(&key).await;
         assert_eq!(new.client(0).read(&key).await, old, "{number}");
     }
     let revision = new.client(0).publish(&key(7), "again").await.acknowledged();
     assert!(revision > before.revision);
     // The restored cluster can grow. The new node needs a snapshot, because the log starts after
     // the backup.
-    let at = new.grow(&Options::small_log());
+    let at = new.add_node(&Options::small_log());
     new.node(at).start();
-    new.ready().await;
-    new.agree().await;
+    new.wait_ready().await;
+    new.wait_converged().await;
     assert_eq!(new.client(at).read(&key(7)).await.as_deref(), Some("again"));
 }
 
 /// A backup chunk is larger than the entire memory budget for responses.
 #[tokio::test]
-async fn a_backup_needs_no_room_among_answers() {
+async fn backup_is_exempt_from_response_budget() {
     let options = Options::default()
         .with("--form-body-max-bytes", "2MiB")
         .with("--body-in-flight-max-bytes", "4MiB");
-    let all = Cluster::alone(&options).await;
-    let mut seed = Seed::new("contents");
+    let cluster = Cluster::start_standalone(&options).await;
+    let mut seed = TestRng::new("contents");
     for number in 0..6 {
-        let content = noise(&mut seed, 1 << 20);
-        all.client(0).publish(&Key::new(format!("{number}")), &content).await.acknowledged();
+        let content = random_text(&mut seed, 1 << 20);
+        cluster.client(0).publish(&Key::new(format!("{number}")), &content).await.acknowledged();
     }
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("backup");
-    backup(&all, 0, &file).await.done();
+    backup(&cluster, 0, &file).await.expect_success();
     assert!(file.metadata().unwrap().len() > 4 << 20, "{file:?}");
 }
 
 /// Returns the events after the cursor in `after`, or the initial cursor for `None`.
-async fn news(all: &Cluster, after: Option<&Value>) -> Value {
-    let after = after.and_then(|news| news["next"].as_str()).map(|next| format!("?after={next}"));
+async fn events(cluster: &Cluster, after: Option<&Value>) -> Value {
+    let after =
+        after.and_then(|previous| previous["next"].as_str()).map(|next| format!("?after={next}"));
     let path = format!("/quorate/v1/events{}", after.unwrap_or_default());
-    let answer = all.client(0).get_with(&path, &[]).await.unwrap();
-    assert_eq!(answer.status, 200, "{path}: {}", answer.text());
-    serde_json::from_str(answer.text()).unwrap()
+    let response = cluster.client(0).get_with(&path, &[]).await.unwrap();
+    assert_eq!(response.status, 200, "{path}: {}", response.text());
+    serde_json::from_str(response.text()).unwrap()
 }
 
 /// The restored cluster's revision is lower than the client's event cursor.
 #[tokio::test]
-async fn an_open_page_hears_that_a_backup_was_restored() {
-    let all = Cluster::alone(&Options::default()).await;
+async fn event_feed_requests_reload_after_restore() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let key = Key::new("k");
-    all.client(0).publish(&key, "in the backup").await.acknowledged();
+    cluster.client(0).publish(&key, "in the backup").await.acknowledged();
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("backup");
-    backup(&all, 0, &file).await.done();
+    backup(&cluster, 0, &file).await.expect_success();
     for number in 0..50 {
-        all.client(0).publish(&key, &format!("later {number}")).await.acknowledged();
+        cluster.client(0).publish(&key, &format!("later {number}")).await.acknowledged();
     }
-    let heard = news(&all, None).await;
-    let mut new = all.beside(&Options::default());
-    restore_with_bump(&file, &new.nodes()[0].data(), "0").await.done();
+    let cursor = events(&cluster, None).await;
+    let mut new = cluster.prepare_second(&Options::default());
+    restore_with_bump(&file, &new.nodes()[0].data_dir(), "0").await.expect_success();
     new.start_all();
-    new.ready().await;
-    let told = news(&new, Some(&heard)).await;
-    assert!(told["again"].as_array().unwrap().contains(&"configs".into()), "{told}");
+    new.wait_ready().await;
+    let response = events(&new, Some(&cursor)).await;
+    assert!(response["again"].as_array().unwrap().contains(&"configs".into()), "{response}");
     new.client(0).publish(&key, "newer").await.acknowledged();
-    let told = news(&new, Some(&told)).await;
-    assert_eq!(told["configs"][0]["dataId"], "k", "{told}");
+    let response = events(&new, Some(&response)).await;
+    assert_eq!(response["configs"][0]["dataId"], "k", "{response}");
 }
 
 #[tokio::test]
-async fn a_backup_is_taken_while_everyone_writes() {
-    let all = Cluster::start_with(3, &Options::small_log().patient()).await;
-    let writers = Writers::start(&all.clients(), 4);
+async fn backup_includes_acknowledged_writes_under_load() {
+    let cluster = Cluster::start_with(3, &Options::small_log().long_write_deadline()).await;
+    let writers = Writers::start(&cluster.clients(), 4);
     let home = tempfile::tempdir().unwrap();
     for number in 0..3 {
-        writers.progress(100, READY).await;
+        writers.progress(100, READY_TIMEOUT).await;
         let key = Key::new(format!("before-{number}"));
-        all.client(number).publish(&key, "acknowledged").await.acknowledged();
+        cluster.client(number).publish(&key, "acknowledged").await.acknowledged();
         // Take the backup from a different node than the one that received the write.
         let file = home.path().join(format!("{number}"));
-        backup(&all, (number + 1) % 3, &file).await.done();
-        let mut new = all.beside(&Options::default());
-        restore(&file, &new.nodes()[0].data()).await.done();
+        backup(&cluster, (number + 1) % 3, &file).await.expect_success();
+        let mut new = cluster.prepare_second(&Options::default());
+        restore(&file, &new.nodes()[0].data_dir()).await.expect_success();
         new.start_all();
-        new.ready().await;
+        new.wait_ready().await;
         assert_eq!(new.client(0).read(&key).await.as_deref(), Some("acknowledged"));
     }
     let history = writers.stop().await;
-    assert_eq!((history.refused, history.unknown), (0, 0));
+    assert_eq!((history.rejected, history.unknown), (0, 0));
 }
 
 #[tokio::test]
-async fn a_damaged_backup_is_refused_and_leaves_nothing() {
-    let all = Cluster::alone(&Options::default()).await;
-    all.client(0).publish(&Key::new("k"), &"x".repeat(10_000)).await.acknowledged();
+async fn restore_rejects_corrupt_backup_without_leaving_files() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    cluster.client(0).publish(&Key::new("k"), &"x".repeat(10_000)).await.acknowledged();
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("backup");
-    backup(&all, 0, &file).await.done();
-    flip_a_byte(&file, 60);
+    backup(&cluster, 0, &file).await.expect_success();
+    corrupt_byte(&file, 60);
     let data = home.path().join("data");
-    let refused = restore(&file, &data).await.refused();
-    assert!(refused.contains("is corrupt near byte"), "{refused}");
+    let error = restore(&file, &data).await.expect_failure();
+    assert!(error.contains("is corrupt near byte"), "{error}");
     assert!(!data.exists());
-    let missing = restore(&home.path().join("absent"), &data).await.refused();
+    let missing = restore(&home.path().join("absent"), &data).await.expect_failure();
     assert!(missing.contains("absent"), "{missing}");
 }
 
 /// A mount point cannot be renamed or replaced, and a new volume contains `lost+found`.
 #[tokio::test]
-async fn a_backup_is_restored_into_a_mounted_volume() {
-    let all = Cluster::alone(&Options::small_log()).await;
-    all.client(0).publish(&Key::new("k"), "kept").await.acknowledged();
+async fn restore_works_on_mounted_volume() {
+    let cluster = Cluster::start_standalone(&Options::small_log()).await;
+    cluster.client(0).publish(&Key::new("k"), "kept").await.acknowledged();
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("backup");
-    backup(&all, 0, &file).await.done();
-    let mut new = all.beside(&Options::small_log());
-    let data = new.nodes()[0].data();
+    backup(&cluster, 0, &file).await.expect_success();
+    let mut new = cluster.prepare_second(&Options::small_log());
+    let data = new.nodes()[0].data_dir();
     let Some(volume) = SmallDisk::mount(data.clone()) else {
         println!("SKIP mounted volumes: no small file system can be mounted here");
         return;
     };
     std::fs::create_dir(data.join("lost+found")).unwrap();
-    restore(&file, &data).await.done();
+    restore(&file, &data).await.expect_success();
     new.start_all();
-    new.ready().await;
+    new.wait_ready().await;
     assert_eq!(new.client(0).read(&Key::new("k")).await.as_deref(), Some("kept"));
     new.node(0).stop().await;
-    let refused = restore(&file, &data).await.refused();
-    assert!(refused.contains("is not empty"), "{refused}");
-    quorate(&["check", data.to_str().unwrap()]).await.done();
+    let error = restore(&file, &data).await.expect_failure();
+    assert!(error.contains("is not empty"), "{error}");
+    quorate(&["check", data.to_str().unwrap()]).await.expect_success();
     drop((new, volume));
 }
 
 #[tokio::test]
-async fn a_restore_that_was_cut_off_is_no_node_and_is_begun_anew() {
-    let all = Cluster::alone(&Options::default()).await;
-    all.client(0).publish(&Key::new("k"), "kept").await.acknowledged();
+async fn interrupted_restore_blocks_startup_and_can_be_repeated() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    cluster.client(0).publish(&Key::new("k"), "kept").await.acknowledged();
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("backup");
-    backup(&all, 0, &file).await.done();
-    for (point, is_whole) in
+    backup(&cluster, 0, &file).await.expect_success();
+    for (point, is_complete) in
         [("restore-begun", false), ("restore-built", false), ("restore-ended", true)]
     {
-        let mut new = all.beside(&Options::default());
-        let data = new.nodes()[0].data();
-        let mut cut_off = Command::new(QUORATE);
-        cut_off.env("QUORATE_CRASH_AT", point).args(["restore", "--from"]).arg(&file);
-        let ended = cut_off.arg("--data-dir").arg(&data).output().unwrap();
+        let mut new = cluster.prepare_second(&Options::default());
+        let data = new.nodes()[0].data_dir();
+        let mut interrupted = Command::new(QUORATE);
+        interrupted.env("QUORATE_CRASH_AT", point).args(["restore", "--from"]).arg(&file);
+        let ended = interrupted.arg("--data-dir").arg(&data).output().unwrap();
         assert!(!ended.status.success(), "{point}: {ended:?}");
-        if !is_whole {
+        if !is_complete {
             new.node(0).start();
             assert!(
-                !new.node(0).exit(READY).await.success(),
+                !new.node(0).wait_exit(READY_TIMEOUT).await.success(),
                 "{point}: the node started on an incomplete restore"
             );
-            let said = new.nodes()[0].log();
-            assert!(said.contains("contains an interrupted restore"), "{point}: {said}");
-            restore(&file, &data).await.done();
+            let log_text = new.nodes()[0].log();
+            assert!(log_text.contains("contains an interrupted restore"), "{point}: {log_text}");
+            restore(&file, &data).await.expect_success();
         }
         new.start_all();
-        new.ready().await;
+        new.wait_ready().await;
         assert_eq!(new.client(0).read(&Key::new("k")).await.as_deref(), Some("kept"));
     }
 }
 
 #[tokio::test]
-async fn a_data_directory_is_looked_over() {
-    let mut all = Cluster::alone(&Options::small_log()).await;
+async fn check_verifies_data_directory() {
+    let mut cluster = Cluster::start_standalone(&Options::small_log()).await;
     for number in 0..50 {
         let key = Key::new(format!("k{number}"));
-        all.client(0).publish(&key, &"x".repeat(5000)).await.acknowledged();
+        cluster.client(0).publish(&key, &"x".repeat(5000)).await.acknowledged();
     }
-    let data = all.nodes()[0].data();
+    let data = cluster.nodes()[0].data_dir();
     let path = data.to_str().unwrap().to_owned();
-    let busy = quorate(&["check", &path]).await.refused();
+    let busy = quorate(&["check", &path]).await.expect_failure();
     assert!(busy.contains("in use by a running node"), "{busy}");
-    all.node(0).stop().await;
-    let said = quorate(&["check", &path]).await.done();
+    cluster.node(0).stop().await;
+    let output = quorate(&["check", &path]).await.expect_success();
     for part in ["identity: node", "log: 5", "store: index"] {
-        assert!(said.contains(part), "{part}: {said}");
+        assert!(output.contains(part), "{part}: {output}");
     }
     assert!(!data.join("sled/store.checking").exists());
-    let segment = only_file(&data.join("raft"), "seg");
-    flip_a_byte(&segment, 3000);
+    let segment = first_file(&data.join("raft"), "seg");
+    corrupt_byte(&segment, 3000);
     let found = quorate(&["check", &path]).await;
-    assert!(!found.success && found.out.contains("ERROR       log:"), "{found:?}");
-    assert!(found.out.contains(segment.to_str().unwrap()), "{found:?}");
-    flip_a_byte(&segment, 3000);
-    quorate(&["check", &path]).await.done();
-    let absent = quorate(&["check", &format!("{path}/absent")]).await.refused();
+    assert!(!found.success && found.stdout.contains("ERROR       log:"), "{found:?}");
+    assert!(found.stdout.contains(segment.to_str().unwrap()), "{found:?}");
+    corrupt_byte(&segment, 3000);
+    quorate(&["check", &path]).await.expect_success();
+    let absent = quorate(&["check", &format!("{path}/absent")]).await.expect_failure();
     assert!(absent.contains("absent"), "{absent}");
 }

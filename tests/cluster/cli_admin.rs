@@ -12,10 +12,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use crate::harness::{
-    Cluster, Key, Options, Printed, READY, cluster, cluster_status, quorate, quorate_with,
-    wait_until,
+    Cluster, CommandOutput, Key, Options, READY_TIMEOUT, cluster_command, cluster_status, quorate,
+    quorate_with, wait_until,
 };
-use crate::rights::{Guarded, PASSWORD, SECRET, run};
+use crate::rights::{AuthCluster, PASSWORD, SECRET, admin_ok};
 
 /// A user's shell, with its own home directory. `~` in a command line stands for that directory.
 struct Shell(TempDir);
@@ -25,11 +25,11 @@ impl Shell {
         Self(tempfile::tempdir().unwrap())
     }
 
-    async fn run(&self, line: &str) -> Printed {
+    async fn run(&self, line: &str) -> CommandOutput {
         self.run_with_input(line, "").await
     }
 
-    async fn run_with_input(&self, line: &str, input: &str) -> Printed {
+    async fn run_with_input(&self, line: &str, input: &str) -> CommandOutput {
         let home = self.0.path().to_str().unwrap();
         let line = line.replace('~', home);
         let words: Vec<_> = line.split_whitespace().collect();
@@ -37,7 +37,7 @@ impl Shell {
     }
 
     async fn json(&self, line: &str) -> Value {
-        serde_json::from_str(&self.run(line).await.done()).expect(line)
+        serde_json::from_str(&self.run(line).await.expect_success()).expect(line)
     }
 
     fn write(&self, name: &str, content: &str) {
@@ -162,9 +162,9 @@ const GUESSES: &[(&str, &str)] = &[
 
 #[tokio::test]
 async fn guessed_commands_work() {
-    let guarded = Guarded::start(1).await;
+    let guarded = AuthCluster::start(1).await;
     let shell = Shell::new();
-    let data = guarded.cluster.nodes()[0].data();
+    let data = guarded.cluster.nodes()[0].data_dir();
     let flags = format!("--server {} --data-dir {}", url(&guarded.cluster), data.display());
     let mut failures = Vec::new();
     for (line, expected) in GUESSES {
@@ -174,7 +174,7 @@ async fn guessed_commands_work() {
             line = line.replace("TOKEN_ID", listed["tokens"][0]["id"].as_str().unwrap());
         }
         let printed = shell.run_with_input(&format!("{flags} {line}"), PASSWORD).await;
-        if !printed.success || !printed.out.contains(expected) {
+        if !printed.success || !printed.stdout.contains(expected) {
             failures.push(format!("{line}: {printed:?}"));
         }
     }
@@ -184,57 +184,63 @@ async fn guessed_commands_work() {
     let restored = shell.json("snapshot restore ~/d --data-dir ~/restored -o json").await;
     assert_eq!(restored["stateHash"].as_str().unwrap(), backup["stateHash"]);
     assert_eq!(shell.json("check ~/restored --json").await["healthy"], true);
-    shell.run("restore ~/a --data-dir ~/second").await.done();
+    shell.run("restore ~/a --data-dir ~/second").await.expect_success();
     shell.write("text", "not a backup");
-    assert!(shell.run("check ~/text").await.refused().contains("failed verification"));
-    assert_eq!(shell.run("version").await.done(), shell.run("--version").await.done());
+    assert!(shell.run("check ~/text").await.expect_failure().contains("failed verification"));
+    assert_eq!(
+        shell.run("version").await.expect_success(),
+        shell.run("--version").await.expect_success()
+    );
     for (line, expected) in
         [("user get ann", "user \"ann\" not found"), ("role add reader", "already exists")]
     {
-        let error = shell.run(&format!("{flags} {line}")).await.refused();
+        let error = shell.run(&format!("{flags} {line}")).await.expect_failure();
         assert!(error.contains(expected), "{line}: {error}");
     }
 }
 
 #[tokio::test]
 async fn login_saves_private_token_for_its_server_only() {
-    let guarded = Guarded::start(1).await;
+    let guarded = AuthCluster::start(1).await;
     let (shell, server) = (Shell::new(), url(&guarded.cluster));
     let file = shell.0.path().join("quorate/logins.json");
     let login = format!("login dev --password-stdin --server {server}");
-    let error = shell.run_with_input(&login, "wrong\n").await.refused();
+    let error = shell.run_with_input(&login, "wrong\n").await.expect_failure();
     assert!(error.contains("user \"dev\": incorrect user name or password"), "{error}");
     assert!(!file.exists());
 
-    shell.run_with_input(&login, &format!("{PASSWORD}\n")).await.done();
+    shell.run_with_input(&login, &format!("{PASSWORD}\n")).await.expect_success();
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     assert!(!std::fs::read_to_string(&file).unwrap().contains(PASSWORD));
     let whoami = format!("whoami --json --server {server}/");
     assert_eq!(shell.json(&whoami).await["user"], "dev");
-    assert_eq!(shell.run(&format!("-s {server} config get dev/g/a")).await.done().trim(), "x");
-    let data = guarded.cluster.nodes()[0].data();
+    assert_eq!(
+        shell.run(&format!("-s {server} config get dev/g/a")).await.expect_success().trim(),
+        "x"
+    );
+    let data = guarded.cluster.nodes()[0].data_dir();
     let operator = shell.json(&format!("{whoami} --data-dir {}", data.display())).await;
     assert_eq!(operator["user"], "operator", "an explicit credential wins");
 
     let other = Proxy::start("", guarded.cluster.client(0).address()).await;
     for servers in [other.url.clone(), format!("{},{server}", other.url)] {
-        let error = shell.run(&format!("whoami --server {servers}")).await.refused();
+        let error = shell.run(&format!("whoami --server {servers}")).await.expect_failure();
         assert!(error.contains("authentication required"), "{error}");
     }
     assert!(!other.saw_credentials());
 
-    run(&guarded.cluster, &["user", "disable", "dev"]).await;
-    let error = shell.run(&whoami).await.refused();
+    admin_ok(&guarded.cluster, &["user", "disable", "dev"]).await;
+    let error = shell.run(&whoami).await.expect_failure();
     assert!(error.contains("saved login of user \"dev\""), "{error}");
     assert!(error.contains("Run `quorate login` again"), "{error}");
-    let logout = shell.run(&format!("logout --server {server}")).await.done();
+    let logout = shell.run(&format!("logout --server {server}")).await.expect_success();
     assert_eq!(logout, format!("logged out of {server}\n"));
-    assert!(shell.run(&whoami).await.refused().contains("authentication required"));
+    assert!(shell.run(&whoami).await.expect_failure().contains("authentication required"));
 }
 
 #[tokio::test]
 async fn denial_advice_matches_the_credential() {
-    let guarded = Guarded::start(1).await;
+    let guarded = AuthCluster::start(1).await;
     let (shell, server) = (Shell::new(), url(&guarded.cluster));
     for (name, content) in [
         ("token", guarded.token("dev")),
@@ -253,38 +259,39 @@ async fn denial_advice_matches_the_credential() {
         ("--cluster-secret-file ~/bad-secret", "authentication failed", "the file matches"),
     ] {
         let line = format!("--server {server} {flags} config get prod/orders/app.yml");
-        let error = shell.run_with_input(&line, PASSWORD).await.refused();
+        let error = shell.run_with_input(&line, PASSWORD).await.expect_failure();
         assert!(error.starts_with(&format!("quorate: {start}: ")), "{flags}: {error}");
         assert!(error.contains(advice) && !error.contains("401"), "{flags}: {error}");
     }
-    let error = shell.run(&format!("-s {server} -u dev user ls")).await.refused();
+    let error = shell.run(&format!("-s {server} -u dev user ls")).await.expect_failure();
     assert!(error.contains("no password was given"), "{error}");
-    let error = shell.run(&format!("-s {server} --token-file ~/token user ls")).await.refused();
+    let error =
+        shell.run(&format!("-s {server} --token-file ~/token user ls")).await.expect_failure();
     assert!(error.contains("Use the credentials of an administrator"), "{error}");
 }
 
 #[tokio::test]
 async fn denial_names_user_action_and_resource() {
-    let guarded = Guarded::start(1).await;
+    let guarded = AuthCluster::start(1).await;
     let words = ["config", "get", "prod/orders/app.yml", "--server", &url(&guarded.cluster)];
     let error =
-        quorate_with(&words, &[("QUORATE_TOKEN", guarded.token("dev"))], "").await.refused();
+        quorate_with(&words, &[("QUORATE_TOKEN", guarded.token("dev"))], "").await.expect_failure();
     let expected = r#"user "dev" does not have read permission on config "prod:orders:app.yml""#;
     assert!(error.contains(expected), "{error}");
 }
 
 #[tokio::test]
 async fn server_path_is_a_mount_point_or_a_context_path() {
-    let guarded = Guarded::start(1).await;
+    let guarded = AuthCluster::start(1).await;
     let (shell, direct) = (Shell::new(), url(&guarded.cluster));
     shell.write("token", guarded.token("nacos"));
     shell.write("secret", SECRET);
     let proxy = Proxy::start("/infra/quorate", guarded.cluster.client(0).address()).await;
     let mounted = format!("{}/infra/quorate", proxy.url);
 
-    let data = guarded.cluster.nodes()[0].data();
+    let data = guarded.cluster.nodes()[0].data_dir();
     let line = format!("user ls --server {mounted} --data-dir {}", data.display());
-    assert!(shell.run(&line).await.refused().contains("authentication required"));
+    assert!(shell.run(&line).await.expect_failure().contains("authentication required"));
     for (server, expected) in [
         (format!("{direct}/nacso"), format!("a Quorate server responds at {direct}\n")),
         (format!("{direct}/console/"), format!("a Quorate server responds at {direct}\n")),
@@ -292,7 +299,7 @@ async fn server_path_is_a_mount_point_or_a_context_path() {
         (format!("{}/infra", proxy.url), "no Quorate API was found under /infra;".to_owned()),
     ] {
         let error = shell.run(&format!("user ls --server {server} --token-file ~/token")).await;
-        assert!(!error.success && error.err.contains(&expected), "{server}: {error:?}");
+        assert!(!error.success && error.stderr.contains(&expected), "{server}: {error:?}");
     }
     assert!(!proxy.saw_credentials(), "neither the operator key nor a token was sent");
 
@@ -305,7 +312,7 @@ async fn server_path_is_a_mount_point_or_a_context_path() {
         ] {
             let printed = shell.run_with_input(&format!("-s {server} {line}"), PASSWORD).await;
             assert!(
-                printed.success && printed.out.contains(expected),
+                printed.success && printed.stdout.contains(expected),
                 "{server} {line}: {printed:?}"
             );
         }
@@ -314,57 +321,60 @@ async fn server_path_is_a_mount_point_or_a_context_path() {
 
 #[tokio::test]
 async fn commands_work_with_another_context_path() {
-    let source = Cluster::alone(&Options::default()).await;
+    let source = Cluster::start_standalone(&Options::default()).await;
     let (shell, from) = (Shell::new(), url(&source));
     shell.write("content", "copied");
-    shell.run(&format!("-s {from} namespace add dev")).await.done();
-    shell.run(&format!("-s {from} config publish dev/G/a.txt ~/content")).await.done();
+    shell.run(&format!("-s {from} namespace add dev")).await.expect_success();
+    shell.run(&format!("-s {from} config publish dev/G/a.txt ~/content")).await.expect_success();
     for context in ["/conf", "/"] {
-        let mut target = source.beside(&Options::default().with("--context-path", context));
+        let mut target = source.prepare_second(&Options::default().with("--context-path", context));
         target.start_all();
         let server = url(&target);
         let health = format!("-s {server} health");
-        wait_until("readiness", READY, async || shell.run(&health).await.success.then_some(()))
-            .await;
+        wait_until("readiness", READY_TIMEOUT, async || {
+            shell.run(&health).await.success.then_some(())
+        })
+        .await;
         // The migration uses Nacos routes that exist only below the context path.
-        shell.run(&format!("-s {server} migrate copy --from {from}/nacos")).await.done();
+        shell.run(&format!("-s {server} migrate copy --from {from}/nacos")).await.expect_success();
         for server in [server.clone(), format!("{server}{context}")] {
-            let content = shell.run(&format!("-s {server} config get dev/G/a.txt")).await.done();
+            let content =
+                shell.run(&format!("-s {server} config get dev/G/a.txt")).await.expect_success();
             assert_eq!(content.trim(), "copied");
-            shell.run(&format!("-s {server} health")).await.done();
+            shell.run(&format!("-s {server} health")).await.expect_success();
         }
-        let error = shell.run(&format!("-s {server}/nacos status")).await.refused();
+        let error = shell.run(&format!("-s {server}/nacos status")).await.expect_failure();
         assert!(error.contains("/nacos is neither a reverse-proxy prefix nor the"), "{error}");
     }
 }
 
 #[tokio::test]
 async fn health_checks_every_listed_server() {
-    let node = Cluster::alone(&Options::default()).await;
+    let node = Cluster::start_standalone(&Options::default()).await;
     let server = url(&node);
-    quorate(&["health", "--http", &server]).await.done();
+    quorate(&["health", "--http", &server]).await.expect_success();
     let both = format!("{server},127.0.0.1:1");
     let printed = quorate(&["health", "--server", &both, "--json"]).await;
     assert_eq!(printed.code, Some(1));
-    let result: Value = serde_json::from_str(&printed.out).unwrap();
+    let result: Value = serde_json::from_str(&printed.stdout).unwrap();
     let ready = [&result["ready"], &result["nodes"][0]["ready"], &result["nodes"][1]["ready"]];
     assert_eq!(json!(ready), json!([false, true, false]));
 }
 
 #[tokio::test]
 async fn replace_waits_for_the_learner_to_catch_up() {
-    let options = Options::default().patient().steady();
-    let mut all = Cluster::alone(&options).await;
+    let options = Options::default().long_write_deadline().stable_leader();
+    let mut all = Cluster::start_standalone(&options).await;
     for _ in 0..2 {
-        let at = all.grow(&options);
+        let at = all.add_node(&options);
         all.node(at).set_flag("--peers", "127.0.0.1:1");
         all.node(at).start();
-        all.nodes()[at].answering().await;
+        all.nodes()[at].wait_responding().await;
     }
     let [voter, learner] = [1, 2].map(|at| all.nodes()[at].peer());
-    let added = cluster(all.client(0), &["add", &voter]).await.done();
+    let added = cluster_command(all.client(0), &["add", &voter]).await.expect_success();
     assert!(added.ends_with(&format!(" at {voter} as a voter\n")), "{added}");
-    cluster(all.client(0), &["add", &learner, "--learner"]).await.done();
+    cluster_command(all.client(0), &["add", &learner, "--learner"]).await.expect_success();
 
     // The leader considers a learner that is more than 1,000 entries behind as not caught up.
     all.node(2).kill();
@@ -372,10 +382,11 @@ async fn replace_waits_for_the_learner_to_catch_up() {
     for number in 0..1100 {
         all.client(0).publish(&key, &number.to_string()).await.acknowledged();
     }
-    let error = cluster(all.client(0), &["replace", &voter, &learner, "--timeout", "1s"]).await;
-    assert!(error.refused().contains("waited 1s (--timeout)"));
+    let error =
+        cluster_command(all.client(0), &["replace", &voter, &learner, "--timeout", "1s"]).await;
+    assert!(error.expect_failure().contains("waited 1s (--timeout)"));
     all.node(2).start();
-    cluster(all.client(0), &["replace", &voter, &learner]).await.done();
+    cluster_command(all.client(0), &["replace", &voter, &learner]).await.expect_success();
     let status = cluster_status(all.client(0)).await;
     let mut members = status["members"].as_array().unwrap().iter();
     assert!(members.any(|it| it["peer"] == *learner && it["isVoter"] == true), "{status}");

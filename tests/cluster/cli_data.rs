@@ -7,8 +7,8 @@ use std::net::TcpListener;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Options, Printed, READY, quorate_with, wait_until};
-use crate::rights::Guarded;
+use crate::harness::{Cluster, CommandOutput, Options, READY_TIMEOUT, quorate_with, wait_until};
+use crate::rights::AuthCluster;
 
 /// Runs the CLI against one node, in an empty home directory.
 struct Cli {
@@ -23,8 +23,8 @@ impl Cli {
         Self { server, home: tempfile::tempdir().unwrap(), token: String::new() }
     }
 
-    fn logged_in(guarded: &Guarded, user: &str) -> Self {
-        Self { token: guarded.token(user).to_owned(), ..Self::new(&guarded.cluster) }
+    fn logged_in(auth_cluster: &AuthCluster, user: &str) -> Self {
+        Self { token: auth_cluster.token(user).to_owned(), ..Self::new(&auth_cluster.cluster) }
     }
 
     fn variables(&self) -> Vec<(&str, &str)> {
@@ -36,13 +36,13 @@ impl Cli {
     }
 
     /// Runs a command line, in which `~` is the home directory.
-    async fn run(&self, line: &str, input: &str) -> Printed {
+    async fn run(&self, line: &str, input: &str) -> CommandOutput {
         let line = line.replace('~', self.home.path().to_str().unwrap());
         quorate_with(&line.split(' ').collect::<Vec<_>>(), &self.variables(), input).await
     }
 
     async fn ok(&self, line: &str) -> String {
-        self.run(line, "").await.done()
+        self.run(line, "").await.expect_success()
     }
 
     async fn json(&self, line: &str) -> Value {
@@ -50,8 +50,8 @@ impl Cli {
     }
 
     #[track_caller]
-    fn check(printed: &Printed, code: i32, stderr: &str) {
-        assert!(printed.code == Some(code) && printed.err.contains(stderr), "{printed:#?}");
+    fn check(printed: &CommandOutput, code: i32, stderr: &str) {
+        assert!(printed.code == Some(code) && printed.stderr.contains(stderr), "{printed:#?}");
     }
 
     /// Asserts that a command fails with exit code 1 and this text on stderr.
@@ -61,7 +61,8 @@ impl Cli {
 
     /// Publishes `content` and returns the revision. `name` can be followed by flags.
     async fn publish(&self, name: &str, content: &str) -> u64 {
-        let out = self.run(&format!("config publish {name} --json"), content).await.done();
+        let out =
+            self.run(&format!("config publish {name} --json"), content).await.expect_success();
         serde_json::from_str::<Value>(&out).unwrap()["revision"].as_u64().unwrap()
     }
 
@@ -154,18 +155,18 @@ async fn unknown_namespace_gets_one_warning() {
     ] {
         let printed = cli.run(line, "1").await;
         Cli::check(&printed, code, r#""Staging" is a display name: use the ID "3f2a""#);
-        assert_eq!(printed.err.matches("warning:").count(), 1, "{line}: {printed:?}");
+        assert_eq!(printed.stderr.matches("warning:").count(), 1, "{line}: {printed:?}");
     }
     Cli::check(&cli.run("config publish a -n dve", "1").await, 0, "quorate namespace create dve");
     Cli::check(&cli.run("config list -n 3F2A", "").await, 0, r#"use the ID "3f2a""#);
     for (line, code) in [("config list", 0), ("config publish a", 1)] {
         let printed = cli.run(&format!("{line} -n 测试"), "1").await;
         Cli::check(&printed, code, r#"use the ID "cn""#);
-        assert_eq!(printed.err.matches("warning:").count(), 1, "{line}: {printed:?}");
+        assert_eq!(printed.stderr.matches("warning:").count(), 1, "{line}: {printed:?}");
     }
     for line in ["config list -n 3f2a", "config publish a -n 3f2a", "config get G/a -n Staging"] {
         let printed = cli.run(line, "1").await;
-        assert!(printed.success && printed.err.is_empty(), "{line}: {printed:?}");
+        assert!(printed.success && printed.stderr.is_empty(), "{line}: {printed:?}");
     }
 
     assert_eq!(cli.json("namespace get 3f2a").await["namespaceShowName"], "Staging");
@@ -178,16 +179,17 @@ async fn unknown_namespace_gets_one_warning() {
 
 #[tokio::test]
 async fn namespace_check_works_for_restricted_user() {
-    let guarded = Guarded::start(1).await;
-    let (admin, dev) = (Cli::logged_in(&guarded, "nacos"), Cli::logged_in(&guarded, "dev"));
+    let auth_cluster = AuthCluster::start(1).await;
+    let (admin, dev) =
+        (Cli::logged_in(&auth_cluster, "nacos"), Cli::logged_in(&auth_cluster, "dev"));
     Cli::check(&dev.run("config publish b -n dev", "1").await, 0, "has not been created");
     admin.ok("namespace create dev").await;
     admin.ok("namespace create secret-id --name Payments").await;
     let printed = dev.run("config publish b -n dev", "2").await;
-    assert!(printed.success && printed.err.is_empty(), "{printed:?}");
+    assert!(printed.success && printed.stderr.is_empty(), "{printed:?}");
     let printed = dev.run("config list -n Payments", "").await;
     Cli::check(&printed, 0, "is not visible to you");
-    assert!(!printed.err.contains("secret-id"), "{printed:?}");
+    assert!(!printed.stderr.contains("secret-id"), "{printed:?}");
 }
 
 #[tokio::test]
@@ -210,7 +212,7 @@ async fn service_register_is_persistent_by_default() {
     cli.fails("service register db nonsense", "expected IP:PORT").await;
 
     let printed = cli.run(&format!("service disable G/db {one}"), "").await;
-    assert!(printed.success && printed.err.is_empty(), "{printed:?}");
+    assert!(printed.success && printed.stderr.is_empty(), "{printed:?}");
     let printed = cli.run(&format!("service disable G/db {two}"), "").await;
     Cli::check(&printed, 0, "public/G/db has no enabled instances left");
 
@@ -228,9 +230,9 @@ async fn service_register_is_persistent_by_default() {
 #[tokio::test]
 async fn service_register_warns_about_ephemeral_instance() {
     let options = Options::default().with("--context-path", "/ctx");
-    let mut cluster = Cluster::prepare_alone(&options).await;
+    let mut cluster = Cluster::prepare_standalone(&options).await;
     cluster.start_all();
-    wait_until("readiness", READY, async || {
+    wait_until("readiness", READY_TIMEOUT, async || {
         let response = cluster.client(0).get_path("/v1/console/health/readiness").await.ok()?;
         (response.status == 200).then_some(())
     })

@@ -5,9 +5,9 @@ use crate::harness::{Client, Cluster, Options};
 const BROWSER: (&str, &str) = ("Accept", "text/html,application/xhtml+xml,*/*;q=0.8");
 
 /// Returns the URL in `page` of the asset whose name ends with `end`.
-fn named<'a>(page: &'a str, end: &str) -> &'a str {
-    let mut places = page.split('"').filter(|text| text.starts_with("/console/-/"));
-    places.find(|place| place.ends_with(end)).unwrap_or_else(|| panic!("no {end} in {page}"))
+fn asset_url<'a>(page: &'a str, end: &str) -> &'a str {
+    let mut urls = page.split('"').filter(|text| text.starts_with("/console/-/"));
+    urls.find(|url| url.ends_with(end)).unwrap_or_else(|| panic!("no {end} in {page}"))
 }
 
 async fn page(client: &Client, path: &str) -> String {
@@ -22,15 +22,15 @@ async fn page(client: &Client, path: &str) -> String {
 
 /// Static files need no login even when access control is enforced.
 #[tokio::test]
-async fn the_page_and_its_files_are_served() {
-    let cluster = Cluster::alone(&Options::default().with("--auth", "enforce")).await;
+async fn console_is_served_without_login() {
+    let cluster = Cluster::start_standalone(&Options::default().with("--auth", "enforce")).await;
     let client = cluster.client(0);
     let first = page(client, "/console/").await;
     assert_eq!(page(client, "/console/config?id=a.yaml").await, first);
     for (end, kind) in
         [("/app.js", "text/javascript;charset=UTF-8"), ("/app.css", "text/css;charset=UTF-8")]
     {
-        let file = client.get_path(named(&first, end)).await.unwrap();
+        let file = client.get_path(asset_url(&first, end)).await.unwrap();
         assert_eq!((file.status, file.header("content-type")), (200, Some(kind)));
         assert!(
             file.header("cache-control").unwrap().contains("immutable") && file.text().len() > 1000
@@ -43,7 +43,7 @@ async fn the_page_and_its_files_are_served() {
 }
 
 #[tokio::test]
-async fn browsers_are_sent_there_and_scripts_are_not() {
+async fn context_root_redirects_only_browsers() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(0);
     let sent = client.get_with("/nacos/", &[BROWSER]).await.unwrap();

@@ -5,12 +5,14 @@
 use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
-use crate::away::outrun;
-use crate::harness::{Cluster, Key, Options, READY, Writers, cluster_status, quorate, wait_until};
+use crate::away::write_until_purged;
+use crate::harness::{
+    Cluster, Key, Options, READY_TIMEOUT, Writers, cluster_status, quorate, wait_until,
+};
 
 const SIGABRT: i32 = 6;
 /// Long enough for a few hundred writes on a busy machine.
-const CRASHED: Duration = Duration::from_mins(2);
+const CRASH_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Returns options that trigger a snapshot, segment roll and purge within a few hundred writes.
 fn tiny_log() -> Options {
@@ -21,43 +23,44 @@ fn tiny_log() -> Options {
 }
 
 /// Waits for the injected crash, checks the data directory, and restarts the node.
-async fn crashed_then_back(all: &mut Cluster, at: usize) {
-    let status = all.node(at).exit(CRASHED).await;
-    assert_eq!(status.signal(), Some(SIGABRT), "{status}: {}", all.nodes()[at].log());
-    quorate(&["check", all.nodes()[at].data().to_str().unwrap()]).await.done();
-    all.node(at).crash_at(None);
-    all.node(at).start();
-    all.ready().await;
+async fn recover_from_crash(cluster: &mut Cluster, at: usize) {
+    let status = cluster.node(at).wait_exit(CRASH_TIMEOUT).await;
+    assert_eq!(status.signal(), Some(SIGABRT), "{status}: {}", cluster.nodes()[at].log());
+    quorate(&["check", cluster.nodes()[at].data_dir().to_str().unwrap()]).await.expect_success();
+    cluster.node(at).crash_at(None);
+    cluster.node(at).start();
+    cluster.wait_ready().await;
 }
 
 /// Crashes the original leader at `point` under write load.
-async fn under_load(point: &str) {
-    let mut all = Cluster::start_with(3, &tiny_log()).await;
-    let leader = all.leader().await;
-    all.node(leader).kill();
+async fn crash_under_load(point: &str) {
+    let mut cluster = Cluster::start_with(3, &tiny_log()).await;
+    let leader = cluster.leader().await;
+    cluster.node(leader).kill();
     // Crash on the second hit, which builds on the state that the first one left.
-    all.node(leader).crash_at(Some(&format!("{point}:2")));
-    all.node(leader).start();
-    let writers = Writers::start(&all.clients(), 8);
-    crashed_then_back(&mut all, leader).await;
-    writers.progress(100, READY).await;
+    cluster.node(leader).crash_at(Some(&format!("{point}:2")));
+    cluster.node(leader).start();
+    let writers = Writers::start(&cluster.clients(), 8);
+    recover_from_crash(&mut cluster, leader).await;
+    writers.progress(100, READY_TIMEOUT).await;
     let history = writers.stop().await;
-    all.agree().await;
+    cluster.wait_converged().await;
     for at in 0..3 {
-        history.check(all.client(at)).await;
+        history.check(cluster.client(at)).await;
     }
 }
 
 /// Crashes a node at `point` while it installs a snapshot.
-async fn while_installing(point: &str) {
-    let mut all = Cluster::start_with(3, &tiny_log()).await;
-    let away = all.followers().await[0];
-    let client = all.client(away);
-    let left_at =
-        wait_until("an applied entry", READY, async || client.state().await.ok()?.applied_index)
-            .await;
-    all.node(away).kill();
-    let leader = all.leader().await;
+async fn crash_during_snapshot_install(point: &str) {
+    let mut cluster = Cluster::start_with(3, &tiny_log()).await;
+    let lagging = cluster.followers().await[0];
+    let client = cluster.client(lagging);
+    let last_applied = wait_until("an applied entry", READY_TIMEOUT, async || {
+        client.state().await.ok()?.applied_index
+    })
+    .await;
+    cluster.node(lagging).kill();
+    let leader = cluster.leader().await;
     // More data than a store rebuild writes in one batch.
     let noise = |seed: usize| -> String {
         let hashes = (0..4000).map(|at| format!("{:x}", (at * 2_654_435_761 + seed) % 0xffff_ffff));
@@ -65,22 +68,22 @@ async fn while_installing(point: &str) {
     };
     for number in 0..80 {
         let key = Key::new(format!("large-{number}"));
-        all.client(leader).publish(&key, &noise(number)).await.acknowledged();
+        cluster.client(leader).publish(&key, &noise(number)).await.acknowledged();
     }
-    outrun(all.client(leader), left_at, 0).await;
-    all.node(away).crash_at(Some(point));
-    all.node(away).start();
-    crashed_then_back(&mut all, away).await;
-    all.agree().await;
+    write_until_purged(cluster.client(leader), last_applied, 0).await;
+    cluster.node(lagging).crash_at(Some(point));
+    cluster.node(lagging).start();
+    recover_from_crash(&mut cluster, lagging).await;
+    cluster.wait_converged().await;
     for number in 0..80 {
         let key = Key::new(format!("large-{number}"));
-        assert_eq!(all.client(away).read(&key).await, Some(noise(number)));
+        assert_eq!(cluster.client(lagging).read(&key).await, Some(noise(number)));
     }
     // The installed state must also be durable.
-    all.node(away).kill();
-    all.node(away).start();
-    all.ready().await;
-    all.agree().await;
+    cluster.node(lagging).kill();
+    cluster.node(lagging).start();
+    cluster.wait_ready().await;
+    cluster.wait_converged().await;
 }
 
 macro_rules! crashes {
@@ -92,70 +95,70 @@ macro_rules! crashes {
     };
 }
 
-crashes!(under_load:
-    a_roll_once_the_old_segment_is_sealed at "log-roll-sealed",
-    a_roll_once_the_new_segment_has_its_name at "log-roll-named",
-    a_roll_once_the_name_is_durable at "log-roll-done",
-    a_purge_once_it_is_recorded at "log-purge-recorded",
-    a_purge_between_two_deletions at "log-purge-deleted",
-    a_snapshot_once_it_is_written at "snapshot-written",
-    a_snapshot_once_it_has_its_name at "snapshot-named",
-    a_snapshot_once_old_ones_are_gone at "snapshot-pruned",
-    a_batch_of_the_store_once_it_is_written at "store-batch-written",
+crashes!(crash_under_load:
+    log_roll_recovers_after_segment_sealed at "log-roll-sealed",
+    log_roll_recovers_after_segment_renamed at "log-roll-named",
+    log_roll_recovers_after_rename_synced at "log-roll-done",
+    log_purge_recovers_after_purge_recorded at "log-purge-recorded",
+    log_purge_recovers_between_deletions at "log-purge-deleted",
+    snapshot_recovers_after_file_written at "snapshot-written",
+    snapshot_recovers_after_file_renamed at "snapshot-named",
+    snapshot_recovers_after_pruning at "snapshot-pruned",
+    store_recovers_after_batch_written at "store-batch-written",
 );
 
-crashes!(while_installing:
-    an_install_after_one_chunk at "install-chunk-written",
-    an_install_once_the_snapshot_is_verified at "install-verified",
-    an_install_once_the_snapshot_has_its_name at "install-named",
-    an_install_once_memory_has_it at "install-replaced",
-    a_rebuilt_store_half_way at "store-rebuild-half",
-    a_rebuilt_store_once_it_is_written at "store-rebuild-written",
-    a_rebuilt_store_once_the_old_one_is_moved at "store-rebuild-old-moved",
-    a_rebuilt_store_once_it_has_its_name at "store-rebuild-named",
+crashes!(crash_during_snapshot_install:
+    snapshot_install_recovers_after_first_chunk at "install-chunk-written",
+    snapshot_install_recovers_after_verification at "install-verified",
+    snapshot_install_recovers_after_rename at "install-named",
+    snapshot_install_recovers_after_state_replaced at "install-replaced",
+    store_rebuild_recovers_when_half_written at "store-rebuild-half",
+    store_rebuild_recovers_after_write at "store-rebuild-written",
+    store_rebuild_recovers_after_old_store_moved at "store-rebuild-old-moved",
+    store_rebuild_recovers_after_rename at "store-rebuild-named",
 );
 
 /// Entries that a deposed leader never replicated are truncated when it returns.
 #[tokio::test]
-async fn a_truncation_once_it_is_written() {
+async fn log_truncation_recovers_after_write() {
     // With long election timeouts, an isolated leader stays leader long enough to append the write.
-    let mut all = Cluster::start_with(3, &Options::default().steady()).await;
-    all.own_level().await;
-    all.client(0).publish(&Key::new("kept"), "1").await.acknowledged();
-    let leader = all.leader().await;
+    let mut cluster = Cluster::start_with(3, &Options::default().stable_leader()).await;
+    cluster.wait_for_feature_level().await;
+    cluster.client(0).publish(&Key::new("kept"), "1").await.acknowledged();
+    let leader = cluster.leader().await;
     let others = [(leader + 1) % 3, (leader + 2) % 3];
-    let client = all.client(leader).clone();
-    let before = all.agree().await.applied_index;
+    let client = cluster.client(leader).clone();
+    let before = cluster.wait_converged().await.applied_index;
     // Kill the followers rather than pause them: a paused node would later read its socket buffers.
     for at in &others {
-        all.node(*at).kill();
+        cluster.node(*at).kill();
     }
     // The write stays uncommitted in the leader's log, because there is no quorum.
     let killed = async {
-        wait_until("an entry in the log", READY, async || {
-            let status = cluster_status(all.client(leader)).await;
+        wait_until("an entry in the log", READY_TIMEOUT, async || {
+            let status = cluster_status(cluster.client(leader)).await;
             (status["lastIndex"].as_u64() > before).then_some(())
         })
         .await;
-        all.node(leader).kill();
+        cluster.node(leader).kill();
     };
     let key = Key::new("never-acknowledged");
     let (outcome, ()) = tokio::join!(client.publish(&key, "x"), killed);
     assert!(!outcome.is_acknowledged());
     for at in &others {
-        all.node(*at).start();
+        cluster.node(*at).start();
     }
     let number = others[0];
-    wait_until("a new leader", READY, async || {
-        let outcome = all.client(number).publish(&Key::new("kept"), "2").await;
+    wait_until("a new leader", READY_TIMEOUT, async || {
+        let outcome = cluster.client(number).publish(&Key::new("kept"), "2").await;
         outcome.is_acknowledged().then_some(())
     })
     .await;
-    all.node(leader).crash_at(Some("log-truncate-written"));
-    all.node(leader).start();
-    crashed_then_back(&mut all, leader).await;
-    all.agree().await;
+    cluster.node(leader).crash_at(Some("log-truncate-written"));
+    cluster.node(leader).start();
+    recover_from_crash(&mut cluster, leader).await;
+    cluster.wait_converged().await;
     for at in 0..3 {
-        assert_eq!(all.client(at).read(&Key::new("kept")).await.as_deref(), Some("2"));
+        assert_eq!(cluster.client(at).read(&Key::new("kept")).await.as_deref(), Some("2"));
     }
 }

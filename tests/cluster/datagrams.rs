@@ -8,15 +8,15 @@ use serde_json::{Value, json};
 use tokio::net::UdpSocket;
 
 use crate::harness::{Cluster, GrpcClient, wait_until, within};
-use crate::poll::SOON;
+use crate::poll::NOTIFY_TIMEOUT;
 
 /// A simulated Nacos 1.x naming client with its UDP socket.
-struct Old {
+struct UdpClient {
     socket: UdpSocket,
     port: u16,
 }
 
-impl Old {
+impl UdpClient {
     async fn new() -> Self {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let port = socket.local_addr().unwrap().port();
@@ -24,20 +24,21 @@ impl Old {
     }
 
     /// Queries the instances of service `s`, which also subscribes to UDP pushes.
-    async fn ask(&self, cluster: &Cluster, agent: &str) -> Value {
+    async fn query(&self, cluster: &Cluster, agent: &str) -> Value {
         let port = self.port;
         let path = format!(
             "/nacos/v1/ns/instance/list?serviceName=G%40%40s&clientIP=127.0.0.1&udpPort={port}"
         );
-        let answer = cluster.client(0).get_with(&path, &[("User-Agent", agent)]).await.unwrap();
-        assert_eq!(answer.status, 200, "{answer:?}");
-        serde_json::from_str(answer.text()).unwrap()
+        let response = cluster.client(0).get_with(&path, &[("User-Agent", agent)]).await.unwrap();
+        assert_eq!(response.status, 200, "{response:?}");
+        serde_json::from_str(response.text()).unwrap()
     }
 
     /// Receives the next push. Returns its JSON, whether it was compressed, and its sender.
-    async fn told(&self) -> (Value, bool, SocketAddr) {
+    async fn receive_push(&self) -> (Value, bool, SocketAddr) {
         let mut buffer = vec![0; 65_535];
-        let received = within("a datagram", SOON, self.socket.recv_from(&mut buffer)).await;
+        let received =
+            within("a datagram", NOTIFY_TIMEOUT, self.socket.recv_from(&mut buffer)).await;
         let (length, from) = received.unwrap();
         let datagram = &buffer[..length];
         let is_compressed = datagram.starts_with(&[0x1f, 0x8b]);
@@ -72,32 +73,32 @@ async fn register(client: &mut GrpcClient, ports: std::ops::Range<u16>) {
     let instances: Vec<_> = ports.map(|port| json!({"ip": "10.0.0.1", "port": port})).collect();
     let body = json!({"namespace": "public", "groupName": "G", "serviceName": "s",
         "type": "batchRegisterInstance", "instances": instances});
-    assert!(client.ask("BatchInstanceRequest", &body).await.unwrap().is_success());
+    assert!(client.request("BatchInstanceRequest", &body).await.unwrap().is_success());
 }
 
 #[tokio::test]
-async fn who_asked_for_a_list_is_told_when_it_changes() {
+async fn udp_push_notifies_client_after_query() {
     let cluster = Cluster::start(1).await;
     let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     register(&mut client, 80..81).await;
-    let (old, other) = (Old::new().await, Old::new().await);
-    assert_eq!(ports(&other.ask(&cluster, "Nacos-Php-Client:v1.0.0").await), [80]);
-    assert_eq!(ports(&old.ask(&cluster, "Nacos-Java-Client:v1.4.8").await), [80]);
-    let (first, is_compressed, from) = old.told().await;
+    let (old, other) = (UdpClient::new().await, UdpClient::new().await);
+    assert_eq!(ports(&other.query(&cluster, "Nacos-Php-Client:v1.0.0").await), [80]);
+    assert_eq!(ports(&old.query(&cluster, "Nacos-Java-Client:v1.4.8").await), [80]);
+    let (first, is_compressed, from) = old.receive_push().await;
     let list = data(&first);
     assert_eq!((ports(&list), is_compressed, &list["name"]), (vec![80], false, &json!("G@@s")));
     assert_eq!(list.get("groupName"), None);
     old.acknowledge(&first, from).await;
     let count = || cluster.client(0).metric("quorate_naming_udp_acknowledged_total");
-    let acknowledged = async |wanted: f64| (count().await.ok() == Some(wanted)).then_some(());
+    let acknowledged = async |expected: f64| (count().await.ok() == Some(expected)).then_some(());
     // Wait before causing the next push, which would supersede this one.
-    wait_until("the first is acknowledged", SOON, || acknowledged(1.0)).await;
+    wait_until("the first is acknowledged", NOTIFY_TIMEOUT, || acknowledged(1.0)).await;
     register(&mut client, 80..100).await;
-    let (second, is_compressed, from) = old.told().await;
+    let (second, is_compressed, from) = old.receive_push().await;
     assert_eq!((ports(&data(&second)).len(), is_compressed), (20, true));
     assert!(second["lastRefTime"].as_u64() > first["lastRefTime"].as_u64());
     old.acknowledge(&second, from).await;
-    wait_until("both are acknowledged", SOON, || acknowledged(2.0)).await;
+    wait_until("both are acknowledged", NOTIFY_TIMEOUT, || acknowledged(2.0)).await;
     // The PHP client does not support UDP push.
     let silent = tokio::time::timeout(Duration::from_millis(1), other.socket.readable()).await;
     assert!(silent.is_err(), "pushed to a client without UDP support");
@@ -106,16 +107,16 @@ async fn who_asked_for_a_list_is_told_when_it_changes() {
 /// Some clients, such as the Node.js SDK, treat any difference between a push and a query result as
 /// an instance change.
 #[tokio::test]
-async fn instances_are_told_as_they_were_listed() {
+async fn udp_push_matches_query_result() {
     let cluster = Cluster::start(1).await;
     let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     register(&mut client, 80..82).await;
     for (agent, has_valid) in
         [("Nacos-Java-Client:v1.0.0", false), ("Nacos-Go-Client:v1.0.1", true)]
     {
-        let old = Old::new().await;
-        let listed = old.ask(&cluster, agent).await;
-        let (packet, _, _) = old.told().await;
+        let old = UdpClient::new().await;
+        let listed = old.query(&cluster, agent).await;
+        let (packet, _, _) = old.receive_push().await;
         assert_eq!(data(&packet)["hosts"], listed["hosts"], "{agent}");
         assert_eq!(listed["hosts"][0].get("valid").is_some(), has_valid, "{agent}");
     }

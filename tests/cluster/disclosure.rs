@@ -4,10 +4,12 @@ use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
 
-use crate::dns::{over_udp, question, served_at};
-use crate::harness::{Cluster, GrpcClient, Key, Options, READY, payload, until_is, wait_until};
-use crate::migrate::{Move, call, end, follow};
-use crate::rights::{FORBIDDEN, Guarded, config, run};
+use crate::dns::{dns_address, encode_query, query_udp};
+use crate::harness::{
+    Cluster, GrpcClient, Key, Options, READY_TIMEOUT, payload, wait_until, wait_until_eq,
+};
+use crate::migrate::{MigrationFixture, call, start_follow, stop_follow};
+use crate::rights::{AuthCluster, FORBIDDEN, admin_ok, config_path};
 
 const SECRET: &str = "hunter2";
 const RULES: &str = "/nacos/v1/cs/configs?dataId=validation.json&group=QUORATE";
@@ -15,12 +17,12 @@ const MIGRATION_STATE: &str = "/nacos/v1/cs/configs?dataId=migration.json&group=
 
 #[tokio::test]
 async fn validation_error_omits_rejected_value() {
-    let cluster = Cluster::alone(&Options::default().with("--log", "debug")).await;
+    let cluster = Cluster::start_standalone(&Options::default().with("--log", "debug")).await;
     let client = cluster.client(0);
     let rules = json!({"wellFormed": ["xml", "toml"], "schemas": [
         {"dataId": "yaml", "schema": {"properties": {"password": {"minLength": 20}}}}]});
-    let answer = client.post_form(RULES, &[], &format!("content={rules}")).await.unwrap();
-    assert_eq!(answer.text(), "true");
+    let reply = client.post_form(RULES, &[], &format!("content={rules}")).await.unwrap();
+    assert_eq!(reply.text(), "true");
     let mut grpc = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     let pin = "123456789012345678901234567890";
     let mut leaks = Vec::new();
@@ -32,7 +34,7 @@ async fn validation_error_omits_rejected_value() {
         let path = format!("/nacos/v1/cs/configs?dataId={kind}&group=G&type={kind}");
         let http = client.post_form(&path, &[], &format!("content={content}")).await.unwrap();
         let body = json!({"dataId": kind, "group": "G", "content": content, "additionMap": {"type": kind}});
-        let response = grpc.ask("ConfigPublishRequest", &body).await.unwrap();
+        let response = grpc.request("ConfigPublishRequest", &body).await.unwrap();
         for text in [http.text(), &response.text] {
             if text.contains(secret) || !text.contains(hint) {
                 leaks.push(text.to_owned());
@@ -45,13 +47,13 @@ async fn validation_error_omits_rejected_value() {
 
 #[tokio::test]
 async fn secret_sent_as_user_name_is_not_recorded() {
-    let guarded = Guarded::start_with(1, Options::default().with("--log", "debug")).await;
-    let (cluster, client) = (&guarded.cluster, guarded.cluster.client(0));
-    let token = run(cluster, &["token", "add", "dev", "--expires", "1h"]).await;
+    let auth_cluster = AuthCluster::start_with(1, Options::default().with("--log", "debug")).await;
+    let (cluster, client) = (&auth_cluster.cluster, auth_cluster.cluster.client(0));
+    let token = admin_ok(cluster, &["token", "add", "dev", "--expires", "1h"]).await;
     let secrets = [SECRET, token.trim()];
     let mut grpc = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     for mode in ["enforce", "observe"] {
-        run(cluster, &["auth", mode]).await;
+        admin_ok(cluster, &["auth", mode]).await;
         for secret in secrets {
             let form = format!("username={secret}&password=dev&content={mode}{}", secret.len());
             let headers = [("username", secret), ("password", "dev")];
@@ -59,7 +61,7 @@ async fn secret_sent_as_user_name_is_not_recorded() {
                 "/nacos/v1/auth/login",
                 "/nacos/v1/auth/users/login",
                 "/nacos/v3/auth/user/login",
-                &config("dev", "v1"),
+                &config_path("dev", "v1"),
                 "/nacos/v2/cs/config?dataId=v2&group=g&namespaceId=dev",
             ] {
                 client.post_form(path, &[], &form).await.unwrap();
@@ -73,11 +75,11 @@ async fn secret_sent_as_user_name_is_not_recorded() {
         }
         // "hunter2:dev"
         let basic = [("Authorization", "Basic aHVudGVyMjpkZXY=")];
-        client.get_with(&config("dev", "a"), &basic).await.unwrap();
+        client.get_with(&config_path("dev", "a"), &basic).await.unwrap();
     }
-    let audit = run(cluster, &["audit", "--json"]).await;
-    let refusals = run(cluster, &["auth", "refusals"]).await;
-    for text in [&audit, &refusals, &cluster.nodes()[0].log()] {
+    let audit = admin_ok(cluster, &["audit", "--json"]).await;
+    let denials = admin_ok(cluster, &["auth", "refusals"]).await;
+    for text in [&audit, &denials, &cluster.nodes()[0].log()] {
         let leaks: Vec<_> =
             text.lines().filter(|line| secrets.iter().any(|it| line.contains(it))).collect();
         assert!(leaks.is_empty(), "{leaks:#?}");
@@ -93,17 +95,17 @@ async fn audit_record_omits_metadata_values() {
         .await;
     let change = json!({"group": "DEFAULT_GROUP", "service": "s",
         "instances": [{"ip": "127.0.0.1", "port": 9}], "metadata": {"user.password": SECRET}});
-    let answer =
+    let response =
         client.post_json("/quorate/v1/services/instances", &change.to_string()).await.unwrap();
-    assert_eq!(answer.status, 200, "{answer:?}");
-    let audit = run(&cluster, &["audit"]).await;
+    assert_eq!(response.status, 200, "{response:?}");
+    let audit = admin_ok(&cluster, &["audit"]).await;
     assert!(audit.contains("user.password") && !audit.contains(SECRET), "{audit}");
 }
 
 #[tokio::test]
 async fn dns_response_is_independent_of_unreadable_services() {
     let options = Options::default().with("--dns-listen", "127.0.0.1:0");
-    let guarded = Guarded::start_with(1, options).await;
+    let auth_cluster = AuthCluster::start_with(1, options).await;
     for (namespace, group, service) in [
         ("public", "Shop", "cart"),
         ("public", "Shop", "hidden.vault"),
@@ -114,15 +116,15 @@ async fn dns_response_is_independent_of_unreadable_services() {
             "/nacos/v1/ns/instance?namespaceId={namespace}&groupName={group}&serviceName={service}\
              &ip=127.0.0.1&port=9&ephemeral=false"
         );
-        assert_eq!(guarded.ask("nacos", "POST", &path).await.1, "ok");
+        assert_eq!(auth_cluster.request_as("nacos", "POST", &path).await.1, "ok");
     }
-    let server = served_at(&guarded.cluster.nodes()[0]).await;
+    let server = dns_address(&auth_cluster.cluster.nodes()[0]).await;
     let code = async |name: &str| {
-        over_udp(server, &question(name, RecordType::A, None)).await.1.metadata.response_code
+        query_udp(server, &encode_query(name, RecordType::A, None)).await.1.metadata.response_code
     };
     let grant = ["dns", "public:Shop:naming/c*", "r"];
-    run(&guarded.cluster, &[&["role", "grant"], &grant[..]].concat()).await;
-    until_is(ResponseCode::NoError, async || code("cart.shop.public.quorate.").await).await;
+    admin_ok(&auth_cluster.cluster, &[&["role", "grant"], &grant[..]].concat()).await;
+    wait_until_eq(ResponseCode::NoError, async || code("cart.shop.public.quorate.").await).await;
     for (existing, missing) in [
         ("vault.bank.prod.quorate.", "none.bank.prod.quorate."),
         ("bank.prod.quorate.", "none.prod.quorate."),
@@ -145,22 +147,23 @@ async fn dns_response_is_independent_of_unreadable_services() {
     ] {
         assert_eq!(code(name).await, expected, "{name}");
     }
-    run(&guarded.cluster, &[&["role", "revoke"], &grant[..]].concat()).await;
+    admin_ok(&auth_cluster.cluster, &[&["role", "revoke"], &grant[..]].concat()).await;
     assert_eq!(code("shop.public.quorate.").await, ResponseCode::Refused);
 }
 
 #[tokio::test]
 async fn capacity_counts_only_readable_configs() {
-    let guarded = Guarded::start(1).await;
-    run(&guarded.cluster, &["role", "grant", "reader", "public:G:config/a", "r"]).await;
+    let auth_cluster = AuthCluster::start(1).await;
+    admin_ok(&auth_cluster.cluster, &["role", "grant", "reader", "public:G:config/a", "r"]).await;
     for name in ["a", "b"] {
         let path = format!("/nacos/v1/cs/configs?dataId={name}&group=G&content=x");
-        assert_eq!(guarded.ask("nacos", "POST", &path).await.0, 200);
+        assert_eq!(auth_cluster.request_as("nacos", "POST", &path).await.0, 200);
     }
     for owner in ["tenant=prod", "group=G"] {
         for (user, expected) in [("nacos", 2), ("one", 1)] {
-            let (_, text) =
-                guarded.ask(user, "GET", &format!("/nacos/v1/cs/capacity?{owner}")).await;
+            let (_, text) = auth_cluster
+                .request_as(user, "GET", &format!("/nacos/v1/cs/capacity?{owner}"))
+                .await;
             let body: Value = serde_json::from_str(&text).unwrap();
             assert_eq!(body["data"]["usage"], expected, "{user} {owner}: {text}");
         }
@@ -169,42 +172,42 @@ async fn capacity_counts_only_readable_configs() {
 
 #[tokio::test]
 async fn migration_state_requires_administer_action() {
-    let guarded = Guarded::start(1).await;
-    run(&guarded.cluster, &["role", "grant", "reader", "public:*:*", "r"]).await;
-    run(&guarded.cluster, &["role", "grant", "developer", "public:*:*", "ra"]).await;
+    let auth_cluster = AuthCluster::start(1).await;
+    admin_ok(&auth_cluster.cluster, &["role", "grant", "reader", "public:*:*", "r"]).await;
+    admin_ok(&auth_cluster.cluster, &["role", "grant", "developer", "public:*:*", "ra"]).await;
     for path in [format!("{MIGRATION_STATE}&content={SECRET}"), format!("{RULES}&content=%7B%7D")] {
-        assert_eq!(guarded.ask("nacos", "POST", &path).await.0, 200);
+        assert_eq!(auth_cluster.request_as("nacos", "POST", &path).await.0, 200);
     }
     let search = "/nacos/v1/cs/configs?search=blur&dataId=&group=&pageNo=1&pageSize=9";
     let history = "/nacos/v1/cs/history?search=accurate&dataId=migration.json&group=QUORATE";
     for path in [MIGRATION_STATE, history] {
-        guarded.is_refused("one", "GET", path, FORBIDDEN).await;
-        assert_eq!(guarded.ask("dev", "GET", path).await.0, 200, "{path}");
+        auth_cluster.assert_denied("one", "GET", path, FORBIDDEN).await;
+        assert_eq!(auth_cluster.request_as("dev", "GET", path).await.0, 200, "{path}");
     }
-    let (_, found) = guarded.ask("one", "GET", search).await;
+    let (_, found) = auth_cluster.request_as("one", "GET", search).await;
     assert!(found.contains("validation.json") && !found.contains(SECRET), "{found}");
-    assert!(guarded.ask("dev", "GET", search).await.1.contains(SECRET));
+    assert!(auth_cluster.request_as("dev", "GET", search).await.1.contains(SECRET));
 }
 
 #[tokio::test]
 async fn migration_skips_reserved_group() {
-    let migration = Move::new().await;
+    let migration = MigrationFixture::new().await;
     let (old, new) = (migration.old.client(0), migration.new.client(0));
     let local_rules = format!("{RULES}&tenant=dev");
     call(old, "POST", "/nacos/v1/console/namespaces?customNamespaceId=dev&namespaceName=dev").await;
     call(old, "POST", &format!("{RULES}&content=%7B%7D")).await;
     call(new, "POST", &format!("{local_rules}&content=%7B%7D")).await;
-    let following = follow(&migration);
+    let following = start_follow(&migration);
     // The second config arrives only after a complete pass.
     for key in ["first", "second"].map(Key::new) {
         old.publish(&key, "x").await.acknowledged();
-        wait_until("a synchronized config", READY, async || new.read(&key).await).await;
+        wait_until("a synchronized config", READY_TIMEOUT, async || new.read(&key).await).await;
     }
-    end(following).await;
+    stop_follow(following).await;
     assert_eq!(new.get_path(RULES).await.unwrap().status, 404);
     assert_eq!(old.get_path(&local_rules).await.unwrap().status, 404);
-    let report = migration.types("copy FROM").await.done();
+    let report = migration.run("copy FROM").await.expect_success();
     assert!(report.contains("public/QUORATE/validation.json: not migrated"), "{report}");
     assert_eq!(new.get_path(RULES).await.unwrap().status, 404);
-    migration.types("verify FROM").await.done();
+    migration.run("verify FROM").await.expect_success();
 }

@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use crate::backup::{backup, restore};
 use crate::harness::{
-    Answer, Client, Cluster, Key, Node, Options, READY, Read, Writers, stays, timed, wait_until,
+    Client, Cluster, Key, Node, Options, READY_TIMEOUT, ReadConsistency, TestResponse, Writers,
+    assert_holds, timed, wait_until,
 };
 
 /// A small tmpfs mounted over a node's data directory.
@@ -32,7 +33,7 @@ impl SmallDisk {
 
     /// Fills the remaining space, using smaller and smaller blocks.
     pub(crate) fn fill(&self) {
-        let mut file = File::options().create(true).append(true).open(self.ballast()).unwrap();
+        let mut file = File::options().create(true).append(true).open(self.filler_path()).unwrap();
         for size in [1 << 20, 1 << 12, 1] {
             let block = vec![0x5a; size];
             while file.write_all(&block).is_ok() {}
@@ -40,10 +41,10 @@ impl SmallDisk {
     }
 
     pub(crate) fn free(&self) {
-        fs::remove_file(self.ballast()).unwrap();
+        fs::remove_file(self.filler_path()).unwrap();
     }
 
-    fn ballast(&self) -> PathBuf {
+    fn filler_path(&self) -> PathBuf {
         self.0.join("ballast")
     }
 }
@@ -56,25 +57,25 @@ impl Drop for SmallDisk {
 
 /// Starts three nodes on small disks.
 async fn on_small_disks(options: &Options) -> Option<(Vec<SmallDisk>, Cluster)> {
-    let mut all = Cluster::prepare(3, options).await;
+    let mut cluster = Cluster::prepare(3, options).await;
     let mut disks = Vec::new();
-    for node in all.nodes() {
-        let Some(disk) = SmallDisk::mount(node.data()) else {
+    for node in cluster.nodes() {
+        let Some(disk) = SmallDisk::mount(node.data_dir()) else {
             println!("SKIP full disks: no small file system can be mounted here");
             return None;
         };
         disks.push(disk);
     }
-    all.start_all();
-    all.ready().await;
-    Some((disks, all))
+    cluster.start_all();
+    cluster.wait_ready().await;
+    Some((disks, cluster))
 }
 
 /// A content size at which three entries fit in one segment.
 const LARGE_BYTES: usize = 64 << 10;
 
 /// Writes more than ten times the amount that the log retains.
-async fn write_much(client: &Client) {
+async fn write_past_log_retention(client: &Client) {
     for number in 0..40 {
         let key = Key::new(format!("much-{}", number % 4));
         let content = format!("{number}").repeat(LARGE_BYTES / 2);
@@ -84,23 +85,23 @@ async fn write_much(client: &Client) {
 
 /// Waits until a node's log is purged. The bound covers the retained entries, writes until the next
 /// snapshot, and the active and preallocated segments.
-async fn log_gets_small(all: &Cluster, at: usize) {
-    const MOST_BYTES: u64 = 5 * 262_144;
+async fn wait_for_log_purge(cluster: &Cluster, at: usize) {
+    const MAX_BYTES: u64 = 5 * 262_144;
     let before = Cell::new(0);
-    wait_until("a purged log", READY, async || {
-        let files = fs::read_dir(all.nodes()[at].data().join("raft")).unwrap();
+    wait_until("a purged log", READY_TIMEOUT, async || {
+        let files = fs::read_dir(cluster.nodes()[at].data_dir().join("raft")).unwrap();
         let sizes = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
         let bytes: u64 = sizes.sum();
         if before.replace(bytes) != bytes {
             println!("the log has {bytes} bytes");
         }
-        (bytes <= MOST_BYTES).then_some(())
+        (bytes <= MAX_BYTES).then_some(())
     })
     .await;
 }
 
 /// Returns the time of day of each log line that contains `text`.
-fn logged(node: &Node, text: &str) -> Vec<Duration> {
+fn log_timestamps(node: &Node, text: &str) -> Vec<Duration> {
     let log = node.log();
     let lines = log.lines().filter(|line| line.contains(text));
     let times = lines.filter_map(|line| line.split_once('T')?.1.split_once('Z'));
@@ -111,166 +112,173 @@ fn logged(node: &Node, text: &str) -> Vec<Duration> {
 }
 
 /// Asserts that a write fails with `disk full` long before its deadline.
-async fn refused_at_once(client: &Client, content: &str) -> Answer {
+async fn assert_disk_full_immediately(client: &Client, content: &str) -> TestResponse {
     let key = Key::new("filler");
-    let (refused, took, late) = timed(client.try_publish(&key, content)).await;
-    assert!(took < Duration::from_secs(2) + late, "refused after {took:?}, {late:?} late");
-    let refused = refused.unwrap();
-    assert!(refused.text().starts_with("caused: disk full"), "{refused:?}");
-    refused
+    let (rejected, took, scheduling_delay) = timed(client.try_publish(&key, content)).await;
+    assert!(
+        took < Duration::from_secs(2) + scheduling_delay,
+        "refused after {took:?}, {scheduling_delay:?} late"
+    );
+    let rejected = rejected.unwrap();
+    assert!(rejected.text().starts_with("caused: disk full"), "{rejected:?}");
+    rejected
 }
 
 #[tokio::test]
-async fn one_full_disk_stops_nobody() {
-    let Some((disks, all)) = on_small_disks(&Options::small_log()).await else { return };
-    let leader = all.leader().await;
+async fn writes_continue_with_one_full_disk() {
+    let Some((disks, cluster)) = on_small_disks(&Options::small_log()).await else { return };
+    let leader = cluster.leader().await;
     for at in [(leader + 1) % 3, leader] {
         disks[at].fill();
         let others: Vec<_> =
-            (0..3).filter(|it| *it != at).map(|it| all.client(it).clone()).collect();
+            (0..3).filter(|it| *it != at).map(|it| cluster.client(it).clone()).collect();
         let writers = Writers::start(&others, 4);
-        writers.progress(300, READY * 2).await;
+        writers.progress(300, READY_TIMEOUT * 2).await;
         disks[at].free();
-        all.ready().await;
+        cluster.wait_ready().await;
         let history = writers.stop().await;
-        all.agree().await;
-        for client in all.clients() {
+        cluster.wait_converged().await;
+        for client in cluster.clients() {
             history.check(&client).await;
         }
     }
-    drop((all, disks));
+    drop((cluster, disks));
 }
 
 #[tokio::test]
-async fn a_full_leader_hands_over_and_does_not_stand() {
+async fn leader_with_full_disk_transfers_leadership_and_does_not_campaign() {
     // A node with a full disk campaigns only after three maximum election timeouts without a
     // leader, long after the others.
-    let options = Options::small_log().steady();
-    let Some((disks, mut all)) = on_small_disks(&options).await else { return };
-    let full = all.leader().await;
+    let options = Options::small_log().stable_leader();
+    let Some((disks, mut cluster)) = on_small_disks(&options).await else { return };
+    let full = cluster.leader().await;
     let others: Vec<_> = (0..3).filter(|at| *at != full).collect();
-    let client = all.client(others[0]).clone();
+    let client = cluster.client(others[0]).clone();
     let content = "x".repeat(LARGE_BYTES);
-    let handed_over = wait_until("another leader", READY, async || {
+    let handed_over = wait_until("another leader", READY_TIMEOUT, async || {
         disks[full].fill();
         client.publish(&Key::new("filler"), &content).await.acknowledged();
         let leader = client.state().await.unwrap().leader;
-        leader.is_some_and(|leader| leader != all.nodes()[full].peer()).then_some(())
+        leader.is_some_and(|leader| leader != cluster.nodes()[full].peer()).then_some(())
     });
-    let ((), _, late) = timed(handed_over).await;
-    let leader = all.leader().await;
+    let ((), _, scheduling_delay) = timed(handed_over).await;
+    let leader = cluster.leader().await;
     // Use the nodes' log timestamps, because this test's own writes and polls add delay.
-    let full_at = logged(&all.nodes()[full], "no space for")[0];
-    let leads_at = *logged(&all.nodes()[leader], "became leader").last().expect("it leads");
+    let full_at = log_timestamps(&cluster.nodes()[full], "no space for")[0];
+    let leads_at =
+        *log_timestamps(&cluster.nodes()[leader], "became leader").last().expect("it leads");
     let took = leads_at.saturating_sub(full_at);
-    assert!(took < Duration::from_secs(2) + late, "handed over after {took:?}, {late:?} late");
-    write_much(&client).await;
+    assert!(
+        took < Duration::from_secs(2) + scheduling_delay,
+        "handed over after {took:?}, {scheduling_delay:?} late"
+    );
+    write_past_log_retention(&client).await;
 
     for _ in 0..3 {
-        let leader = all.leader().await;
+        let leader = cluster.leader().await;
         let other = others.iter().copied().find(|at| *at != leader).unwrap();
-        all.node(leader).kill();
-        wait_until("the node with free space to become leader", READY, async || {
-            let state = all.client(other).state().await.unwrap();
+        cluster.node(leader).kill();
+        wait_until("the node with free space to become leader", READY_TIMEOUT, async || {
+            let state = cluster.client(other).state().await.unwrap();
             assert_ne!(
                 state.leader,
-                Some(all.nodes()[full].peer()),
+                Some(cluster.nodes()[full].peer()),
                 "a node with a full disk became leader"
             );
-            (state.leader == Some(all.nodes()[other].peer())).then_some(())
+            (state.leader == Some(cluster.nodes()[other].peer())).then_some(())
         })
         .await;
-        all.node(leader).start();
-        all.nodes()[leader].ready().await;
+        cluster.node(leader).start();
+        cluster.nodes()[leader].wait_ready().await;
     }
     disks[full].free();
-    all.ready().await;
-    all.agree().await;
-    all.client(full).publish(&Key::new("filler"), "fits").await.acknowledged();
-    drop((all, disks));
+    cluster.wait_ready().await;
+    cluster.wait_converged().await;
+    cluster.client(full).publish(&Key::new("filler"), "fits").await.acknowledged();
+    drop((cluster, disks));
 }
 
 #[tokio::test]
-async fn a_full_follower_costs_the_leader_no_space() {
-    let Some((disks, all)) = on_small_disks(&Options::small_log()).await else { return };
-    let leader = all.leader().await;
+async fn leader_purges_log_when_follower_disk_is_full() {
+    let Some((disks, cluster)) = on_small_disks(&Options::small_log()).await else { return };
+    let leader = cluster.leader().await;
     let full = (leader + 1) % 3;
     disks[full].fill();
-    write_much(all.client(leader)).await;
-    log_gets_small(&all, leader).await;
+    write_past_log_retention(cluster.client(leader)).await;
+    wait_for_log_purge(&cluster, leader).await;
     // The follower cannot catch up, so it also rejects writes immediately.
-    wait_until("the node to become unready", READY, async || {
-        (!all.client(full).is_ready().await).then_some(())
+    wait_until("the node to become unready", READY_TIMEOUT, async || {
+        (!cluster.client(full).is_ready().await).then_some(())
     })
     .await;
-    refused_at_once(all.client(full), "small").await;
+    assert_disk_full_immediately(cluster.client(full), "small").await;
     disks[full].free();
-    all.ready().await;
-    all.agree().await;
-    drop((all, disks));
+    cluster.wait_ready().await;
+    cluster.wait_converged().await;
+    drop((cluster, disks));
 }
 
 /// Asserts that `sled/` contains the store and `lost+found`, and that no `sled.*` sibling exists.
-async fn has_its_store(all: &Cluster) {
-    let data = all.nodes()[0].data();
-    wait_until("the store in its directory", READY, async || {
+async fn assert_store_layout(cluster: &Cluster) {
+    let data = cluster.nodes()[0].data_dir();
+    wait_until("the store in its directory", READY_TIMEOUT, async || {
         data.join("sled/store/db").exists().then_some(())
     })
     .await;
     assert!(data.join("sled/lost+found").exists());
-    let mut beside = fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().file_name());
-    assert!(beside.all(|name| !name.to_string_lossy().starts_with("sled.")), "{data:?}");
+    let mut siblings = fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().file_name());
+    assert!(siblings.all(|name| !name.to_string_lossy().starts_with("sled.")), "{data:?}");
 }
 
 #[tokio::test]
-async fn the_store_may_have_a_disk_of_its_own() {
-    let mut all = Cluster::prepare_alone(&Options::small_log()).await;
-    let data = all.nodes()[0].data();
+async fn store_works_on_separate_volume() {
+    let mut cluster = Cluster::prepare_standalone(&Options::small_log()).await;
+    let data = cluster.nodes()[0].data_dir();
     let Some(disk) = SmallDisk::mount(data.join("sled")) else {
         println!("SKIP a disk for the store: no file system can be mounted here");
         return;
     };
     fs::create_dir(data.join("sled/lost+found")).unwrap();
-    all.start_all();
-    all.ready().await;
-    has_its_store(&all).await;
+    cluster.start_all();
+    cluster.wait_ready().await;
+    assert_store_layout(&cluster).await;
     // A full store disk does not block writes.
     let key = Key::new("kept");
     disk.fill();
-    write_much(all.client(0)).await;
-    all.client(0).publish(&key, "written").await.acknowledged();
+    write_past_log_retention(cluster.client(0)).await;
+    cluster.client(0).publish(&key, "written").await.acknowledged();
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("backup");
-    backup(&all, 0, &file).await.done();
+    backup(&cluster, 0, &file).await.expect_success();
     disk.free();
-    for way in ["as it is", "damaged"] {
-        all.node(0).kill();
-        if way == "damaged" {
+    for scenario in ["as it is", "damaged"] {
+        cluster.node(0).kill();
+        if scenario == "damaged" {
             fs::write(data.join("sled/store/db"), "no store").unwrap();
         }
-        all.start_all();
-        all.ready().await;
-        assert_eq!(all.client(0).read(&key).await.as_deref(), Some("written"), "{way}");
-        has_its_store(&all).await;
+        cluster.start_all();
+        cluster.wait_ready().await;
+        assert_eq!(cluster.client(0).read(&key).await.as_deref(), Some("written"), "{scenario}");
+        assert_store_layout(&cluster).await;
     }
     assert!(data.join("sled/store.bad.1").exists());
 
     // The store directory can also be a symlink, populated by a restore.
-    let mut new = all.beside(&Options::default());
-    let (data, elsewhere) = (new.nodes()[0].data(), home.path().join("elsewhere"));
+    let mut new = cluster.prepare_second(&Options::default());
+    let (data, elsewhere) = (new.nodes()[0].data_dir(), home.path().join("elsewhere"));
     fs::create_dir_all(elsewhere.join("lost+found")).unwrap();
     fs::create_dir_all(&data).unwrap();
     std::os::unix::fs::symlink(&elsewhere, data.join("sled")).unwrap();
-    restore(&file, &data).await.done();
+    restore(&file, &data).await.expect_success();
     for _ in 0..2 {
         new.start_all();
-        new.ready().await;
-        has_its_store(&new).await;
+        new.wait_ready().await;
+        assert_store_layout(&new).await;
         assert!(elsewhere.join("store/db").exists());
         assert_eq!(new.client(0).read(&key).await.as_deref(), Some("written"));
         new.node(0).kill();
     }
-    drop((new, all, disk));
+    drop((new, cluster, disk));
 }
 
 /// C source of an fsync shim. The file named by `QUORATE_FSYNC` controls it: a delay in
@@ -310,111 +318,121 @@ pub(crate) async fn with_shim(dir: &Path, options: &Options) -> Option<(Vec<Path
         println!("SKIP slow and broken disks: no C compiler");
         return None;
     }
-    let mut all = Cluster::prepare(3, options).await;
-    let told: Vec<_> = (0..3).map(|at| dir.join(format!("fsync-{at}"))).collect();
-    for (at, told) in told.iter().enumerate() {
+    let mut cluster = Cluster::prepare(3, options).await;
+    let control_files: Vec<_> = (0..3).map(|at| dir.join(format!("fsync-{at}"))).collect();
+    for (at, control_files) in control_files.iter().enumerate() {
         let preload = format!("LD_PRELOAD={}", library.display());
-        let told = format!("QUORATE_FSYNC={}", told.display());
-        all.node(at).set_wrapper(vec!["env".to_owned(), preload, told]);
+        let control_files = format!("QUORATE_FSYNC={}", control_files.display());
+        cluster.node(at).set_wrapper(vec!["env".to_owned(), preload, control_files]);
     }
-    all.start_all();
-    all.ready().await;
-    Some((told, all))
+    cluster.start_all();
+    cluster.wait_ready().await;
+    Some((control_files, cluster))
 }
 
 #[tokio::test]
-async fn a_slow_disk_costs_the_others_no_election() {
+async fn slow_follower_disk_causes_no_election() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((told, all)) = with_shim(dir.path(), &Options::default().patient()).await else {
+    let Some((control_files, cluster)) =
+        with_shim(dir.path(), &Options::default().long_write_deadline()).await
+    else {
         return;
     };
-    let slow = all.followers().await[0];
+    let slow = cluster.followers().await[0];
     let others: Vec<_> = (0..3).filter(|it| *it != slow).collect();
-    let slow_peer = all.nodes()[slow].peer();
-    fs::write(&told[slow], "500").unwrap();
-    let clients: Vec<_> = others.iter().map(|at| all.client(*at).clone()).collect();
+    let slow_peer = cluster.nodes()[slow].peer();
+    fs::write(&control_files[slow], "500").unwrap();
+    let clients: Vec<_> = others.iter().map(|at| cluster.client(*at).clone()).collect();
     let writers = Writers::start(&clients, 4);
     // Check the votes rather than the term: on a busy machine, another node may start an election.
-    stays("the slow node does not campaign", Duration::from_secs(8), async || {
-        let states = all.states().await.unwrap_or_default();
+    assert_holds("the slow node does not campaign", Duration::from_secs(8), async || {
+        let states = cluster.states().await.unwrap_or_default();
         let mut votes =
             states.iter().flat_map(|it| &it.peers).filter_map(|it| it.vote_for.as_ref());
-        states.len() == 3 && votes.all(|stood| *stood != slow_peer)
+        states.len() == 3 && votes.all(|candidate| *candidate != slow_peer)
     })
     .await;
     let written = writers.acknowledged();
     let history = writers.stop().await;
-    assert_eq!((history.refused, history.unknown), (0, 0));
+    assert_eq!((history.rejected, history.unknown), (0, 0));
     assert!(written > 200, "only {written} writes: the slow node delays the cluster");
-    fs::remove_file(&told[slow]).unwrap();
-    all.agree().await;
-    history.check(all.client(slow)).await;
+    fs::remove_file(&control_files[slow]).unwrap();
+    cluster.wait_converged().await;
+    history.check(cluster.client(slow)).await;
 }
 
 #[tokio::test]
-async fn a_leader_whose_disk_hangs_hands_over() {
+async fn leader_transfers_leadership_when_disk_hangs() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((told, all)) = with_shim(dir.path(), &Options::default()).await else { return };
-    let hanging = all.leader().await;
+    let Some((control_files, cluster)) = with_shim(dir.path(), &Options::default()).await else {
+        return;
+    };
+    let hanging = cluster.leader().await;
     let others: Vec<_> =
-        (0..3).filter(|at| *at != hanging).map(|at| all.client(at).clone()).collect();
+        (0..3).filter(|at| *at != hanging).map(|at| cluster.client(at).clone()).collect();
     let writers = Writers::start(&others, 4);
-    fs::write(&told[hanging], "HANG").unwrap();
-    let writes_go_on = async {
-        wait_until("another leader", READY, async || {
+    fs::write(&control_files[hanging], "HANG").unwrap();
+    let writes_resume = async {
+        wait_until("another leader", READY_TIMEOUT, async || {
             let leader = others[0].state().await.unwrap().leader;
-            leader.is_some_and(|leader| leader != all.nodes()[hanging].peer()).then_some(())
+            leader.is_some_and(|leader| leader != cluster.nodes()[hanging].peer()).then_some(())
         })
         .await;
-        writers.progress(200, READY).await;
+        writers.progress(200, READY_TIMEOUT).await;
     };
-    let ((), _, late) = timed(writes_go_on).await;
-    wait_until("the node to become unready", READY, async || {
-        (!all.client(hanging).is_ready().await).then_some(())
+    let ((), _, scheduling_delay) = timed(writes_resume).await;
+    wait_until("the node to become unready", READY_TIMEOUT, async || {
+        (!cluster.client(hanging).is_ready().await).then_some(())
     })
     .await;
-    fs::remove_file(&told[hanging]).unwrap();
-    all.ready().await;
+    fs::remove_file(&control_files[hanging]).unwrap();
+    cluster.wait_ready().await;
     let history = writers.stop().await;
     let gap = history.longest_gap;
-    assert!(gap < Duration::from_secs(4) + late, "{gap:?}, {late:?} late");
-    all.agree().await;
-    history.check(all.client(hanging)).await;
+    assert!(gap < Duration::from_secs(4) + scheduling_delay, "{gap:?}, {scheduling_delay:?} late");
+    cluster.wait_converged().await;
+    history.check(cluster.client(hanging)).await;
 }
 
 #[tokio::test]
-async fn a_follower_whose_disk_hangs_costs_the_leader_no_space() {
+async fn leader_purges_log_when_follower_disk_hangs() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((told, all)) = with_shim(dir.path(), &Options::small_log()).await else { return };
-    let leader = all.leader().await;
+    let Some((control_files, cluster)) = with_shim(dir.path(), &Options::small_log()).await else {
+        return;
+    };
+    let leader = cluster.leader().await;
     let hanging = (leader + 1) % 3;
-    fs::write(&told[hanging], "HANG").unwrap();
-    write_much(all.client(leader)).await;
-    log_gets_small(&all, leader).await;
-    fs::remove_file(&told[hanging]).unwrap();
-    all.ready().await;
-    all.agree().await;
+    fs::write(&control_files[hanging], "HANG").unwrap();
+    write_past_log_retention(cluster.client(leader)).await;
+    wait_for_log_purge(&cluster, leader).await;
+    fs::remove_file(&control_files[hanging]).unwrap();
+    cluster.wait_ready().await;
+    cluster.wait_converged().await;
 }
 
 #[tokio::test]
-async fn a_failed_fsync_ends_the_node_and_nothing_is_lost() {
+async fn node_exits_without_data_loss_when_fsync_fails() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((told, mut all)) = with_shim(dir.path(), &Options::default()).await else { return };
-    let broken = all.leader().await;
-    let writers = Writers::start(&all.clients(), 4);
-    writers.progress(50, READY).await;
-    fs::write(&told[broken], "EIO").unwrap();
-    assert!(!all.node(broken).exit(READY).await.success());
-    assert!(all.nodes()[broken].log().contains("fsync"), "{}", all.nodes()[broken].log());
-    writers.progress(50, READY).await;
-    fs::remove_file(&told[broken]).unwrap();
-    all.node(broken).start();
-    all.ready().await;
+    let Some((control_files, mut cluster)) = with_shim(dir.path(), &Options::default()).await
+    else {
+        return;
+    };
+    let broken = cluster.leader().await;
+    let writers = Writers::start(&cluster.clients(), 4);
+    writers.progress(50, READY_TIMEOUT).await;
+    fs::write(&control_files[broken], "EIO").unwrap();
+    assert!(!cluster.node(broken).wait_exit(READY_TIMEOUT).await.success());
+    assert!(cluster.nodes()[broken].log().contains("fsync"), "{}", cluster.nodes()[broken].log());
+    writers.progress(50, READY_TIMEOUT).await;
+    fs::remove_file(&control_files[broken]).unwrap();
+    cluster.node(broken).start();
+    cluster.wait_ready().await;
     let history = writers.stop().await;
-    all.agree().await;
-    for client in all.clients() {
+    cluster.wait_converged().await;
+    for client in cluster.clients() {
         history.check(&client).await;
     }
-    let state = all.client(broken).get(&Key::new("none"), Read::Linearizable).await.unwrap();
+    let state =
+        cluster.client(broken).get(&Key::new("none"), ReadConsistency::Linearizable).await.unwrap();
     assert_eq!(state.status, 404);
 }

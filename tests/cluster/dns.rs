@@ -12,28 +12,28 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 
-use crate::harness::{Cluster, GrpcClient, Node, Options, READY, wait_until, within};
+use crate::harness::{Cluster, GrpcClient, Node, Options, READY_TIMEOUT, wait_until, within};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts a node that serves DNS. Returns it with a gRPC client and the DNS address.
 async fn start() -> (Cluster, GrpcClient, SocketAddr) {
     let options = Options::default().with("--dns-listen", "127.0.0.1:0");
-    let cluster = Cluster::alone(&options).await;
+    let cluster = Cluster::start_standalone(&options).await;
     let node = &cluster.nodes()[0];
-    let server = served_at(node).await;
+    let server = dns_address(node).await;
     let mut client = GrpcClient::set_up(node.grpc()).await.expect("a connection");
     // A new node delays list requests until its registry is synchronized. Until then, DNS returns
     // SERVFAIL.
-    let list = client.ask("ServiceListRequest", &json!({"pageNo": 1, "pageSize": 1})).await;
+    let list = client.request("ServiceListRequest", &json!({"pageNo": 1, "pageSize": 1})).await;
     assert!(list.expect("a list").is_success());
     (cluster, client, server)
 }
 
 /// Returns the DNS address of a node that was started with `--dns-listen 127.0.0.1:0`.
-pub(crate) async fn served_at(node: &Node) -> SocketAddr {
-    let path = node.data().join("ports.json");
-    let ports = wait_until("the ports", READY, async || std::fs::read(&path).ok()).await;
+pub(crate) async fn dns_address(node: &Node) -> SocketAddr {
+    let path = node.data_dir().join("ports.json");
+    let ports = wait_until("the ports", READY_TIMEOUT, async || std::fs::read(&path).ok()).await;
     let ports: Value = serde_json::from_slice(&ports).expect("JSON");
     let port = ports["dns"].as_u64().and_then(|port| u16::try_from(port).ok()).expect("a port");
     (Ipv4Addr::LOCALHOST, port).into()
@@ -42,7 +42,7 @@ pub(crate) async fn served_at(node: &Node) -> SocketAddr {
 async fn register(client: &mut GrpcClient, group: &str, service: &str, instances: Value) {
     let body = json!({"namespace": "public", "groupName": group, "serviceName": service,
         "type": "batchRegisterInstance", "instances": instances});
-    assert!(client.ask("BatchInstanceRequest", &body).await.unwrap().is_success());
+    assert!(client.request("BatchInstanceRequest", &body).await.unwrap().is_success());
 }
 
 /// Registers routable instances, plus an unhealthy, a disabled and a zero-weight one.
@@ -73,7 +73,7 @@ fn dig(server: SocketAddr, arguments: &[&str]) -> Option<String> {
 }
 
 /// Returns the lines of `dig +short`.
-fn short(server: SocketAddr, name: &str, kind: &str) -> Option<BTreeSet<String>> {
+fn dig_short(server: SocketAddr, name: &str, kind: &str) -> Option<BTreeSet<String>> {
     Some(dig(server, &["+short", name, kind])?.lines().map(str::to_owned).collect())
 }
 
@@ -82,25 +82,25 @@ fn set(lines: &[&str]) -> Option<BTreeSet<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dig_finds_those_that_clients_may_be_sent_to() {
+async fn dns_returns_only_routable_instances() {
     let (_cluster, mut client, server) = start().await;
     register_mixed(&mut client).await;
     if dig(server, &["-v"]).is_none() {
         return;
     }
     let name = "com.x.orders.default_group.public.quorate";
-    assert_eq!(short(server, name, "A"), set(&["10.0.0.1", "10.0.0.2"]));
-    assert_eq!(short(server, name, "AAAA"), set(&["2001:db8::1"]));
-    let places = set(&[
+    assert_eq!(dig_short(server, name, "A"), set(&["10.0.0.1", "10.0.0.2"]));
+    assert_eq!(dig_short(server, name, "AAAA"), set(&["2001:db8::1"]));
+    let srv_records = set(&[
         "0 200 80 10-0-0-1.ip.quorate.",
         "0 50 81 10-0-0-2.ip.quorate.",
         "0 100 82 2001-db8-0-0-0-0-0-1.ip.quorate.",
     ]);
-    assert_eq!(short(server, name, "SRV"), places);
-    assert_eq!(short(server, "10-0-0-1.IP.Quorate", "A"), set(&["10.0.0.1"]));
-    let whole = dig(server, &[name, "SRV"]).unwrap_or_default();
-    assert!(whole.contains("ADDITIONAL: 4") && whole.contains("flags: qr aa rd;"), "{whole}");
-    assert!(whole.contains("; EDNS: version: 0, flags:; udp: 1232"), "{whole}");
+    assert_eq!(dig_short(server, name, "SRV"), srv_records);
+    assert_eq!(dig_short(server, "10-0-0-1.IP.Quorate", "A"), set(&["10.0.0.1"]));
+    let full = dig(server, &[name, "SRV"]).unwrap_or_default();
+    assert!(full.contains("ADDITIONAL: 4") && full.contains("flags: qr aa rd;"), "{full}");
+    assert!(full.contains("; EDNS: version: 0, flags:; udp: 1232"), "{full}");
     for (name, kind, status, authority) in [
         ("none.default_group.public.quorate", "A", "NXDOMAIN", "AUTHORITY: 1"),
         (name, "TXT", "NOERROR", "AUTHORITY: 1"),
@@ -108,17 +108,17 @@ async fn dig_finds_those_that_clients_may_be_sent_to() {
         ("public.quorate", "A", "NOERROR", "AUTHORITY: 1"),
         ("example.org", "A", "REFUSED", "AUTHORITY: 0"),
     ] {
-        let told = dig(server, &[name, kind]).unwrap_or_default();
-        let is_so = told.contains(&format!("status: {status},"))
-            && told.contains("ANSWER: 0")
-            && told.contains(authority);
-        assert!(is_so, "{name} {kind}: {told}");
+        let response = dig(server, &[name, kind]).unwrap_or_default();
+        let is_expected = response.contains(&format!("status: {status},"))
+            && response.contains("ANSWER: 0")
+            && response.contains(authority);
+        assert!(is_expected, "{name} {kind}: {response}");
     }
 }
 
 /// Nacos uses these names since 3.3.
 #[tokio::test]
-async fn services_have_names_below_nacos() {
+async fn dns_resolves_services_in_nacos_zone() {
     let (_cluster, mut client, server) = start().await;
     register(&mut client, "DEFAULT_GROUP", "orders", json!([{"ip": "10.0.0.1", "port": 80}])).await;
     register(&mut client, "prod", "orders", json!([{"ip": "10.0.0.2", "port": 80}])).await;
@@ -129,31 +129,32 @@ async fn services_have_names_below_nacos() {
         ("a.b.nacos.", &["10.0.0.3"]),
         ("none.nacos.", &[]),
     ] {
-        let (_, told) = over_udp(server, &question(name, RecordType::A, None)).await;
-        let answers: Vec<_> = told.answers.iter().map(|it| it.data.to_string()).collect();
-        assert_eq!(answers, want, "{name}");
-        let is_there = told.metadata.response_code == ResponseCode::NoError;
-        assert_eq!(is_there, !want.is_empty(), "{name}");
-        assert!(!want.is_empty() || told.authorities[0].name.to_string() == "nacos.");
+        let (_, response) = query_udp(server, &encode_query(name, RecordType::A, None)).await;
+        let records: Vec<_> = response.answers.iter().map(|it| it.data.to_string()).collect();
+        assert_eq!(records, want, "{name}");
+        let exists = response.metadata.response_code == ResponseCode::NoError;
+        assert_eq!(exists, !want.is_empty(), "{name}");
+        assert!(!want.is_empty() || response.authorities[0].name.to_string() == "nacos.");
     }
 }
 
 /// Spring Cloud registers IPv6 addresses in brackets.
 #[tokio::test]
-async fn addresses_in_brackets_are_addresses() {
+async fn dns_resolves_bracketed_ipv6_address() {
     let (_cluster, mut client, server) = start().await;
     register(&mut client, "G", "six", json!([{"ip": "[2001:db8::2]", "port": 80}])).await;
     for (kind, want) in [
         (RecordType::AAAA, "2001:db8::2"),
         (RecordType::SRV, "0 100 80 2001-db8-0-0-0-0-0-2.ip.quorate."),
     ] {
-        let (_, told) = over_udp(server, &question("six.G.public.quorate.", kind, None)).await;
-        let answers: Vec<_> = told.answers.iter().map(|it| it.data.to_string()).collect();
-        assert_eq!(answers, [want]);
+        let (_, response) =
+            query_udp(server, &encode_query("six.G.public.quorate.", kind, None)).await;
+        let records: Vec<_> = response.answers.iter().map(|it| it.data.to_string()).collect();
+        assert_eq!(records, [want]);
     }
 }
 
-pub(crate) fn question(name: &str, kind: RecordType, edns: Option<u16>) -> Vec<u8> {
+pub(crate) fn encode_query(name: &str, kind: RecordType, edns: Option<u16>) -> Vec<u8> {
     let mut message = Message::query();
     message.add_query(Query::query(Name::from_ascii(name).unwrap(), kind));
     if let Some(bytes) = edns {
@@ -165,47 +166,47 @@ pub(crate) fn question(name: &str, kind: RecordType, edns: Option<u16>) -> Vec<u
 }
 
 /// Sends a query over UDP. Returns the length of the response and the parsed message.
-pub(crate) async fn over_udp(server: SocketAddr, question: &[u8]) -> (usize, Message) {
+pub(crate) async fn query_udp(server: SocketAddr, query: &[u8]) -> (usize, Message) {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    socket.send_to(question, server).await.unwrap();
-    let mut answer = vec![0; 65_535];
-    let length = within("an answer", PATIENCE, socket.recv(&mut answer)).await.unwrap();
-    (length, Message::from_vec(&answer[..length]).expect("a message"))
+    socket.send_to(query, server).await.unwrap();
+    let mut response = vec![0; 65_535];
+    let length = within("an answer", QUERY_TIMEOUT, socket.recv(&mut response)).await.unwrap();
+    (length, Message::from_vec(&response[..length]).expect("a message"))
 }
 
-async fn over_tcp(stream: &mut TcpStream, question: &[u8]) -> Message {
-    let length = u16::try_from(question.len()).unwrap();
-    stream.write_all(&[&length.to_be_bytes(), question].concat()).await.unwrap();
-    let length = within("an answer", PATIENCE, stream.read_u16()).await.unwrap();
-    let mut answer = vec![0; usize::from(length)];
-    stream.read_exact(&mut answer).await.unwrap();
-    Message::from_vec(&answer).expect("a message")
+async fn query_tcp(stream: &mut TcpStream, query: &[u8]) -> Message {
+    let length = u16::try_from(query.len()).unwrap();
+    stream.write_all(&[&length.to_be_bytes(), query].concat()).await.unwrap();
+    let length = within("an answer", QUERY_TIMEOUT, stream.read_u16()).await.unwrap();
+    let mut response = vec![0; usize::from(length)];
+    stream.read_exact(&mut response).await.unwrap();
+    Message::from_vec(&response).expect("a message")
 }
 
 #[tokio::test]
-async fn what_does_not_fit_a_datagram_comes_over_tcp() {
+async fn dns_truncates_udp_and_serves_full_response_over_tcp() {
     let (_cluster, mut client, server) = start().await;
     let many = (0..200).map(|at| json!({"ip": format!("10.0.0.{at}"), "port": 80}));
     register(&mut client, "g.h", "many", many.collect()).await;
     // A group name that contains a dot is still one label.
     let name = "many.g\\.h.public.quorate.";
-    for (edns, most) in [(None, 512), (Some(4096), 1232)] {
-        let (length, cut) = over_udp(server, &question(name, RecordType::A, edns)).await;
-        assert!(cut.metadata.truncation && length <= most, "{length} bytes");
-        assert!(!cut.answers.is_empty() && cut.answers.len() < 200);
-        assert_eq!(cut.edns.is_some(), edns.is_some());
+    for (edns, max) in [(None, 512), (Some(4096), 1232)] {
+        let (length, truncated) = query_udp(server, &encode_query(name, RecordType::A, edns)).await;
+        assert!(truncated.metadata.truncation && length <= max, "{length} bytes");
+        assert!(!truncated.answers.is_empty() && truncated.answers.len() < 200);
+        assert_eq!(truncated.edns.is_some(), edns.is_some());
     }
     let mut stream = TcpStream::connect(server).await.unwrap();
     for kind in [RecordType::A, RecordType::SRV] {
-        let whole = over_tcp(&mut stream, &question(name, kind, None)).await;
-        assert!(!whole.metadata.truncation);
-        assert_eq!(whole.answers.len(), 200, "{kind}");
+        let full = query_tcp(&mut stream, &encode_query(name, kind, None)).await;
+        assert!(!full.metadata.truncation);
+        assert_eq!(full.answers.len(), 200, "{kind}");
     }
     for (bytes, want) in [
         (&[7, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 63][..], ResponseCode::FormErr),
         (&[7, 7, 0x28, 0, 0, 0, 0, 0, 0, 0, 0, 0], ResponseCode::NotImp),
     ] {
-        let (_, told) = over_udp(server, bytes).await;
-        assert_eq!((told.metadata.id, told.metadata.response_code), (0x0707, want));
+        let (_, response) = query_udp(server, bytes).await;
+        assert_eq!((response.metadata.id, response.metadata.response_code), (0x0707, want));
     }
 }

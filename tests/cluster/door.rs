@@ -13,14 +13,15 @@ use tonic::transport::Endpoint;
 use tonic_prost::ProstCodec;
 
 use crate::harness::{
-    Answer, Cluster, GrpcClient, Key, Options, READY, payload, quorate, wait_until, within,
+    Cluster, GrpcClient, Key, Options, READY_TIMEOUT, TestResponse, payload, quorate, wait_until,
+    within,
 };
-use crate::rights::{FORBIDDEN, Guarded, NOBODY, SECRET, config, run};
+use crate::rights::{AuthCluster, FORBIDDEN, SECRET, UNAUTHENTICATED, admin_ok, config_path};
 
-const PAGE: (&str, &str) = ("Origin", "http://other.example");
+const CROSS_SITE_ORIGIN: (&str, &str) = ("Origin", "http://other.example");
 
 #[tokio::test]
-async fn pages_of_other_sites_change_nothing() {
+async fn cross_site_request_changes_nothing() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(0);
     let key = Key::new("kept");
@@ -42,27 +43,30 @@ async fn pages_of_other_sites_change_nothing() {
         ("POST", "/quorate/v1/locks/acquire".to_owned()),
         ("POST", "/quorate/v1/cluster/snapshot".to_owned()),
     ] {
-        let answer = client.call_with(method, &path, &[PAGE]).await.unwrap();
-        assert_eq!(answer.status, 403, "{method} {path}: {answer:?}");
+        let response = client.call_with(method, &path, &[CROSS_SITE_ORIGIN]).await.unwrap();
+        assert_eq!(response.status, 403, "{method} {path}: {response:?}");
     }
     assert_eq!(client.read(&key).await.as_deref(), Some("x"));
     // A picture of a page of the same site.
     let beat = format!("/nacos/v1/ns/api/clientBeat?{service}");
     let picture = [("Host", "q.example"), ("Sec-Fetch-Site", "same-site")];
     assert_eq!(client.get_with(&beat, &picture).await.unwrap().status, 403);
-    let list = client.get_with("/nacos/v1/ns/instance/list?serviceName=s", &[PAGE]).await.unwrap();
+    let list = client
+        .get_with("/nacos/v1/ns/instance/list?serviceName=s", &[CROSS_SITE_ORIGIN])
+        .await
+        .unwrap();
     assert!(list.status == 200 && !list.text().contains("10.0.0.1"), "{list:?}");
     // A page of this server, and a program of the user's own beside it.
     for origin in ["http://localhost:8848", "http://127.0.0.1:3000"] {
         let path = format!("/nacos/v1/cs/configs?{config}");
-        let answer = client.call_with("POST", &path, &[("Origin", origin)]).await.unwrap();
-        assert_eq!((answer.status, answer.text()), (200, "true"), "{origin}");
+        let response = client.call_with("POST", &path, &[("Origin", origin)]).await.unwrap();
+        assert_eq!((response.status, response.text()), (200, "true"), "{origin}");
     }
 }
 
 /// A proxy that goes by the other length would have the second one pass as the body of the first.
 #[tokio::test]
-async fn a_request_with_two_lengths_is_the_last_of_its_connection() {
+async fn connection_closes_after_request_with_two_lengths() {
     let cluster = Cluster::start(1).await;
     let publish = |key: &str| format!("POST /nacos/v1/cs/configs?dataId={key}&group=G&content=x");
     let (chunked, length) = ("Transfer-Encoding: chunked", "Content-Length: 5");
@@ -79,28 +83,28 @@ async fn a_request_with_two_lengths_is_the_last_of_its_connection() {
              {second} HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n"
         );
         stream.write_all(sent.as_bytes()).await.unwrap();
-        let mut answers = String::new();
-        let read = stream.read_to_string(&mut answers);
-        within("the end of the connection", READY, read).await.unwrap();
-        assert!(answers.starts_with(status), "{lengths:?}: {answers}");
-        assert_eq!(answers.matches("HTTP/1.1").count(), 1, "{lengths:?}: {answers}");
+        let mut responses = String::new();
+        let read = stream.read_to_string(&mut responses);
+        within("the end of the connection", READY_TIMEOUT, read).await.unwrap();
+        assert!(responses.starts_with(status), "{lengths:?}: {responses}");
+        assert_eq!(responses.matches("HTTP/1.1").count(), 1, "{lengths:?}: {responses}");
         assert_eq!(cluster.client(0).read(&Key::new(format!("second-{at}"))).await, None);
     }
 }
 
 #[tokio::test]
-async fn callers_make_so_many_requests_a_second() {
+async fn rate_limit_applies_per_address() {
     let options = Options::default().with("--max-requests-per-address", "5");
-    let cluster = Cluster::alone(&options).await;
+    let cluster = Cluster::start_standalone(&options).await;
     let client = cluster.client(0);
     let path = "/nacos/v1/cs/configs?dataId=none&group=G";
-    let refused = wait_until("one too many", READY, async || {
-        let answer = client.get_path(path).await.unwrap();
-        (answer.status != 404).then_some(answer)
+    let rejected = wait_until("one too many", READY_TIMEOUT, async || {
+        let response = client.get_path(path).await.unwrap();
+        (response.status != 404).then_some(response)
     })
     .await;
-    assert_eq!((refused.status, refused.header("retry-after")), (429, Some("1")), "{refused:?}");
-    assert!(refused.text().contains("too many requests"), "{refused:?}");
+    assert_eq!((rejected.status, rejected.header("retry-after")), (429, Some("1")), "{rejected:?}");
+    assert!(rejected.text().contains("too many requests"), "{rejected:?}");
     // Probes have no rights, and are not counted.
     let health = "/nacos/v1/console/health/readiness";
     for _ in 0..20 {
@@ -108,17 +112,17 @@ async fn callers_make_so_many_requests_a_second() {
     }
     let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     let body = json!({"dataId": "none", "group": "G", "tenant": ""});
-    let refused = async {
+    let rejected = async {
         loop {
-            let answer = client.ask("ConfigQueryRequest", &body).await.unwrap();
-            if answer.error_code() != 300 {
-                return answer;
+            let response = client.request("ConfigQueryRequest", &body).await.unwrap();
+            if response.error_code() != 300 {
+                return response;
             }
         }
     };
-    let refused = within("one too many", READY, refused).await;
-    assert_eq!((&*refused.kind, refused.error_code()), ("ConfigQueryResponse", 503));
-    let counted = wait_until("figures", READY, async || {
+    let rejected = within("one too many", READY_TIMEOUT, rejected).await;
+    assert_eq!((&*rejected.kind, rejected.error_code()), ("ConfigQueryResponse", 503));
+    let counted = wait_until("figures", READY_TIMEOUT, async || {
         cluster.client(0).metric("quorate_requests_over_rate_total").await.ok()
     })
     .await;
@@ -126,38 +130,39 @@ async fn callers_make_so_many_requests_a_second() {
 }
 
 #[tokio::test]
-async fn users_make_so_many_requests_a_second() {
+async fn rate_limit_applies_per_user() {
     let options = Options::default().with("--max-requests-per-user", "20");
-    let guarded = Guarded::start_with(1, options).await;
-    let path = config("dev", "a");
-    let refused = wait_until("one too many", READY, async || {
-        let asked = join_all((0..60).map(|_| guarded.ask("dev", "GET", &path))).await;
-        asked.into_iter().find(|(status, _)| *status != 200)
+    let auth_cluster = AuthCluster::start_with(1, options).await;
+    let path = config_path("dev", "a");
+    let rejected = wait_until("one too many", READY_TIMEOUT, async || {
+        let responses =
+            join_all((0..60).map(|_| auth_cluster.request_as("dev", "GET", &path))).await;
+        responses.into_iter().find(|(status, _)| *status != 200)
     })
     .await;
-    assert_eq!(refused.0, 429, "{}", refused.1);
+    assert_eq!(rejected.0, 429, "{}", rejected.1);
     // Another user at the same address.
-    assert_eq!(guarded.ask("one", "GET", &config("prod", "app.yml")).await.0, 200);
+    assert_eq!(auth_cluster.request_as("one", "GET", &config_path("prod", "app.yml")).await.0, 200);
 }
 
 /// Eight of them took all that there was, and for half a minute nobody could write or poll.
 #[tokio::test]
-async fn slow_uploads_leave_room_for_others() {
+async fn slow_uploads_do_not_block_other_requests() {
     let options = Options::default()
         .with("--form-body-max-bytes", "1MiB")
         .with("--body-in-flight-max-bytes", "2MiB");
-    let cluster = Cluster::alone(&options).await;
+    let cluster = Cluster::start_standalone(&options).await;
     let mut uploads = Vec::new();
     for _ in 0..8 {
         let mut stream = TcpStream::connect(cluster.client(0).address()).await.unwrap();
-        let head = "POST /nacos/v1/cs/configs HTTP/1.1\r\nHost: x\r\nContent-Length: 1048576\r\n\
+        let headers = "POST /nacos/v1/cs/configs HTTP/1.1\r\nHost: x\r\nContent-Length: 1048576\r\n\
                     Content-Type: application/x-www-form-urlencoded\r\n\r\n";
-        stream.write_all(head.as_bytes()).await.unwrap();
+        stream.write_all(headers.as_bytes()).await.unwrap();
         // All but the last byte, or as much as is taken.
         drop(stream.write_all(&vec![b'x'; (1 << 20) - 1]).await);
         uploads.push(stream);
     }
-    wait_until("bodies that fill their room", READY, async || {
+    wait_until("bodies that fill their room", READY_TIMEOUT, async || {
         let held = cluster.client(0).metric("quorate_body_in_flight_bytes").await.ok()?;
         (held > 1_000_000.0).then_some(())
     })
@@ -170,33 +175,33 @@ async fn slow_uploads_leave_room_for_others() {
 }
 
 #[tokio::test]
-async fn clients_are_told_the_context_path() {
+async fn responses_include_context_path() {
     let options = Options::default().with("--context-path", "/conf");
-    let mut cluster = Cluster::prepare_alone(&options).await;
+    let mut cluster = Cluster::prepare_standalone(&options).await;
     cluster.start_all();
     let client = cluster.client(0);
     // Probes need not know it.
-    wait_until("readiness", READY, async || {
-        let answer = client.get_path("/v1/console/health/readiness").await.ok()?;
-        (answer.status == 200).then_some(())
+    wait_until("readiness", READY_TIMEOUT, async || {
+        let response = client.get_path("/v1/console/health/readiness").await.ok()?;
+        (response.status == 200).then_some(())
     })
     .await;
     let publish = "/v1/cs/configs?dataId=d&group=G&content=x";
-    let answer = client.call("POST", &format!("/conf{publish}")).await.unwrap();
-    assert_eq!((answer.status, answer.text()), (200, "true"));
+    let response = client.call("POST", &format!("/conf{publish}")).await.unwrap();
+    assert_eq!((response.status, response.text()), (200, "true"));
     for path in [format!("/nacos{publish}"), publish.to_owned()] {
-        let answer = client.call("POST", &path).await.unwrap();
-        assert_eq!(answer.status, 404);
-        assert!(answer.text().contains("context path is /conf"), "{path}: {answer:?}");
-        names(&answer, path.split_once('?').unwrap().0);
+        let response = client.call("POST", &path).await.unwrap();
+        assert_eq!(response.status, 404);
+        assert!(response.text().contains("context path is /conf"), "{path}: {response:?}");
+        assert_error_path(&response, path.split_once('?').unwrap().0);
     }
     let missing = client.call("POST", "/conf/v1/cs/configs").await.unwrap();
     assert_eq!(missing.status, 400);
-    names(&missing, "/conf/v1/cs/configs");
+    assert_error_path(&missing, "/conf/v1/cs/configs");
 }
 
 /// An error page is about the path that was asked for.
-fn names(page: &Answer, path: &str) {
+fn assert_error_path(page: &TestResponse, path: &str) {
     let page: Value = serde_json::from_str(page.text()).unwrap();
     assert_eq!(page["path"], path, "{page}");
     let message = page["message"].as_str().unwrap();
@@ -209,7 +214,7 @@ fn names(page: &Answer, path: &str) {
 
 /// The path is that of a remove, and the body asks for another thing.
 #[tokio::test]
-async fn what_a_body_asks_for_is_what_is_counted() {
+async fn metrics_count_operation_selected_by_body() {
     let cluster = Cluster::start(1).await;
     let removed = async || {
         let figures = cluster.client(0).get_path("/metrics").await.unwrap();
@@ -227,15 +232,15 @@ async fn what_a_body_asks_for_is_what_is_counted() {
             form.len()
         );
         stream.write_all(sent.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        assert!(answer.starts_with("HTTP/1.1 200"), "{form}: {answer}");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        assert!(response.starts_with("HTTP/1.1 200"), "{form}: {response}");
         assert_eq!(removed().await, counted, "{form}");
     }
 }
 
 /// Asks for something, and takes no more of the answer than fits into the smallest buffer.
-async fn asked_and_not_read(address: SocketAddr, path: &str) -> TcpStream {
+async fn stalled_http_request(address: SocketAddr, path: &str) -> TcpStream {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(4096).unwrap();
     let mut stream = socket.connect(address).await.unwrap();
@@ -245,13 +250,13 @@ async fn asked_and_not_read(address: SocketAddr, path: &str) -> TcpStream {
 }
 
 #[tokio::test]
-async fn answers_that_nobody_takes_do_not_fill_the_memory() {
+async fn memory_stays_bounded_with_unread_http_responses() {
     const CONTENT: usize = 8 << 20;
     let options = Options::default()
         .with("--form-body-max-bytes", "10MiB")
         .with("--body-in-flight-max-bytes", "20MiB")
         .with("--proposal-deadline", "2s");
-    let cluster = Cluster::alone(&options).await;
+    let cluster = Cluster::start_standalone(&options).await;
     let client = cluster.client(0);
     client.publish(&Key::new("large"), &"x".repeat(CONTENT)).await.acknowledged();
     let before = cluster.nodes()[0].resident_bytes();
@@ -261,12 +266,12 @@ async fn answers_that_nobody_takes_do_not_fill_the_memory() {
         "/nacos/v3/admin/cs/config?dataId=large&groupName=G",
         "/nacos/v1/ns/raft/datum?keys=large%2BG",
     ];
-    let asked =
-        paths.iter().cycle().take(24).map(|path| asked_and_not_read(client.address(), path));
-    let readers = join_all(asked).await;
+    let requests =
+        paths.iter().cycle().take(24).map(|path| stalled_http_request(client.address(), path));
+    let readers = join_all(requests).await;
     // Those for whom there is no room are told so: each has an answer then.
-    let answered = join_all(readers.iter().map(|reader| reader.readable()));
-    within("an answer for each", READY, answered).await;
+    let response = join_all(readers.iter().map(|reader| reader.readable()));
+    within("an answer for each", READY_TIMEOUT, response).await;
     let grown = cluster.nodes()[0].resident_bytes().saturating_sub(before);
     assert!(grown < 16 * CONTENT as u64, "{} MiB", grown >> 20);
     // What is in memory anyway is read by any number, and what is small needs no room.
@@ -275,7 +280,7 @@ async fn answers_that_nobody_takes_do_not_fill_the_memory() {
 }
 
 #[tokio::test]
-async fn methods_are_told_to_who_asks() {
+async fn response_lists_allowed_methods() {
     let cluster = Cluster::start(1).await;
     let options = cluster.client(0).call("OPTIONS", "/nacos/v1/cs/configs").await.unwrap();
     assert_eq!(
@@ -288,17 +293,17 @@ async fn methods_are_told_to_who_asks() {
 
 /// What it is besides is looked at when it is registered.
 #[tokio::test]
-async fn an_instance_is_taken_back_by_where_it_is() {
+async fn deregister_identifies_instance_by_address() {
     let cluster = Cluster::start(1).await;
     let call = async |method, path: &str| {
         let path = format!("/nacos/v1/ns/instance?serviceName=s&ip=127.0.0.1&port=9{path}");
-        let answer = cluster.client(0).call(method, &path).await.unwrap();
-        (answer.status, answer.text().to_owned())
+        let response = cluster.client(0).call(method, &path).await.unwrap();
+        (response.status, response.text().to_owned())
     };
     assert_eq!(call("POST", "&ephemeral=false").await, (200, "ok".to_owned()));
-    let refused = "&ephemeral=false&clusterName=a_b&weight=-1&metadata=x";
-    assert_eq!(call("POST", refused).await.0, 400);
-    assert_eq!(call("DELETE", refused).await, (200, "ok".to_owned()));
+    let rejected = "&ephemeral=false&clusterName=a_b&weight=-1&metadata=x";
+    assert_eq!(call("POST", rejected).await.0, 400);
+    assert_eq!(call("DELETE", rejected).await, (200, "ok".to_owned()));
     let list =
         cluster.client(0).get_path("/nacos/v1/ns/instance/list?serviceName=s").await.unwrap();
     assert!(!list.text().contains("127.0.0.1"), "{list:?}");
@@ -306,52 +311,52 @@ async fn an_instance_is_taken_back_by_where_it_is() {
 
 /// Each has its own copy until it has taken it: there is room for three at a time.
 #[tokio::test]
-async fn many_read_a_large_content_at_once() {
+async fn large_config_is_served_to_concurrent_readers() {
     let options = Options::default()
         .with("--form-body-max-bytes", "2MiB")
         .with("--body-in-flight-max-bytes", "4MiB");
-    let cluster = Cluster::alone(&options).await;
+    let cluster = Cluster::start_standalone(&options).await;
     let content = "x".repeat(1 << 20);
     cluster.client(0).publish(&Key::new("large"), &content).await.acknowledged();
     let address = cluster.nodes()[0].grpc();
     let readers = (0..20).map(|_| async {
         let mut client = GrpcClient::set_up(address).await.unwrap();
         let body = json!({"dataId": "large", "group": "G", "tenant": ""});
-        let answer = client.ask("ConfigQueryRequest", &body).await.unwrap();
-        assert!(answer.is_success());
+        let response = client.request("ConfigQueryRequest", &body).await.unwrap();
+        assert!(response.is_success());
     });
     join_all(readers).await;
 }
 
 /// Asks for a content over gRPC, and takes no more of the answer than its head and a small window.
-async fn queried_and_not_read(address: SocketAddr) -> impl Sized {
+async fn stalled_grpc_query(address: SocketAddr) -> impl Sized {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
     let channel = endpoint.initial_stream_window_size(4096).connect().await.unwrap();
-    let client = GrpcClient::set_up_by(channel.clone()).await.unwrap();
+    let client = GrpcClient::set_up_on_channel(channel.clone()).await.unwrap();
     let body = json!({"dataId": "large", "group": "G"}).to_string();
     let request = Request::new(payload("ConfigQueryRequest", body));
     let mut grpc = Grpc::new(channel);
     grpc.ready().await.unwrap();
     let path = PathAndQuery::from_static("/Request/request");
-    let answer = grpc.server_streaming(request, path, ProstCodec::<_, ()>::default()).await;
-    (client, answer.unwrap())
+    let response = grpc.server_streaming(request, path, ProstCodec::<_, ()>::default()).await;
+    (client, response.unwrap())
 }
 
 /// There is room for two copies. Those who come after them wait, and are refused in the end.
 #[tokio::test]
-async fn issue_14_grpc_readers_of_a_large_content_do_not_fill_the_memory() {
+async fn memory_stays_bounded_with_unread_grpc_responses() {
     const CONTENT: usize = 4 << 20;
     const READERS: usize = 64;
     let options = Options::default()
         .with("--form-body-max-bytes", "5MiB")
         .with("--body-in-flight-max-bytes", "10MiB")
         .with("--proposal-deadline", "2s");
-    let cluster = Cluster::alone(&options).await;
+    let cluster = Cluster::start_standalone(&options).await;
     let (node, key) = (&cluster.nodes()[0], Key::new("large"));
     cluster.client(0).publish(&key, &"x".repeat(CONTENT)).await.acknowledged();
     let before = node.resident_bytes();
-    let readers = join_all((0..READERS).map(|_| queried_and_not_read(node.grpc())));
-    let readers = within("an answer for each", READY, readers).await;
+    let readers = join_all((0..READERS).map(|_| stalled_grpc_query(node.grpc())));
+    let readers = within("an answer for each", READY_TIMEOUT, readers).await;
     let grown = node.resident_bytes().saturating_sub(before);
     assert!(grown < (READERS / 2 * CONTENT) as u64, "{} MiB", grown >> 20);
     // The room comes back when they have gone.
@@ -360,12 +365,12 @@ async fn issue_14_grpc_readers_of_a_large_content_do_not_fill_the_memory() {
         let mut client = GrpcClient::set_up(node.grpc()).await.ok()?;
         Some(client.query(&key).await.ok()??.len())
     };
-    assert_eq!(wait_until("room for an answer", READY, length).await, CONTENT);
+    assert_eq!(wait_until("room for an answer", READY_TIMEOUT, length).await, CONTENT);
 }
 
 /// The list of v3's clients does not go by the flag, and reads it as the others do.
 #[tokio::test]
-async fn issue_14_what_is_no_flag_is_refused_by_the_list_of_v3() {
+async fn v3_instance_list_rejects_invalid_boolean() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(0);
     let ill = "/nacos/v1/ns/instance?serviceName=s&ip=127.0.0.1&port=9&healthy=false";
@@ -374,8 +379,8 @@ async fn issue_14_what_is_no_flag_is_refused_by_the_list_of_v3() {
     }
     let list = async |flag: &str| {
         let path = format!("/nacos/v3/client/ns/instance/list?serviceName=s&healthyOnly={flag}");
-        let answer = client.get_path(&path).await.unwrap();
-        (answer.status, serde_json::from_str::<Value>(answer.text()).unwrap()["data"].take())
+        let response = client.get_path(&path).await.unwrap();
+        (response.status, serde_json::from_str::<Value>(response.text()).unwrap()["data"].take())
     };
     for flag in ["", "1", "true", "false"] {
         let (status, hosts) = list(flag).await;
@@ -388,11 +393,11 @@ async fn issue_14_what_is_no_flag_is_refused_by_the_list_of_v3() {
 
 /// The reference wants an empty id then; scripts that were written for this server send none.
 #[tokio::test]
-async fn v1_chooses_the_id_of_a_namespace_that_has_only_a_name() {
+async fn v1_generates_namespace_id_when_omitted() {
     let cluster = Cluster::start(1).await;
     let (client, path) = (cluster.client(0), "/nacos/v1/console/namespaces");
-    let made = client.call("POST", &format!("{path}?namespaceName=shop")).await.unwrap();
-    assert_eq!((made.status, made.text()), (200, "true"));
+    let created = client.call("POST", &format!("{path}?namespaceName=shop")).await.unwrap();
+    assert_eq!((created.status, created.text()), (200, "true"));
     assert!(client.get_path(path).await.unwrap().text().contains(r#""shop""#));
 }
 
@@ -406,13 +411,18 @@ async fn context_root_points_to_console_on_same_port() {
 }
 
 /// Sends a request that must be denied, and returns its `quorate-denied` header and its error message.
-async fn denial(guarded: &Guarded, token: &str, method: &str, path: &str) -> (String, String) {
-    let client = guarded.cluster.client(0);
+async fn denial(
+    auth_cluster: &AuthCluster,
+    token: &str,
+    method: &str,
+    path: &str,
+) -> (String, String) {
+    let client = auth_cluster.cluster.client(0);
     let response = client.call_with(method, path, &[("accessToken", token)]).await.unwrap();
-    denial_of(&response)
+    parse_denial(&response)
 }
 
-fn denial_of(response: &Answer) -> (String, String) {
+fn parse_denial(response: &TestResponse) -> (String, String) {
     assert_eq!(response.status, 403, "{response:?}");
     let page: Value = serde_json::from_str(response.text()).unwrap();
     let header = response.header("quorate-denied").unwrap_or_else(|| panic!("{response:?}"));
@@ -421,8 +431,8 @@ fn denial_of(response: &Answer) -> (String, String) {
 
 #[tokio::test]
 async fn denial_names_caller_action_and_resource() {
-    let guarded = Guarded::start(1).await;
-    let publish = format!("{}&content=y", config("prod", "app.yml"));
+    let auth_cluster = AuthCluster::start(1).await;
+    let publish = format!("{}&content=y", config_path("prod", "app.yml"));
     let instances = "/nacos/v1/ns/instance/list?namespaceId=prod&serviceName=a%2Bb";
     let rename = "/v3/console/core/namespace?namespaceId=prod&namespaceName=n";
     let password = "/nacos/v3/auth/user?username=nacos&newPassword=x";
@@ -446,40 +456,43 @@ async fn denial_names_caller_action_and_resource() {
             "administrator privileges, which are required to view or change access control",
         ),
     ] {
-        let (header, message) = denial(&guarded, guarded.token(user), method, path).await;
+        let (header, message) = denial(&auth_cluster, auth_cluster.token(user), method, path).await;
         assert_eq!(header, format!("user \"{user}\" does not have {missing}"));
         assert_eq!(message, FORBIDDEN, "{path}");
     }
 
     let lacks = "does not have write permission on any config, service or lock";
-    let (header, message) = denial(&guarded, "", "POST", &publish).await;
-    assert_eq!((header, &*message), (format!("a caller without credentials {lacks}"), NOBODY));
-    let (header, _) = denial(&guarded, "wrong", "POST", &publish).await;
+    let (header, message) = denial(&auth_cluster, "", "POST", &publish).await;
+    assert_eq!(
+        (header, &*message),
+        (format!("a caller without credentials {lacks}"), UNAUTHENTICATED)
+    );
+    let (header, _) = denial(&auth_cluster, "wrong", "POST", &publish).await;
     assert_eq!(header, format!("a caller with invalid or expired credentials {lacks}"));
 
-    let words = ["token", "add", "dev", "--role", "developer", "--expires", "1h"];
-    let token = run(&guarded.cluster, &words).await;
+    let args = ["token", "add", "dev", "--role", "developer", "--expires", "1h"];
+    let token = admin_ok(&auth_cluster.cluster, &args).await;
     let id = token.split('_').nth(1).unwrap();
-    let (header, _) = denial(&guarded, token.trim(), "POST", &publish).await;
+    let (header, _) = denial(&auth_cluster, token.trim(), "POST", &publish).await;
     let expected = format!("the role-limited API token {id} of user \"dev\" does not have write");
     assert!(header.starts_with(&expected), "{header}");
 
     let path = "/quorate/v1/configs/clients?namespace=prod&group=orders&dataId=app.yml";
-    let (header, message) = denial(&guarded, guarded.token("dev"), "GET", path).await;
+    let (header, message) = denial(&auth_cluster, auth_cluster.token("dev"), "GET", path).await;
     assert_eq!(
         header,
         r#"user "dev" does not have read permission on config "prod:orders:app.yml""#
     );
     assert_eq!(message, format!("{FORBIDDEN} Reason: {header}"));
 
-    let client = guarded.cluster.client(0);
-    let acquire = format!("/quorate/v1/locks/acquire?accessToken={}", guarded.token("dev"));
+    let client = auth_cluster.cluster.client(0);
+    let acquire = format!("/quorate/v1/locks/acquire?accessToken={}", auth_cluster.token("dev"));
     let lock = json!({"name": "测 5%", "owner": "me", "ttlMs": 1000}).to_string();
-    let (header, _) = denial_of(&client.post_json(&acquire, &lock).await.unwrap());
+    let (header, _) = parse_denial(&client.post_json(&acquire, &lock).await.unwrap());
     assert_eq!(header, r#"user "dev" does not have write permission on lock "%E6%B5%8B 5%25""#);
 
-    let credentials = [("accessToken", guarded.token("dev"))];
-    let allowed = client.get_with(&config("dev", "a"), &credentials).await.unwrap();
+    let credentials = [("accessToken", auth_cluster.token("dev"))];
+    let allowed = client.get_with(&config_path("dev", "a"), &credentials).await.unwrap();
     assert_eq!((allowed.status, allowed.header("quorate-denied")), (200, None));
 
     let home = tempfile::tempdir().unwrap();
@@ -489,27 +502,31 @@ async fn denial_names_caller_action_and_resource() {
     let secret = secret.to_str().unwrap();
     let printed = quorate(&["audit", "--server", &server, "--cluster-secret-file", secret]).await;
     let expected = r#"the cluster secret does not have read permission on "cluster/audit""#;
-    assert!(printed.err.contains(expected), "{printed:?}");
+    assert!(printed.stderr.contains(expected), "{printed:?}");
 }
 
 #[tokio::test]
 async fn denial_omits_config_name_that_caller_did_not_send() {
-    let guarded = Guarded::start(1).await;
-    let client = guarded.cluster.client(0);
-    let admin = [("accessToken", guarded.token("nacos"))];
-    let publish = format!("{}&content=y", config("prod", "confidential"));
+    let auth_cluster = AuthCluster::start(1).await;
+    let client = auth_cluster.cluster.client(0);
+    let admin = [("accessToken", auth_cluster.token("nacos"))];
+    let publish = format!("{}&content=y", config_path("prod", "confidential"));
     let revision = client.post_with(&publish, &admin).await.unwrap().revision();
-    let detail = format!("{}&show=all", config("prod", "confidential"));
+    let detail = format!("{}&show=all", config_path("prod", "confidential"));
     let detail = client.get_with(&detail, &admin).await.unwrap();
     let detail: Value = serde_json::from_str(detail.text()).unwrap();
     let expected = r#"user "dev" does not have write permission on one of the affected configs"#;
 
     let delete = format!("/nacos/v1/cs/configs?delType=ids&ids={}", detail["id"].as_str().unwrap());
-    assert_eq!(denial(&guarded, guarded.token("dev"), "DELETE", &delete).await.0, expected);
+    assert_eq!(
+        denial(&auth_cluster, auth_cluster.token("dev"), "DELETE", &delete).await.0,
+        expected
+    );
 
-    let rollback = format!("/quorate/v1/changes/rollback?accessToken={}", guarded.token("dev"));
+    let rollback =
+        format!("/quorate/v1/changes/rollback?accessToken={}", auth_cluster.token("dev"));
     let body = json!({"revision": revision}).to_string();
-    let (header, message) = denial_of(&client.post_json(&rollback, &body).await.unwrap());
+    let (header, message) = parse_denial(&client.post_json(&rollback, &body).await.unwrap());
     assert_eq!(header, expected);
     assert_eq!(message, format!("{FORBIDDEN} Reason: {expected}"));
 }

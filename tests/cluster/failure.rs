@@ -5,90 +5,96 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
 
-use crate::harness::{Cluster, Key, Probe, Read, Seed, Writers, stays, timed, wait_until, within};
-use crate::poll::{HOLD, SOON, answer, hold};
+use crate::harness::{
+    Cluster, Key, ListenEntry, ReadConsistency, TestRng, Writers, assert_holds, timed, wait_until,
+    within,
+};
+use crate::poll::{NOTIFY_TIMEOUT, POLL_TIMEOUT, hold_polls, poll_response};
 
 /// Maximum response time of a write. The server's own deadline is 5 s.
-const WRITE_ANSWERED: Duration = Duration::from_secs(6);
+const MAX_WRITE_LATENCY: Duration = Duration::from_secs(6);
 /// The design target is under 3 s without writes after the leader fails. This allows for a busy
 /// machine.
-const WRITE_GAP: Duration = Duration::from_secs(10);
+const MAX_WRITE_GAP: Duration = Duration::from_secs(10);
 
 #[tokio::test]
-async fn the_leader_is_killed_with_writes_going_on() {
+async fn writes_survive_leader_failure() {
     let mut cluster = Cluster::start(3).await;
     let writers = Writers::start(&cluster.clients(), 8);
-    writers.progress(100, WRITE_GAP).await;
+    writers.progress(100, MAX_WRITE_GAP).await;
     let leader = cluster.leader().await;
     cluster.node(leader).kill();
-    writers.progress(100, WRITE_GAP).await;
+    writers.progress(100, MAX_WRITE_GAP).await;
     cluster.leader().await;
     cluster.node(leader).start();
-    cluster.ready().await;
-    writers.progress(100, WRITE_GAP).await;
+    cluster.wait_ready().await;
+    writers.progress(100, MAX_WRITE_GAP).await;
     let history = writers.stop().await;
-    assert!(history.longest_gap < WRITE_GAP, "{:?}", history.longest_gap);
-    cluster.agree().await;
+    assert!(history.longest_gap < MAX_WRITE_GAP, "{:?}", history.longest_gap);
+    cluster.wait_converged().await;
     for client in cluster.clients() {
         history.check(&client).await;
     }
 }
 
 #[tokio::test]
-async fn two_of_three_killed_leaves_reads_and_polls() {
+async fn reads_and_long_polls_work_without_quorum() {
     let mut cluster = Cluster::start(3).await;
     let key = Key::new("alone");
     cluster.client(0).publish(&key, "before").await.acknowledged();
-    cluster.agree().await;
+    cluster.wait_converged().await;
     let leader = cluster.leader().await;
-    let left = (leader + 1) % 3;
-    for at in (0..3).filter(|at| *at != left) {
+    let survivor = (leader + 1) % 3;
+    for at in (0..3).filter(|at| *at != survivor) {
         cluster.node(at).kill();
     }
-    let client = cluster.client(left).clone();
-    let mut held = hold(&client, &[Probe::of(&key, "before")]).await;
+    let client = cluster.client(survivor).clone();
+    let mut held = hold_polls(&client, &[ListenEntry::new(&key, "before")]).await;
 
     for attempt in 0..3 {
-        let (refused, took, late) = timed(client.try_publish(&key, "during")).await;
-        assert!(took < WRITE_ANSWERED + late, "attempt {attempt}: {took:?}, {late:?} late");
-        let refused = refused.unwrap();
-        assert_eq!(refused.status, 503, "{refused:?}");
-        assert_eq!(refused.header("Retry-After"), Some("1"), "{refused:?}");
-        let known = [
+        let (rejected, took, scheduling_delay) = timed(client.try_publish(&key, "during")).await;
+        assert!(
+            took < MAX_WRITE_LATENCY + scheduling_delay,
+            "attempt {attempt}: {took:?}, {scheduling_delay:?} late"
+        );
+        let rejected = rejected.unwrap();
+        assert_eq!(rejected.status, 503, "{rejected:?}");
+        assert_eq!(rejected.header("Retry-After"), Some("1"), "{rejected:?}");
+        let expected_errors = [
             "caused: no leader;".to_owned(),
             "caused: data publish failed, caused failed to notify majority, key=alone+G+public;"
                 .to_owned(),
             "caused: data publish outcome unknown, key=alone+G+public;".to_owned(),
         ];
-        assert!(known.contains(&refused.text().to_owned()), "{refused:?}");
+        assert!(expected_errors.contains(&rejected.text().to_owned()), "{rejected:?}");
     }
-    let stale = client.get(&key, Read::Linearizable).await.unwrap();
+    let stale = client.get(&key, ReadConsistency::Linearizable).await.unwrap();
     assert_eq!(stale.status, 503, "{stale:?}");
 
     assert_eq!(client.read(&key).await.as_deref(), Some("before"));
     assert!(!held[0].is_finished(), "nothing has changed");
-    let differs = client.poll(&[Probe::of(&key, "older")], HOLD);
-    assert_eq!(differs.await.unwrap().text(), key.changed());
+    let differs = client.poll(&[ListenEntry::new(&key, "older")], POLL_TIMEOUT);
+    assert_eq!(differs.await.unwrap().text(), key.change_line());
 
     cluster.node(leader).start();
-    cluster.ready().await;
+    cluster.wait_ready().await;
     cluster.leader().await;
     client.publish(&key, "after").await.acknowledged();
-    assert_eq!(answer(held.remove(0)).await, key.changed());
+    assert_eq!(poll_response(held.remove(0)).await, key.change_line());
     assert_eq!(client.read(&key).await.as_deref(), Some("after"));
 }
 
 #[tokio::test]
-async fn a_stopped_leader_serves_no_stale_linearizable_read() {
+async fn linearizable_read_is_fresh_after_leader_pause() {
     let cluster = Cluster::start(3).await;
     let key = Key::new("lapsed");
     cluster.client(0).publish(&key, "old").await.acknowledged();
-    cluster.agree().await;
+    cluster.wait_converged().await;
     let stopped = cluster.leader().await;
     let other = (stopped + 1) % 3;
     cluster.nodes()[stopped].signal("STOP");
     let writers = Writers::start(&[cluster.client(other).clone()], 1);
-    writers.progress(5, WRITE_GAP).await;
+    writers.progress(5, MAX_WRITE_GAP).await;
     writers.stop().await;
     cluster.client(other).publish(&key, "new").await.acknowledged();
 
@@ -97,15 +103,15 @@ async fn a_stopped_leader_serves_no_stale_linearizable_read() {
     let tasks = TaskTracker::new();
     let read = {
         let key = key.clone();
-        tasks.spawn(async move { client.get(&key, Read::Linearizable).await })
+        tasks.spawn(async move { client.get(&key, ReadConsistency::Linearizable).await })
     };
     tokio::task::yield_now().await;
     cluster.nodes()[stopped].signal("CONT");
-    let answered = within("a read", SOON * 2, read).await.unwrap().unwrap();
-    let refused = answered.status == 503;
-    assert!(refused || answered.content() == Some("new"), "{answered:?}");
+    let response = within("a read", NOTIFY_TIMEOUT * 2, read).await.unwrap().unwrap();
+    let is_unavailable = response.status == 503;
+    assert!(is_unavailable || response.content() == Some("new"), "{response:?}");
     cluster.leader().await;
-    cluster.agree().await;
+    cluster.wait_converged().await;
 }
 
 /// Pauses the leader for each duration, and asserts that it serves no stale linearizable read when
@@ -115,16 +121,16 @@ async fn check_paused_leaders(pauses: &[Duration]) {
     for (round, pause) in pauses.iter().enumerate() {
         let key = Key::new(format!("round-{round}"));
         cluster.client(0).publish(&key, "old").await.acknowledged();
-        cluster.agree().await;
+        cluster.wait_converged().await;
         let stopped = cluster.leader().await;
         let other = cluster.client((stopped + 1) % 3);
         // With writes in flight, followers' acknowledgments also wait in the paused leader's
         // sockets.
         let writers = Writers::start(&[cluster.client(stopped).clone()], 16);
-        writers.progress(100, WRITE_GAP).await;
+        writers.progress(100, MAX_WRITE_GAP).await;
         cluster.nodes()[stopped].signal("STOP");
         let began = Instant::now();
-        wait_until("a write at another leader", WRITE_GAP * 2, async || {
+        wait_until("a write at another leader", MAX_WRITE_GAP * 2, async || {
             other.publish(&key, "new").await.is_acknowledged().then_some(())
         })
         .await;
@@ -134,44 +140,44 @@ async fn check_paused_leaders(pauses: &[Duration]) {
         let mut reads = JoinSet::new();
         for _ in 0..20 {
             let (client, key) = (cluster.client(stopped).clone(), key.clone());
-            reads.spawn(async move { client.get(&key, Read::Linearizable).await });
+            reads.spawn(async move { client.get(&key, ReadConsistency::Linearizable).await });
         }
         tokio::task::yield_now().await;
         cluster.nodes()[stopped].signal("CONT");
-        for answered in reads.join_all().await {
-            let answered = answered.unwrap();
-            let refused = answered.status == 503;
-            assert!(refused || answered.content() == Some("new"), "{round}: {answered:?}");
+        for response in reads.join_all().await {
+            let response = response.unwrap();
+            let is_unavailable = response.status == 503;
+            assert!(is_unavailable || response.content() == Some("new"), "{round}: {response:?}");
         }
         writers.stop().await;
     }
 }
 
 #[tokio::test]
-async fn a_leader_that_was_paused_again_and_again_serves_nothing_stale() {
+async fn linearizable_read_is_fresh_after_repeated_leader_pauses() {
     check_paused_leaders(&[Duration::from_millis(1500); 10]).await;
 }
 
 #[tokio::test]
 #[ignore = "long: pauses the leader for 30 s"]
-async fn a_leader_that_was_paused_for_thirty_seconds_serves_nothing_stale() {
+async fn linearizable_read_is_fresh_after_long_leader_pause() {
     check_paused_leaders(&[Duration::from_secs(30)]).await;
 }
 
 #[tokio::test]
-async fn all_killed_at_once_keeps_every_acknowledged_write() {
-    let mut seed = Seed::new("all killed");
+async fn acknowledged_writes_survive_killing_all_nodes() {
+    let mut seed = TestRng::new("all killed");
     let mut cluster = Cluster::start(3).await;
     let writers = Writers::start(&cluster.clients(), 8);
-    writers.progress(300, WRITE_GAP * 2).await;
+    writers.progress(300, MAX_WRITE_GAP * 2).await;
     cluster.kill_all();
     let history = writers.stop().await;
-    for at in seed.order(3) {
+    for at in seed.permutation(3) {
         cluster.node(at).start();
-        cluster.nodes()[at].answering().await;
+        cluster.nodes()[at].wait_responding().await;
     }
-    cluster.ready().await;
-    cluster.agree().await;
+    cluster.wait_ready().await;
+    cluster.wait_converged().await;
     for client in cluster.clients() {
         history.check(&client).await;
     }
@@ -180,40 +186,41 @@ async fn all_killed_at_once_keeps_every_acknowledged_write() {
 }
 
 #[tokio::test]
-async fn a_node_started_alone_shows_nothing_older() {
+async fn restarted_node_serves_no_stale_data_without_quorum() {
     let mut cluster = Cluster::start(3).await;
     let key = Key::new("settled");
     for content in ["first", "settled"] {
         cluster.client(0).publish(&key, content).await.acknowledged();
     }
-    cluster.agree().await;
+    cluster.wait_converged().await;
     // Test both roles: a former leader and a former follower each persist the last known leader.
-    let led = cluster.leader().await;
-    for alone in [led, (led + 1) % 3] {
+    let former_leader = cluster.leader().await;
+    for alone in [former_leader, (former_leader + 1) % 3] {
         cluster.kill_all();
         cluster.node(alone).start();
-        cluster.nodes()[alone].answering().await;
-        stays_settled(&cluster, alone, &key).await;
+        cluster.nodes()[alone].wait_responding().await;
+        assert_no_stale_read(&cluster, alone, &key).await;
         cluster.start_all();
-        cluster.ready().await;
+        cluster.wait_ready().await;
         assert_eq!(cluster.client(alone).read(&key).await.as_deref(), Some("settled"));
     }
 }
 
 /// Without a quorum, a node does not know what was committed. It may return 503, but must not
 /// return older content or notify a listener that its config was deleted.
-async fn stays_settled(cluster: &Cluster, alone: usize, key: &Key) {
+async fn assert_no_stale_read(cluster: &Cluster, alone: usize, key: &Key) {
     let client = cluster.client(alone);
-    let poll = TaskTracker::new().spawn(client.poll(&[Probe::of(key, "settled")], HOLD));
-    stays("no readiness without a leader", Duration::from_secs(3), async || {
-        let answer = client.get(key, Read::Local).await.expect("an answer");
-        let right = answer.status == 200 && answer.content() == Some("settled");
-        assert!(right || answer.status == 503, "{answer:?}");
+    let poll =
+        TaskTracker::new().spawn(client.poll(&[ListenEntry::new(key, "settled")], POLL_TIMEOUT));
+    assert_holds("no readiness without a leader", Duration::from_secs(3), async || {
+        let response = client.get(key, ReadConsistency::Local).await.expect("an answer");
+        let is_current = response.status == 200 && response.content() == Some("settled");
+        assert!(is_current || response.status == 503, "{response:?}");
         !client.is_ready().await
     })
     .await;
     if poll.is_finished() {
-        let answer = poll.await.unwrap().unwrap();
-        assert_eq!(answer.status, 503, "{answer:?}");
+        let response = poll.await.unwrap().unwrap();
+        assert_eq!(response.status, 503, "{response:?}");
     }
 }

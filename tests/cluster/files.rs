@@ -8,11 +8,11 @@ use std::net::SocketAddr;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tokio::net::TcpStream;
 
-use crate::harness::{Client, Cluster, Key, Node, Options, READY, quorate, wait_until};
-use crate::rights::{Guarded, config};
+use crate::harness::{Client, Cluster, Key, Node, Options, READY_TIMEOUT, quorate, wait_until};
+use crate::rights::{AuthCluster, config_path};
 
 /// A file descriptor limit far below any system default.
-const FILES: usize = 256;
+const FD_LIMIT: usize = 256;
 
 /// Starts one node with the low file descriptor limit.
 async fn start() -> Cluster {
@@ -20,12 +20,12 @@ async fn start() -> Cluster {
 }
 
 async fn start_with(options: &Options) -> Cluster {
-    let mut all = Cluster::prepare_alone(options).await;
-    let limited = format!("ulimit -n {FILES} && exec \"$0\" \"$@\"");
-    all.node(0).set_wrapper(vec!["sh".to_owned(), "-c".to_owned(), limited]);
-    all.start_all();
-    all.ready().await;
-    all
+    let mut cluster = Cluster::prepare_standalone(options).await;
+    let limited = format!("ulimit -n {FD_LIMIT} && exec \"$0\" \"$@\"");
+    cluster.node(0).set_wrapper(vec!["sh".to_owned(), "-c".to_owned(), limited]);
+    cluster.start_all();
+    cluster.wait_ready().await;
+    cluster
 }
 
 fn open_files(node: &Node) -> usize {
@@ -35,7 +35,7 @@ fn open_files(node: &Node) -> usize {
 /// Returns the names of the newest segment and snapshot. Newer names sort later.
 fn newest(node: &Node) -> [Option<OsString>; 2] {
     [("raft", "seg"), ("snapshot", "snap")].map(|(part, suffix)| {
-        let entries = fs::read_dir(node.data().join(part)).expect("a directory");
+        let entries = fs::read_dir(node.data_dir().join(part)).expect("a directory");
         let paths = entries.map(|entry| entry.unwrap().path());
         let files = paths.filter(|path| path.extension().is_some_and(|it| it == suffix));
         files.filter_map(|path| path.file_name().map(ToOwned::to_owned)).max()
@@ -51,10 +51,10 @@ async fn connect(to: SocketAddr, count: usize) -> Vec<TcpStream> {
     open
 }
 
-async fn write_until_there_are_new_files(node: &Node) {
+async fn write_until_new_segment_and_snapshot(node: &Node) {
     let [segment, snapshot] = newest(node);
     let content = "x".repeat(32 * 1024);
-    wait_until("a new segment and a new snapshot", READY, async || {
+    wait_until("a new segment and a new snapshot", READY_TIMEOUT, async || {
         node.client().publish(&Key::new("large"), &content).await.acknowledged();
         let [new_segment, new_snapshot] = newest(node);
         (new_segment > segment && new_snapshot > snapshot).then_some(())
@@ -63,51 +63,51 @@ async fn write_until_there_are_new_files(node: &Node) {
 }
 
 #[tokio::test]
-async fn connections_leave_the_log_its_files() {
-    let all = start().await;
-    let node = &all.nodes()[0];
+async fn connection_limit_reserves_descriptors_for_log() {
+    let cluster = start().await;
+    let node = &cluster.nodes()[0];
     // Open this client's connection before the limit is reached.
     node.client().publish(&Key::new("k"), "1").await.acknowledged();
     let mut open = Vec::new();
     for to in [node.client().address(), node.grpc(), node.peer_address()] {
-        open.extend(connect(to, FILES).await);
+        open.extend(connect(to, FD_LIMIT).await);
     }
     // The node has processed all of them once a new connection gets a 503 response.
     let late = Client::new(node.client().address());
-    let crowded = wait_until("the connection limit", READY, async || {
+    let overloaded = wait_until("the connection limit", READY_TIMEOUT, async || {
         late.get_path("/nacos/v1/cs/configs?dataId=k&group=G").await.ok()
     })
     .await;
-    assert_eq!((crowded.status, crowded.text()), (503, "caused: too many connections;"));
-    assert_eq!(crowded.header("Retry-After"), Some("1"));
+    assert_eq!((overloaded.status, overloaded.text()), (503, "caused: too many connections;"));
+    assert_eq!(overloaded.header("Retry-After"), Some("1"));
     let used = open_files(node);
-    assert!((FILES / 2..FILES - FILES / 8).contains(&used), "{used} files are open");
+    assert!((FD_LIMIT / 2..FD_LIMIT - FD_LIMIT / 8).contains(&used), "{used} files are open");
 
-    write_until_there_are_new_files(node).await;
+    write_until_new_segment_and_snapshot(node).await;
     // A node at its connection limit stays healthy. A restart would move its clients to the next
     // node.
     let http = node.client().address().to_string();
-    wait_until("health", READY, async || {
+    wait_until("health", READY_TIMEOUT, async || {
         let health = quorate(&["health", "--http", &http]).await;
-        (health.success && health.err.contains("connection limit reached: all")).then_some(())
+        (health.success && health.stderr.contains("connection limit reached: all")).then_some(())
     })
     .await;
     drop(open);
-    wait_until("room", READY, async || {
-        let answer = late.get_path("/nacos/v1/cs/configs?dataId=k&group=G").await.ok()?;
-        (answer.status == 200).then_some(())
+    wait_until("room", READY_TIMEOUT, async || {
+        let response = late.get_path("/nacos/v1/cs/configs?dataId=k&group=G").await.ok()?;
+        (response.status == 200).then_some(())
     })
     .await;
     assert_eq!(node.log().matches("---- start").count(), 1);
 }
 
 #[tokio::test]
-async fn what_has_no_file_waits_for_one() {
-    let all = start().await;
-    let node = &all.nodes()[0];
+async fn writes_recover_after_descriptor_exhaustion() {
+    let cluster = start().await;
+    let node = &cluster.nodes()[0];
     let pid = Pid::from_raw(i32::try_from(node.id()).unwrap());
     let limit = |current: usize| {
-        let limits = Rlimit { current: Some(current as u64), maximum: Some(FILES as u64) };
+        let limits = Rlimit { current: Some(current as u64), maximum: Some(FD_LIMIT as u64) };
         prlimit(pid, Resource::Nofile, limits).expect("a child of this process");
     };
     let content = "x".repeat(32 * 1024);
@@ -116,55 +116,61 @@ async fn what_has_no_file_waits_for_one() {
         node.client().publish(&key, &content).await.acknowledged();
         // Below the number already open, so not even a directory can be opened for fsync.
         limit(3);
-        wait_until("a write that fails with too many open files", READY, async || {
-            let answer = node.client().try_publish(&Key::new("filler"), &content).await.ok()?;
-            answer
+        wait_until("a write that fails with too many open files", READY_TIMEOUT, async || {
+            let response = node.client().try_publish(&Key::new("filler"), &content).await.ok()?;
+            response
                 .text()
                 .starts_with("caused: too many open files, data not published")
                 .then_some(())
         })
         .await;
-        limit(FILES);
-        wait_until("an acknowledged write", READY, async || {
+        limit(FD_LIMIT);
+        wait_until("an acknowledged write", READY_TIMEOUT, async || {
             let outcome = node.client().publish(&Key::new("filler"), &content).await;
             outcome.is_acknowledged().then_some(())
         })
         .await;
         assert_eq!(node.client().read(&key).await.as_ref(), Some(&content));
     }
-    write_until_there_are_new_files(node).await;
+    write_until_new_segment_and_snapshot(node).await;
     let log = node.log();
-    assert!(log.contains("too many open files: cannot create") && !log.contains("no space"), "{log}");
+    assert!(
+        log.contains("too many open files: cannot create") && !log.contains("no space"),
+        "{log}"
+    );
     assert_eq!(node.log().matches("---- start").count(), 1);
 }
 
 /// Otherwise, unauthenticated clients could take and hold every connection.
 #[tokio::test]
-async fn in_a_crowd_of_strangers_there_is_room_for_who_is_known() {
+async fn authenticated_client_connects_during_anonymous_flood() {
     let home = tempfile::tempdir().unwrap();
-    let options = Guarded::options(&home, Options::small_log());
-    let guarded = Guarded::of(start_with(&options).await, home).await;
-    let node = &guarded.cluster.nodes()[0];
-    let known = Client::new(node.client().address());
-    let comes_in = async || {
-        known.forget_connections();
-        let header = [("accessToken", guarded.token("dev"))];
-        known.get_with(&config("dev", "a"), &header).await.is_ok_and(|it| it.status == 200)
+    let options = AuthCluster::options(&home, Options::small_log());
+    let auth_cluster = AuthCluster::from_cluster(start_with(&options).await, home).await;
+    let node = &auth_cluster.cluster.nodes()[0];
+    let authenticated = Client::new(node.client().address());
+    let is_served = async || {
+        authenticated.close_idle_connections();
+        let header = [("accessToken", auth_cluster.token("dev"))];
+        authenticated
+            .get_with(&config_path("dev", "a"), &header)
+            .await
+            .is_ok_and(|it| it.status == 200)
     };
     // Each client is denied but keeps its connection open.
-    let mut crowd = Vec::new();
-    for _ in 0..FILES {
-        let stranger = Client::new(node.client().address());
+    let mut anonymous_clients = Vec::new();
+    for _ in 0..FD_LIMIT {
+        let anonymous = Client::new(node.client().address());
         // The last ones can connect only after earlier ones are closed.
-        drop(stranger.get_path(&config("dev", "a")).await);
-        crowd.push(stranger);
-        assert!(comes_in().await, "after {}", crowd.len());
+        drop(anonymous.get_path(&config_path("dev", "a")).await);
+        anonymous_clients.push(anonymous);
+        assert!(is_served().await, "after {}", anonymous_clients.len());
     }
-    drop(crowd);
+    drop(anonymous_clients);
     // These connections send nothing.
     for to in [node.client().address(), node.grpc()] {
-        let silent = connect(to, FILES).await;
-        wait_until("room", READY, async || comes_in().await.then_some(())).await;
-        drop(silent);
+        let idle = connect(to, FD_LIMIT).await;
+        wait_until("room", READY_TIMEOUT, async || is_served().await.then_some(())).await;
+        drop(idle);
     }
 }

@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 use crate::harness::{Client, Key};
-use crate::migrate::{Move, answering};
+use crate::migrate::{MigrationFixture, start_mock_server};
 
 #[tokio::test]
 #[ignore = "long: Nacos lists listeners slowly"]
 async fn finish_finds_last_listener_on_slow_server() {
-    let mut migration = Move::new().await;
+    let mut migration = MigrationFixture::new().await;
     let old = migration.old.client(0);
     for name in (0..40).map(|number| format!("a{number}")).chain(["last".to_owned()]) {
         old.publish(&Key::new(name), "1").await.acknowledged();
     }
-    migration.types("copy FROM").await.done();
+    migration.run("copy FROM").await.expect_success();
     let address = old.address();
     let answers_at = tokio::time::Instant::now() + Duration::from_secs(22);
-    migration.from = answering(move |method, path| async move {
+    migration.from = start_mock_server(move |method, path| async move {
         if path.contains("/listener?") {
             // Real servers take minutes for thousands of configurations.
             tokio::time::sleep_until(answers_at).await;
@@ -28,6 +28,10 @@ async fn finish_finds_last_listener_on_slow_server() {
         (answer.status, answer.body)
     })
     .await;
-    let printed = migration.types("finish FROM").await;
-    assert!(!printed.success && printed.out.contains("127.0.0.9 listens to"), "{}", printed.out);
+    let printed = migration.run("finish FROM").await;
+    assert!(
+        !printed.success && printed.stdout.contains("127.0.0.9 listens to"),
+        "{}",
+        printed.stdout
+    );
 }

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use crate::harness::{Cluster, Key, Options, READY, Role, stays, wait_until};
+use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, Role, assert_holds, wait_until};
 
 /// Long enough for an unwanted bootstrap to happen.
-const WATCHED: Duration = Duration::from_secs(3);
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(3);
 
 #[tokio::test]
-async fn a_node_without_peers_is_a_cluster_of_one() {
-    let cluster = Cluster::alone(&Options::default()).await;
+async fn node_bootstraps_alone_without_peers() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let state = cluster.client(0).state().await.unwrap();
     assert_eq!(state.role, Role::Leader);
     assert_eq!(state.peers.len(), 1);
@@ -21,23 +21,23 @@ async fn a_node_without_peers_is_a_cluster_of_one() {
 }
 
 #[tokio::test]
-async fn three_found_one_cluster_in_whatever_order_they_start() {
-    let mut cluster = Cluster::prepare(3, &Options::default().steady()).await;
+async fn three_nodes_bootstrap_in_any_start_order() {
+    let mut cluster = Cluster::prepare(3, &Options::default().stable_leader()).await;
     for at in [2, 0] {
         cluster.node(at).start();
-        cluster.nodes()[at].answering().await;
+        cluster.nodes()[at].wait_responding().await;
     }
     // Bootstrap requires all configured peers.
-    stays("no cluster of two", WATCHED, async || {
+    assert_holds("no cluster of two", OBSERVATION_PERIOD, async || {
         let states = cluster.states().await.expect("both answer");
         states.iter().all(|state| state.cluster_id.is_none() && state.leader.is_none())
     })
     .await;
-    let refused = cluster.client(2).try_publish(&Key::new("early"), "x").await.unwrap();
-    assert_eq!((refused.status, refused.text()), (503, "caused: no leader;"));
+    let rejected = cluster.client(2).try_publish(&Key::new("early"), "x").await.unwrap();
+    assert_eq!((rejected.status, rejected.text()), (503, "caused: no leader;"));
 
     cluster.node(1).start();
-    cluster.ready().await;
+    cluster.wait_ready().await;
     let leader = cluster.leader().await;
     let states = cluster.states().await.unwrap();
     for (at, state) in states.iter().enumerate() {
@@ -53,20 +53,20 @@ async fn three_found_one_cluster_in_whatever_order_they_start() {
 }
 
 #[tokio::test]
-async fn restarted_in_another_order_they_find_each_other() {
+async fn cluster_recovers_in_any_restart_order() {
     let mut cluster = Cluster::start(3).await;
     let key = Key::new("kept");
     cluster.client(1).publish(&key, "kept").await.acknowledged();
-    let before = cluster.agree().await;
+    let before = cluster.wait_converged().await;
     for at in [1, 2, 0] {
         cluster.node(at).stop().await;
     }
     for at in [2, 1, 0] {
         cluster.node(at).start();
-        cluster.nodes()[at].answering().await;
+        cluster.nodes()[at].wait_responding().await;
     }
-    cluster.ready().await;
-    let after = cluster.agree().await;
+    cluster.wait_ready().await;
+    let after = cluster.wait_converged().await;
     assert_eq!(after.cluster_id, before.cluster_id);
     for at in 0..3 {
         assert_eq!(cluster.client(at).read(&key).await.as_deref(), Some("kept"));
@@ -74,18 +74,18 @@ async fn restarted_in_another_order_they_find_each_other() {
 }
 
 #[tokio::test]
-async fn a_wiped_node_never_founds_a_second_cluster() {
+async fn wiped_node_does_not_bootstrap_second_cluster() {
     let mut cluster = Cluster::start(3).await;
     let key = Key::new("survivor");
     cluster.client(0).publish(&key, "before").await.acknowledged();
-    let before = cluster.agree().await;
+    let before = cluster.wait_converged().await;
     let wiped = cluster.followers().await[0];
     cluster.node(wiped).kill();
     cluster.node(wiped).wipe();
     cluster.node(wiped).start();
-    cluster.nodes()[wiped].answering().await;
+    cluster.nodes()[wiped].wait_responding().await;
 
-    stays("one cluster", WATCHED, async || {
+    assert_holds("one cluster", OBSERVATION_PERIOD, async || {
         let state = cluster.client(wiped).state().await.expect("it answers");
         state.role != Role::Leader
             && (state.cluster_id.is_none() || state.cluster_id == before.cluster_id)
@@ -96,7 +96,7 @@ async fn a_wiped_node_never_founds_a_second_cluster() {
     // The node either has no cluster yet or has this cluster's data.
     let state = cluster.client(wiped).state().await.unwrap();
     if state.cluster_id.is_some() {
-        wait_until("the wiped node to catch up", READY, async || {
+        wait_until("the wiped node to catch up", READY_TIMEOUT, async || {
             let state = cluster.client(wiped).state().await.ok()?;
             (state.revision >= revision).then_some(())
         })
@@ -106,17 +106,17 @@ async fn a_wiped_node_never_founds_a_second_cluster() {
 }
 
 #[tokio::test]
-async fn two_wiped_nodes_never_found_a_second_cluster() {
+async fn wiped_majority_does_not_bootstrap_second_cluster() {
     let mut cluster = Cluster::start(3).await;
-    let before = cluster.agree().await;
+    let before = cluster.wait_converged().await;
     for at in [1, 2] {
         cluster.node(at).kill();
         cluster.node(at).wipe();
         cluster.node(at).start();
-        cluster.nodes()[at].answering().await;
+        cluster.nodes()[at].wait_responding().await;
     }
     // The two empty nodes form a majority of their configured peers.
-    stays("one cluster", WATCHED, async || {
+    assert_holds("one cluster", OBSERVATION_PERIOD, async || {
         let states = cluster.states().await.expect("all answer");
         states[1..].iter().all(|state| {
             state.role != Role::Leader
@@ -124,6 +124,6 @@ async fn two_wiped_nodes_never_found_a_second_cluster() {
         })
     })
     .await;
-    let refused = cluster.client(1).try_publish(&Key::new("second"), "x").await.unwrap();
-    assert_eq!(refused.status, 503, "{refused:?}");
+    let rejected = cluster.client(1).try_publish(&Key::new("second"), "x").await.unwrap();
+    assert_eq!(rejected.status, 503, "{rejected:?}");
 }

@@ -5,8 +5,10 @@ use std::time::{Duration, Instant};
 use quorate_core::content::Md5;
 use serde_json::json;
 
-use crate::harness::{Cluster, GrpcClient, Key, Options, READY, Told, payload, stays, within};
-use crate::poll::SOON;
+use crate::harness::{
+    Cluster, GrpcClient, GrpcMessage, Key, Options, READY_TIMEOUT, assert_holds, payload, within,
+};
+use crate::poll::NOTIFY_TIMEOUT;
 
 const CHANGED: &str = "ConfigChangeNotifyRequest";
 
@@ -19,19 +21,19 @@ async fn clients(cluster: &Cluster) -> Vec<GrpcClient> {
     clients
 }
 
-async fn told(client: &mut GrpcClient, key: &Key) -> Told {
-    let told = within("a push", SOON, client.pushed(CHANGED)).await.expect("a push");
-    assert_eq!(told.body["dataId"], json!(key.data_id), "{told:?}");
-    assert_eq!(told.body.get("tenant"), None, "the client specified no namespace");
-    told
+async fn expect_change_push(client: &mut GrpcClient, key: &Key) -> GrpcMessage {
+    let push = within("a push", NOTIFY_TIMEOUT, client.next_push(CHANGED)).await.expect("a push");
+    assert_eq!(push.body["dataId"], json!(key.data_id), "{push:?}");
+    assert_eq!(push.body.get("tenant"), None, "the client specified no namespace");
+    push
 }
 
 fn md5(content: &str) -> String {
-    Md5::of(content.as_bytes()).to_string()
+    Md5::compute(content.as_bytes()).to_string()
 }
 
 #[tokio::test]
-async fn a_listener_at_each_node_hears_of_a_publish_at_each() {
+async fn listeners_on_all_nodes_are_notified_of_publish_on_any() {
     let cluster = Cluster::start(3).await;
     let key = Key::new("heard-by-grpc");
     let mut clients = clients(&cluster).await;
@@ -41,10 +43,10 @@ async fn a_listener_at_each_node_hears_of_a_publish_at_each() {
     let mut content = String::new();
     for publisher in 0..3 {
         content = format!("published at {publisher}");
-        let done = clients[publisher].publish(&key, &content).await.unwrap();
-        assert!(done.is_success(), "{done:?}");
+        let response = clients[publisher].publish(&key, &content).await.unwrap();
+        assert!(response.is_success(), "{response:?}");
         for client in &mut clients {
-            told(client, &key).await;
+            expect_change_push(client, &key).await;
             // A notified client reads the new value.
             assert_eq!(client.query(&key).await.unwrap().as_ref(), Some(&content));
             let differs = client.listen(&[(&key, &md5(&content))]).await.unwrap();
@@ -58,16 +60,16 @@ async fn a_listener_at_each_node_hears_of_a_publish_at_each() {
     assert_eq!(differs, std::slice::from_ref(&key.data_id));
     cluster.client(2).remove(&key).await.acknowledged();
     for client in &mut clients {
-        told(client, &key).await;
+        expect_change_push(client, &key).await;
         assert_eq!(client.query(&key).await.unwrap(), None);
     }
 }
 
 /// The Java SDK sends the type `text` whenever the caller specifies no type.
 #[tokio::test]
-async fn a_type_that_nobody_says_stays() {
+async fn publish_keeps_stored_type_when_unspecified() {
     let cluster = Cluster::start(3).await;
-    cluster.own_level().await;
+    cluster.wait_for_feature_level().await;
     let rules = Key { data_id: "validation.json".to_owned(), group: "QUORATE".to_owned() };
     cluster.client(0).publish(&rules, "{\"wellFormed\":[\"json\"]}").await.acknowledged();
     let json = "/nacos/v1/cs/configs?dataId=k&group=G&type=json&content=%7B%7D";
@@ -75,26 +77,31 @@ async fn a_type_that_nobody_says_stays() {
     let key = Key::new("k");
     let mut clients = Vec::new();
     for (node, version) in [(1, "Nacos-Java-Client:v3.1.0"), (2, "Nacos-Go-Client:v2.3.5")] {
-        let client = GrpcClient::set_up_as(cluster.nodes()[node].grpc(), version).await;
+        let client = GrpcClient::set_up_with_version(cluster.nodes()[node].grpc(), version).await;
         clients.push((client.unwrap(), version));
     }
     for (client, version) in &mut clients {
-        let said =
+        let additions =
             if version.contains("Java") { json!({"type": "text"}) } else { json!({"type": ""}) };
         let mut publish = async |content: &str| {
             let body =
-                json!({"dataId": "k", "group": "G", "content": content, "additionMap": said});
-            client.ask("ConfigPublishRequest", &body).await.unwrap()
+                json!({"dataId": "k", "group": "G", "content": content, "additionMap": additions});
+            client.request("ConfigPublishRequest", &body).await.unwrap()
         };
         assert!(publish("{\"a\":1}").await.is_success());
-        let refused = publish("{").await;
-        assert!(refused.error_code() == 400 && refused.text.contains("invalid JSON"), "{refused:?}");
-        let told =
-            client.ask("ConfigQueryRequest", &json!({"dataId": "k", "group": "G"})).await.unwrap();
-        assert_eq!(told.body["contentType"], "json", "{version}");
+        let rejected = publish("{").await;
+        assert!(
+            rejected.error_code() == 400 && rejected.text.contains("invalid JSON"),
+            "{rejected:?}"
+        );
+        let response = client
+            .request("ConfigQueryRequest", &json!({"dataId": "k", "group": "G"}))
+            .await
+            .unwrap();
+        assert_eq!(response.body["contentType"], "json", "{version}");
     }
-    let refused = cluster.client(2).try_publish(&key, "{").await.unwrap();
-    assert_eq!(refused.status, 400, "over HTTP, too");
+    let rejected = cluster.client(2).try_publish(&key, "{").await.unwrap();
+    assert_eq!(rejected.status, 400, "over HTTP, too");
     // An explicit type still replaces the stored type.
     let text = "/nacos/v1/cs/configs?dataId=k&group=G&type=text&content=%7B";
     assert_eq!(cluster.client(1).call("POST", text).await.unwrap().text(), "true");
@@ -103,26 +110,26 @@ async fn a_type_that_nobody_says_stays() {
 /// A node that has not applied the previous write would validate against the wrong type, or treat
 /// the config as new.
 #[tokio::test]
-async fn a_content_is_checked_by_the_type_that_another_node_has_just_taken() {
+async fn validation_uses_type_just_set_through_other_node() {
     let cluster = Cluster::start(3).await;
-    cluster.own_level().await;
+    cluster.wait_for_feature_level().await;
     let rules = Key { data_id: "validation.json".to_owned(), group: "QUORATE".to_owned() };
     cluster.client(0).publish(&rules, "{\"wellFormed\":[\"json\"]}").await.acknowledged();
-    cluster.agree().await;
+    cluster.wait_converged().await;
     for number in 0..120 {
         let (one, other) = (cluster.client(number % 3), cluster.client((number + 1) % 3));
         let path = format!("/nacos/v1/cs/configs?dataId=k{number}&group=G");
         let json = one.call("POST", &format!("{path}&type=json&content=%7B%7D")).await.unwrap();
         assert_eq!(json.text(), "true");
         let release: &[_] = if number % 2 == 0 { &[] } else { &[("betaIps", "10.0.0.1")] };
-        let refused = other.post_with(&format!("{path}&content=%7B"), release).await.unwrap();
-        assert_eq!(refused.status, 400, "{number}: {refused:?}");
+        let rejected = other.post_with(&format!("{path}&content=%7B"), release).await.unwrap();
+        assert_eq!(rejected.status, 400, "{number}: {rejected:?}");
     }
 }
 
 /// Since Nacos 3.3, a client sends the MD5 of its local copy.
 #[tokio::test]
-async fn a_client_does_not_get_again_what_it_has() {
+async fn query_returns_not_modified_when_local_md5_matches() {
     let cluster = Cluster::start(1).await;
     cluster.client(0).publish(&Key::new("k"), "content").await.acknowledged();
     let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
@@ -132,14 +139,21 @@ async fn a_client_does_not_get_again_what_it_has() {
         (String::new(), 0, Some("content")),
     ] {
         let body = json!({"dataId": "k", "group": "G", "localMd5": local});
-        let told = client.ask("ConfigQueryRequest", &body).await.unwrap();
-        assert_eq!((told.error_code(), told.body["content"].as_str()), (code, content), "{told:?}");
-        assert_eq!((told.is_success(), &told.body["md5"]), (code == 0, &json!(md5("content"))));
+        let response = client.request("ConfigQueryRequest", &body).await.unwrap();
+        assert_eq!(
+            (response.error_code(), response.body["content"].as_str()),
+            (code, content),
+            "{response:?}"
+        );
+        assert_eq!(
+            (response.is_success(), &response.body["md5"]),
+            (code == 0, &json!(md5("content")))
+        );
     }
 }
 
 #[tokio::test]
-async fn a_listener_hears_on_while_the_leader_is_killed() {
+async fn listener_is_notified_after_leader_failure() {
     let mut cluster = Cluster::start(3).await;
     let key = Key::new("through-an-election");
     let leader = cluster.leader().await;
@@ -148,13 +162,13 @@ async fn a_listener_hears_on_while_the_leader_is_killed() {
         client.listen(&[(&key, "")]).await.unwrap();
     }
     cluster.node(leader).kill();
-    let gone = within("the end of the stream", SOON, clients[leader].next()).await;
-    assert!(!matches!(gone, Ok(Some(_))), "{gone:?}");
+    let stream_end = within("the end of the stream", NOTIFY_TIMEOUT, clients[leader].next()).await;
+    assert!(!matches!(stream_end, Ok(Some(_))), "{stream_end:?}");
     let [one, other] = [(leader + 1) % 3, (leader + 2) % 3];
-    let done = clients[one].publish(&key, "by the new leader").await.unwrap();
-    assert!(done.is_success(), "{done:?}");
+    let response = clients[one].publish(&key, "by the new leader").await.unwrap();
+    assert!(response.is_success(), "{response:?}");
     for at in [one, other] {
-        told(&mut clients[at], &key).await;
+        expect_change_push(&mut clients[at], &key).await;
     }
     // The killed node's client reconnects to another node and misses no change.
     let mut moved = GrpcClient::set_up(cluster.nodes()[other].grpc()).await.unwrap();
@@ -163,37 +177,38 @@ async fn a_listener_hears_on_while_the_leader_is_killed() {
 }
 
 #[tokio::test]
-async fn a_node_that_was_away_tells_what_a_snapshot_brought() {
+async fn listener_is_notified_on_node_that_catches_up() {
     let mut cluster = Cluster::start_with(3, &Options::small_log()).await;
     let key = Key::new("in-a-snapshot");
-    let away = cluster.followers().await[0];
-    cluster.node(away).signal("STOP");
-    let (one, content) = (cluster.client((away + 1) % 3).clone(), "x".repeat(4000));
+    let lagging = cluster.followers().await[0];
+    cluster.node(lagging).signal("STOP");
+    let (one, content) = (cluster.client((lagging + 1) % 3).clone(), "x".repeat(4000));
     for number in 0..300 {
         one.publish(&Key::new(format!("fill{}", number % 10)), &format!("{number}{content}"))
             .await
             .acknowledged();
     }
-    cluster.node(away).signal("CONT");
-    let mut client = GrpcClient::set_up(cluster.nodes()[away].grpc()).await.unwrap();
+    cluster.node(lagging).signal("CONT");
+    let mut client = GrpcClient::set_up(cluster.nodes()[lagging].grpc()).await.unwrap();
     client.listen(&[(&key, "")]).await.unwrap();
     one.publish(&key, "after").await.acknowledged();
-    let told = within("a push", READY, client.pushed(CHANGED)).await.unwrap();
-    assert_eq!(told.body["dataId"], json!(key.data_id));
+    let push = within("a push", READY_TIMEOUT, client.next_push(CHANGED)).await.unwrap();
+    assert_eq!(push.body["dataId"], json!(key.data_id));
 }
 
 #[tokio::test]
-async fn a_lost_acknowledgement_is_retried() {
+async fn push_is_retried_when_unacknowledged() {
     let cluster = Cluster::start(1).await;
     let key = Key::new("unheard");
     let mut client = clients(&cluster).await.remove(0);
     client.listen(&[(&key, "")]).await.unwrap();
     cluster.client(0).publish(&key, "1").await.acknowledged();
-    let first = within("a push", SOON, client.next()).await.unwrap().unwrap();
+    let first = within("a push", NOTIFY_TIMEOUT, client.next()).await.unwrap().unwrap();
     let start = Instant::now();
     // While a push is unacknowledged, no other push is sent for the key.
     cluster.client(0).publish(&key, "2").await.acknowledged();
-    let again = within("the repeated push", 2 * SOON, client.next()).await.unwrap().unwrap();
+    let again =
+        within("the repeated push", 2 * NOTIFY_TIMEOUT, client.next()).await.unwrap().unwrap();
     let took = start.elapsed().as_millis();
     assert!(
         (4000..8500).contains(&took),
@@ -207,31 +222,32 @@ async fn a_lost_acknowledgement_is_retried() {
 }
 
 #[tokio::test]
-async fn a_client_that_forgets_what_it_acknowledged_is_told_again() {
+async fn push_is_repeated_for_go_and_csharp_clients() {
     let cluster = Cluster::start(1).await;
     let (key, address) = (Key::new("forgotten"), cluster.nodes()[0].grpc());
-    let mut go = GrpcClient::set_up_as(address, "Nacos-Go-Client:v2.2.7").await.unwrap();
-    let mut sharp = GrpcClient::set_up_as(address, "Nacos-CSharp-Client:v1.3.10").await.unwrap();
+    let mut go = GrpcClient::set_up_with_version(address, "Nacos-Go-Client:v2.2.7").await.unwrap();
+    let mut csharp =
+        GrpcClient::set_up_with_version(address, "Nacos-CSharp-Client:v1.3.10").await.unwrap();
     let mut other = GrpcClient::set_up(address).await.unwrap();
-    for client in [&mut go, &mut sharp, &mut other] {
+    for client in [&mut go, &mut csharp, &mut other] {
         client.listen(&[(&key, "")]).await.unwrap();
     }
     cluster.client(0).publish(&key, "1").await.acknowledged();
-    told(&mut other, &key).await;
-    for forgetful in [&mut go, &mut sharp] {
-        told(forgetful, &key).await;
-        told(forgetful, &key).await;
-        forgetful.listen(&[(&key, &md5("1"))]).await.unwrap();
+    expect_change_push(&mut other, &key).await;
+    for renotified in [&mut go, &mut csharp] {
+        expect_change_push(renotified, &key).await;
+        expect_change_push(renotified, &key).await;
+        renotified.listen(&[(&key, &md5("1"))]).await.unwrap();
     }
-    for client in [&mut go, &mut sharp, &mut other] {
-        let more = tokio::time::timeout(Duration::from_secs(5), client.pushed(CHANGED)).await;
-        assert!(more.is_err(), "unexpected extra push: {more:?}");
+    for client in [&mut go, &mut csharp, &mut other] {
+        let extra = tokio::time::timeout(Duration::from_secs(5), client.next_push(CHANGED)).await;
+        assert!(extra.is_err(), "unexpected extra push: {extra:?}");
     }
 }
 
 /// Some clients fetch the configs reported as changed, but do not then listen with the new MD5.
 #[tokio::test]
-async fn who_was_told_of_a_change_hears_of_the_way_back() {
+async fn listener_is_notified_when_content_reverts() {
     let cluster = Cluster::start(1).await;
     let key = Key::new("back");
     let mut client = clients(&cluster).await.remove(0);
@@ -242,11 +258,11 @@ async fn who_was_told_of_a_change_hears_of_the_way_back() {
     assert_eq!(changed.len(), 1);
     assert_eq!(client.query(&key).await.unwrap().as_deref(), Some("2"));
     cluster.client(0).publish(&key, "1").await.acknowledged();
-    told(&mut client, &key).await;
+    expect_change_push(&mut client, &key).await;
 }
 
 #[tokio::test]
-async fn a_slow_reader_costs_only_itself() {
+async fn slow_reader_does_not_delay_other_clients() {
     let cluster = Cluster::start(1).await;
     let keys: Vec<Key> = (0..2000).map(|number| Key::new(format!("slow-{number}"))).collect();
     let pairs: Vec<(&Key, &str)> = keys.iter().map(|key| (key, "")).collect();
@@ -262,15 +278,17 @@ async fn a_slow_reader_costs_only_itself() {
             // The server closes connections that stay idle.
             if number % 200 == 0 {
                 for client in [&mut slow, &mut other] {
-                    client.ask("HealthCheckRequest", &json!({})).await.unwrap();
+                    client.request("HealthCheckRequest", &json!({})).await.unwrap();
                 }
             }
         }
     }
     let last = &keys[1990];
     loop {
-        let told = within("a push for the last key", READY, other.pushed(CHANGED)).await.unwrap();
-        if told.body["dataId"] == json!(last.data_id) {
+        let push = within("a push for the last key", READY_TIMEOUT, other.next_push(CHANGED))
+            .await
+            .unwrap();
+        if push.body["dataId"] == json!(last.data_id) {
             break;
         }
     }
@@ -280,7 +298,7 @@ async fn a_slow_reader_costs_only_itself() {
 }
 
 #[tokio::test]
-async fn contents_larger_than_any_window_go_both_ways() {
+async fn content_round_trips_when_larger_than_flow_control_window() {
     let cluster = Cluster::start(1).await;
     let mut clients = vec![
         GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap(),
@@ -289,8 +307,8 @@ async fn contents_larger_than_any_window_go_both_ways() {
     let key = Key::new("large");
     for size in [20_000, 70_000, 3_000_000] {
         let content: String = ('a'..='z').cycle().take(size).collect();
-        let done = clients[0].publish(&key, &content).await.unwrap();
-        assert!(done.is_success(), "{done:?}");
+        let response = clients[0].publish(&key, &content).await.unwrap();
+        assert!(response.is_success(), "{response:?}");
         for client in &mut clients {
             assert!(client.query(&key).await.unwrap() == Some(content.clone()), "{size}");
         }
@@ -298,95 +316,99 @@ async fn contents_larger_than_any_window_go_both_ways() {
 }
 
 #[tokio::test]
-async fn silence_is_asked_about_and_ends_the_connection() {
+async fn idle_connection_is_probed_then_closed() {
     let cluster = Cluster::start(1).await;
     let mut client = clients(&cluster).await.remove(0);
-    let asked = within("a liveness probe", Duration::from_secs(25), client.next()).await;
-    let asked = asked.unwrap().unwrap();
-    assert_eq!(asked.kind, "ClientDetectionRequest");
+    let probe = within("a liveness probe", Duration::from_secs(25), client.next()).await;
+    let probe = probe.unwrap().unwrap();
+    assert_eq!(probe.kind, "ClientDetectionRequest");
     let ended = within("the end of the stream", Duration::from_secs(10), client.next()).await;
     assert_eq!(ended.unwrap(), None, "the stream must end without an error");
-    let told = client.ask("HealthCheckRequest", &json!({})).await;
+    let response = client.request("HealthCheckRequest", &json!({})).await;
     // Either the connection is closed, or the channel reconnected without connection setup.
-    assert!(told.as_ref().map_or(true, |told| told.error_code() == 301), "{told:?}");
+    assert!(
+        response.as_ref().map_or(true, |response| response.error_code() == 301),
+        "{response:?}"
+    );
 }
 
 #[tokio::test]
-async fn who_did_not_notice_a_restart_is_told_in_the_end() {
+async fn health_check_error_escalates_for_unregistered_connection() {
     let cluster = Cluster::start(1).await;
     let mut client = GrpcClient::connect(cluster.nodes()[0].grpc()).await.unwrap();
     // The Python and Go SDKs treat 301 as a node that is starting, and do not reconnect.
     for code in [301, 500, 500] {
-        let told = client.ask("HealthCheckRequest", &json!({})).await.unwrap();
-        assert_eq!(told.error_code(), code, "{told:?}");
+        let response = client.request("HealthCheckRequest", &json!({})).await.unwrap();
+        assert_eq!(response.error_code(), code, "{response:?}");
     }
-    let told = client.listen(&[(&Key::new("unregistered"), "")]).await;
-    assert!(told.is_err_and(|told| told.to_string().contains("301")), "other requests");
+    let response = client.listen(&[(&Key::new("unregistered"), "")]).await;
+    assert!(response.is_err_and(|response| response.to_string().contains("301")), "other requests");
 }
 
 #[tokio::test]
-async fn a_client_that_only_checks_the_server_is_alive() {
+async fn server_check_counts_as_activity() {
     let cluster = Cluster::start(1).await;
     let mut client = clients(&cluster).await.remove(0);
     // The server probes a connection after 20 s without requests.
     for _ in 0..6 {
-        let told = tokio::time::timeout(Duration::from_secs(4), client.next()).await;
-        assert!(told.is_err(), "{told:?}");
-        assert!(client.ask("ServerCheckRequest", &json!({})).await.unwrap().is_success());
+        let response = tokio::time::timeout(Duration::from_secs(4), client.next()).await;
+        assert!(response.is_err(), "{response:?}");
+        assert!(client.request("ServerCheckRequest", &json!({})).await.unwrap().is_success());
     }
 }
 
 #[tokio::test]
-async fn a_connection_has_a_few_streams_of_pushes() {
+async fn push_streams_are_limited_per_connection() {
     let cluster = Cluster::start(1).await;
     let mut client = clients(&cluster).await.remove(0);
     let mut others = Vec::new();
-    let refused = loop {
-        let mut other = client.beside();
+    let rejected = loop {
+        let mut other = client.share_connection();
         match other.open_stream(payload("HealthCheckResponse", "{}")).await {
             Ok(()) => others.push(other),
             Err(error) => break error,
         }
         assert!(others.len() < 16);
     };
-    let status = refused.downcast_ref::<tonic::Status>().map(tonic::Status::code);
+    let status = rejected.downcast_ref::<tonic::Status>().map(tonic::Status::code);
     assert_eq!((others.len(), status), (15, Some(tonic::Code::ResourceExhausted)));
-    assert!(client.ask("HealthCheckRequest", &json!({})).await.unwrap().is_success());
+    assert!(client.request("HealthCheckRequest", &json!({})).await.unwrap().is_success());
 }
 
 /// A client may send its setup and its first request concurrently.
 #[tokio::test]
-async fn a_request_may_overtake_the_setup() {
+async fn request_succeeds_when_it_arrives_before_setup() {
     let cluster = Cluster::start(1).await;
     let mut client = GrpcClient::connect(cluster.nodes()[0].grpc()).await.unwrap();
     client.open_stream(payload("HealthCheckResponse", "{}")).await.unwrap();
-    let speaker = client.speaker();
+    let sender = client.stream_sender();
     let setup = async {
         // No event shows that the request has arrived and is waiting.
         tokio::time::sleep(Duration::from_millis(50)).await;
-        speaker.send(payload("ConnectionSetupRequest", "{}")).await.unwrap();
+        sender.send(payload("ConnectionSetupRequest", "{}")).await.unwrap();
     };
     let (key, body) = (Key::new("early"), json!({}));
-    let (told, ()) = tokio::join!(client.ask("HealthCheckRequest", &body), setup);
-    assert!(told.unwrap().is_success());
+    let (response, ()) = tokio::join!(client.request("HealthCheckRequest", &body), setup);
+    assert!(response.unwrap().is_success());
     assert_eq!(client.query(&key).await.unwrap(), None);
 }
 
 #[tokio::test]
-async fn a_server_that_stops_ends_its_streams_well() {
+async fn streams_end_cleanly_on_shutdown() {
     let mut cluster = Cluster::start(1).await;
     let mut client = clients(&cluster).await.remove(0);
     let address = cluster.nodes()[0].grpc();
-    let mut python = GrpcClient::set_up_as(address, "Nacos-Python-Client:v3.2.0").await.unwrap();
+    let mut python =
+        GrpcClient::set_up_with_version(address, "Nacos-Python-Client:v3.2.0").await.unwrap();
     cluster.node(0).signal("TERM");
     // The Python SDK does not notice a stream that ends without an error.
-    let ended = within("the end of the stream", SOON, python.next()).await.unwrap_err();
+    let ended = within("the end of the stream", NOTIFY_TIMEOUT, python.next()).await.unwrap_err();
     let status = ended.downcast_ref::<tonic::Status>().map(tonic::Status::code);
     assert_eq!(status, Some(tonic::Code::Unavailable), "{ended:#}");
     // Other clients reconnect to another server when their stream ends.
-    let ended = within("the end of the stream", SOON, client.next()).await;
+    let ended = within("the end of the stream", NOTIFY_TIMEOUT, client.next()).await;
     assert!(matches!(ended, Ok(None)), "{ended:?}");
-    let status = cluster.node(0).exit(Duration::from_secs(10)).await;
+    let status = cluster.node(0).wait_exit(Duration::from_secs(10)).await;
     assert!(status.success(), "{status}");
 }
 
@@ -398,15 +420,17 @@ async fn malformed_input_changes_nothing() {
     let bodies: [&[u8]; 5] = [b"\xff\xfe", b"{", b"", deep.as_bytes(), b"{\"dataId\":{}}"];
     for body in bodies {
         for kind in ["ConfigPublishRequest", "ConfigRemoveRequest", "ConfigQueryRequest"] {
-            let told = client.ask_bytes(kind, body).await.unwrap();
-            assert!(!told.is_success(), "{kind} {told:?}");
+            let response = client.request_bytes(kind, body).await.unwrap();
+            assert!(!response.is_success(), "{kind} {response:?}");
         }
     }
     for stray in ["ConfigChangeNotifyResponse", "NoSuchRequest", ""] {
-        client.say(payload(stray, "{bad")).await.unwrap();
+        client.send(payload(stray, "{bad")).await.unwrap();
     }
-    let told = client.ask("HealthCheckRequest", &json!({})).await.unwrap();
-    assert!(told.is_success(), "{told:?}");
-    stays("the node", Duration::from_millis(200), async || cluster.client(0).is_ready().await)
-        .await;
+    let response = client.request("HealthCheckRequest", &json!({})).await.unwrap();
+    assert!(response.is_success(), "{response:?}");
+    assert_holds("the node", Duration::from_millis(200), async || {
+        cluster.client(0).is_ready().await
+    })
+    .await;
 }

@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 
 use crate::harness::{Cluster, Options};
-use crate::rights::{Guarded, PASSWORD, config, log_in, run};
+use crate::rights::{AuthCluster, PASSWORD, admin_ok, config_path, log_in};
 
 /// A hash of the default password `nacos`.
 const DEFAULT_HASH: &str = "$2a$10$EuWPZHzz32dJN7jexM34MOeYirDdFAZm2kuWj7VEOJhhZkDrxfvUu";
@@ -30,16 +30,18 @@ const PERMISSIONS: [&str; 3] = ["role", "resource", "action"];
 
 /// The access control tables of a Nacos cluster.
 #[derive(Clone)]
-struct Tables([(&'static str, Vec<Value>); 3]);
+struct NacosTables([(&'static str, Vec<Value>); 3]);
 
-impl Tables {
+impl NacosTables {
     fn new() -> Self {
         let hash = bcrypt::hash("of ada", 4).unwrap();
         let rows = |names: &[&str], rows: &[&[&str]]| -> Vec<Value> {
             let row = |row: &&[&str]| {
-                let mut of = serde_json::Map::new();
-                of.extend(names.iter().zip(*row).map(|(name, it)| ((*name).to_owned(), json!(it))));
-                Value::Object(of)
+                let mut fields = serde_json::Map::new();
+                fields.extend(
+                    names.iter().zip(*row).map(|(name, it)| ((*name).to_owned(), json!(it))),
+                );
+                Value::Object(fields)
             };
             rows.iter().map(row).collect()
         };
@@ -82,12 +84,12 @@ impl Tables {
         ])
     }
 
-    fn of(&self, name: &str) -> &[Value] {
+    fn rows(&self, name: &str) -> &[Value] {
         &self.0.iter().find(|(known, _)| *known == name).unwrap().1
     }
 
     /// Writes the tables in `mysql --batch` format and returns the flags that name the files.
-    fn saved(&self, home: &Path) -> Vec<String> {
+    fn save_as_flags(&self, home: &Path) -> Vec<String> {
         let columns = [&USERS[..], &ROLES, &PERMISSIONS];
         let save = |((name, rows), columns): (&(&str, Vec<Value>), &[&str])| {
             let line = |row: &Value| {
@@ -104,68 +106,72 @@ impl Tables {
 }
 
 /// A mock of Nacos's user, role and permission API. It stops when dropped.
-struct Nacos {
+struct MockNacos {
     url: String,
-    accepting: JoinHandle<()>,
+    accept_task: JoinHandle<()>,
 }
 
-impl Drop for Nacos {
+impl Drop for MockNacos {
     fn drop(&mut self) {
-        self.accepting.abort();
+        self.accept_task.abort();
     }
 }
 
-impl Nacos {
+impl MockNacos {
     /// Starts a server with the routes of Nacos 3.x or 2.x.
-    async fn start(tables: &Tables, is_v3: bool) -> Self {
+    async fn start(tables: &NacosTables, is_v3: bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let tables = Arc::new(tables.clone());
-        let accepting = TaskTracker::new().spawn(async move {
+        let accept_task = TaskTracker::new().spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let answer = service_fn(|request| {
+                let response = service_fn(|request| {
                     let tables = Arc::clone(&tables);
-                    async move { Ok::<_, Infallible>(answer(&tables, is_v3, request).await) }
+                    async move { Ok::<_, Infallible>(handle_request(&tables, is_v3, request).await) }
                 });
                 // The client disconnects after the response.
-                drop(http1::Builder::new().serve_connection(TokioIo::new(stream), answer).await);
+                drop(http1::Builder::new().serve_connection(TokioIo::new(stream), response).await);
             }
         });
-        Self { url, accepting }
+        Self { url, accept_task }
     }
 }
 
-async fn answer(tables: &Tables, is_v3: bool, request: Request<Incoming>) -> Response<Full<Bytes>> {
-    let said = |status: u16, body: String| {
+async fn handle_request(
+    tables: &NacosTables,
+    is_v3: bool,
+    request: Request<Incoming>,
+) -> Response<Full<Bytes>> {
+    let respond = |status: u16, body: String| {
         Response::builder().status(status).body(Full::new(body.into())).unwrap()
     };
-    let (head, body) = request.into_parts();
-    let (path, query) = (head.uri.path(), head.uri.query().unwrap_or_default());
+    let (parts, body) = request.into_parts();
+    let (path, query) = (parts.uri.path(), parts.uri.query().unwrap_or_default());
     let path = path.strip_prefix(if is_v3 { "/nacos/v3/auth/" } else { "/nacos/v1/auth/" });
-    let Some(path) = path else { return said(404, "{}".to_owned()) };
+    let Some(path) = path else { return respond(404, "{}".to_owned()) };
     if ["user/login", "users/login"].contains(&path) {
         let form = body.collect().await.unwrap().to_bytes();
-        let is_right = form == "username=nacos&password=of+nacos";
+        let is_valid = form == "username=nacos&password=of+nacos";
         let token = json!({"accessToken": "a.b.c", "tokenTtl": 18000, "globalAdmin": true});
-        return if is_right {
-            said(200, token.to_string())
+        return if is_valid {
+            respond(200, token.to_string())
         } else {
-            said(403, "unknown user!".to_owned())
+            respond(403, "unknown user!".to_owned())
         };
     }
-    if head.headers.get("authorization").is_none_or(|it| it != "Bearer a.b.c") {
-        return said(403, json!({"message": "token invalid!"}).to_string());
+    if parts.headers.get("authorization").is_none_or(|it| it != "Bearer a.b.c") {
+        return respond(403, json!({"message": "token invalid!"}).to_string());
     }
     let name = if is_v3 { path.trim_end_matches("/list") } else { path.trim_end_matches('s') };
-    let rows = tables.of(name);
+    let rows = tables.rows(name);
     let page = query.split('&').find_map(|pair| pair.strip_prefix("pageNo=")).unwrap();
     let page: usize = page.parse().unwrap();
     // Return smaller pages than requested, to exercise paging.
     let items: Vec<_> = rows.iter().skip((page - 1) * 2).take(2).collect();
     let page = json!({"totalCount": rows.len(), "pageNumber": page, "pagesAvailable": rows.len().div_ceil(2),
         "pageItems": items});
-    said(
+    respond(
         200,
         if is_v3 { json!({"code": 0, "message": "success", "data": page}) } else { page }
             .to_string(),
@@ -173,12 +179,12 @@ async fn answer(tables: &Tables, is_v3: bool, request: Request<Incoming>) -> Res
 }
 
 async fn import(to: &Cluster, flags: &[&str]) -> Value {
-    let words = [&["access", "--json", "import"], flags].concat();
-    serde_json::from_str(&run(to, &words).await).unwrap()
+    let args = [&["access", "--json", "import"], flags].concat();
+    serde_json::from_str(&admin_ok(to, &args).await).unwrap()
 }
 
-async fn revision(of: &Cluster) -> u64 {
-    of.client(0).state().await.unwrap().revision
+async fn revision(cluster: &Cluster) -> u64 {
+    cluster.client(0).state().await.unwrap().revision
 }
 
 #[tokio::test]
@@ -186,7 +192,7 @@ async fn import_keeps_passwords_and_is_idempotent() {
     let home = tempfile::tempdir().unwrap();
     let password = home.path().join("password");
     std::fs::write(&password, "of nacos\n").unwrap();
-    let (tables, to) = (Tables::new(), Cluster::alone(&Options::default()).await);
+    let (tables, to) = (NacosTables::new(), Cluster::start_standalone(&Options::default()).await);
     let login = ["--user", "nacos", "--password-file", password.to_str().unwrap()];
     let expected = json!({
         "taken": ["role reader", "user ada", "user bob", "user nacos"],
@@ -202,7 +208,7 @@ async fn import_keeps_passwords_and_is_idempotent() {
     assert_eq!(to.client(0).call("POST", config).await.unwrap().status, 200);
     let before = revision(&to).await;
     for is_v3 in [true, false] {
-        let nacos = Nacos::start(&tables, is_v3).await;
+        let nacos = MockNacos::start(&tables, is_v3).await;
         let from = [&["--from", &*nacos.url], &login[..]].concat();
         assert_eq!(
             import(&to, &[&from[..], &["--dry-run"]].concat()).await,
@@ -211,7 +217,7 @@ async fn import_keeps_passwords_and_is_idempotent() {
         );
     }
     assert_eq!(revision(&to).await, before, "a dry run writes nothing");
-    let files = tables.saved(home.path());
+    let files = tables.save_as_flags(home.path());
     let files: Vec<_> = files.iter().map(String::as_str).collect();
     assert_eq!(import(&to, &files).await, expected);
     assert!(
@@ -228,21 +234,22 @@ async fn import_keeps_passwords_and_is_idempotent() {
     // Existing users are overwritten only with --replace.
     let other = home.path().join("other");
     std::fs::write(&other, "another").unwrap();
-    run(&to, &["user", "password", "ada", "--password-file", other.to_str().unwrap()]).await;
+    admin_ok(&to, &["user", "password", "ada", "--password-file", other.to_str().unwrap()]).await;
     again["changed"] = json!(["user ada: password"]);
     assert_eq!(import(&to, &files).await, again);
-    let is_in = async |password| {
+    let can_log_in = async |password| {
         log_in(to.client(0), "ada", password).await.is_some_and(|it| it.len() > 20)
     };
-    assert!(is_in("another").await);
+    assert!(can_log_in("another").await);
     assert_eq!(import(&to, &[&files[..], &["--replace"]].concat()).await, again);
-    assert!(is_in("of%20ada").await && !is_in("another").await);
+    assert!(can_log_in("of%20ada").await && !can_log_in("another").await);
 }
 
 /// Quorate does not expose password hashes, so the imported users are disabled.
 #[tokio::test]
 async fn import_from_quorate_disables_users() {
-    let (from, to) = (Guarded::start(1).await, Cluster::alone(&Options::default()).await);
+    let (from, to) =
+        (AuthCluster::start(1).await, Cluster::start_standalone(&Options::default()).await);
     let home = tempfile::tempdir().unwrap();
     let password = home.path().join("password");
     std::fs::write(&password, PASSWORD).unwrap();
@@ -256,24 +263,26 @@ async fn import_from_quorate_disables_users() {
     let disabled = report["disabled"].as_array().unwrap();
     assert!(disabled.iter().all(|it| it.as_str().unwrap().contains("no usable password hash")));
     assert_eq!(disabled.len(), 3);
-    let roles = run(&to, &["role", "list"]).await;
+    let roles = admin_ok(&to, &["role", "list"]).await;
     assert!(roles.contains("prod:orders:config/app.yml"), "{roles}");
     let wrong = home.path().join("wrong");
     std::fs::write(&wrong, "wrong").unwrap();
     let flags = ["--from", &url, "--user", "nacos", "--password-file", wrong.to_str().unwrap()];
-    let refused = crate::rights::operate(&to, &[&["access", "import"], &flags[..]].concat()).await;
-    assert!(refused.refused().contains("403"));
+    let refused =
+        crate::rights::admin_command(&to, &[&["access", "import"], &flags[..]].concat()).await;
+    assert!(refused.expect_failure().contains("403"));
 }
 
 #[tokio::test]
 async fn import_rejects_invalid_hashes_and_names() {
-    let guarded = Guarded::start(1).await;
+    let guarded = AuthCluster::start(1).await;
     let user =
         |name: &str, hash: &str| json!({"import": {"users": [{"name": name, "hash": hash}]}});
     let post = async |who: &str, body: &Value| {
         let path = format!("/quorate/v1/access?accessToken={}", guarded.token(who));
-        let answer = guarded.cluster.client(0).post_json(&path, &body.to_string()).await.unwrap();
-        (answer.status, answer.text().to_owned())
+        let handle_request =
+            guarded.cluster.client(0).post_json(&path, &body.to_string()).await.unwrap();
+        (handle_request.status, handle_request.text().to_owned())
     };
     assert_eq!(
         post("dev", &user("eve", DEFAULT_HASH)).await.0,
@@ -310,7 +319,7 @@ async fn import_rejects_invalid_hashes_and_names() {
 }
 
 /// Signs a token as Nacos does.
-fn signed(key: &[u8], claims: &Value) -> String {
+fn sign_token(key: &[u8], claims: &Value) -> String {
     let header = Header { typ: None, ..Header::new(Algorithm::HS384) };
     encode(&header, claims, &EncodingKey::from_secret(key)).unwrap()
 }
@@ -325,20 +334,23 @@ async fn nacos_tokens_are_valid_for_existing_users() {
     std::fs::write(&file, format!("nacos.core.auth.plugin.nacos.token.secret.key={key}\n"))
         .unwrap();
     let options = Options::default().with("--token-key-file", file.to_str().unwrap());
-    let guarded = Guarded::start_with(1, options).await;
+    let guarded = AuthCluster::start_with(1, options).await;
     let read = async |token: &str, path: &str| {
         let header = ("Authorization", &*format!("Bearer {token}"));
-        let answer = guarded.cluster.client(0).get_with(path, &[header]).await.unwrap();
-        (answer.status, answer.text().to_owned())
+        let handle_request = guarded.cluster.client(0).get_with(path, &[header]).await.unwrap();
+        (handle_request.status, handle_request.text().to_owned())
     };
-    let (path, end) = (config("dev", "a"), 4_102_444_800_u64);
-    let token = signed(key.as_bytes(), &json!({"sub": "dev", "exp": end}));
+    let (path, end) = (config_path("dev", "a"), 4_102_444_800_u64);
+    let token = sign_token(key.as_bytes(), &json!({"sub": "dev", "exp": end}));
     assert_eq!(read(&token, &path).await, (200, "x".to_owned()));
-    assert_eq!(read(&token, &config("prod", "app.yml")).await.0, 403);
+    assert_eq!(read(&token, &config_path("prod", "app.yml")).await.0, 403);
     // Quorate's own credential claim is ignored in a token signed by Nacos.
     let claim = ["--claim", "sub=ghost", "--role", "developer"];
-    run(&guarded.cluster, &[&["issuer", "add", "ghost", "--url", "ldap"], &claim[..]].concat())
-        .await;
+    admin_ok(
+        &guarded.cluster,
+        &[&["issuer", "add", "ghost", "--url", "ldap"], &claim[..]].concat(),
+    )
+    .await;
     let said = r#"{"iss":"ldap","sub":"ghost","groups":[]}"#;
     for (claims, why) in [
         (json!({"sub": "ghost", "exp": end}), "User not found"),
@@ -347,12 +359,13 @@ async fn nacos_tokens_are_valid_for_existing_users() {
         // A Nacos token never grants administrator access.
         (json!({"sub": "nacos", "exp": end}), "token invalid!"),
     ] {
-        let (status, text) = read(&signed(key.as_bytes(), &claims), &path).await;
+        let (status, text) = read(&sign_token(key.as_bytes(), &claims), &path).await;
         assert!(status == 403 && text.contains(why), "{claims}: {text}");
     }
     let printed = b"ThisIsMyCustomSecretKey012345678";
-    let (status, text) = read(&signed(printed, &json!({"sub": "nacos", "exp": end})), &path).await;
+    let (status, text) =
+        read(&sign_token(printed, &json!({"sub": "nacos", "exp": end})), &path).await;
     assert!(status == 403 && text.contains("Code: 401, Message: Invalid signature."), "{text}");
-    run(&guarded.cluster, &["user", "disable", "dev"]).await;
+    admin_ok(&guarded.cluster, &["user", "disable", "dev"]).await;
     assert_eq!(read(&token, &path).await.0, 403);
 }

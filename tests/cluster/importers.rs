@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
-use crate::harness::{Cluster, Options, Printed, quorate_with};
+use crate::harness::{Cluster, CommandOutput, Options, quorate_with};
 
 /// A single node and a directory for files.
 struct Fixture {
@@ -18,12 +18,12 @@ struct Fixture {
 
 impl Fixture {
     async fn new() -> Self {
-        let cluster = Cluster::alone(&Options::default()).await;
+        let cluster = Cluster::start_standalone(&Options::default()).await;
         Self { cluster, home: tempfile::tempdir().unwrap() }
     }
 
     /// Runs the CLI. In `line`, `~` stands for the directory.
-    async fn run(&self, line: &str) -> Printed {
+    async fn run(&self, line: &str) -> CommandOutput {
         let server = format!("http://{}", self.cluster.client(0).address());
         let home = self.home.path().to_str().unwrap();
         let words: Vec<_> = line.split(' ').map(|word| word.replace('~', home)).collect();
@@ -32,11 +32,11 @@ impl Fixture {
     }
 
     async fn json(&self, line: &str) -> Value {
-        serde_json::from_str(&self.run(&format!("{line} --json")).await.done()).unwrap()
+        serde_json::from_str(&self.run(&format!("{line} --json")).await.expect_success()).unwrap()
     }
 
     async fn content(&self, name: &str) -> String {
-        self.run(&format!("config get {name}")).await.done()
+        self.run(&format!("config get {name}")).await.expect_success()
     }
 
     /// Returns the names of all configurations on the server.
@@ -78,10 +78,10 @@ fn zip(entries: &[(&str, &[u8])]) -> Vec<u8> {
 async fn import_keeps_apollo_values_unless_format_says_consul() {
     let fixture = Fixture::new().await;
     fixture.write("apollo.json", r#"[{"key":"log.level","value":"WARN"}]"#);
-    fixture.run("config import ~/apollo.json").await.done();
+    fixture.run("config import ~/apollo.json").await.expect_success();
     assert_eq!(fixture.content("log.level").await, "WARN");
     fixture.write("consul.json", r#"[{"key":"a","value":"YQ=="}]"#);
-    fixture.run("config import ~/consul.json --format consul -g G").await.done();
+    fixture.run("config import ~/consul.json --format consul -g G").await.expect_success();
     assert_eq!(fixture.content("G/a").await, "a");
 }
 
@@ -106,7 +106,7 @@ async fn import_lists_all_invalid_entries_and_skips_them_on_request() {
     let entries = ["orders,dev/data", "orders/data", "orders/订单", "a/b/c", "a/b.c", "../x"]
         .map(|key| json!({"key": format!("config/{key}"), "flags": 0, "value": "YQ=="}));
     fixture.write("kv.json", json!(entries).to_string());
-    let error = fixture.run("config import ~/kv.json --prefix config").await.refused();
+    let error = fixture.run("config import ~/kv.json --prefix config").await.expect_failure();
     assert_contains(
         &error,
         &[
@@ -128,7 +128,7 @@ async fn import_lists_all_invalid_entries_and_skips_them_on_request() {
 async fn import_of_configuration_file_suggests_publish() {
     let fixture = Fixture::new().await;
     fixture.write("application.yml", "server:\n  port: 8080\n");
-    let error = fixture.run("config import ~/application.yml").await.refused();
+    let error = fixture.run("config import ~/application.yml").await.expect_failure();
     assert_contains(&error, &["quorate config publish application.yml /"]);
 }
 
@@ -138,11 +138,11 @@ async fn flat_directory_and_single_file_use_namespace_and_group_flags() {
     fixture.write("flat/LICENSE", "text");
     fixture.write("flat/a.yml", "a: 1\n");
     fixture.write("flat/about.toml", "['a.yml']\ntags = [\"db\", \"eu\"]\n");
-    let output = fixture.run("config import ~/flat -n dev --group G").await.done();
+    let output = fixture.run("config import ~/flat -n dev --group G").await.expect_success();
     assert_contains(&output, &["! ignored LICENSE\n", "+ dev/G/a.yml\n"]);
     assert_eq!(fixture.json("config get dev/G/a.yml").await["configTags"], "db,eu");
-    fixture.run("apply -f ~/flat -n qa").await.done();
-    fixture.run("apply -f ~/flat/a.yml -n prod -g H").await.done();
+    fixture.run("apply -f ~/flat -n qa").await.expect_success();
+    fixture.run("apply -f ~/flat/a.yml -n prod -g H").await.expect_success();
     assert_eq!(fixture.names().await, ["dev/G/a.yml", "prod/H/a.yml", "qa/DEFAULT_GROUP/a.yml"]);
 }
 
@@ -153,7 +153,7 @@ async fn prune_deletes_only_what_the_input_covers() {
     for name in all {
         fixture.write(&format!("seed/{name}"), "1");
     }
-    fixture.run("apply -f ~/seed").await.done();
+    fixture.run("apply -f ~/seed").await.expect_success();
     for path in ["flat/a", "flat/moved", "tree/dev/G/a", "tree/docs/index.md", "tree/moved"] {
         fixture.write(path, "1");
     }
@@ -163,7 +163,7 @@ async fn prune_deletes_only_what_the_input_covers() {
         ("~/flat -g G", "requires --namespace and --group"),
         ("~/tree -g G", "cannot limit --prune to one group"),
     ] {
-        let error = fixture.run(&format!("apply --prune -f {arguments}")).await.refused();
+        let error = fixture.run(&format!("apply --prune -f {arguments}")).await.expect_failure();
         assert_contains(&error, &[expected]);
     }
     assert_eq!(fixture.names().await, all);
@@ -188,11 +188,11 @@ async fn oversized_file_is_rejected_with_name_size_and_limit() {
         ("config import ~/tree", "10485760 characters"),
         ("config import ~/tree/dev/G/huge", "128 MiB"),
     ] {
-        let error = fixture.run(line).await.refused();
+        let error = fixture.run(line).await.expect_failure();
         assert_contains(&error, &["dev/G/huge", "68719476736 bytes", limit]);
     }
     fixture.write("large.txt", "a".repeat(11 << 20));
-    let error = fixture.run("apply -f ~/large.txt").await.refused();
+    let error = fixture.run("apply -f ~/large.txt").await.expect_failure();
     assert_contains(&error, &["large.txt", "11534336 bytes", "10485760 characters"]);
 }
 
@@ -212,7 +212,7 @@ async fn import_accepts_archive_repacked_on_macos() {
 
     entries.push(("export/G/added", b"1"));
     fixture.write("mac.zip", zip(&entries));
-    let error = fixture.run("config import ~/mac.zip -n dev").await.refused();
+    let error = fixture.run("config import ~/mac.zip -n dev").await.expect_failure();
     assert_contains(&error, &["G/added: not listed in .metadata.yml"]);
 }
 
@@ -220,15 +220,15 @@ async fn import_accepts_archive_repacked_on_macos() {
 async fn export_to_zip_round_trips() {
     let fixture = Fixture::new().await;
     fixture.write("a.properties", "G/a=\\ufeff\\u8ba2\\r\\n\nH/.hidden=1\n");
-    fixture.run("config import ~/a.properties -n dev").await.done();
+    fixture.run("config import ~/a.properties -n dev").await.expect_success();
     fixture.write("flat/b.yaml", "b: 1\n");
     let about = "['b.yaml']\ntype = 'text'\ndescription = 'x: y'\ntags = 'db,eu'\napp = 'shop'\n";
     fixture.write("flat/about.toml", about);
-    fixture.run("apply -f ~/flat -n dev -g G").await.done();
+    fixture.run("apply -f ~/flat -n dev -g G").await.expect_success();
 
     assert_eq!(fixture.json("config export ~/out.zip").await, json!({"configurations": 3}));
     assert!(fixture.home.path().join("out.zip").is_file());
-    fixture.run("config import ~/out.zip -n copy").await.done();
+    fixture.run("config import ~/out.zip -n copy").await.expect_success();
     for name in ["G/a", "G/b.yaml", "H/.hidden"] {
         let original = fixture.json(&format!("config get dev/{name}")).await;
         let copy = fixture.json(&format!("config get copy/{name}")).await;
@@ -236,7 +236,7 @@ async fn export_to_zip_round_trips() {
             assert_eq!(copy[field], original[field], "{name}: {field}");
         }
     }
-    let error = fixture.run("config export ~/out.zip").await.refused();
+    let error = fixture.run("config export ~/out.zip").await.expect_failure();
     assert_contains(&error, &["one of copy, dev with --namespace"]);
     let report = fixture.json("config export ~/out.zip -n dev -g H").await;
     assert_eq!(report, json!({"configurations": 1}));
@@ -246,13 +246,13 @@ async fn export_to_zip_round_trips() {
 async fn export_fails_when_two_names_map_to_one_file() {
     let fixture = Fixture::new().await;
     fixture.write("a.properties", "G/A=1\nG/a=2\n");
-    fixture.run("config import ~/a.properties").await.done();
+    fixture.run("config import ~/a.properties").await.expect_success();
     // A hard link has the same effect as a case-insensitive file system.
     let upper = fixture.write("out/public/G/A", "");
     let lower = upper.with_file_name("a");
     if !lower.exists() {
         fs::hard_link(&upper, lower).unwrap();
     }
-    let error = fixture.run("config export ~/out").await.refused();
+    let error = fixture.run("config export ~/out").await.expect_failure();
     assert_contains(&error, &["public/G/A", "public/G/a", "map to the same file"]);
 }

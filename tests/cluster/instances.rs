@@ -4,48 +4,48 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, GrpcClient, Options, READY, wait_until};
-use crate::poll::SOON;
+use crate::harness::{Cluster, GrpcClient, Options, READY_TIMEOUT, wait_until};
+use crate::poll::NOTIFY_TIMEOUT;
 
 /// A node waits this long for an unresponsive peer and then continues without it. A faster request
 /// therefore reached all nodes.
-const LEFT_OUT: Duration = Duration::from_secs(1);
+const PEER_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends an instance request for service `h` to a node, and returns the response body.
-pub(crate) async fn said(
+pub(crate) async fn instance_request(
     cluster: &Cluster,
     node: usize,
     method: &str,
     port: u16,
-    more: &str,
+    extra: &str,
 ) -> String {
-    let path = format!("/nacos/v1/ns/instance?serviceName=h&ip=10.0.0.1&port={port}{more}");
+    let path = format!("/nacos/v1/ns/instance?serviceName=h&ip=10.0.0.1&port={port}{extra}");
     cluster.client(node).call(method, &path).await.unwrap().text().to_owned()
 }
 
 /// Returns the instances of service `h` that a node lists.
 pub(crate) async fn hosts(cluster: &Cluster, node: usize) -> Vec<Value> {
     let path = "/nacos/v1/ns/instance/list?serviceName=h";
-    let answer = cluster.client(node).get_path(path).await.unwrap();
-    let list: Value = serde_json::from_slice(&answer.body).unwrap();
+    let response = cluster.client(node).get_path(path).await.unwrap();
+    let list: Value = serde_json::from_slice(&response.body).unwrap();
     list["hosts"].as_array().unwrap().clone()
 }
 
 #[tokio::test]
-async fn what_was_registered_just_now_can_be_taken_back_anywhere() {
+async fn deregister_works_on_any_node_right_after_register() {
     let cluster = Cluster::start(3).await;
     for kind in ["", "&ephemeral=false"] {
         for port in 0..30 {
-            assert_eq!(said(&cluster, 0, "POST", port, kind).await, "ok");
-            wait_until("a request that reaches all nodes", READY, async || {
-                let begun = Instant::now();
-                assert_eq!(said(&cluster, 1, "DELETE", port, kind).await, "ok");
-                (begun.elapsed() < LEFT_OUT).then_some(())
+            assert_eq!(instance_request(&cluster, 0, "POST", port, kind).await, "ok");
+            wait_until("a request that reaches all nodes", READY_TIMEOUT, async || {
+                let started = Instant::now();
+                assert_eq!(instance_request(&cluster, 1, "DELETE", port, kind).await, "ok");
+                (started.elapsed() < PEER_QUERY_TIMEOUT).then_some(())
             })
             .await;
         }
         for node in 0..3 {
-            wait_until("an empty list", SOON, async || {
+            wait_until("an empty list", NOTIFY_TIMEOUT, async || {
                 hosts(&cluster, node).await.is_empty().then_some(())
             })
             .await;
@@ -54,27 +54,30 @@ async fn what_was_registered_just_now_can_be_taken_back_anywhere() {
 }
 
 #[tokio::test]
-async fn operators_shorten_how_long_an_instance_may_be_silent() {
+async fn metadata_update_shortens_heartbeat_timeout() {
     let cluster = Cluster::start(3).await;
-    let begun = Instant::now();
-    assert_eq!(said(&cluster, 0, "POST", 80, "").await, "ok");
-    assert_eq!(said(&cluster, 0, "POST", 81, "").await, "ok");
-    wait_until("both", SOON, async || (hosts(&cluster, 1).await.len() == 2).then_some(())).await;
+    let started = Instant::now();
+    assert_eq!(instance_request(&cluster, 0, "POST", 80, "").await, "ok");
+    assert_eq!(instance_request(&cluster, 0, "POST", 81, "").await, "ok");
+    wait_until("both", NOTIFY_TIMEOUT, async || {
+        (hosts(&cluster, 1).await.len() == 2).then_some(())
+    })
+    .await;
     let times = "&metadata=preserved.heart.beat.interval=1000,preserved.heart.beat.timeout=2000,\
                  preserved.ip.delete.timeout=4000";
-    assert_eq!(said(&cluster, 2, "PUT", 80, times).await, "ok");
+    assert_eq!(instance_request(&cluster, 2, "PUT", 80, times).await, "ok");
     // With the default timeouts, this would take 30 s.
-    wait_until("one instance", 3 * SOON, async || {
+    wait_until("one instance", 3 * NOTIFY_TIMEOUT, async || {
         (hosts(&cluster, 1).await.len() == 1).then_some(())
     })
     .await;
-    assert!(begun.elapsed() > Duration::from_secs(4), "the instance expired too early");
+    assert!(started.elapsed() > Duration::from_secs(4), "the instance expired too early");
     assert_eq!(hosts(&cluster, 1).await[0]["port"], json!(81));
 }
 
 /// Deregistered instances are retained for a minute, and must not keep the service listed.
 #[tokio::test]
-async fn a_removed_service_is_gone_at_once_everywhere() {
+async fn deleted_service_disappears_from_all_nodes_immediately() {
     let cluster = Cluster::start(3).await;
     let call = async |at: usize, method: &str, path: &str| {
         cluster.client(at).call(method, &format!("/nacos/v1/ns/{path}")).await.unwrap()
@@ -83,41 +86,41 @@ async fn a_removed_service_is_gone_at_once_everywhere() {
         let list = call(at, "GET", "service/list?pageNo=1&pageSize=10").await;
         list.text().contains("\"h\"")
     };
-    let have = async |count: usize| {
+    let wait_for_count = async |count: usize| {
         for at in 0..3 {
-            wait_until("the instances at each node", READY, async || {
+            wait_until("the instances at each node", READY_TIMEOUT, async || {
                 (hosts(&cluster, at).await.len() == count).then_some(())
             })
             .await;
         }
     };
-    wait_until("a deletion that reaches all nodes", 3 * READY, async || {
-        assert_eq!(said(&cluster, 0, "POST", 80, "").await, "ok");
-        have(1).await;
+    wait_until("a deletion that reaches all nodes", 3 * READY_TIMEOUT, async || {
+        assert_eq!(instance_request(&cluster, 0, "POST", 80, "").await, "ok");
+        wait_for_count(1).await;
         for at in 0..3 {
             assert!(listed(at).await, "at {at}");
         }
-        assert_eq!(said(&cluster, 0, "DELETE", 80, "").await, "ok");
-        have(0).await;
-        let begun = Instant::now();
+        assert_eq!(instance_request(&cluster, 0, "DELETE", 80, "").await, "ok");
+        wait_for_count(0).await;
+        let started = Instant::now();
         assert_eq!(call(1, "DELETE", "service?serviceName=h").await.text(), "ok");
-        (begun.elapsed() < LEFT_OUT).then_some(())
+        (started.elapsed() < PEER_QUERY_TIMEOUT).then_some(())
     })
     .await;
     for at in 0..3 {
         assert!(!listed(at).await, "at {at}");
     }
-    assert_eq!(said(&cluster, 2, "POST", 80, "").await, "ok");
+    assert_eq!(instance_request(&cluster, 2, "POST", 80, "").await, "ok");
     assert!(listed(2).await);
 }
 
 /// A new instance at a drained instance's address must not inherit its overrides.
 #[tokio::test]
-async fn what_was_said_of_an_instance_ends_when_it_is_taken_back() {
+async fn instance_override_is_removed_on_deregister() {
     let cluster = Cluster::start(3).await;
     for kind in ["", "&ephemeral=false"] {
         let weight = async |want: f64| {
-            wait_until("the weight at all nodes", READY, async || {
+            wait_until("the weight at all nodes", READY_TIMEOUT, async || {
                 for node in 0..3 {
                     let hosts = hosts(&cluster, node).await;
                     hosts.first().filter(|it| it["weight"] == json!(want))?;
@@ -126,55 +129,61 @@ async fn what_was_said_of_an_instance_ends_when_it_is_taken_back() {
             })
             .await;
         };
-        assert_eq!(said(&cluster, 0, "POST", 80, &format!("&weight=2{kind}")).await, "ok");
+        assert_eq!(
+            instance_request(&cluster, 0, "POST", 80, &format!("&weight=2{kind}")).await,
+            "ok"
+        );
         weight(2.0).await;
-        assert_eq!(said(&cluster, 1, "PUT", 80, "&weight=0").await, "ok");
+        assert_eq!(instance_request(&cluster, 1, "PUT", 80, "&weight=0").await, "ok");
         weight(0.0).await;
-        assert_eq!(said(&cluster, 2, "DELETE", 80, kind).await, "ok");
-        assert_eq!(said(&cluster, 0, "POST", 80, &format!("&weight=3{kind}")).await, "ok");
+        assert_eq!(instance_request(&cluster, 2, "DELETE", 80, kind).await, "ok");
+        assert_eq!(
+            instance_request(&cluster, 0, "POST", 80, &format!("&weight=3{kind}")).await,
+            "ok"
+        );
         weight(3.0).await;
-        assert_eq!(said(&cluster, 0, "DELETE", 80, kind).await, "ok");
+        assert_eq!(instance_request(&cluster, 0, "DELETE", 80, kind).await, "ok");
     }
 }
 
 /// Clients deregister one of several instances by sending a batch without it.
 #[tokio::test]
-async fn what_was_said_of_an_instance_ends_when_its_client_leaves_it_out() {
+async fn instance_override_is_removed_when_batch_omits_instance() {
     let cluster = Cluster::start(1).await;
     let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
-    let mut registers = async |ports: &[u16]| {
+    let mut register = async |ports: &[u16]| {
         let instance = |port: &u16| json!({"ip": "10.0.0.1", "port": port});
         let body = json!({"serviceName": "h", "type": "batchRegisterInstance",
             "instances": ports.iter().map(instance).collect::<Vec<_>>()});
-        assert!(client.ask("BatchInstanceRequest", &body).await.unwrap().is_success());
+        assert!(client.request("BatchInstanceRequest", &body).await.unwrap().is_success());
     };
-    registers(&[80, 81]).await;
+    register(&[80, 81]).await;
     for port in [80, 81] {
-        assert_eq!(said(&cluster, 0, "PUT", port, "&weight=0").await, "ok");
+        assert_eq!(instance_request(&cluster, 0, "PUT", port, "&weight=0").await, "ok");
     }
-    registers(&[81]).await;
-    registers(&[80, 81]).await;
+    register(&[81]).await;
+    register(&[80, 81]).await;
     let hosts = hosts(&cluster, 0).await;
     let weight = |port: u16| &hosts.iter().find(|it| it["port"] == port).unwrap()["weight"];
     assert_eq!([weight(80), weight(81)], [&json!(1.0), &json!(0.0)], "{hosts:?}");
 }
 
 #[tokio::test]
-async fn a_persistent_instance_is_taken_back_by_who_takes_it_for_another() {
+async fn deregister_removes_persistent_instance_despite_ephemeral_flag() {
     let cluster = Cluster::start(3).await;
     let mut client = GrpcClient::set_up(cluster.nodes()[2].grpc()).await.unwrap();
     for port in 0..20 {
-        assert_eq!(said(&cluster, 0, "POST", port, "&ephemeral=false").await, "ok");
+        assert_eq!(instance_request(&cluster, 0, "POST", port, "&ephemeral=false").await, "ok");
         if port % 2 == 0 {
-            assert_eq!(said(&cluster, 1, "DELETE", port, "").await, "ok");
+            assert_eq!(instance_request(&cluster, 1, "DELETE", port, "").await, "ok");
             continue;
         }
         let body = json!({"serviceName": "h", "type": "deregisterInstance",
             "instance": {"ip": "10.0.0.1", "port": port, "ephemeral": true}});
-        assert!(client.ask("InstanceRequest", &body).await.unwrap().is_success());
+        assert!(client.request("InstanceRequest", &body).await.unwrap().is_success());
     }
     for node in 0..3 {
-        wait_until("an empty list", SOON, async || {
+        wait_until("an empty list", NOTIFY_TIMEOUT, async || {
             hosts(&cluster, node).await.is_empty().then_some(())
         })
         .await;
@@ -183,36 +192,36 @@ async fn a_persistent_instance_is_taken_back_by_who_takes_it_for_another() {
 
 /// Scripts deregister a service's instances and then delete the service.
 #[tokio::test]
-async fn a_service_is_known_after_its_last_instance() {
+async fn service_exists_after_last_instance_deregisters() {
     let cluster = Cluster::start(1).await;
     for kind in ["", "&ephemeral=false"] {
         for (method, port) in [("POST", 80), ("DELETE", 80)] {
-            assert_eq!(said(&cluster, 0, method, port, kind).await, "ok");
+            assert_eq!(instance_request(&cluster, 0, method, port, kind).await, "ok");
         }
         let service = "/nacos/v1/ns/service?serviceName=h";
         for (method, status) in [("GET", 200), ("DELETE", 200), ("DELETE", 400)] {
-            let answer = cluster.client(0).call(method, service).await.unwrap();
-            assert_eq!(answer.status, status, "{method}{kind}: {}", answer.text());
+            let response = cluster.client(0).call(method, service).await.unwrap();
+            assert_eq!(response.status, status, "{method}{kind}: {}", response.text());
         }
     }
     // An empty service is neither ephemeral nor persistent.
     for (method, kind) in
         [("POST", "&ephemeral=false"), ("DELETE", "&ephemeral=false"), ("POST", "")]
     {
-        assert_eq!(said(&cluster, 0, method, 80, kind).await, "ok");
+        assert_eq!(instance_request(&cluster, 0, method, 80, kind).await, "ok");
     }
 }
 
 #[tokio::test]
-async fn a_beat_describes_an_instance_that_has_an_address() {
+async fn heartbeat_registration_requires_ip() {
     let cluster = Cluster::start(1).await;
-    let beat = async |more: &str| {
+    let beat = async |extra: &str| {
         let path =
-            format!("/nacos/v1/ns/instance/beat?serviceName=h&beat=%7B%22port%22:80%7D{more}");
+            format!("/nacos/v1/ns/instance/beat?serviceName=h&beat=%7B%22port%22:80%7D{extra}");
         cluster.client(0).call("PUT", &path).await.unwrap()
     };
-    let refused = beat("").await;
-    assert_eq!((refused.status, refused.text()), (400, "Param 'ip' is required."));
+    let rejected = beat("").await;
+    assert_eq!((rejected.status, rejected.text()), (400, "Param 'ip' is required."));
     assert_eq!(beat("&ip=10.0.0.1").await.status, 200);
     let hosts = hosts(&cluster, 0).await;
     assert_eq!((&hosts[0]["ip"], &hosts[0]["port"]), (&json!("10.0.0.1"), &json!(80)));
@@ -220,15 +229,15 @@ async fn a_beat_describes_an_instance_that_has_an_address() {
 
 /// The instance has a cluster name that HTTP registration would reject.
 #[tokio::test]
-async fn what_was_registered_over_a_connection_is_taken_back_over_http() {
+async fn http_deregisters_instance_registered_over_grpc() {
     let cluster = Cluster::start(3).await;
     let mut client = GrpcClient::set_up(cluster.nodes()[2].grpc()).await.unwrap();
     let body = json!({"serviceName": "h", "type": "batchRegisterInstance",
         "instances": [{"ip": "10.0.0.1", "port": 80, "clusterName": "a_b"}]});
-    assert!(client.ask("BatchInstanceRequest", &body).await.unwrap().is_success());
-    assert_eq!(said(&cluster, 0, "DELETE", 80, "&clusterName=a_b").await, "ok");
+    assert!(client.request("BatchInstanceRequest", &body).await.unwrap().is_success());
+    assert_eq!(instance_request(&cluster, 0, "DELETE", 80, "&clusterName=a_b").await, "ok");
     for node in 0..3 {
-        wait_until("an empty list", SOON, async || {
+        wait_until("an empty list", NOTIFY_TIMEOUT, async || {
             hosts(&cluster, node).await.is_empty().then_some(())
         })
         .await;
@@ -236,25 +245,25 @@ async fn what_was_registered_over_a_connection_is_taken_back_over_http() {
 }
 
 #[tokio::test]
-async fn a_service_that_was_made_takes_its_first_instance() {
+async fn created_service_accepts_ephemeral_instance() {
     let cluster = Cluster::start(1).await;
     let make = "/nacos/v3/admin/ns/service?serviceName=h";
-    let made = cluster.client(0).call("POST", make).await.unwrap();
-    assert_eq!(made.status, 200, "{made:?}");
+    let created = cluster.client(0).call("POST", make).await.unwrap();
+    assert_eq!(created.status, 200, "{created:?}");
     let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     let body = json!({"serviceName": "h", "type": "registerInstance",
         "instance": {"ip": "10.0.0.1", "port": 80}});
-    let told = client.ask("InstanceRequest", &body).await.unwrap();
-    assert!(told.is_success(), "{told:?}");
+    let response = client.request("InstanceRequest", &body).await.unwrap();
+    assert!(response.is_success(), "{response:?}");
     assert_eq!(hosts(&cluster, 0).await[0]["ephemeral"], json!(true));
 }
 
 /// Since Nacos 3.2, an empty cluster name selects all clusters.
 #[tokio::test]
-async fn lists_of_v3_have_all_clusters() {
+async fn v3_list_returns_all_clusters_when_name_is_empty() {
     let cluster = Cluster::start(1).await;
     for (port, name) in [(80, ""), (81, "&clusterName=c1")] {
-        assert_eq!(said(&cluster, 0, "POST", port, name).await, "ok");
+        assert_eq!(instance_request(&cluster, 0, "POST", port, name).await, "ok");
     }
     let ports = async |path: &str| {
         let list = cluster
@@ -273,27 +282,28 @@ async fn lists_of_v3_have_all_clusters() {
 
 /// Dubbo providers send more metadata than Nacos accepts.
 #[tokio::test]
-async fn metadata_may_be_as_long_as_it_is_set() {
+async fn metadata_length_follows_max_metadata_setting() {
     let register = async |cluster: &Cluster, characters: usize| {
         let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
         let body = json!({"serviceName": "h", "type": "registerInstance",
             "instance": {"ip": "10.0.0.1", "port": 80, "metadata": {"k": "x".repeat(characters - 1)}}});
-        let over_grpc = client.ask("InstanceRequest", &body).await.unwrap().is_success();
-        let more = format!("&metadata=k%3D{}", "x".repeat(characters - 1));
-        (over_grpc, said(cluster, 0, "POST", 81, &more).await == "ok")
+        let over_grpc = client.request("InstanceRequest", &body).await.unwrap().is_success();
+        let extra = format!("&metadata=k%3D{}", "x".repeat(characters - 1));
+        (over_grpc, instance_request(cluster, 0, "POST", 81, &extra).await == "ok")
     };
     let cluster = Cluster::start(1).await;
     assert_eq!(register(&cluster, 1024).await, (true, true));
     assert_eq!(register(&cluster, 16 * 1024).await, (true, false));
     assert_eq!(register(&cluster, 16 * 1024 + 1).await, (false, false));
     drop(cluster);
-    let cluster = Cluster::alone(&Options::default().with("--max-metadata", "2000")).await;
+    let cluster =
+        Cluster::start_standalone(&Options::default().with("--max-metadata", "2000")).await;
     assert_eq!(register(&cluster, 2000).await, (true, true));
     assert_eq!(register(&cluster, 2001).await, (false, false));
 }
 
 #[tokio::test]
-async fn what_is_not_said_of_an_instance_stays() {
+async fn partial_update_keeps_unspecified_fields() {
     let cluster = Cluster::start(1).await;
     let own = "&weight=5&enabled=false";
     for (port, method, path) in [
@@ -301,12 +311,12 @@ async fn what_is_not_said_of_an_instance_stays() {
         (81, "PATCH", "/nacos/v2/ns/instance"),
         (82, "PUT", "/nacos/v3/admin/ns/instance/metadata/batch"),
     ] {
-        assert_eq!(said(&cluster, 0, "POST", port, own).await, "ok");
+        assert_eq!(instance_request(&cluster, 0, "POST", port, own).await, "ok");
         let path = format!(
             "{path}?serviceName=DEFAULT_GROUP%40%40h&ip=10.0.0.1&port={port}&metadata=%7B%22a%22%3A%221%22%7D"
         );
-        let told = cluster.client(0).call(method, &path).await.unwrap();
-        assert_eq!(told.status, 200, "{told:?}");
+        let response = cluster.client(0).call(method, &path).await.unwrap();
+        assert_eq!(response.status, 200, "{response:?}");
         let list = "/nacos/v3/admin/ns/instance/list?serviceName=h";
         let list = cluster.client(0).get_path(list).await.unwrap();
         let list: Value = serde_json::from_str(list.text()).unwrap();

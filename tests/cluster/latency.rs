@@ -14,14 +14,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::harness::{
-    Client, Cluster, Key, Options, Probe, READY, Read, Role, cluster, cluster_status,
-    free_addresses, wait_until,
+    Client, Cluster, Key, ListenEntry, Options, READY_TIMEOUT, ReadConsistency, Role,
+    cluster_command, cluster_status, free_addresses, wait_until,
 };
-use crate::poll::{answer, hold};
+use crate::poll::{hold_polls, poll_response};
 use crate::secret::secret_file;
 
 /// Bootstrap and elections take many round trips, and split votes are common.
-const ELECTED: Duration = Duration::from_secs(60);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Reads that one direction of a connection holds back at most.
 const MAX_DELAYED_READS: usize = 1024;
 
@@ -98,18 +98,18 @@ impl DelayedCluster {
     async fn start(round_trip_ms: u64, options: Options) -> Self {
         let secret = tempfile::tempdir().unwrap();
         let options = options.with("--cluster-secret-file", secret_file(&secret, "shared"));
-        let mut all = Cluster::prepare(3, &options).await;
+        let mut cluster = Cluster::prepare(3, &options).await;
         let delay = Delay(Arc::new(AtomicU64::new(round_trip_ms)));
         let addresses: Vec<_> = free_addresses(3).iter().map(ToString::to_string).collect();
         let mut proxies = JoinSet::new();
         for (at, address) in addresses.iter().enumerate() {
             let listener = TcpListener::bind(address).await.unwrap();
-            proxies.spawn(proxy(listener, all.nodes()[at].peer_address(), delay.clone()));
-            all.node(at).set_flag("--advertise", address);
-            all.node(at).set_flag("--peers", &addresses.join(","));
+            proxies.spawn(proxy(listener, cluster.nodes()[at].peer_address(), delay.clone()));
+            cluster.node(at).set_flag("--advertise", address);
+            cluster.node(at).set_flag("--peers", &addresses.join(","));
         }
-        all.start_all();
-        let started = Self { all, addresses, delay, _proxies: proxies, _secret: secret };
+        cluster.start_all();
+        let started = Self { all: cluster, addresses, delay, _proxies: proxies, _secret: secret };
         started.leader().await;
         started
     }
@@ -121,7 +121,7 @@ impl DelayedCluster {
 
     /// Waits until all running nodes are ready and follow one of them, and returns that node.
     async fn leader(&self) -> usize {
-        wait_until("a leader of all running nodes", ELECTED, async || {
+        wait_until("a leader of all running nodes", ELECTION_TIMEOUT, async || {
             let (mut leader, mut followed) = (None, Vec::new());
             for (at, client) in self.running() {
                 let state = client.state().await.ok()?;
@@ -140,11 +140,11 @@ impl DelayedCluster {
         for (at, writer) in clients.iter().enumerate() {
             let reader = clients[(at + 1) % clients.len()];
             let key = Key::new(format!("{name}-{at}"));
-            let mut polls = hold(reader, &[Probe::absent(&key)]).await;
+            let mut polls = hold_polls(reader, &[ListenEntry::absent(&key)]).await;
             writer.publish(&key, "content").await.acknowledged();
-            let read = reader.get(&key, Read::Linearizable).await.unwrap();
+            let read = reader.get(&key, ReadConsistency::Linearizable).await.unwrap();
             assert_eq!((read.status, read.text()), (200, "content"));
-            assert_eq!(answer(polls.remove(0)).await, key.changed());
+            assert_eq!(poll_response(polls.remove(0)).await, key.change_line());
         }
     }
 
@@ -159,7 +159,7 @@ impl DelayedCluster {
     }
 }
 
-async fn problems(client: &Client) -> String {
+async fn alarms(client: &Client) -> String {
     let status = cluster_status(client).await;
     status["asked"]["problems"].to_string()
 }
@@ -183,19 +183,19 @@ async fn cluster_serves_at_600_ms_with_documented_settings() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_and_metrics_report_round_trip_to_each_peer() {
-    let delayed = DelayedCluster::start(0, Options::default().steady()).await;
+    let delayed = DelayedCluster::start(0, Options::default().stable_leader()).await;
     delayed.delay.set(160);
     let leader = delayed.leader().await;
     let client = delayed.all.client(leader);
     // The upper bound excludes a measurement that includes connection setup.
     let expected = 160.0..320.0;
-    let status = wait_until("the round trip to both peers", READY, async || {
+    let status = wait_until("the round trip to both peers", READY_TIMEOUT, async || {
         let status = cluster_status(client).await;
         let times = status["members"].as_array()?.iter().map(|it| it["roundTripMs"].as_f64());
         (times.flatten().filter(|ms| expected.contains(ms)).count() == 2).then_some(status)
     })
     .await;
-    let table = cluster(client, &["status"]).await.done();
+    let table = cluster_command(client, &["status"]).await.expect_success();
     assert!(table.lines().any(|line| line.starts_with("id ") && line.contains(" rtt ")), "{table}");
     assert_eq!(table.lines().filter(|line| line.contains(" ms ")).count(), 2, "{table}");
     for member in status["members"].as_array().unwrap() {
@@ -215,8 +215,8 @@ async fn alarm_names_latency_while_round_trip_exceeds_timeouts() {
     let delayed = DelayedCluster::start(0, Options::default()).await;
     delayed.delay.set(600);
     for (_, client) in delayed.running() {
-        let alarm = wait_until("only the latency alarm", READY, async || {
-            let alarm = problems(client).await;
+        let alarm = wait_until("only the latency alarm", READY_TIMEOUT, async || {
+            let alarm = alarms(client).await;
             (alarm.contains("network latency") && !alarm.contains("disks")).then_some(alarm)
         })
         .await;
@@ -224,8 +224,10 @@ async fn alarm_names_latency_while_round_trip_exceeds_timeouts() {
     }
     delayed.delay.set(0);
     for (_, client) in delayed.running() {
-        wait_until("no alarm", READY, async || (problems(client).await == "[]").then_some(()))
-            .await;
+        wait_until("no alarm", READY_TIMEOUT, async || {
+            (alarms(client).await == "[]").then_some(())
+        })
+        .await;
     }
     delayed.leader().await;
     delayed.assert_serves("recovered").await;

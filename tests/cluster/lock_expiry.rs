@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::harness::{Client, Cluster, READY, cluster, signal, timed, wait_until};
+use crate::harness::{Client, Cluster, READY_TIMEOUT, cluster_command, signal, timed, wait_until};
 
 const TTL: Duration = Duration::from_secs(8);
 /// Longer than `TTL`, so that a clock that counts the outage expires the lock at once.
@@ -31,7 +31,7 @@ async fn try_acquire(client: &Client, name: &str, owner: &str) -> bool {
 /// Acquires a lock. Each attempt uses a new name, because a failed attempt may still commit.
 async fn acquire(client: &Client) -> Lock {
     let started = Instant::now();
-    wait_until("a lock", READY, async || {
+    wait_until("a lock", READY_TIMEOUT, async || {
         let name = format!("job-{}", started.elapsed().as_micros());
         let requested = Instant::now();
         let is_granted = try_acquire(client, &name, "first").await;
@@ -43,38 +43,38 @@ async fn acquire(client: &Client) -> Lock {
 /// Competes for the lock, and checks that it is granted after its TTL and soon after.
 async fn assert_expires_on_time(client: &Client, lock: &Lock) {
     let due = (lock.granted + TTL).max(Instant::now());
-    let second = wait_until("the lock for a second owner", READY, async || {
+    let second = wait_until("the lock for a second owner", READY_TIMEOUT, async || {
         try_acquire(client, &lock.name, "second").await.then_some(())
     });
-    let ((), _, late) = timed(second).await;
+    let ((), _, scheduling_delay) = timed(second).await;
     let held = lock.requested.elapsed();
     assert!(held + ROUNDING >= TTL, "granted to a second owner after {held:?}");
-    assert!(due.elapsed() < EXPIRY_SLACK + late, "expired {:?} late", due.elapsed());
+    assert!(due.elapsed() < EXPIRY_SLACK + scheduling_delay, "expired {:?} late", due.elapsed());
 }
 
 /// Pauses node 2, restarts the other two after an outage, acquires a lock and resumes node 2.
 async fn acquire_while_one_node_is_paused() -> (Cluster, Lock) {
-    let mut all = Cluster::start(3).await;
-    all.own_level().await;
-    all.agree().await;
-    signal("STOP", all.nodes());
-    all.node(0).kill();
-    all.node(1).kill();
+    let mut cluster = Cluster::start(3).await;
+    cluster.wait_for_feature_level().await;
+    cluster.wait_converged().await;
+    signal("STOP", cluster.nodes());
+    cluster.node(0).kill();
+    cluster.node(1).kill();
     sleep(OUTAGE).await;
-    all.start_all();
-    all.nodes()[0].ready().await;
-    let lock = acquire(all.client(0)).await;
-    all.nodes()[2].signal("CONT");
-    (all, lock)
+    cluster.start_all();
+    cluster.nodes()[0].wait_ready().await;
+    let lock = acquire(cluster.client(0)).await;
+    cluster.nodes()[2].signal("CONT");
+    (cluster, lock)
 }
 
-async fn transfer_leadership(all: &Cluster, to: usize) {
-    let id = all.client(to).state().await.unwrap().node_id;
-    wait_until("the leadership transfer", READY, async || {
-        let leader = all.leader().await;
+async fn transfer_leadership(cluster: &Cluster, to: usize) {
+    let id = cluster.client(to).state().await.unwrap().node_id;
+    wait_until("the leadership transfer", READY_TIMEOUT, async || {
+        let leader = cluster.leader().await;
         if leader != to {
             // A failed transfer is retried.
-            drop(cluster(all.client(leader), &["transfer-leader", &id]).await);
+            drop(cluster_command(cluster.client(leader), &["transfer-leader", &id]).await);
         }
         (leader == to).then_some(())
     })
@@ -83,29 +83,29 @@ async fn transfer_leadership(all: &Cluster, to: usize) {
 
 #[tokio::test]
 async fn lock_lasts_its_ttl_when_paused_node_returns_after_majority_restart() {
-    let (all, lock) = acquire_while_one_node_is_paused().await;
-    assert_expires_on_time(all.client(0), &lock).await;
+    let (cluster, lock) = acquire_while_one_node_is_paused().await;
+    assert_expires_on_time(cluster.client(0), &lock).await;
 }
 
 #[tokio::test]
 async fn lock_lasts_its_ttl_when_paused_node_becomes_leader() {
-    let (all, lock) = acquire_while_one_node_is_paused().await;
-    transfer_leadership(&all, 2).await;
-    assert_expires_on_time(all.client(2), &lock).await;
+    let (cluster, lock) = acquire_while_one_node_is_paused().await;
+    transfer_leadership(&cluster, 2).await;
+    assert_expires_on_time(cluster.client(2), &lock).await;
 }
 
 /// No log entry records idle time, so the restarted nodes must learn it from the third node.
 #[tokio::test]
 async fn lock_expires_on_time_when_majority_of_idle_cluster_restarts() {
-    let mut all = Cluster::start(3).await;
-    all.own_level().await;
-    let lock = acquire(all.client(0)).await;
-    all.agree().await;
+    let mut cluster = Cluster::start(3).await;
+    cluster.wait_for_feature_level().await;
+    let lock = acquire(cluster.client(0)).await;
+    cluster.wait_converged().await;
     sleep(TTL - Duration::from_secs(2)).await;
-    all.node(0).kill();
-    all.node(1).kill();
-    all.start_all();
-    all.ready().await;
-    transfer_leadership(&all, 0).await;
-    assert_expires_on_time(all.client(0), &lock).await;
+    cluster.node(0).kill();
+    cluster.node(1).kill();
+    cluster.start_all();
+    cluster.wait_ready().await;
+    transfer_leadership(&cluster, 0).await;
+    assert_expires_on_time(cluster.client(0), &lock).await;
 }

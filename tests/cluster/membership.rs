@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use crate::disk::SmallDisk;
 use crate::harness::{
-    Cluster, Key, Options, READY, Writers, cluster, cluster_status, quorate, wait_until,
+    Cluster, Key, Options, READY_TIMEOUT, Writers, cluster_command, cluster_status, quorate,
+    wait_until,
 };
 
-async fn until_voters(all: &Cluster, at: usize, count: usize) {
-    wait_until(&format!("{count} voters"), READY, async || {
-        let status = cluster_status(all.client(at)).await;
+async fn wait_for_voters(cluster: &Cluster, at: usize, count: usize) {
+    wait_until(&format!("{count} voters"), READY_TIMEOUT, async || {
+        let status = cluster_status(cluster.client(at)).await;
         let members = status["members"].as_array()?;
         let voters = members.iter().filter(|it| it["isVoter"] == true).count();
         (voters == count && members.len() == count).then_some(())
@@ -19,231 +20,252 @@ async fn until_voters(all: &Cluster, at: usize, count: usize) {
 }
 
 #[tokio::test]
-async fn from_one_to_three_to_five_to_three_under_load() {
-    let options = Options::small_log().patient();
-    let mut all = Cluster::alone(&options).await;
-    let writers = Writers::start(&all.clients(), 4);
-    writers.progress(200, READY).await;
+async fn cluster_grows_and_shrinks_under_load() {
+    let options = Options::small_log().long_write_deadline();
+    let mut cluster = Cluster::start_standalone(&options).await;
+    let writers = Writers::start(&cluster.clients(), 4);
+    writers.progress(200, READY_TIMEOUT).await;
     for count in [2, 3, 4, 5] {
-        let at = all.grow(&options);
-        all.node(at).start();
-        until_voters(&all, 0, count).await;
-        writers.progress(100, READY).await;
+        let at = cluster.add_node(&options);
+        cluster.node(at).start();
+        wait_for_voters(&cluster, 0, count).await;
+        writers.progress(100, READY_TIMEOUT).await;
     }
     // Remove the leader, among others, but not the node that receives the writes.
-    let going = [2, 4];
-    let leader = all.nodes()[4].peer();
-    cluster(all.client(0), &["transfer-leader", &leader]).await.done();
-    for at in going {
-        let peer = all.nodes()[at].peer();
-        let done = cluster(all.client(0), &["remove", &peer]).await.done();
-        assert!(done.contains("removed"), "{done}");
-        writers.progress(100, READY).await;
+    let leaving = [2, 4];
+    let leader = cluster.nodes()[4].peer();
+    cluster_command(cluster.client(0), &["transfer-leader", &leader]).await.expect_success();
+    for at in leaving {
+        let peer = cluster.nodes()[at].peer();
+        let output = cluster_command(cluster.client(0), &["remove", &peer]).await.expect_success();
+        assert!(output.contains("removed"), "{output}");
+        writers.progress(100, READY_TIMEOUT).await;
     }
-    until_voters(&all, 0, 3).await;
+    wait_for_voters(&cluster, 0, 3).await;
     let history = writers.stop().await;
-    assert_eq!((history.refused, history.unknown), (0, 0), "writes failed");
+    assert_eq!((history.rejected, history.unknown), (0, 0), "writes failed");
     // A removed node exits and logs the reason.
-    for at in going {
-        assert!(!all.node(at).exit(READY).await.success());
-        assert!(all.nodes()[at].log().contains("was removed from this cluster"));
+    for at in leaving {
+        assert!(!cluster.node(at).wait_exit(READY_TIMEOUT).await.success());
+        assert!(cluster.nodes()[at].log().contains("was removed from this cluster"));
     }
-    all.agree().await;
-    for at in (0..5).filter(|at| !going.contains(at)) {
-        history.check(all.client(at)).await;
+    cluster.wait_converged().await;
+    for at in (0..5).filter(|at| !leaving.contains(at)) {
+        history.check(cluster.client(at)).await;
     }
 }
 
 #[tokio::test]
-async fn a_node_that_knows_nothing_yet_denies_nothing() {
-    let mut all = Cluster::alone(&Options::default()).await;
+async fn node_returns_503_before_joining() {
+    let mut cluster = Cluster::start_standalone(&Options::default()).await;
     let key = Key::new("a");
-    assert!(all.client(0).publish(&key, "1").await.is_acknowledged());
-    let at = all.grow(&Options::default());
+    assert!(cluster.client(0).publish(&key, "1").await.is_acknowledged());
+    let at = cluster.add_node(&Options::default());
     // Pause the only member, so that the new node cannot join.
-    all.nodes()[0].signal("STOP");
-    all.node(at).start();
-    all.nodes()[at].answering().await;
+    cluster.nodes()[0].signal("STOP");
+    cluster.node(at).start();
+    cluster.nodes()[at].wait_responding().await;
     for path in [
         "/nacos/v1/cs/configs?dataId=a&group=DEFAULT_GROUP",
         "/nacos/v1/ns/instance/list?serviceName=a",
         "/quorate/v1/configs",
     ] {
-        let answer = all.client(at).call("GET", path).await.unwrap();
-        assert_eq!(answer.status, 503, "{path}: {}", answer.text());
+        let response = cluster.client(at).call("GET", path).await.unwrap();
+        assert_eq!(response.status, 503, "{path}: {}", response.text());
     }
-    all.nodes()[0].signal("CONT");
-    all.nodes()[at].ready().await;
-    assert_eq!(all.client(at).read(&key).await.as_deref(), Some("1"));
+    cluster.nodes()[0].signal("CONT");
+    cluster.nodes()[at].wait_ready().await;
+    assert_eq!(cluster.client(at).read(&key).await.as_deref(), Some("1"));
 }
 
 #[tokio::test]
-async fn an_operator_adds_shows_checks_and_removes() {
-    let mut all = Cluster::start(3).await;
-    let asked = all.followers().await[0];
+async fn cli_adds_checks_and_removes_learner() {
+    let mut cluster = Cluster::start(3).await;
+    let queried = cluster.followers().await[0];
     // A node that knows no reachable peer.
-    let at = all.grow(&Options::default());
-    all.node(at).set_flag("--peers", "127.0.0.1:1");
-    all.node(at).start();
-    all.nodes()[at].answering().await;
-    let peer = all.nodes()[at].peer();
-    let done = cluster(all.client(asked), &["add", &peer, "--learner"]).await.done();
-    assert!(done.contains("as a learner"), "{done}");
-    let shown = cluster(all.client(asked), &["status"]).await.done();
+    let at = cluster.add_node(&Options::default());
+    cluster.node(at).set_flag("--peers", "127.0.0.1:1");
+    cluster.node(at).start();
+    cluster.nodes()[at].wait_responding().await;
+    let peer = cluster.nodes()[at].peer();
+    let output = cluster_command(cluster.client(queried), &["add", &peer, "--learner"])
+        .await
+        .expect_success();
+    assert!(output.contains("as a learner"), "{output}");
+    let shown = cluster_command(cluster.client(queried), &["status"]).await.expect_success();
     assert!(shown.contains("added as a learner; not promoted automatically"), "{shown}");
-    wait_until("healthy", READY, async || {
-        let checked = cluster(all.client(asked), &["check"]).await;
-        (checked.success && checked.out.contains("healthy: all members")).then_some(())
+    wait_until("healthy", READY_TIMEOUT, async || {
+        let checked = cluster_command(cluster.client(queried), &["check"]).await;
+        (checked.success && checked.stdout.contains("healthy: all members")).then_some(())
     })
     .await;
-    let again = cluster(all.client(asked), &["add", &peer, "--learner"]).await.done();
+    let again = cluster_command(cluster.client(queried), &["add", &peer, "--learner"])
+        .await
+        .expect_success();
     assert!(again.contains("is already a member"), "{again}");
-    let done = cluster(all.client(asked), &["remove", &peer]).await.done();
-    assert!(done.contains("removed"), "{done}");
-    let twice = cluster(all.client(asked), &["remove", &peer]).await.refused();
+    let output =
+        cluster_command(cluster.client(queried), &["remove", &peer]).await.expect_success();
+    assert!(output.contains("removed"), "{output}");
+    let twice = cluster_command(cluster.client(queried), &["remove", &peer]).await.expect_failure();
     assert!(twice.contains("is not a cluster member"), "{twice}");
-    let twice = cluster(all.client(asked), &["remove", "--if-present", &peer]).await.done();
+    let twice = cluster_command(cluster.client(queried), &["remove", "--if-present", &peer])
+        .await
+        .expect_success();
     assert!(twice.contains("nothing"), "{twice}");
-    let nobody = cluster(all.client(asked), &["add", "127.0.0.1:1"]).await.refused();
-    assert!(nobody.contains("cannot reach a node at 127.0.0.1:1"), "{nobody}");
+    let unreachable =
+        cluster_command(cluster.client(queried), &["add", "127.0.0.1:1"]).await.expect_failure();
+    assert!(unreachable.contains("cannot reach a node at 127.0.0.1:1"), "{unreachable}");
 }
 
 #[tokio::test]
-async fn an_operator_replaces_a_voter_unless_it_is_the_only_one() {
-    let options = Options::default().patient();
-    let mut all = Cluster::alone(&options).await;
+async fn cli_replaces_voter_unless_it_is_the_only_one() {
+    let options = Options::default().long_write_deadline();
+    let mut cluster = Cluster::start_standalone(&options).await;
     for _ in 0..2 {
-        let at = all.grow(&options);
-        all.node(at).set_flag("--peers", "127.0.0.1:1");
-        all.node(at).start();
-        all.nodes()[at].answering().await;
+        let at = cluster.add_node(&options);
+        cluster.node(at).set_flag("--peers", "127.0.0.1:1");
+        cluster.node(at).start();
+        cluster.nodes()[at].wait_responding().await;
     }
-    let [first, learner, second] = [0, 1, 2].map(|at| all.nodes()[at].peer());
-    cluster(all.client(0), &["add", &learner, "--learner"]).await.done();
-    all.nodes()[1].ready().await;
-    let refused = cluster(all.client(0), &["replace", &first, &learner]).await.refused();
-    assert!(refused.contains("is the only voter and cannot be replaced"), "{refused}");
-    cluster(all.client(0), &["add", &second]).await.done();
-    let done = cluster(all.client(0), &["replace", &second, &learner]).await.done();
-    assert!(done.contains("replaced"), "{done}");
-    until_voters(&all, 1, 2).await;
+    let [first, learner, second] = [0, 1, 2].map(|at| cluster.nodes()[at].peer());
+    cluster_command(cluster.client(0), &["add", &learner, "--learner"]).await.expect_success();
+    cluster.nodes()[1].wait_ready().await;
+    let error =
+        cluster_command(cluster.client(0), &["replace", &first, &learner]).await.expect_failure();
+    assert!(error.contains("is the only voter and cannot be replaced"), "{error}");
+    cluster_command(cluster.client(0), &["add", &second]).await.expect_success();
+    let output =
+        cluster_command(cluster.client(0), &["replace", &second, &learner]).await.expect_success();
+    assert!(output.contains("replaced"), "{output}");
+    wait_for_voters(&cluster, 1, 2).await;
 }
 
 #[tokio::test]
-async fn an_operator_hands_leadership_over_and_takes_snapshots() {
-    let all = Cluster::start_with(3, &Options::default().steady()).await;
-    let leader = all.leader().await;
+async fn cli_transfers_leadership_and_takes_snapshot() {
+    let cluster = Cluster::start_with(3, &Options::default().stable_leader()).await;
+    let leader = cluster.leader().await;
     let next = (leader + 1) % 3;
-    let peer = all.nodes()[next].peer();
-    let done = cluster(all.client((leader + 2) % 3), &["transfer-leader", &peer]).await.done();
-    assert!(done.contains("is now the leader"), "{done}");
-    assert_eq!(all.leader().await, next);
-    let idle = cluster(all.client(leader), &["transfer-leader", "--from-self"]).await.done();
+    let peer = cluster.nodes()[next].peer();
+    let output = cluster_command(cluster.client((leader + 2) % 3), &["transfer-leader", &peer])
+        .await
+        .expect_success();
+    assert!(output.contains("is now the leader"), "{output}");
+    assert_eq!(cluster.leader().await, next);
+    let idle = cluster_command(cluster.client(leader), &["transfer-leader", "--from-self"])
+        .await
+        .expect_success();
     assert!(idle.contains("nothing"), "{idle}");
-    cluster(all.client(next), &["transfer-leader", "--from-self"]).await.done();
-    assert_ne!(all.leader().await, next);
-    let done = cluster(all.client(0), &["snapshot"]).await.done();
-    assert!(done.starts_with("snapshot at index "), "{done}");
-    let state = all.client(0).state().await.unwrap();
-    assert!(done.contains(&state.snapshot_index.unwrap().to_string()), "{done} {state:?}");
+    cluster_command(cluster.client(next), &["transfer-leader", "--from-self"])
+        .await
+        .expect_success();
+    assert_ne!(cluster.leader().await, next);
+    let output = cluster_command(cluster.client(0), &["snapshot"]).await.expect_success();
+    assert!(output.starts_with("snapshot at index "), "{output}");
+    let state = cluster.client(0).state().await.unwrap();
+    assert!(output.contains(&state.snapshot_index.unwrap().to_string()), "{output} {state:?}");
 }
 
 #[tokio::test]
-async fn removing_a_member_whose_loss_would_break_the_quorum_is_refused() {
-    let mut all = Cluster::start(3).await;
-    let leader = all.leader().await;
+async fn remove_is_rejected_when_it_would_break_quorum() {
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
     let (dead, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    all.node(dead).kill();
-    let peer = all.nodes()[other].peer();
-    wait_until("the removal to be rejected", READY, async || {
-        let refused = cluster(all.client(leader), &["remove", &peer]).await;
-        refused.err.contains("would lose quorum: only 1 of").then_some(())
+    cluster.node(dead).kill();
+    let peer = cluster.nodes()[other].peer();
+    wait_until("the removal to be rejected", READY_TIMEOUT, async || {
+        let error = cluster_command(cluster.client(leader), &["remove", &peer]).await;
+        error.stderr.contains("would lose quorum: only 1 of").then_some(())
     })
     .await;
-    let peer = all.nodes()[dead].peer();
-    cluster(all.client(other), &["remove", &peer]).await.done();
-    let peer = all.nodes()[other].peer();
-    cluster(all.client(leader), &["remove", &peer]).await.done();
-    let last = all.nodes()[leader].peer();
-    let refused = cluster(all.client(leader), &["remove", &last]).await.refused();
-    assert!(refused.contains("the last voter cannot be removed"), "{refused}");
-    all.client(leader).publish(&Key::new("alone"), "now").await.acknowledged();
+    let peer = cluster.nodes()[dead].peer();
+    cluster_command(cluster.client(other), &["remove", &peer]).await.expect_success();
+    let peer = cluster.nodes()[other].peer();
+    cluster_command(cluster.client(leader), &["remove", &peer]).await.expect_success();
+    let last = cluster.nodes()[leader].peer();
+    let error = cluster_command(cluster.client(leader), &["remove", &last]).await.expect_failure();
+    assert!(error.contains("the last voter cannot be removed"), "{error}");
+    cluster.client(leader).publish(&Key::new("alone"), "now").await.acknowledged();
 }
 
 #[tokio::test]
-async fn a_node_of_another_cluster_is_refused() {
-    let all = Cluster::start(3).await;
-    let mut other = all.beside(&Options::default());
+async fn add_rejects_node_from_other_cluster() {
+    let cluster = Cluster::start(3).await;
+    let mut other = cluster.prepare_second(&Options::default());
     other.start_all();
-    other.ready().await;
+    other.wait_ready().await;
     let peer = other.nodes()[0].peer();
-    let refused = cluster(all.client(0), &["add", &peer]).await.refused();
-    assert!(refused.contains("belongs to another cluster"), "{refused}");
-    assert!(refused.contains("move its data directory aside"), "{refused}");
+    let error = cluster_command(cluster.client(0), &["add", &peer]).await.expect_failure();
+    assert!(error.contains("belongs to another cluster"), "{error}");
+    assert!(error.contains("move its data directory aside"), "{error}");
 }
 
 #[tokio::test]
-async fn concurrent_changes_are_made_one_after_the_other() {
-    let mut all = Cluster::start(3).await;
-    let new: Vec<usize> = (0..2).map(|_| all.grow(&Options::default())).collect();
+async fn concurrent_membership_changes_are_serialized() {
+    let mut cluster = Cluster::start(3).await;
+    let new: Vec<usize> = (0..2).map(|_| cluster.add_node(&Options::default())).collect();
     for at in &new {
-        all.node(*at).set_flag("--peers", "127.0.0.1:1");
-        all.node(*at).start();
-        all.nodes()[*at].answering().await;
+        cluster.node(*at).set_flag("--peers", "127.0.0.1:1");
+        cluster.node(*at).start();
+        cluster.nodes()[*at].wait_responding().await;
     }
-    let peers: Vec<_> = new.iter().map(|at| all.nodes()[*at].peer()).collect();
-    let words = [["add", &peers[0]], ["add", &peers[1]]];
-    let (one, other) =
-        tokio::join!(cluster(all.client(1), &words[0]), cluster(all.client(2), &words[1]),);
-    one.done();
-    other.done();
-    until_voters(&all, 0, 5).await;
-    all.ready().await;
-    all.agree().await;
+    let peers: Vec<_> = new.iter().map(|at| cluster.nodes()[*at].peer()).collect();
+    let args = [["add", &peers[0]], ["add", &peers[1]]];
+    let (one, other) = tokio::join!(
+        cluster_command(cluster.client(1), &args[0]),
+        cluster_command(cluster.client(2), &args[1]),
+    );
+    one.expect_success();
+    other.expect_success();
+    wait_for_voters(&cluster, 0, 5).await;
+    cluster.wait_ready().await;
+    cluster.wait_converged().await;
 }
 
 #[tokio::test]
-async fn administration_is_for_this_machine_and_for_who_has_the_secret() {
-    let all = Cluster::alone(&Options::default()).await;
+async fn backup_is_denied_but_status_is_public_for_remote_client() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let elsewhere = [("X-Real-IP", "10.0.0.9")];
     let backup = "/quorate/v1/backup?name=x&offset=0&length=1";
     // Cluster status is public when access control is not enforced.
     for (path, status) in [("/quorate/v1/cluster", 200), (backup, 403)] {
-        let answer = all.client(0).get_with(path, &elsewhere).await.unwrap();
-        assert_eq!(answer.status, status, "{path}: {answer:?}");
+        let response = cluster.client(0).get_with(path, &elsewhere).await.unwrap();
+        assert_eq!(response.status, status, "{path}: {response:?}");
     }
     let missing = quorate(&["cluster", "--server", "http://127.0.0.1:1", "status"]).await;
-    assert!(missing.refused().contains("127.0.0.1:1"));
+    assert!(missing.expect_failure().contains("127.0.0.1:1"));
 }
 
 #[tokio::test]
-async fn the_references_raft_operations_do_what_they_say() {
-    let all = Cluster::start_with(3, &Options::default().steady()).await;
-    let leader = all.leader().await;
+async fn nacos_raft_operations_take_effect() {
+    let cluster = Cluster::start_with(3, &Options::default().stable_leader()).await;
+    let leader = cluster.leader().await;
     let next = (leader + 1) % 3;
-    let peer = all.nodes()[next].peer();
-    let ask = async |version: &str, command: &str, value: &str| {
+    let peer = cluster.nodes()[next].peer();
+    let raft_op = async |version: &str, command: &str, value: &str| {
         let body = format!("{{\"command\":\"{command}\",\"value\":\"{value}\"}}");
         let path = format!("/nacos/{version}/core/ops/raft");
-        let answer = all.client(leader).post_json(&path, &body).await.unwrap();
-        (answer.status, answer.text().to_owned())
+        let response = cluster.client(leader).post_json(&path, &body).await.unwrap();
+        (response.status, response.text().to_owned())
     };
     let success = (200, "{\"code\":200,\"message\":null,\"data\":null}".to_owned());
-    assert_eq!(ask("v1", "transferLeader", &peer).await, success);
-    assert_eq!(all.leader().await, next);
-    let me = all.nodes()[leader].peer();
-    assert_eq!(ask("v2", "doSnapshot", &me).await, success);
-    let (status, text) = ask("v2", "resetRaftCluster", "x").await;
+    assert_eq!(raft_op("v1", "transferLeader", &peer).await, success);
+    assert_eq!(cluster.leader().await, next);
+    let me = cluster.nodes()[leader].peer();
+    assert_eq!(raft_op("v2", "doSnapshot", &me).await, success);
+    let (status, text) = raft_op("v2", "resetRaftCluster", "x").await;
     assert_eq!(status, 200);
     assert!(text.contains("Not support command : resetRaftCluster"), "{text}");
-    assert_eq!(ask("v2", "removePeer", "10.0.0.1:1").await, success);
-    let (status, text) = ask("v3/admin", "removePeer", &me).await;
+    assert_eq!(raft_op("v2", "removePeer", "10.0.0.1:1").await, success);
+    let (status, text) = raft_op("v3/admin", "removePeer", &me).await;
     assert_eq!(
         (status, text.as_str()),
         (200, "{\"code\":0,\"message\":\"success\",\"data\":null}")
     );
-    until_voters(&all, next, 2).await;
-    tokio::time::timeout(Duration::from_secs(1), all.client(next).state()).await.unwrap().unwrap();
+    wait_for_voters(&cluster, next, 2).await;
+    tokio::time::timeout(Duration::from_secs(1), cluster.client(next).state())
+        .await
+        .unwrap()
+        .unwrap();
 }
 
 /// Returns the ERROR and WARN lines of a log.
@@ -252,40 +274,47 @@ fn alarms(log: &str) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn a_founding_warns_of_nothing_and_the_start_says_where_all_is() {
-    let mut all = Cluster::prepare(3, &Options::small_log()).await;
+async fn bootstrap_logs_addresses_and_no_warnings() {
+    let mut cluster = Cluster::prepare(3, &Options::small_log()).await;
     // Use tmpfs, because a slow host disk would cause a warning.
-    let _disks: Vec<_> = all.nodes().iter().map(|node| SmallDisk::mount(node.data())).collect();
-    for node in all.nodes().iter().filter(|node| node.data().exists()) {
+    let _disks: Vec<_> =
+        cluster.nodes().iter().map(|node| SmallDisk::mount(node.data_dir())).collect();
+    for node in cluster.nodes().iter().filter(|node| node.data_dir().exists()) {
         // A new tmpfs is world-writable, which is worth a warning.
-        std::fs::set_permissions(node.data(), PermissionsExt::from_mode(0o700)).unwrap();
+        std::fs::set_permissions(node.data_dir(), PermissionsExt::from_mode(0o700)).unwrap();
     }
     for at in [1, 0] {
-        all.node(at).start();
-        all.nodes()[at].answering().await;
+        cluster.node(at).start();
+        cluster.nodes()[at].wait_responding().await;
     }
-    let missing = all.nodes()[2].peer();
-    wait_until("the missing peer in the status", READY, async || {
-        let status = cluster_status(all.client(0)).await;
-        let shown = cluster(all.client(0), &["status"]).await.done();
-        let is_told = shown.contains(&format!("waiting for   {missing}\n"));
-        (is_told && status["waitsFor"] == serde_json::json!([missing])).then_some(())
+    let missing = cluster.nodes()[2].peer();
+    wait_until("the missing peer in the status", READY_TIMEOUT, async || {
+        let status = cluster_status(cluster.client(0)).await;
+        let shown = cluster_command(cluster.client(0), &["status"]).await.expect_success();
+        let is_shown = shown.contains(&format!("waiting for   {missing}\n"));
+        (is_shown && status["waitsFor"] == serde_json::json!([missing])).then_some(())
     })
     .await;
     let elsewhere = [("X-Real-IP", "10.0.0.9")];
-    let told = all.client(0).get_with("/quorate/v1/cluster", &elsewhere).await.unwrap();
-    let told: serde_json::Value = serde_json::from_str(told.text()).unwrap();
-    assert_eq!(told["waitsFor"], serde_json::json!([]), "only operators may see problems: {told}");
-    all.node(2).start();
-    all.ready().await;
-    all.agree().await;
-    for node in all.nodes() {
+    let response = cluster.client(0).get_with("/quorate/v1/cluster", &elsewhere).await.unwrap();
+    let response: serde_json::Value = serde_json::from_str(response.text()).unwrap();
+    assert_eq!(
+        response["waitsFor"],
+        serde_json::json!([]),
+        "only operators may see problems: {response}"
+    );
+    cluster.node(2).start();
+    cluster.wait_ready().await;
+    cluster.wait_converged().await;
+    for node in cluster.nodes() {
         let log = node.log();
         assert_eq!(alarms(&log), Vec::<&str>::new());
-        let line =
-            log.lines().find(|line| line.contains(" server listening ")).expect("a line of the start");
+        let line = log
+            .lines()
+            .find(|line| line.contains(" server listening "))
+            .expect("a line of the start");
         for part in
-            [node.data().to_str().unwrap(), &node.peer(), &node.client().address().to_string()]
+            [node.data_dir().to_str().unwrap(), &node.peer(), &node.client().address().to_string()]
         {
             assert!(line.contains(part), "no {part} in {line}");
         }
@@ -293,97 +322,100 @@ async fn a_founding_warns_of_nothing_and_the_start_says_where_all_is() {
 }
 
 #[tokio::test]
-async fn a_status_shows_releases_and_the_node_that_was_asked() {
-    let all = Cluster::start_with(3, &Options::default().steady()).await;
-    let asked = all.followers().await[0];
-    let id = all.client(asked).state().await.unwrap().node_id;
-    let shown = wait_until("all releases", READY, async || {
-        let shown = cluster(all.client(asked), &["status"]).await.done();
+async fn status_shows_versions_and_queried_node() {
+    let cluster = Cluster::start_with(3, &Options::default().stable_leader()).await;
+    let queried = cluster.followers().await[0];
+    let id = cluster.client(queried).state().await.unwrap().node_id;
+    let shown = wait_until("all releases", READY_TIMEOUT, async || {
+        let shown = cluster_command(cluster.client(queried), &["status"]).await.expect_success();
         let release = format!("  {}\n", env!("CARGO_PKG_VERSION"));
         (shown.matches(&release).count() == 3).then_some(shown)
     })
     .await;
-    let line = format!("node          {id} at {}\n", all.nodes()[asked].peer());
+    let line = format!("node          {id} at {}\n", cluster.nodes()[queried].peer());
     assert!(shown.contains(&line), "{shown}");
-    let status = cluster_status(all.client(asked)).await;
+    let status = cluster_status(cluster.client(queried)).await;
     assert_eq!(status["asked"]["nodeId"], id);
     assert_ne!(status["nodeId"], id, "the status must come from the leader");
 }
 
 #[tokio::test]
-async fn a_lost_majority_is_the_last_that_a_leader_says() {
-    let all = Cluster::start(3).await;
-    let leader = all.leader().await;
-    loses_the_majority(all, leader).await;
+async fn leader_logs_quorum_loss_last() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    assert_quorum_loss_is_logged(cluster, leader).await;
 }
 
 /// openraft does not tell a follower that there is no leader.
 #[tokio::test]
-async fn a_lost_majority_is_the_last_that_a_follower_says() {
-    let all = Cluster::start(3).await;
-    let follower = (all.leader().await + 1) % 3;
-    loses_the_majority(all, follower).await;
+async fn follower_logs_quorum_loss_last() {
+    let cluster = Cluster::start(3).await;
+    let follower = (cluster.leader().await + 1) % 3;
+    assert_quorum_loss_is_logged(cluster, follower).await;
 }
 
 #[tokio::test]
-async fn a_first_election_that_takes_seconds_is_no_error() {
-    let all = Cluster::start_with(3, &Options::default().steady()).await;
-    for node in all.nodes() {
+async fn slow_first_election_raises_no_alarm() {
+    let cluster = Cluster::start_with(3, &Options::default().stable_leader()).await;
+    for node in cluster.nodes() {
         assert!(!node.log().contains("has no leader"), "{}", node.log());
     }
 }
 
 /// The term does not change, so no election announces the leader.
 #[tokio::test]
-async fn a_follower_knows_a_silent_leader_again_at_its_first_call() {
-    let mut all = Cluster::start(3).await;
-    let leader = all.leader().await;
+async fn follower_recognizes_resumed_leader_on_first_contact() {
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
     let (follower, key) = ((leader + 1) % 3, Key::new("back"));
-    all.node((leader + 2) % 3).kill();
-    all.nodes()[leader].signal("STOP");
-    let state = async || all.client(follower).state().await.unwrap();
-    let term = wait_until("no leader", READY, async || {
+    cluster.node((leader + 2) % 3).kill();
+    cluster.nodes()[leader].signal("STOP");
+    let state = async || cluster.client(follower).state().await.unwrap();
+    let term = wait_until("no leader", READY_TIMEOUT, async || {
         let state = state().await;
         state.leader.is_none().then_some(state.term)
     })
     .await;
-    all.nodes()[leader].signal("CONT");
-    wait_until("a write that has reached the follower", READY, async || {
-        drop(all.client(leader).publish(&key, "1").await);
-        all.client(follower).read(&key).await
+    cluster.nodes()[leader].signal("CONT");
+    wait_until("a write that has reached the follower", READY_TIMEOUT, async || {
+        drop(cluster.client(leader).publish(&key, "1").await);
+        cluster.client(follower).read(&key).await
     })
     .await;
     let state = state().await;
     assert!(state.leader.is_some() || state.term > term, "{state:?}");
 }
 
-async fn loses_the_majority(mut all: Cluster, survivor: usize) {
+async fn assert_quorum_loss_is_logged(mut cluster: Cluster, survivor: usize) {
     let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
     for at in lost {
-        all.node(at).kill();
+        cluster.node(at).kill();
     }
-    let log = wait_until("the quorum loss alarm", READY, async || {
-        let log = all.nodes()[survivor].log();
+    let log = wait_until("the quorum loss alarm", READY_TIMEOUT, async || {
+        let log = cluster.nodes()[survivor].log();
         log.lines().last()?.contains("quorum lost").then_some(log)
     })
     .await;
     let last = log.lines().last().unwrap();
-    let ready = all.client(survivor).get_path("/nacos/v1/console/health/readiness").await.unwrap();
+    let ready =
+        cluster.client(survivor).get_path("/nacos/v1/console/health/readiness").await.unwrap();
     assert_ne!(ready.status, 200, "{ready:?}");
-    assert!(lost.iter().all(|at| last.contains(&all.nodes()[*at].peer())), "{last}");
-    all.start_all();
-    all.ready().await;
-    wait_until("the alarm to clear", READY, async || {
-        all.nodes()[survivor].log().contains("alarm cleared: quorum lost").then_some(())
+    assert!(lost.iter().all(|at| last.contains(&cluster.nodes()[*at].peer())), "{last}");
+    cluster.start_all();
+    cluster.wait_ready().await;
+    wait_until("the alarm to clear", READY_TIMEOUT, async || {
+        cluster.nodes()[survivor].log().contains("alarm cleared: quorum lost").then_some(())
     })
     .await;
     // Logs use hexadecimal node IDs, as the status does.
-    let decimal = u64::from_str_radix(&all.client(0).state().await.unwrap().node_id, 16).unwrap();
-    for node in all.nodes() {
+    let decimal =
+        u64::from_str_radix(&cluster.client(0).state().await.unwrap().node_id, 16).unwrap();
+    for node in cluster.nodes() {
         assert!(!node.log().contains(&decimal.to_string()), "{}", node.log());
-        wait_until("every alarm to clear", READY, async || {
+        wait_until("every alarm to clear", READY_TIMEOUT, async || {
             let log = node.log();
-            (log.matches(" ERROR ").count() == log.matches(" alarm cleared: ").count()).then_some(())
+            (log.matches(" ERROR ").count() == log.matches(" alarm cleared: ").count())
+                .then_some(())
         })
         .await;
     }

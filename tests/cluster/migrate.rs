@@ -19,55 +19,55 @@ use tokio::process::{Child, Command};
 use tokio_util::task::TaskTracker;
 
 use crate::harness::{
-    Client, Cluster, Key, Options, Printed, QUORATE, READY, quorate_with, wait_until,
-    without_settings,
+    Client, Cluster, CommandOutput, Key, Options, QUORATE, READY_TIMEOUT, clear_quorate_env,
+    quorate_with, wait_until,
 };
 
 /// The query string of a persistent instance.
-const DB: &str = "serviceName=db&groupName=G&ip=127.0.0.1&port=9&ephemeral=false";
+const PERSISTENT_INSTANCE: &str = "serviceName=db&groupName=G&ip=127.0.0.1&port=9&ephemeral=false";
 
 /// The two clusters of a migration: `old` plays Nacos, at the URL `from`.
-pub(crate) struct Move {
+pub(crate) struct MigrationFixture {
     pub(crate) old: Cluster,
     pub(crate) new: Cluster,
     pub(crate) from: String,
 }
 
-impl Move {
+impl MigrationFixture {
     pub(crate) async fn new() -> Self {
         Self::with_context_path("/nacos").await
     }
 
     async fn with_context_path(context: &str) -> Self {
         let old = Cluster::start(1).await;
-        let mut new = old.beside(&Options::default().with("--context-path", context));
+        let mut new = old.prepare_second(&Options::default().with("--context-path", context));
         new.start_all();
         let readiness = format!("{}/v1/console/health/readiness", context.trim_end_matches('/'));
         let is_ready =
             async || new.client(0).get_path(&readiness).await.ok().filter(|it| it.status == 200);
-        wait_until("readiness", READY, is_ready).await;
+        wait_until("readiness", READY_TIMEOUT, is_ready).await;
         let from = format!("http://{}", old.client(0).address());
         Self { old, new, from }
     }
 
     fn variables(&self) -> [(&'static str, String); 2] {
-        let data = self.new.nodes()[0].data().to_str().unwrap().to_owned();
+        let data = self.new.nodes()[0].data_dir().to_str().unwrap().to_owned();
         let server = format!("http://{}", self.new.client(0).address());
         [("QUORATE_SERVER", server), ("QUORATE_DATA_DIR", data)]
     }
 
     /// Runs `quorate migrate` with these arguments. `FROM` stands for the `--from` flag.
-    pub(crate) async fn types(&self, line: &str) -> Printed {
-        let variables = self.variables();
-        let variables: Vec<_> = variables.iter().map(|(name, it)| (*name, &**it)).collect();
+    pub(crate) async fn run(&self, line: &str) -> CommandOutput {
+        let env_vars = self.variables();
+        let env_vars: Vec<_> = env_vars.iter().map(|(name, it)| (*name, &**it)).collect();
         let line = format!("migrate {line}").replace("FROM", &format!("--from {}", self.from));
-        quorate_with(&line.split(' ').collect::<Vec<_>>(), &variables, "").await
+        quorate_with(&line.split(' ').collect::<Vec<_>>(), &env_vars, "").await
     }
 
     /// Returns the counts for each kind: found, same, copied, different and refused.
     async fn counts(&self, line: &str) -> Value {
-        let done = self.types(&format!("{line} --json")).await.done();
-        let report: Value = serde_json::from_str(&done).unwrap();
+        let output = self.run(&format!("{line} --json")).await.expect_success();
+        let report: Value = serde_json::from_str(&output).unwrap();
         let many = |it: &Value| it.as_array().map_or(it.clone(), |lines| json!(lines.len()));
         let kinds = report["kinds"].as_object().unwrap().iter().map(|(kind, it)| {
             let counts = ["found", "same", "copied", "different", "refused"];
@@ -78,13 +78,13 @@ impl Move {
 }
 
 pub(crate) async fn call(client: &Client, method: &str, path: &str) -> String {
-    let answer = client.call(method, path).await.unwrap();
-    assert_eq!(answer.status, 200, "{path}: {}", answer.text());
-    answer.text().to_owned()
+    let response = client.call(method, path).await.unwrap();
+    assert_eq!(response.status, 200, "{path}: {}", response.text());
+    response.text().to_owned()
 }
 
 /// Creates a namespace, configs with metadata, history and a beta release, and services.
-async fn fill(old: &Client) {
+async fn populate(old: &Client) {
     call(
         old,
         "POST",
@@ -111,8 +111,8 @@ async fn fill(old: &Client) {
 }
 
 /// Starts a server that responds with `answer(method, path)`, and returns its URL.
-pub(crate) async fn answering<F: Future<Output = (u16, Bytes)> + Send + 'static>(
-    answer: impl Fn(String, String) -> F + Clone + Send + Sync + 'static,
+pub(crate) async fn start_mock_server<F: Future<Output = (u16, Bytes)> + Send + 'static>(
+    response: impl Fn(String, String) -> F + Clone + Send + Sync + 'static,
 ) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -121,14 +121,15 @@ pub(crate) async fn answering<F: Future<Output = (u16, Bytes)> + Send + 'static>
     tracker.spawn(async move {
         loop {
             let (stream, _) = listener.accept().await.unwrap();
-            let answer = answer.clone();
+            let response = response.clone();
             let service = service_fn(move |request: Request<hyper::body::Incoming>| {
                 let path = request.uri().path_and_query().unwrap().as_str().to_owned();
-                let answered = answer(request.method().to_string(), path);
+                let answered = response(request.method().to_string(), path);
                 async move {
                     let (status, body) = answered.await;
-                    let answer = Response::builder().status(status).body(Full::new(body)).unwrap();
-                    Ok::<_, Infallible>(answer)
+                    let response =
+                        Response::builder().status(status).body(Full::new(body)).unwrap();
+                    Ok::<_, Infallible>(response)
                 }
             });
             inner.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
@@ -138,14 +139,14 @@ pub(crate) async fn answering<F: Future<Output = (u16, Bytes)> + Send + 'static>
 }
 
 /// Starts a proxy that passes only API v1.
-async fn older(of: &Client) -> String {
-    let address = of.address();
-    answering(move |method, path| async move {
+async fn start_v2_proxy(upstream: &Client) -> String {
+    let address = upstream.address();
+    start_mock_server(move |method, path| async move {
         if path.contains("/v3/") || path.contains("/v2/") {
             return (404, Bytes::new());
         }
-        let answer = Client::new(address).call(&method, &path).await.unwrap();
-        (answer.status, answer.body)
+        let response = Client::new(address).call(&method, &path).await.unwrap();
+        (response.status, response.body)
     })
     .await
 }
@@ -158,11 +159,11 @@ async fn copy_reads_recorded_nacos_versions() {
         include_str!("recorded/nacos-2.5.1.json"),
         include_str!("recorded/nacos-3.0.3.json"),
     ];
-    let mut migration = Move::new().await;
+    let mut migration = MigrationFixture::new().await;
     for (number, recorded) in (0..).zip(releases) {
         let answers: BTreeMap<String, (u16, String)> = serde_json::from_str(recorded).unwrap();
         let answers = Arc::new(answers);
-        migration.from = answering(move |method, path| {
+        migration.from = start_mock_server(move |method, path| {
             let answer = answers.get(&format!("{method} {path}")).cloned();
             let (status, body) = answer.unwrap_or((500, "not recorded".to_owned()));
             ready((status, body.into()))
@@ -193,8 +194,8 @@ async fn copy_reads_recorded_nacos_versions() {
 
 #[tokio::test]
 async fn copy_is_repeatable_and_overwrites_only_with_replace() {
-    let mut migration = Move::new().await;
-    fill(migration.old.client(0)).await;
+    let mut migration = MigrationFixture::new().await;
+    populate(migration.old.client(0)).await;
     let new = migration.new.client(0).clone();
     let first = json!({"namespaces": [1, 0, 1, 0, 0], "configurations": [2, 0, 2, 0, 0],
         "releases": [1, 0, 1, 0, 0], "services": [2, 0, 2, 0, 0], "switches": [8, 7, 1, 0, 0]});
@@ -231,25 +232,25 @@ async fn copy_is_repeatable_and_overwrites_only_with_replace() {
     let idle = "/nacos/v1/ns/instance?serviceName=idle&ip=127.0.0.1&port=2";
     call(migration.old.client(0), "POST", idle).await;
     call(migration.old.client(0), "DELETE", idle).await;
-    migration.from = older(migration.old.client(0)).await;
+    migration.from = start_v2_proxy(migration.old.client(0)).await;
     assert_eq!(migration.counts("copy FROM").await, again);
 
     assert!(new.publish(&key, "mine").await.is_acknowledged());
-    let done = migration.types("copy FROM").await.done();
+    let done = migration.run("copy FROM").await.expect_success();
     assert!(
         done.contains("DIFFERENT configurations") && done.contains("public/G/a.yaml"),
         "{done}"
     );
     assert_eq!(new.read(&key).await.as_deref(), Some("mine"));
-    migration.types("copy FROM --replace").await.done();
+    migration.run("copy FROM --replace").await.expect_success();
     assert_eq!(new.read(&key).await.as_deref(), Some("a: 2\r\n"));
-    let differs = migration.types("verify FROM").await;
-    assert!(!differs.success && differs.out.contains("public/G/web"), "{differs:?}");
+    let differs = migration.run("verify FROM").await;
+    assert!(!differs.success && differs.stdout.contains("public/G/web"), "{differs:?}");
 }
 
 #[tokio::test]
 async fn copy_completes_partial_data() {
-    let migration = Move::new().await;
+    let migration = MigrationFixture::new().await;
     let (old, new) = (migration.old.client(0).clone(), migration.new.client(0).clone());
     // Clients can write to a namespace that was never created.
     let ghost = "/nacos/v1/cs/configs?dataId=a&group=DEFAULT_GROUP&tenant=ghost";
@@ -257,21 +258,21 @@ async fn copy_completes_partial_data() {
     let found = migration.counts("copy FROM --namespaces ghost").await;
     assert_eq!(found["configurations"], json!([1, 0, 1, 0, 0]));
     assert_eq!(call(&new, "GET", ghost).await, "1");
-    let mistyped = migration.types("copy FROM --namespaces gohst").await;
-    assert!(!mistyped.success && mistyped.err.contains("there is no namespace gohst"));
+    let mistyped = migration.run("copy FROM --namespaces gohst").await;
+    assert!(!mistyped.success && mistyped.stderr.contains("there is no namespace gohst"));
 
     // An interrupted copy created the service but not its instance.
-    call(&old, "POST", &format!("/nacos/v1/ns/instance?{DB}&weight=2")).await;
+    call(&old, "POST", &format!("/nacos/v1/ns/instance?{PERSISTENT_INSTANCE}&weight=2")).await;
     call(&new, "POST", "/nacos/v1/ns/service?serviceName=db&groupName=G").await;
     let found = migration.counts("copy FROM").await;
     assert_eq!(found["services"], json!([1, 0, 1, 0, 0]));
-    assert!(migration.types("verify FROM").await.success);
-    call(&new, "PUT", &format!("/nacos/v1/ns/instance?{DB}&weight=3")).await;
-    let differs = migration.types("verify FROM").await;
-    assert!(!differs.success && differs.out.contains("public/G/db"), "{differs:?}");
+    assert!(migration.run("verify FROM").await.success);
+    call(&new, "PUT", &format!("/nacos/v1/ns/instance?{PERSISTENT_INSTANCE}&weight=3")).await;
+    let differs = migration.run("verify FROM").await;
+    assert!(!differs.success && differs.stdout.contains("public/G/db"), "{differs:?}");
 
     // A tag release from a database dump.
-    let folder = migration.new.nodes()[0].data();
+    let folder = migration.new.nodes()[0].data_dir();
     let (configs, grays) = (folder.join("configs.tsv"), folder.join("grays.tsv"));
     let head = "data_id\tgroup_id\ttenant_id\tcontent\ttype\tapp_name\tc_desc";
     std::fs::write(&configs, format!("{head}\na\tDEFAULT_GROUP\t\tall\ttext\t\t\n")).unwrap();
@@ -291,16 +292,16 @@ async fn copy_completes_partial_data() {
 
 #[tokio::test]
 async fn follow_syncs_both_ways_until_finish() {
-    let migration = Move::new().await;
+    let migration = MigrationFixture::new().await;
     let (old, new) = (migration.old.client(0), migration.new.client(0));
     let key = Key::new("a");
     assert!(old.publish(&key, "1").await.is_acknowledged());
     call(old, "POST", "/nacos/v1/ns/instance?serviceName=web&ip=10.0.0.1&port=1&weight=3").await;
     call(new, "POST", "/nacos/v1/ns/instance?serviceName=web&ip=10.0.0.2&port=1").await;
 
-    let mut following = follow(&migration);
+    let mut following = start_follow(&migration);
     let has = async |client: &Client, key: &Key, content: Option<&str>| {
-        wait_until("the synced content", READY, async || {
+        wait_until("the synced content", READY_TIMEOUT, async || {
             (client.read(key).await.as_deref() == content).then_some(())
         })
         .await;
@@ -315,15 +316,16 @@ async fn follow_syncs_both_ways_until_finish() {
     has(old, &other, Some("b")).await;
     assert!(old.remove(&other).await.is_acknowledged());
     has(new, &other, None).await;
-    // A second `follow` replaces the first.
-    let mut first = std::mem::replace(&mut following, follow(&migration));
+    // A second `start_follow` replaces the first.
+    let mut first = std::mem::replace(&mut following, start_follow(&migration));
     assert_eq!(first.wait().await.unwrap().code(), Some(1));
-    let itself = migration.types(&format!("plan --from http://{}", new.address())).await.refused();
+    let itself =
+        migration.run(&format!("plan --from http://{}", new.address())).await.expect_failure();
     assert!(itself.contains("is a node of the target Quorate cluster"), "{itself}");
 
     let list = "/nacos/v1/ns/instance/list?serviceName=web";
     let sees = async |client: &Client, wanted: &[&str]| {
-        wait_until("the same instances", READY, async || {
+        wait_until("the same instances", READY_TIMEOUT, async || {
             let seen: Value = serde_json::from_str(&call(client, "GET", list).await).unwrap();
             let hosts = seen["hosts"].as_array().unwrap();
             let mut ips: Vec<_> = hosts.iter().map(|it| it["ip"].as_str().unwrap()).collect();
@@ -340,11 +342,11 @@ async fn follow_syncs_both_ways_until_finish() {
 
     call(old, "POST", "/nacos/v1/ns/instance?serviceName=web&ip=10.0.0.3&port=1").await;
     sees(new, &["10.0.0.2", "10.0.0.3"]).await;
-    let refused = migration.types("finish FROM").await;
-    assert!(!refused.success && refused.out.contains("10.0.0.3:1"), "{refused:?}");
+    let refused = migration.run("finish FROM").await;
+    assert!(!refused.success && refused.stdout.contains("10.0.0.3:1"), "{refused:?}");
     call(old, "DELETE", "/nacos/v1/ns/instance?serviceName=web&ip=10.0.0.3&port=1").await;
     sees(new, &["10.0.0.2"]).await;
-    migration.types("finish FROM").await.done();
+    migration.run("finish FROM").await.expect_success();
     assert!(following.wait().await.unwrap().success());
     sees(old, &[]).await;
     sees(new, &["10.0.0.2"]).await;
@@ -353,23 +355,27 @@ async fn follow_syncs_both_ways_until_finish() {
 #[tokio::test]
 async fn follow_syncs_metadata_betas_and_persistent_instances() {
     const KEY: &str = "/nacos/v1/cs/configs?dataId=a&group=G";
-    const DB: &str = "/nacos/v1/ns/instance?serviceName=db&ip=127.0.0.1&port=1&ephemeral=false";
+    const PERSISTENT_INSTANCE: &str =
+        "/nacos/v1/ns/instance?serviceName=db&ip=127.0.0.1&port=1&ephemeral=false";
     let (shown, beta) = (format!("{KEY}&show=all"), format!("{KEY}&beta=true"));
     let list = "/nacos/v1/ns/instance/list?serviceName=db";
-    let migration = Move::new().await;
+    let migration = MigrationFixture::new().await;
     let (old, new) = (migration.old.client(0), migration.new.client(0));
     let contains = async |client: &Client, path: &str, has: bool, what: &str| {
-        wait_until(&format!("{path} with {what}: {has}"), READY, async || {
+        wait_until(&format!("{path} with {what}: {has}"), READY_TIMEOUT, async || {
             (call(client, "GET", path).await.contains(what) == has).then_some(())
         })
         .await;
     };
     call(old, "POST", &format!("{KEY}&content=1&desc=first&config_tags=x")).await;
-    call(old, "POST", &format!("{DB}&healthy=false")).await;
-    let following = follow(&migration);
+    call(old, "POST", &format!("{PERSISTENT_INSTANCE}&healthy=false")).await;
+    let following = start_follow(&migration);
     contains(new, &shown, true, "first").await;
     contains(new, list, true, "127.0.0.1").await;
-    assert!(call(new, "GET", DB).await.contains("\"healthy\":false"), "health is copied");
+    assert!(
+        call(new, "GET", PERSISTENT_INSTANCE).await.contains("\"healthy\":false"),
+        "health is copied"
+    );
 
     call(new, "POST", &format!("{KEY}&content=1&desc=second&config_tags=")).await;
     contains(old, &shown, true, "second").await;
@@ -381,18 +387,18 @@ async fn follow_syncs_metadata_betas_and_persistent_instances() {
     call(new, "DELETE", &beta).await;
     contains(old, &beta, false, "10.0.0.9").await;
 
-    call(new, "PUT", &format!("{DB}&weight=3")).await;
+    call(new, "PUT", &format!("{PERSISTENT_INSTANCE}&weight=3")).await;
     contains(old, list, true, "\"weight\":3.0").await;
-    call(old, "DELETE", DB).await;
+    call(old, "DELETE", PERSISTENT_INSTANCE).await;
     contains(new, list, false, "127.0.0.1").await;
-    end(following).await;
+    stop_follow(following).await;
 }
 
 #[tokio::test]
 async fn migration_works_with_other_context_paths() {
     for context in ["/", "/registry"] {
-        let mut migration = Move::with_context_path(context).await;
-        fill(migration.old.client(0)).await;
+        let mut migration = MigrationFixture::with_context_path(context).await;
+        populate(migration.old.client(0)).await;
         call(
             migration.old.client(0),
             "DELETE",
@@ -400,7 +406,7 @@ async fn migration_works_with_other_context_paths() {
         )
         .await;
         let address = migration.old.client(0).address();
-        let proxy = answering(move |method, path| async move {
+        let proxy = start_mock_server(move |method, path| async move {
             let Some(path) = path.strip_prefix("/old/api") else { return (404, Bytes::new()) };
             let answer =
                 Client::new(address).call(&method, &format!("/nacos{path}")).await.unwrap();
@@ -409,13 +415,13 @@ async fn migration_works_with_other_context_paths() {
         migration.from = format!("{}/old/api", proxy.await);
         assert_eq!(migration.counts("plan FROM").await["configurations"], json!([2, 0, 2, 0, 0]));
         assert_eq!(migration.counts("copy FROM").await["services"], json!([2, 0, 2, 0, 0]));
-        migration.types("finish FROM").await.done();
+        migration.run("finish FROM").await.expect_success();
     }
 }
 
 #[tokio::test]
 async fn verify_fails_until_hidden_data_is_copied() {
-    let migration = Move::new().await;
+    let migration = MigrationFixture::new().await;
     let (old, new) = (migration.old.client(0), migration.new.client(0));
     let config = "/nacos/v1/cs/configs?group=G&dataId=cipher-a";
     let publish_beta = async |client: &Client, query: &str| {
@@ -433,10 +439,10 @@ async fn verify_fails_until_hidden_data_is_copied() {
     call(old, "POST", "/nacos/v1/cs/configs?group=G&dataId=b&tenant=ghost&content=1").await;
     call(old, "POST", "/nacos/v1/cs/configs?group=G&dataId=b&tenant=ghost&content=2&tag=blue")
         .await;
-    let instance = format!("/nacos/v1/ns/instance?{DB}&namespaceId=services-only");
+    let instance = format!("/nacos/v1/ns/instance?{PERSISTENT_INSTANCE}&namespaceId=services-only");
     call(old, "POST", &instance).await;
 
-    let verified = migration.types("verify FROM").await;
+    let verified = migration.run("verify FROM").await;
     assert_eq!(verified.code, Some(1), "{verified:?}");
     for missing in [
         "cipher-a (data key of the beta release)",
@@ -444,36 +450,36 @@ async fn verify_fails_until_hidden_data_is_copied() {
         "ghost/G/b (tag blue)",
         "services-only/G/db",
     ] {
-        assert!(verified.out.contains(missing), "{missing}: {}", verified.out);
+        assert!(verified.stdout.contains(missing), "{missing}: {}", verified.stdout);
     }
-    let copied = migration.types("copy FROM --replace").await.done();
+    let copied = migration.run("copy FROM --replace").await.expect_success();
     assert!(!copied.contains("NOT COPIED"), "{copied}");
     assert!(call(new, "GET", &format!("{config}&beta=true")).await.contains("\"k2\""));
-    migration.types("verify FROM").await.done();
+    migration.run("verify FROM").await.expect_success();
 
     // Only a dump shows a gray release that has no base config.
-    let dump = migration.new.nodes()[0].data().join("beta.tsv");
+    let dump = migration.new.nodes()[0].data_dir().join("beta.tsv");
     let rows = "data_id\tgroup_id\ttenant_id\tcontent\tbeta_ips\nalone\tG\t\tx\t127.0.0.9\n";
     std::fs::write(&dump, rows).unwrap();
-    let verified = migration.types(&format!("verify --tables {}", dump.display())).await;
+    let verified = migration.run(&format!("verify --tables {}", dump.display())).await;
     assert!(
-        verified.code == Some(1) && verified.out.contains("public/G/alone (beta)"),
+        verified.code == Some(1) && verified.stdout.contains("public/G/alone (beta)"),
         "{verified:?}"
     );
-    migration.types(&format!("copy --tables {}", dump.display())).await.done();
-    migration.types(&format!("verify --tables {}", dump.display())).await.done();
+    migration.run(&format!("copy --tables {}", dump.display())).await.expect_success();
+    migration.run(&format!("verify --tables {}", dump.display())).await.expect_success();
 }
 
 #[tokio::test]
 async fn plan_lists_names_that_quorate_rejects() {
-    let migration = Move::new().await;
-    let dump = migration.new.nodes()[0].data().join("configs.tsv");
+    let migration = MigrationFixture::new().await;
+    let dump = migration.new.nodes()[0].data_dir().join("configs.tsv");
     let rows = "data_id\tgroup_id\ttenant_id\tcontent\tc_desc\na b\tG\t\tx\t\nok\tG\t\tx\t\n";
     std::fs::write(&dump, rows).unwrap();
     for step in ["plan", "copy"] {
-        let printed = migration.types(&format!("{step} --tables {}", dump.display())).await;
+        let printed = migration.run(&format!("{step} --tables {}", dump.display())).await;
         let expected = "REJECTED configurations\n  public/G/a b: ";
-        assert!(!printed.success && printed.out.contains(expected), "{printed:?}");
+        assert!(!printed.success && printed.stdout.contains(expected), "{printed:?}");
     }
     assert_eq!(
         call(migration.new.client(0), "GET", "/nacos/v1/cs/configs?group=G&dataId=ok").await,
@@ -482,19 +488,19 @@ async fn plan_lists_names_that_quorate_rejects() {
 }
 
 /// Stops `follow` with SIGTERM and checks that it exits cleanly.
-pub(crate) async fn end(mut following: Child) {
+pub(crate) async fn stop_follow(mut following: Child) {
     let id = following.id().unwrap().to_string();
     assert!(Command::new("kill").arg(id).status().await.unwrap().success());
     assert!(following.wait().await.unwrap().success());
 }
 
-pub(crate) fn follow(migration: &Move) -> Child {
+pub(crate) fn start_follow(migration: &MigrationFixture) -> Child {
     follow_command(migration).stdout(Stdio::null()).spawn().expect("the binary starts")
 }
 
-pub(crate) fn follow_command(migration: &Move) -> Command {
+pub(crate) fn follow_command(migration: &MigrationFixture) -> Command {
     let mut command = Command::new(QUORATE);
-    without_settings(command.as_std_mut());
+    clear_quorate_env(command.as_std_mut());
     command.args(["migrate", "follow", "--every", "100ms", "--from", &migration.from]);
     command.envs(migration.variables()).kill_on_drop(true);
     command

@@ -17,8 +17,8 @@ use tokio::net::TcpListener;
 use tokio::process::Child;
 use tokio_util::task::TaskTracker;
 
-use crate::harness::{Client, READY, wait_until, within};
-use crate::migrate::{Move, call, end, follow_command};
+use crate::harness::{Client, READY_TIMEOUT, wait_until, within};
+use crate::migrate::{MigrationFixture, call, follow_command, stop_follow};
 
 const INSTANCE: &str = "/nacos/v1/ns/instance?serviceName=db&ip=127.0.0.1&ephemeral=false&port=";
 const INSTANCES: &str =
@@ -45,14 +45,14 @@ async fn content(client: &Client, name: &str) -> Option<String> {
 }
 
 /// Asserts the content of a config in Nacos and in Quorate.
-async fn assert_contents(migration: &Move, name: &str, expected: [Option<&str>; 2]) {
+async fn assert_contents(migration: &MigrationFixture, name: &str, expected: [Option<&str>; 2]) {
     let nacos = content(migration.old.client(0), name).await;
     let quorate = content(migration.new.client(0), name).await;
     assert_eq!([nacos.as_deref(), quorate.as_deref()], expected, "{name}");
 }
 
 /// Asserts whether the response to `path` contains `text` in both clusters.
-async fn assert_both(migration: &Move, path: &str, text: &str, expected: bool) {
+async fn assert_both(migration: &MigrationFixture, path: &str, text: &str, expected: bool) {
     for client in [migration.old.client(0), migration.new.client(0)] {
         let body = call(client, "GET", path).await;
         assert_eq!(body.contains(text), expected, "{path} with {text}: {body}");
@@ -60,13 +60,13 @@ async fn assert_both(migration: &Move, path: &str, text: &str, expected: bool) {
 }
 
 /// Waits until a complete pass has run, by syncing one config twice.
-async fn full_pass(migration: &Move) {
+async fn full_pass(migration: &MigrationFixture) {
     let (nacos, quorate) = (migration.old.client(0), migration.new.client(0));
     let last: u32 = content(nacos, "probe").await.map_or(0, |text| text.parse().unwrap());
     for value in (last + 1..=last + 3).map(|value| value.to_string()) {
         publish(nacos, "probe", &value).await;
         let arrived = async || content(quorate, "probe").await.filter(|it| *it == value);
-        wait_until("the probe config", READY, arrived).await;
+        wait_until("the probe config", READY_TIMEOUT, arrived).await;
     }
 }
 
@@ -77,7 +77,7 @@ struct Follow {
 }
 
 impl Follow {
-    fn start(migration: &Move, flags: &[&str]) -> Self {
+    fn start(migration: &MigrationFixture, flags: &[&str]) -> Self {
         let log = tempfile::NamedTempFile::new().unwrap();
         let output = || Stdio::from(log.as_file().try_clone().unwrap());
         let mut command = follow_command(migration);
@@ -86,7 +86,7 @@ impl Follow {
     }
 
     /// Runs `follow` for a complete pass and returns its log.
-    async fn once(migration: &Move, flags: &[&str]) -> String {
+    async fn once(migration: &MigrationFixture, flags: &[&str]) -> String {
         let follow = Self::start(migration, flags);
         full_pass(migration).await;
         follow.stop().await
@@ -97,11 +97,11 @@ impl Follow {
     }
 
     async fn logs(&self, text: &str) {
-        wait_until(text, READY, async || self.log().contains(text).then_some(())).await;
+        wait_until(text, READY_TIMEOUT, async || self.log().contains(text).then_some(())).await;
     }
 
     async fn stop(self) -> String {
-        end(self.child).await;
+        stop_follow(self.child).await;
         std::fs::read_to_string(self.log.path()).unwrap()
     }
 }
@@ -159,8 +159,8 @@ async fn forward(
 }
 
 /// Returns a migration whose Nacos is behind the proxy.
-async fn with_faults() -> (Move, Arc<Mutex<Faults>>) {
-    let mut migration = Move::new().await;
+async fn with_faults() -> (MigrationFixture, Arc<Mutex<Faults>>) {
+    let mut migration = MigrationFixture::new().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     migration.from = format!("http://{}", listener.local_addr().unwrap());
     let faults = Arc::<Mutex<Faults>>::default();
@@ -187,7 +187,7 @@ async fn with_faults() -> (Move, Arc<Mutex<Faults>>) {
 
 #[tokio::test]
 async fn changes_between_copy_and_follow_are_synced() {
-    let migration = Move::new().await;
+    let migration = MigrationFixture::new().await;
     let (nacos, quorate) = (migration.old.client(0), migration.new.client(0));
     for name in ["deleted-n", "deleted-q", "edited-n", "edited-q"] {
         publish(nacos, name, "1").await;
@@ -200,7 +200,7 @@ async fn changes_between_copy_and_follow_are_synced() {
     publish(nacos, "kept&tenant=ns-two", "1").await;
     publish_beta(nacos, "edited-n", "stopped").await;
     publish_beta(nacos, "edited-q", "older").await;
-    migration.types("copy FROM").await.done();
+    migration.run("copy FROM").await.expect_success();
 
     call(nacos, "DELETE", &config("deleted-n")).await;
     call(quorate, "DELETE", &config("deleted-q")).await;
@@ -212,7 +212,7 @@ async fn changes_between_copy_and_follow_are_synced() {
     call(quorate, "PUT", &format!("{INSTANCE}2&weight=7")).await;
     call(quorate, "DELETE", &format!("{NAMESPACES}?namespaceId=ns-one")).await;
     call(nacos, "DELETE", &format!("{NAMESPACES}?namespaceId=ns-two&force=true")).await;
-    let report = migration.types("plan FROM").await.done();
+    let report = migration.run("plan FROM").await.expect_success();
     for line in
         ["public/G/deleted-n was deleted in Nacos", "public/G/deleted-q (deleted in Quorate"]
     {
@@ -238,15 +238,15 @@ async fn changes_between_copy_and_follow_are_synced() {
 
 #[tokio::test]
 async fn baseline_survives_kill_and_other_arguments() {
-    let mut migration = Move::new().await;
+    let mut migration = MigrationFixture::new().await;
     let (nacos, quorate) = (migration.old.client(0).clone(), migration.new.client(0).clone());
     let (edited, deleted) = ("edited&tenant=ghost", "deleted&tenant=ghost");
     for name in [edited, deleted] {
         publish(&nacos, name, "1").await;
     }
     let mut follow = Follow::start(&migration, &["--namespaces", "public,ghost"]);
-    wait_until("the synced config", READY, async || content(&quorate, deleted).await).await;
-    wait_until("the synced config", READY, async || content(&quorate, edited).await).await;
+    wait_until("the synced config", READY_TIMEOUT, async || content(&quorate, deleted).await).await;
+    wait_until("the synced config", READY_TIMEOUT, async || content(&quorate, edited).await).await;
     follow.child.kill().await.unwrap();
     publish(&quorate, edited, "2").await;
     call(&quorate, "DELETE", &config(deleted)).await;
@@ -262,10 +262,10 @@ async fn baseline_survives_kill_and_other_arguments() {
 
 #[tokio::test]
 async fn conflicts_follow_the_policy_and_keep_the_loser_in_history() {
-    let migration = Move::new().await;
+    let migration = MigrationFixture::new().await;
     let (nacos, quorate) = (migration.old.client(0), migration.new.client(0));
     publish(nacos, "a", "base").await;
-    migration.types("copy FROM").await.done();
+    migration.run("copy FROM").await.expect_success();
     for (winner, loser, loser_name) in [("nacos", quorate, "quorate"), ("quorate", nacos, "nacos")]
     {
         let [from_nacos, from_quorate] =
@@ -289,12 +289,12 @@ async fn conflicts_follow_the_policy_and_keep_the_loser_in_history() {
 
 #[tokio::test]
 async fn one_way_never_writes_configs_to_nacos() {
-    let migration = Move::new().await;
+    let migration = MigrationFixture::new().await;
     let (nacos, quorate) = (migration.old.client(0), migration.new.client(0));
     for name in ["edited", "deleted", "conflict"] {
         publish(nacos, name, "1").await;
     }
-    migration.types("copy FROM").await.done();
+    migration.run("copy FROM").await.expect_success();
     for name in ["edited", "created", "conflict"] {
         publish(quorate, name, "q").await;
     }
@@ -309,7 +309,7 @@ async fn one_way_never_writes_configs_to_nacos() {
 
 #[tokio::test]
 async fn state_of_previous_release_deletes_and_overwrites_nothing() {
-    let migration = Move::new().await;
+    let migration = MigrationFixture::new().await;
     let (nacos, quorate) = (migration.old.client(0), migration.new.client(0));
     let state = json!({"from": migration.from, "namespaces": [], "follower": "x", "detailsSeen": true,
         "equalAt": 4_000_000_000_000_u64, "unsettled": {}});
@@ -331,12 +331,12 @@ async fn state_of_previous_release_deletes_and_overwrites_nothing() {
 
 #[tokio::test]
 async fn mass_deletion_pauses_until_trusted() {
-    let migration = Move::new().await;
+    let migration = MigrationFixture::new().await;
     let nacos = migration.old.client(0);
     for number in 0..15 {
         publish(nacos, &format!("k{number}"), "1").await;
     }
-    migration.types("copy FROM").await.done();
+    migration.run("copy FROM").await.expect_success();
     for number in 0..13 {
         call(nacos, "DELETE", &config(&format!("k{number}"))).await;
     }
@@ -351,7 +351,7 @@ async fn mass_deletion_pauses_until_trusted() {
 #[tokio::test]
 async fn follow_renews_tokens_and_exits_after_prolonged_failure() {
     let (migration, faults) = with_faults().await;
-    let anonymous = migration.types("plan FROM").await.refused();
+    let anonymous = migration.run("plan FROM").await.expect_failure();
     assert!(anonymous.contains("pass --user"), "{anonymous}");
     let mut follow = Follow::start(&migration, &[&LOGIN[..], &["--fail-after", "1s"]].concat());
     for _ in 0..2 {
@@ -362,7 +362,7 @@ async fn follow_renews_tokens_and_exits_after_prolonged_failure() {
     assert!(!follow.log().contains("ERROR"), "{}", follow.log());
 
     *faults.lock() = Faults { token: 9, rejects_login: true, ..Faults::default() };
-    let status = within("the exit of follow", READY, follow.child.wait()).await.unwrap();
+    let status = within("the exit of follow", READY_TIMEOUT, follow.child.wait()).await.unwrap();
     assert_eq!(status.code(), Some(1));
     assert!(
         follow.log().contains("Nacos rejected the login of user \"nacos\""),
@@ -377,7 +377,7 @@ async fn failed_or_partial_responses_are_not_deletions() {
     publish(migration.old.client(0), "a", "1").await;
     publish_beta(migration.old.client(0), "a", "beta-content").await;
     faults.lock().responses = vec![("search=accurate", 429, "", 2), ("show=all", 503, "", 2)];
-    migration.types(&format!("copy FROM {}", LOGIN.join(" "))).await.done();
+    migration.run(&format!("copy FROM {}", LOGIN.join(" "))).await.expect_success();
 
     let follow = Follow::start(&migration, &LOGIN);
     full_pass(&migration).await;
@@ -390,7 +390,7 @@ async fn failed_or_partial_responses_are_not_deletions() {
     ] {
         faults.lock().responses = vec![(path, status, body, 3)];
         let used = async || (faults.lock().responses[0].3 == 0).then_some(());
-        wait_until("three faulty responses", READY, used).await;
+        wait_until("three faulty responses", READY_TIMEOUT, used).await;
     }
     full_pass(&migration).await;
     let log = follow.stop().await;
@@ -414,7 +414,7 @@ async fn copy_takes_ciphertext_and_ignores_rows_of_other_namespaces() {
         ("config_tags=&tenant=&", 200, list, 9),
     ];
     for step in ["copy", "verify"] {
-        migration.types(&format!("{step} FROM {}", LOGIN.join(" "))).await.done();
+        migration.run(&format!("{step} FROM {}", LOGIN.join(" "))).await.expect_success();
     }
     assert_contents(&migration, "cipher-a", [Some("1"); 2]).await;
 }

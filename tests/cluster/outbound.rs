@@ -10,8 +10,8 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 
 use crate::harness::{Cluster, Options, quorate, quorate_with};
-use crate::issuers::{Issuer, Signer, read};
-use crate::rights::{Guarded, config, run};
+use crate::issuers::{MockIssuer, Signer, get_with_bearer};
+use crate::rights::{AuthCluster, admin_ok, config_path};
 
 /// The name in the certificate `proxied.pem`. Only [`Proxy`] resolves it.
 const HOST: &str = "server.test";
@@ -64,33 +64,35 @@ impl Proxy {
 }
 
 /// Starts a node that enforces access control, with these `NAME=VALUE` environment variables.
-async fn node_with(options: Options, variables: &[String]) -> Guarded {
+async fn node_with(options: Options, env_vars: &[String]) -> AuthCluster {
     let home = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::prepare(1, &Guarded::options(&home, options)).await;
+    let mut cluster = Cluster::prepare(1, &AuthCluster::options(&home, options)).await;
     let env = ["env", "NO_PROXY=", "no_proxy="].map(str::to_owned);
-    cluster.node(0).set_wrapper([&env[..], variables].concat());
+    cluster.node(0).set_wrapper([&env[..], env_vars].concat());
     cluster.start_all();
-    cluster.ready().await;
-    Guarded::of(cluster, home).await
+    cluster.wait_ready().await;
+    AuthCluster::from_cluster(cluster, home).await
 }
 
 #[tokio::test]
 async fn oidc_requests_use_https_proxy_except_for_loopback() {
     let signer = Signer::ec("key");
-    let remote = Issuer::start_as(|_| format!("https://{HOST}"), Some("proxied"), &[&signer]).await;
+    let remote =
+        MockIssuer::start_with_url(|_| format!("https://{HOST}"), Some("proxied"), &[&signer])
+            .await;
     let proxy = Proxy::start(Some(remote.address)).await;
     let options = Options::default().with("--issuer-ca-file", fixture("proxied-ca.pem"));
-    let variables = ["HTTPS_PROXY", "HTTP_PROXY"].map(|name| format!("{name}={}", proxy.url));
-    let (guarded, path) = (node_with(options, &variables).await, config("dev", "a"));
+    let env_vars = ["HTTPS_PROXY", "HTTP_PROXY"].map(|name| format!("{name}={}", proxy.url));
+    let (auth_cluster, path) = (node_with(options, &env_vars).await, config_path("dev", "a"));
 
-    let local = Issuer::start(None, &[&signer]).await;
-    local.add_to(&guarded).await;
-    assert_eq!(read(&guarded, &signer.sign(&local.claims()), &path).await.0, 200);
+    let local = MockIssuer::start(None, &[&signer]).await;
+    local.add_to(&auth_cluster).await;
+    assert_eq!(get_with_bearer(&auth_cluster, &signer.sign(&local.claims()), &path).await.0, 200);
     assert_eq!(proxy.request_lines(), [""; 0]);
-    run(&guarded.cluster, &["issuer", "remove", "ci"]).await;
+    admin_ok(&auth_cluster.cluster, &["issuer", "remove", "ci"]).await;
 
-    remote.add_to(&guarded).await;
-    assert_eq!(read(&guarded, &signer.sign(&remote.claims()), &path).await.0, 200);
+    remote.add_to(&auth_cluster).await;
+    assert_eq!(get_with_bearer(&auth_cluster, &signer.sign(&remote.claims()), &path).await.0, 200);
     // Discovery and keys, for `issuer add` and for the token.
     assert_eq!(proxy.request_lines(), ["CONNECT server.test:443 HTTP/1.1"; 4]);
     for headers in remote.requests.lock().iter() {
@@ -102,11 +104,16 @@ async fn oidc_requests_use_https_proxy_except_for_loopback() {
 #[tokio::test]
 async fn oidc_requests_use_system_trust_store() {
     let signer = Signer::ec("key");
-    let issuer = Issuer::start(Some("server"), &[&signer]).await;
-    let variables = [format!("SSL_CERT_FILE={}", fixture("ca.pem"))];
-    let guarded = node_with(Options::default(), &variables).await;
-    issuer.add_to(&guarded).await;
-    assert_eq!(read(&guarded, &signer.sign(&issuer.claims()), &config("dev", "a")).await.0, 200);
+    let issuer = MockIssuer::start(Some("server"), &[&signer]).await;
+    let env_vars = [format!("SSL_CERT_FILE={}", fixture("ca.pem"))];
+    let auth_cluster = node_with(Options::default(), &env_vars).await;
+    issuer.add_to(&auth_cluster).await;
+    assert_eq!(
+        get_with_bearer(&auth_cluster, &signer.sign(&issuer.claims()), &config_path("dev", "a"))
+            .await
+            .0,
+        200
+    );
 }
 
 #[tokio::test]
@@ -114,29 +121,31 @@ async fn cli_uses_https_proxy_except_for_loopback() {
     let options = Options::default()
         .with("--tls-certificate-file", fixture("proxied.pem"))
         .with("--tls-key-file", fixture("proxied.key"));
-    let cluster = Cluster::alone(&options).await;
+    let cluster = Cluster::start_standalone(&options).await;
     let address = cluster.client(0).address().to_string();
     let proxy = Proxy::start(Some(address.parse().unwrap())).await;
     let ca = fixture("proxied-ca.pem");
-    let variables = [
+    let env_vars = [
         ("HTTPS_PROXY", &*proxy.url),
         ("HTTP_PROXY", &proxy.url),
         ("NO_PROXY", "other.test"),
         ("SSL_CERT_FILE", &ca),
     ];
-    quorate_with(&["namespace", "list", "--server", &address], &variables, "").await.done();
-    quorate_with(&["health", "--http", &address], &variables, "").await.done();
+    quorate_with(&["namespace", "list", "--server", &address], &env_vars, "")
+        .await
+        .expect_success();
+    quorate_with(&["health", "--http", &address], &env_vars, "").await.expect_success();
     assert_eq!(proxy.request_lines(), [""; 0]);
 
     let server = format!("https://{HOST}");
-    let listed = quorate_with(&["namespace", "list", "--server", &server], &variables, "").await;
-    assert!(listed.done().contains("public"));
+    let listed = quorate_with(&["namespace", "list", "--server", &server], &env_vars, "").await;
+    assert!(listed.expect_success().contains("public"));
     assert_eq!(proxy.request_lines()[0], "CONNECT server.test:8848 HTTP/1.1");
 }
 
 #[tokio::test]
 async fn cli_fails_over_write_only_if_not_sent() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let node = format!("http://{}", cluster.client(0).address());
     let reserved = TcpSocket::new_v4().unwrap();
     reserved.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -146,17 +155,17 @@ async fn cli_fails_over_write_only_if_not_sent() {
         quorate(&["namespace", "add", id, "--server", &servers.join(",")]).await
     };
 
-    add("unsent", [&closed, &node]).await.done();
+    add("unsent", [&closed, &node]).await.expect_success();
     let lost = add("lost", [&broken.url, &node]).await;
-    assert!(lost.code == Some(1) && lost.err.contains("outcome is unknown"), "{lost:?}");
+    assert!(lost.code == Some(1) && lost.stderr.contains("outcome is unknown"), "{lost:?}");
     let requests = broken.requests.lock().clone();
     assert!(requests.len() == 1 && requests[0].starts_with("POST "), "{requests:?}");
     assert!(requests[0].contains(&format!("user-agent: {USER_AGENT}\r\n")), "{requests:?}");
     let failed = add("failed", [&closed, &closed]).await;
-    assert!(failed.code == Some(1) && !failed.err.contains("unknown"), "{failed:?}");
+    assert!(failed.code == Some(1) && !failed.stderr.contains("unknown"), "{failed:?}");
 
     // A read fails over in either case.
     let servers = format!("{},{closed},{node}", broken.url);
-    let listed = quorate(&["namespace", "list", "--server", &servers]).await.done();
+    let listed = quorate(&["namespace", "list", "--server", &servers]).await.expect_success();
     assert!(listed.contains("unsent") && !listed.contains("lost"), "{listed}");
 }

@@ -9,74 +9,74 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-use crate::harness::{Answer, Client, READY, wait_until, within};
-use crate::rights::{Guarded, NOBODY, PASSWORD, config, run};
+use crate::harness::{Client, READY_TIMEOUT, TestResponse, wait_until, within};
+use crate::rights::{AuthCluster, PASSWORD, UNAUTHENTICATED, admin_ok, config_path};
 
 #[tokio::test]
-async fn who_is_not_known_costs_little() {
-    let guarded = Guarded::start(1).await;
-    logins_are_answered_as_in_the_reference(&guarded).await;
-    guesses_are_answered_without_a_look(&guarded).await;
-    uploads_of_strangers_have_a_share(&guarded).await;
+async fn unauthenticated_callers_use_bounded_resources() {
+    let auth_cluster = AuthCluster::start(1).await;
+    check_login_responses_match_nacos(&auth_cluster).await;
+    check_repeated_failures_skip_verification(&auth_cluster).await;
+    check_unauthenticated_uploads_share_budget(&auth_cluster).await;
 }
 
-async fn log_in(client: &Client, name: &str, password: &str) -> Answer {
+async fn log_in(client: &Client, name: &str, password: &str) -> TestResponse {
     let path = format!("/nacos/v1/auth/users/login?username={name}&password={password}");
     client.call("POST", &path).await.unwrap()
 }
 
 /// Returns the number of password hashes that the node has verified.
-async fn checks(guarded: &Guarded) -> f64 {
-    guarded.cluster.client(0).metric("quorate_password_checks_total").await.unwrap()
+async fn password_checks(auth_cluster: &AuthCluster) -> f64 {
+    auth_cluster.cluster.client(0).metric("quorate_password_checks_total").await.unwrap()
 }
 
 /// Check 42.
-async fn logins_are_answered_as_in_the_reference(guarded: &Guarded) {
-    let client = guarded.cluster.client(0);
+async fn check_login_responses_match_nacos(auth_cluster: &AuthCluster) {
+    let client = auth_cluster.cluster.client(0);
     let path = "/nacos/v3/auth/user/login?username=nacos";
     let right = client.post_json(path, &format!("password={PASSWORD}")).await.unwrap();
     let token = right.header("authorization").unwrap().strip_prefix("Bearer ").unwrap();
-    let told = r#"","tokenTtl":18000,"globalAdmin":true,"username":"nacos"}"#;
-    assert_eq!(right.text(), format!(r#"{{"accessToken":"{token}{told}"#));
+    let suffix = r#"","tokenTtl":18000,"globalAdmin":true,"username":"nacos"}"#;
+    assert_eq!(right.text(), format!(r#"{{"accessToken":"{token}{suffix}"#));
     let wrong = client.post_json(path, "password=wrong").await.unwrap();
     let text = "User not found! Please check user exist or password is right!";
     assert_eq!((wrong.status, wrong.text()), (403, text));
 }
 
 /// Check 44.
-async fn guesses_are_answered_without_a_look(guarded: &Guarded) {
-    let client = guarded.cluster.client(0);
+async fn check_repeated_failures_skip_verification(auth_cluster: &AuthCluster) {
+    let client = auth_cluster.cluster.client(0);
     for guess in 0..10 {
         assert_eq!(log_in(client, "one", &format!("guess{guess}")).await.status, 403);
     }
-    let before = checks(guarded).await;
+    let before = password_checks(auth_cluster).await;
     assert!(before >= 10.0, "{before}");
     assert_eq!(log_in(client, "one", "guess10").await.status, 403);
-    assert_eq!(checks(guarded).await, before);
-    let elsewhere = client.calling_from(Ipv4Addr::new(127, 0, 0, 2));
+    assert_eq!(password_checks(auth_cluster).await, before);
+    let elsewhere = client.with_source_ip(Ipv4Addr::new(127, 0, 0, 2));
     assert_eq!(log_in(&elsewhere, "one", PASSWORD).await.status, 200);
 }
 
 /// Check 34.
-async fn uploads_of_strangers_have_a_share(guarded: &Guarded) {
+async fn check_unauthenticated_uploads_share_budget(auth_cluster: &AuthCluster) {
     // The maximum body size. The budget fits one such body and part of another.
     const BODY: usize = 32 << 20;
-    let client = guarded.cluster.client(0);
-    let path = config("dev", "upload");
+    let client = auth_cluster.cluster.client(0);
+    let path = config_path("dev", "upload");
     let mut uploads = Vec::new();
     let body = vec![b'x'; BODY - 1];
     for _ in 0..4 {
         let mut stream = TcpStream::connect(client.address()).await.unwrap();
-        let head = format!(
+        let headers = format!(
             "POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {BODY}\r\nConnection: close\r\n\
              Content-Type: application/x-www-form-urlencoded\r\n\r\n"
         );
-        stream.write_all(head.as_bytes()).await.unwrap();
+        stream.write_all(headers.as_bytes()).await.unwrap();
         // Send all but the last byte, or as much as the server accepts.
         drop(stream.write_all(&body).await);
         uploads.push(stream);
     }
-    let held = wait_until("request bodies to fill their budget", READY, async || {
+    let held = wait_until("request bodies to fill their budget", READY_TIMEOUT, async || {
         let held = client.metric("quorate_body_in_flight_bytes").await.ok()?;
         (held >= (BODY - 1) as f64).then_some(held)
     })
@@ -84,29 +84,30 @@ async fn uploads_of_strangers_have_a_share(guarded: &Guarded) {
     assert!(held <= 2.0 * BODY as f64, "{held}");
     // A client that authenticates in the headers is still served.
     let content = "x".repeat(30_000);
-    let header = [("accessToken", guarded.token("dev"))];
-    let answer = client.post_with(&format!("{path}&content={content}"), &header).await.unwrap();
-    assert_eq!(answer.text(), "true");
+    let header = [("accessToken", auth_cluster.token("dev"))];
+    let response = client.post_with(&format!("{path}&content={content}"), &header).await.unwrap();
+    assert_eq!(response.text(), "true");
     for mut stream in uploads {
         drop(stream.write_all(b"x").await);
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // The server may have closed the connection before the body was complete.
-        drop(within("an answer", READY, stream.read_to_end(&mut answer)).await);
-        let answer = String::from_utf8(answer).unwrap();
-        let is_refused = answer.starts_with("HTTP/1.1 403 ") && answer.contains(NOBODY);
-        assert!(is_refused || answer.starts_with("HTTP/1.1 503 "), "{answer}");
+        drop(within("an answer", READY_TIMEOUT, stream.read_to_end(&mut response)).await);
+        let response = String::from_utf8(response).unwrap();
+        let is_denied = response.starts_with("HTTP/1.1 403 ") && response.contains(UNAUTHENTICATED);
+        assert!(is_denied || response.starts_with("HTTP/1.1 503 "), "{response}");
     }
 }
 
 /// Check 43. Many clients keep retrying with an outdated password.
 #[tokio::test]
 #[ignore = "long: ten thousand logins"]
-async fn one_wrong_password_is_checked_once_a_minute() {
-    let guarded = Guarded::start(1).await;
-    let before = checks(&guarded).await;
-    let begun = std::time::Instant::now();
+async fn wrong_password_is_verified_once_a_minute() {
+    let auth_cluster = AuthCluster::start(1).await;
+    let before = password_checks(&auth_cluster).await;
+    let started = std::time::Instant::now();
     let fleet = (0..100).map(|number| {
-        let client = guarded.cluster.client(0).calling_from(Ipv4Addr::new(127, 0, 1, number));
+        let client =
+            auth_cluster.cluster.client(0).with_source_ip(Ipv4Addr::new(127, 0, 1, number));
         async move {
             for _ in 0..100 {
                 assert_eq!(log_in(&client, "dev", "old").await.status, 403);
@@ -116,9 +117,10 @@ async fn one_wrong_password_is_checked_once_a_minute() {
     });
     join_all(fleet).await;
     // The correct password is already cached.
-    let (made, minutes) = (checks(&guarded).await - before, begun.elapsed().as_secs() / 60);
-    println!("{made} checks in {minutes} min");
-    assert!(made <= 2.0 + minutes as f64, "{made} checks in {minutes} min");
+    let (verified, minutes) =
+        (password_checks(&auth_cluster).await - before, started.elapsed().as_secs() / 60);
+    println!("{verified} checks in {minutes} min");
+    assert!(verified <= 2.0 + minutes as f64, "{verified} checks in {minutes} min");
 }
 
 /// Sends a login for an unknown user without waiting for the response. Each login uses its own
@@ -129,50 +131,53 @@ async fn guess(client: &Client, number: u32) -> TcpStream {
     socket.bind(SocketAddr::from((from, 0))).unwrap();
     let mut stream = socket.connect(client.address()).await.unwrap();
     let path = format!("/nacos/v1/auth/users/login?username=nobody-{number}&password=x");
-    let head = format!("POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n");
-    stream.write_all(head.as_bytes()).await.unwrap();
+    let headers = format!("POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n");
+    stream.write_all(headers.as_bytes()).await.unwrap();
     stream
 }
 
 /// Check 45. A 403 response would make clients discard their cached data.
 #[tokio::test]
-async fn who_finds_no_room_to_wait_is_told_to_come_back() {
+async fn login_returns_503_when_queue_is_full() {
     // The default soft limit is about 1,000 open files on many systems.
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
-    let guarded = Guarded::start(1).await;
-    let client = guarded.cluster.client(0);
+    let auth_cluster = AuthCluster::start(1).await;
+    let client = auth_cluster.cluster.client(0);
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("password");
     std::fs::write(&file, PASSWORD).unwrap();
-    run(&guarded.cluster, &["user", "add", "late", "--password-file", file.to_str().unwrap()])
-        .await;
-    let (mut crowd, mut numbers) = (Vec::new(), 0_u32..);
+    admin_ok(
+        &auth_cluster.cluster,
+        &["user", "add", "late", "--password-file", file.to_str().unwrap()],
+    )
+    .await;
+    let (mut pending_logins, mut numbers) = (Vec::new(), 0_u32..);
     // The queue holds 1,000 logins, and each completed check frees one slot.
     for number in numbers.by_ref().take(1000) {
-        crowd.push(guess(client, number).await);
+        pending_logins.push(guess(client, number).await);
     }
-    let begun = std::time::Instant::now();
-    let refused = loop {
+    let started = std::time::Instant::now();
+    let rejected = loop {
         for number in numbers.by_ref().take(20) {
-            crowd.push(guess(client, number).await);
+            pending_logins.push(guess(client, number).await);
         }
         // A login that gets a slot would wait behind all the others.
-        let answer = timeout(Duration::from_secs(1), log_in(client, "late", PASSWORD)).await;
-        if let Ok(answer) = answer {
-            break answer;
+        let response = timeout(Duration::from_secs(1), log_in(client, "late", PASSWORD)).await;
+        if let Ok(response) = response {
+            break response;
         }
-        assert!(begun.elapsed() < READY, "the login queue never filled");
+        assert!(started.elapsed() < READY_TIMEOUT, "the login queue never filled");
     };
-    assert_eq!(refused.status, 503, "{refused:?}");
-    assert!(refused.header("retry-after").is_some(), "{refused:?}");
+    assert_eq!(rejected.status, 503, "{rejected:?}");
+    assert!(rejected.header("retry-after").is_some(), "{rejected:?}");
     let login = [("username", "late"), ("password", PASSWORD)];
-    let read = client.get_with(&config("dev", "a"), &login).await.unwrap();
+    let read = client.get_with(&config_path("dev", "a"), &login).await.unwrap();
     assert_eq!(read.status, 503, "{read:?}");
     // Clients that are already authenticated are still served.
-    assert_eq!(guarded.ask("dev", "GET", &config("dev", "a")).await.0, 200);
-    drop(crowd);
-    wait_until("room", READY, async || {
+    assert_eq!(auth_cluster.request_as("dev", "GET", &config_path("dev", "a")).await.0, 200);
+    drop(pending_logins);
+    wait_until("room", READY_TIMEOUT, async || {
         (log_in(client, "late", PASSWORD).await.status == 200).then_some(())
     })
     .await;

@@ -5,25 +5,28 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 
-use crate::harness::{Answer, Client, Cluster, Key, Probe, READY, Read, wait_until, within};
+use crate::harness::{
+    Client, Cluster, Key, ListenEntry, READY_TIMEOUT, ReadConsistency, TestResponse, wait_until,
+    within,
+};
 
 /// The long poll timeout in these tests.
-pub(crate) const HOLD: Duration = Duration::from_secs(120);
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(120);
 /// A notification takes milliseconds. This allows for a busy machine.
-pub(crate) const SOON: Duration = Duration::from_secs(5);
+pub(crate) const NOTIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A long poll that runs in the background.
-pub(crate) type Held = JoinHandle<anyhow::Result<Answer>>;
+pub(crate) type PendingPoll = JoinHandle<anyhow::Result<TestResponse>>;
 
 /// Sends the polls and waits until the node holds them all.
-pub(crate) async fn hold(client: &Client, polls: &[Probe]) -> Vec<Held> {
+pub(crate) async fn hold_polls(client: &Client, polls: &[ListenEntry]) -> Vec<PendingPoll> {
     let before = client.held_polls().await;
     let tasks = TaskTracker::new();
-    let held: Vec<Held> = polls
+    let held: Vec<PendingPoll> = polls
         .iter()
-        .map(|probe| tasks.spawn(client.poll(std::slice::from_ref(probe), HOLD)))
+        .map(|entry| tasks.spawn(client.poll(std::slice::from_ref(entry), POLL_TIMEOUT)))
         .collect();
-    wait_until("held polls", READY, async || {
+    wait_until("held polls", READY_TIMEOUT, async || {
         (client.held_polls().await == before + polls.len()).then_some(())
     })
     .await;
@@ -31,32 +34,36 @@ pub(crate) async fn hold(client: &Client, polls: &[Probe]) -> Vec<Held> {
 }
 
 /// Waits for a long poll to complete, and returns its response body.
-pub(crate) async fn answer(poll: Held) -> String {
-    let answer = within("the long poll response", SOON, poll).await.unwrap().unwrap();
-    assert_eq!(answer.status, 200, "{answer:?}");
-    answer.text().to_owned()
+pub(crate) async fn poll_response(poll: PendingPoll) -> String {
+    let response = within("the long poll response", NOTIFY_TIMEOUT, poll).await.unwrap().unwrap();
+    assert_eq!(response.status, 200, "{response:?}");
+    response.text().to_owned()
 }
 
 #[tokio::test]
-async fn a_poll_on_each_node_hears_of_a_publish_at_each() {
+async fn long_polls_on_all_nodes_complete_on_publish_to_any() {
     let cluster = Cluster::start(3).await;
     let key = Key::new("heard");
     let mut content = "first".to_owned();
     let revision = cluster.client(0).publish(&key, &content).await.acknowledged();
     for client in cluster.clients() {
-        let read = Read::MinRevision(revision);
+        let read = ReadConsistency::MinRevision(revision);
         assert_eq!(client.get(&key, read).await.unwrap().content(), Some("first"));
     }
     for publisher in 0..3 {
-        let probe = [Probe::of(&key, &content)];
+        let entry = [ListenEntry::new(&key, &content)];
         let mut held = Vec::new();
         for client in cluster.clients() {
-            held.extend(hold(&client, &probe).await);
+            held.extend(hold_polls(&client, &entry).await);
         }
         content = format!("published at {publisher}");
         cluster.client(publisher).publish(&key, &content).await.acknowledged();
         for (at, poll) in held.into_iter().enumerate() {
-            assert_eq!(answer(poll).await, key.changed(), "publish {publisher}, poll {at}");
+            assert_eq!(
+                poll_response(poll).await,
+                key.change_line(),
+                "publish {publisher}, poll {at}"
+            );
             // A notified listener reads the new value.
             assert_eq!(cluster.client(at).read(&key).await, Some(content.clone()));
         }
@@ -64,75 +71,85 @@ async fn a_poll_on_each_node_hears_of_a_publish_at_each() {
 }
 
 #[tokio::test]
-async fn removing_and_creating_answer_polls_on_each_node() {
+async fn long_polls_complete_on_delete_and_create() {
     let cluster = Cluster::start(3).await;
-    let (gone, born) = (Key::new("gone"), Key::new("born"));
-    cluster.client(0).publish(&gone, "x").await.acknowledged();
-    cluster.agree().await;
+    let (removed, created) = (Key::new("gone"), Key::new("born"));
+    cluster.client(0).publish(&removed, "x").await.acknowledged();
+    cluster.wait_converged().await;
     let mut held = Vec::new();
     for client in cluster.clients() {
-        held.extend(hold(&client, &[Probe::of(&gone, "x"), Probe::absent(&born)]).await);
+        held.extend(
+            hold_polls(&client, &[ListenEntry::new(&removed, "x"), ListenEntry::absent(&created)])
+                .await,
+        );
     }
-    cluster.client(1).remove(&gone).await.acknowledged();
-    cluster.client(2).publish(&born, "y").await.acknowledged();
+    cluster.client(1).remove(&removed).await.acknowledged();
+    cluster.client(2).publish(&created, "y").await.acknowledged();
     for (number, poll) in held.into_iter().enumerate() {
-        let key = if number % 2 == 0 { &gone } else { &born };
-        assert_eq!(answer(poll).await, key.changed());
+        let key = if number % 2 == 0 { &removed } else { &created };
+        assert_eq!(poll_response(poll).await, key.change_line());
     }
 }
 
 #[tokio::test]
-async fn a_publish_wakes_only_the_listeners_of_its_key() {
+async fn publish_notifies_only_listeners_of_its_key() {
     let cluster = Cluster::start(3).await;
     let (mine, other) = (Key::new("mine"), Key::new("other"));
     cluster.client(0).publish(&mine, "1").await.acknowledged();
     cluster.client(0).publish(&other, "1").await.acknowledged();
-    cluster.agree().await;
+    cluster.wait_converged().await;
     let mut others = Vec::new();
-    let mut mines = Vec::new();
+    let mut own_polls = Vec::new();
     for client in cluster.clients() {
-        let mut held = hold(&client, &[Probe::of(&mine, "1"), Probe::of(&other, "1")]).await;
+        let mut held =
+            hold_polls(&client, &[ListenEntry::new(&mine, "1"), ListenEntry::new(&other, "1")])
+                .await;
         others.extend(held.pop());
-        mines.extend(held.pop());
+        own_polls.extend(held.pop());
     }
     cluster.client(1).publish(&mine, "2").await.acknowledged();
-    for poll in mines {
-        assert_eq!(answer(poll).await, mine.changed());
+    for poll in own_polls {
+        assert_eq!(poll_response(poll).await, mine.change_line());
     }
     // Publishing the same content is not a change.
     cluster.client(1).publish(&other, "1").await.acknowledged();
-    cluster.agree().await;
+    cluster.wait_converged().await;
     for (at, poll) in others.iter().enumerate() {
         assert_eq!(cluster.client(at).held_polls().await, 1);
         assert!(!poll.is_finished(), "woken by another key");
     }
     cluster.client(2).publish(&other, "2").await.acknowledged();
     for poll in others {
-        assert_eq!(answer(poll).await, other.changed());
+        assert_eq!(poll_response(poll).await, other.change_line());
     }
 }
 
 #[tokio::test]
-async fn a_poll_with_many_keys_names_the_one_that_changed() {
+async fn long_poll_reports_only_changed_key() {
     let cluster = Cluster::start(3).await;
     let follower = cluster.followers().await[0];
     let keys: Vec<Key> = (0..50).map(|number| Key::new(format!("many-{number}"))).collect();
-    let probes: Vec<Probe> = keys.iter().map(Probe::absent).collect();
+    let entries: Vec<ListenEntry> = keys.iter().map(ListenEntry::absent).collect();
     let client = cluster.client(follower);
     let tasks = TaskTracker::new();
-    let held = tasks.spawn(client.poll(&probes, HOLD));
-    wait_until("a held poll", READY, async || (client.held_polls().await == 1).then_some(())).await;
+    let held = tasks.spawn(client.poll(&entries, POLL_TIMEOUT));
+    wait_until("a held poll", READY_TIMEOUT, async || {
+        (client.held_polls().await == 1).then_some(())
+    })
+    .await;
     cluster.client((follower + 1) % 3).publish(&keys[31], "x").await.acknowledged();
-    assert_eq!(answer(held).await, keys[31].changed());
+    assert_eq!(poll_response(held).await, keys[31].change_line());
     assert_eq!(client.held_polls().await, 0);
 }
 
 #[tokio::test]
-async fn a_disconnect_frees_a_held_poll() {
+async fn long_poll_is_released_on_disconnect() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(0);
-    let held = hold(client, &[Probe::absent(&Key::new("never"))]).await;
+    let held = hold_polls(client, &[ListenEntry::absent(&Key::new("never"))]).await;
     held.iter().for_each(JoinHandle::abort);
-    wait_until("no held poll", READY, async || (client.held_polls().await == 0).then_some(()))
-        .await;
+    wait_until("no held poll", READY_TIMEOUT, async || {
+        (client.held_polls().await == 0).then_some(())
+    })
+    .await;
 }

@@ -10,10 +10,10 @@ use tokio::net::{TcpStream, UnixDatagram};
 
 use crate::disk::SmallDisk;
 use crate::harness::{
-    Client, Cluster, Key, Options, Probe, QUORATE, READY, free_addresses, signal, stays,
-    wait_until, within,
+    Client, Cluster, Key, ListenEntry, Options, QUORATE, READY_TIMEOUT, assert_holds,
+    free_addresses, signal, wait_until, within,
 };
-use crate::poll::{SOON, hold};
+use crate::poll::{NOTIFY_TIMEOUT, hold_polls};
 
 fn quorate(arguments: &[&str]) -> Output {
     Command::new(QUORATE).args(arguments).output().expect("the binary runs")
@@ -21,70 +21,70 @@ fn quorate(arguments: &[&str]) -> Output {
 
 /// A single voter receives no acknowledgments, but its leader lease must not expire.
 #[tokio::test]
-async fn a_single_node_stays_ready_without_load() {
-    let mut cluster = Cluster::prepare_alone(&Options::default()).await;
+async fn single_node_stays_ready_when_idle() {
+    let mut cluster = Cluster::prepare_standalone(&Options::default()).await;
     cluster.node(0).start();
-    cluster.node(0).ready().await;
+    cluster.node(0).wait_ready().await;
     let client = cluster.client(0).clone();
-    stays("ready", Duration::from_secs(5), async || client.is_ready().await).await;
+    assert_holds("ready", Duration::from_secs(5), async || client.is_ready().await).await;
 }
 
 /// The second process reports the conflict and leaves the directory unchanged.
 #[tokio::test]
-async fn a_second_process_on_one_directory_is_refused() {
-    let mut cluster = Cluster::prepare_alone(&Options::default()).await;
+async fn second_process_reports_locked_data_directory() {
+    let mut cluster = Cluster::prepare_standalone(&Options::default()).await;
     cluster.node(0).start();
-    cluster.node(0).ready().await;
-    let data = cluster.node(0).data();
+    cluster.node(0).wait_ready().await;
+    let data = cluster.node(0).data_dir();
     let identity = fs::read(data.join("node.json")).expect("an identity");
     let ip = free_addresses(1)[0].ip();
     let listen = format!("{ip}:0");
-    let refused =
+    let output =
         quorate(&["serve", "--data-dir", data.to_str().expect("a path"), "--http-listen", &listen]);
-    assert_eq!(refused.status.code(), Some(1), "{refused:?}");
-    let told = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(told.contains("in use by another process"), "{told}");
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(stderr.contains("in use by another process"), "{stderr}");
     assert_eq!(fs::read(data.join("node.json")).expect("an identity"), identity);
 }
 
 /// Clients must still be able to read, and the node itself may have to free the space.
 #[tokio::test]
-async fn a_node_starts_on_a_full_disk() {
-    let mut all = Cluster::prepare_alone(&Options::small_log()).await;
-    let Some(disk) = SmallDisk::mount(all.nodes()[0].data()) else {
+async fn node_starts_on_full_disk() {
+    let mut cluster = Cluster::prepare_standalone(&Options::small_log()).await;
+    let Some(disk) = SmallDisk::mount(cluster.nodes()[0].data_dir()) else {
         println!("SKIP full disks: no small file system can be mounted here");
         return;
     };
-    all.start_all();
-    all.ready().await;
+    cluster.start_all();
+    cluster.wait_ready().await;
     let key = Key::new("kept");
-    all.client(0).publish(&key, "x").await.acknowledged();
+    cluster.client(0).publish(&key, "x").await.acknowledged();
     for _ in 0..3 {
-        all.node(0).kill();
+        cluster.node(0).kill();
         disk.fill();
-        all.start_all();
-        all.ready().await;
-        assert_eq!(all.client(0).read(&key).await.as_deref(), Some("x"));
+        cluster.start_all();
+        cluster.wait_ready().await;
+        assert_eq!(cluster.client(0).read(&key).await.as_deref(), Some("x"));
     }
     disk.free();
-    wait_until("an acknowledged write", READY, async || {
-        all.client(0).publish(&key, "y").await.is_acknowledged().then_some(())
+    wait_until("an acknowledged write", READY_TIMEOUT, async || {
+        cluster.client(0).publish(&key, "y").await.is_acknowledged().then_some(())
     })
     .await;
-    drop((all, disk));
+    drop((cluster, disk));
 }
 
 #[tokio::test]
-async fn free_ports_are_bound_and_written_down() {
-    let mut cluster = Cluster::prepare_alone(&Options::default()).await;
+async fn ephemeral_ports_are_recorded_in_ports_file() {
+    let mut cluster = Cluster::prepare_standalone(&Options::default()).await;
     let node = cluster.node(0);
     let ip = free_addresses(1)[0].ip();
     for flag in ["--http-listen", "--grpc-listen", "--peer-listen"] {
         node.set_flag(flag, &format!("{ip}:0"));
     }
     node.start();
-    let path = node.data().join("ports.json");
-    let ports: Value = wait_until("ports.json", READY, async || {
+    let path = node.data_dir().join("ports.json");
+    let ports: Value = wait_until("ports.json", READY_TIMEOUT, async || {
         // The file is renamed into place, so it is complete as soon as it exists.
         Some(serde_json::from_slice(&fs::read(&path).ok()?).expect("JSON"))
     })
@@ -96,17 +96,17 @@ async fn free_ports_are_bound_and_written_down() {
     let client = Client::new((ip, http).into());
     // The file appears once the HTTP port responds.
     client.state().await.expect("an answer");
-    wait_until("readiness", READY, async || client.is_ready().await.then_some(())).await;
+    wait_until("readiness", READY_TIMEOUT, async || client.is_ready().await.then_some(())).await;
     client.publish(&Key::new("port"), "0").await.acknowledged();
 }
 
 #[tokio::test]
-async fn health_tells_whether_the_node_is_ready() {
+async fn health_reports_readiness() {
     let check = |arguments: &[&str], healthy: bool| {
         let output = quorate(arguments);
         assert_eq!(output.status.success(), healthy, "{arguments:?}: {output:?}");
     };
-    let mut cluster = Cluster::alone(&Options::default()).await;
+    let mut cluster = Cluster::start_standalone(&Options::default()).await;
     let http = cluster.client(0).address().to_string();
     check(&["health", "--http", &http], true);
     cluster.node(0).kill();
@@ -115,87 +115,91 @@ async fn health_tells_whether_the_node_is_ready() {
     // One node of three responds, but has no leader.
     let mut cluster = Cluster::prepare(3, &Options::default()).await;
     cluster.node(0).start();
-    cluster.nodes()[0].answering().await;
+    cluster.nodes()[0].wait_responding().await;
     check(&["health", "--http", &cluster.client(0).address().to_string()], false);
 }
 
 #[tokio::test]
-async fn health_finds_the_node_by_its_directory() {
-    let mut cluster = Cluster::prepare_alone(&Options::default()).await;
+async fn health_finds_node_by_data_directory() {
+    let mut cluster = Cluster::prepare_standalone(&Options::default()).await;
     let node = cluster.node(0);
     // `health` connects to 127.0.0.1, because the data directory records only ports.
     node.set_flag("--http-listen", "127.0.0.1:0");
-    let data = node.data();
+    let data = node.data_dir();
     let data = data.to_str().unwrap();
     let healthy = || quorate(&["health", "--data-dir", data]).status.success();
     assert!(!healthy(), "there is no such node");
     node.start();
-    wait_until("health", READY, async || healthy().then_some(())).await;
+    wait_until("health", READY_TIMEOUT, async || healthy().then_some(())).await;
     node.kill();
     assert!(!healthy(), "it was killed");
 }
 
 #[tokio::test]
-async fn sigterm_answers_held_polls_and_hands_leadership_over() {
+async fn sigterm_completes_long_polls_and_transfers_leadership() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
-    let held = hold(cluster.client(leader), &[Probe::absent(&Key::new("never"))]).await;
+    let held = hold_polls(cluster.client(leader), &[ListenEntry::absent(&Key::new("never"))]).await;
     let other = (leader + 1) % 3;
     cluster.node(leader).stop().await;
     for poll in held {
-        let answer = within("the long poll response", SOON, poll).await.unwrap();
-        let answer = answer.expect("a response before the process exits");
-        assert_eq!((answer.status, answer.text()), (200, ""));
+        let response = within("the long poll response", NOTIFY_TIMEOUT, poll).await.unwrap();
+        let response = response.expect("a response before the process exits");
+        assert_eq!((response.status, response.text()), (200, ""));
     }
     // Leadership was transferred, so the write does not wait for an election timeout.
     let key = Key::new("handed-over");
     cluster.client(other).publish(&key, "x").await.acknowledged();
     cluster.node(leader).start();
-    cluster.ready().await;
-    cluster.agree().await;
+    cluster.wait_ready().await;
+    cluster.wait_converged().await;
 }
 
 /// A client whose connection is refused knows that nothing was written, and can retry on another
 /// node immediately.
 #[tokio::test]
-async fn a_node_that_stops_refuses_new_connections_while_it_ends_open_requests() {
-    let mut cluster = Cluster::alone(&Options::default()).await;
+async fn shutdown_refuses_new_connections_while_draining_requests() {
+    let mut cluster = Cluster::start_standalone(&Options::default()).await;
     let (http, grpc) = (cluster.client(0).address(), cluster.nodes()[0].grpc());
     let form = "dataId=last&group=G&content=x";
-    let head = format!(
+    let headers = format!(
         "POST /nacos/v1/cs/configs HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\n\
          Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n",
         form.len()
     );
     let mut open = TcpStream::connect(http).await.unwrap();
-    open.write_all(head.as_bytes()).await.unwrap();
-    let mut go_on = [0; "HTTP/1.1 100 Continue\r\n\r\n".len()];
-    within("the request to be read", READY, open.read_exact(&mut go_on)).await.unwrap();
+    open.write_all(headers.as_bytes()).await.unwrap();
+    let mut continue_response = [0; "HTTP/1.1 100 Continue\r\n\r\n".len()];
+    within("the request to be read", READY_TIMEOUT, open.read_exact(&mut continue_response))
+        .await
+        .unwrap();
 
     cluster.node(0).signal("TERM");
     for address in [http, grpc] {
-        wait_until("a refused connection", READY, async || TcpStream::connect(address).await.err())
-            .await;
+        wait_until("a refused connection", READY_TIMEOUT, async || {
+            TcpStream::connect(address).await.err()
+        })
+        .await;
     }
-    let mut answer = String::new();
+    let mut response = String::new();
     open.write_all(form.as_bytes()).await.expect("the request is still open");
-    within("the response", READY, open.read_to_string(&mut answer)).await.unwrap();
-    assert!(answer.ends_with("\r\n\r\ntrue"), "{answer:?}");
-    assert!(cluster.node(0).exit(READY).await.success());
+    within("the response", READY_TIMEOUT, open.read_to_string(&mut response)).await.unwrap();
+    assert!(response.ends_with("\r\n\r\ntrue"), "{response:?}");
+    assert!(cluster.node(0).wait_exit(READY_TIMEOUT).await.success());
 }
 
 #[tokio::test]
-async fn sigterm_ends_a_node_that_waits_for_its_peers() {
+async fn sigterm_stops_node_during_bootstrap() {
     let mut cluster = Cluster::prepare(3, &Options::default()).await;
     cluster.node(0).start();
-    cluster.nodes()[0].answering().await;
+    cluster.nodes()[0].wait_responding().await;
     cluster.node(0).stop().await;
 }
 
 #[tokio::test]
-async fn a_data_directory_has_one_process() {
-    let cluster = Cluster::alone(&Options::default()).await;
-    let data = cluster.nodes()[0].data();
+async fn first_process_keeps_serving_when_second_is_rejected() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let data = cluster.nodes()[0].data_dir();
     let started = tokio::process::Command::new(QUORATE)
         .args(["serve", "--data-dir", data.to_str().unwrap()])
         .args(["--http-listen", "127.0.0.1:0"])
@@ -208,7 +212,7 @@ async fn a_data_directory_has_one_process() {
 }
 
 #[test]
-fn the_version_is_told() {
+fn version_flag_prints_version() {
     let output = quorate(&["--version"]);
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success() && text.contains(env!("CARGO_PKG_VERSION")), "{text}");
@@ -216,7 +220,7 @@ fn the_version_is_told() {
 
 /// The sd_notify protocol, which systemd and other supervisors request with `NOTIFY_SOCKET`.
 #[tokio::test]
-async fn who_supervises_the_process_is_told_when_it_serves() {
+async fn sd_notify_reports_ready_and_stopping() {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
@@ -224,30 +228,30 @@ async fn who_supervises_the_process_is_told_when_it_serves() {
     let variable = format!("NOTIFY_SOCKET={}", path.display());
     cluster.node(0).set_wrapper(vec!["env".to_owned(), variable]);
     cluster.start_all();
-    let hears = async |wanted: &str| {
-        let mut heard = [0; 1000];
+    let wait_for_notification = async |expected: &str| {
+        let mut buffer = [0; 1000];
         loop {
-            let bytes = within(wanted, READY, socket.recv(&mut heard)).await.unwrap();
-            if String::from_utf8_lossy(&heard[..bytes]).lines().any(|line| line == wanted) {
+            let bytes = within(expected, READY_TIMEOUT, socket.recv(&mut buffer)).await.unwrap();
+            if String::from_utf8_lossy(&buffer[..bytes]).lines().any(|line| line == expected) {
                 return;
             }
         }
     };
-    hears("READY=1").await;
+    wait_for_notification("READY=1").await;
     assert!(cluster.client(0).is_ready().await);
     signal("TERM", cluster.nodes());
-    hears("STOPPING=1").await;
+    wait_for_notification("STOPPING=1").await;
 }
 
 /// The allocator settings must be built into the binary, because `cargo install` ignores the
 /// repository's Cargo configuration.
 #[test]
-fn memory_that_is_not_used_is_given_back_soon() {
+fn allocator_is_configured_to_release_unused_memory() {
     let mut command = Command::new(QUORATE);
-    let said =
+    let output =
         command.arg("--version").env("_RJEM_MALLOC_CONF", "stats_print:true").output().unwrap();
-    let said = String::from_utf8_lossy(&said.stderr).into_owned();
+    let output = String::from_utf8_lossy(&output.stderr).into_owned();
     for want in ["opt.dirty_decay_ms: 1000", "opt.muzzy_decay_ms: 0"] {
-        assert!(said.contains(want), "{want}: {said}");
+        assert!(output.contains(want), "{want}: {output}");
     }
 }

@@ -2,10 +2,10 @@
 
 use tokio::task::JoinSet;
 
-use crate::harness::{Cluster, Key, Read};
+use crate::harness::{Cluster, Key, ReadConsistency};
 
 #[tokio::test]
-async fn a_follower_reads_its_own_write_at_once() {
+async fn follower_reads_its_own_writes() {
     let cluster = Cluster::start(3).await;
     let follower = cluster.followers().await[0];
     let client = cluster.client(follower);
@@ -16,18 +16,18 @@ async fn a_follower_reads_its_own_write_at_once() {
         let revision = client.publish(&key, &content).await.acknowledged();
         assert!(revision > last, "revision {revision} after {last}");
         last = revision;
-        let answer = client.get(&key, Read::Local).await.unwrap();
-        assert_eq!(answer.content(), Some(content.as_str()));
-        assert!(answer.revision() >= revision, "{answer:?}");
+        let response = client.get(&key, ReadConsistency::Local).await.unwrap();
+        assert_eq!(response.content(), Some(content.as_str()));
+        assert!(response.revision() >= revision, "{response:?}");
     }
     let revision = client.remove(&key).await.acknowledged();
-    let answer = client.get(&key, Read::Local).await.unwrap();
-    assert_eq!(answer.content(), None);
-    assert!(answer.revision() >= revision, "{answer:?}");
+    let response = client.get(&key, ReadConsistency::Local).await.unwrap();
+    assert_eq!(response.content(), None);
+    assert!(response.revision() >= revision, "{response:?}");
 }
 
 /// Writes through each node, and immediately reads from every node.
-async fn check_fresh_reads(read: fn(u64) -> Read) {
+async fn check_fresh_reads(read: fn(u64) -> ReadConsistency) {
     let cluster = Cluster::start(3).await;
     let key = Key::new("fresh");
     for round in 0..10 {
@@ -35,27 +35,27 @@ async fn check_fresh_reads(read: fn(u64) -> Read) {
             let content = format!("round {round} at {writer}");
             let revision = cluster.client(writer).publish(&key, &content).await.acknowledged();
             for reader in 0..3 {
-                let answer = cluster.client(reader).get(&key, read(revision)).await.unwrap();
-                assert_eq!(answer.content(), Some(content.as_str()), "at {reader}");
-                assert!(answer.revision() >= revision, "{answer:?}");
+                let response = cluster.client(reader).get(&key, read(revision)).await.unwrap();
+                assert_eq!(response.content(), Some(content.as_str()), "at {reader}");
+                assert!(response.revision() >= revision, "{response:?}");
             }
         }
     }
-    cluster.agree().await;
+    cluster.wait_converged().await;
 }
 
 #[tokio::test]
 async fn min_revision_is_waited_for_on_every_node() {
-    check_fresh_reads(Read::MinRevision).await;
+    check_fresh_reads(ReadConsistency::MinRevision).await;
 }
 
 #[tokio::test]
-async fn a_linearizable_read_sees_every_finished_write_on_every_node() {
-    check_fresh_reads(|_| Read::Linearizable).await;
+async fn linearizable_read_sees_completed_writes_on_every_node() {
+    check_fresh_reads(|_| ReadConsistency::Linearizable).await;
 }
 
 #[tokio::test]
-async fn reads_of_all_generations_are_as_fresh_as_asked() {
+async fn consistency_options_work_in_all_api_versions() {
     let cluster = Cluster::start(3).await;
     let key = Key::new("fresh");
     for number in 0..20 {
@@ -69,8 +69,8 @@ async fn reads_of_all_generations_are_as_fresh_as_asked() {
         ] {
             for fresh in ["consistency=linearizable", &format!("min-revision={revision}")] {
                 let path = format!("/nacos/{path}{}&dataId={}&{fresh}", key.group, key.data_id);
-                let answer = cluster.client(reader).get_path(&path).await.unwrap();
-                assert!(answer.text().contains(&content), "{path}: {answer:?}");
+                let response = cluster.client(reader).get_path(&path).await.unwrap();
+                assert!(response.text().contains(&content), "{path}: {response:?}");
             }
             let path = format!("/nacos/{path}{}&dataId={}&consistency=no", key.group, key.data_id);
             assert_eq!(cluster.client(reader).get_path(&path).await.unwrap().status, 400);
@@ -81,7 +81,7 @@ async fn reads_of_all_generations_are_as_fresh_as_asked() {
 /// Each read makes the leader confirm its leadership with the followers, which respond at different
 /// times.
 #[tokio::test]
-async fn many_linearizable_reads_leave_the_connections_between_nodes_alone() {
+async fn linearizable_reads_do_not_exhaust_peer_streams() {
     let cluster = Cluster::start(3).await;
     let key = Key::new("asked.much");
     cluster.client(0).publish(&key, "x").await.acknowledged();
@@ -91,8 +91,8 @@ async fn many_linearizable_reads_leave_the_connections_between_nodes_alone() {
         let (client, key) = (leader.clone(), key.clone());
         readers.spawn(async move {
             for _ in 0..2000 {
-                let answer = client.get(&key, Read::Linearizable).await.unwrap();
-                assert_eq!(answer.content(), Some("x"));
+                let response = client.get(&key, ReadConsistency::Linearizable).await.unwrap();
+                assert_eq!(response.content(), Some("x"));
             }
         });
     }
@@ -103,29 +103,31 @@ async fn many_linearizable_reads_leave_the_connections_between_nodes_alone() {
 }
 
 #[tokio::test]
-async fn of_writes_that_compare_one_wins() {
+async fn concurrent_compare_and_set_has_one_winner() {
     let cluster = Cluster::start(3).await;
     let key = Key::new("contended");
     let revision = cluster.client(0).publish(&key, "base").await.acknowledged();
     for round in 0..5 {
-        let base = cluster.client(0).get(&key, Read::MinRevision(revision)).await.unwrap();
+        let base =
+            cluster.client(0).get(&key, ReadConsistency::MinRevision(revision)).await.unwrap();
         let md5 = base.header("Content-MD5").expect("an md5").to_owned();
         let mut writes = JoinSet::new();
         for writer in 0..6 {
             let (client, key, md5) = (cluster.client(writer % 3).clone(), key.clone(), md5.clone());
             let content = format!("round {round} by {writer}");
             writes.spawn(async move {
-                let answer = client.publish_cas(&key, &content, &md5).await.unwrap();
-                (answer.status, answer.text().to_owned(), content)
+                let response = client.publish_cas(&key, &content, &md5).await.unwrap();
+                (response.status, response.text().to_owned(), content)
             });
         }
-        let answers = writes.join_all().await;
-        let won: Vec<_> = answers.iter().filter(|(status, ..)| *status == 200).collect();
-        assert_eq!(won.len(), 1, "{answers:?}");
-        for (status, text, _) in answers.iter().filter(|(status, ..)| *status != 200) {
+        let responses = writes.join_all().await;
+        let won: Vec<_> = responses.iter().filter(|(status, ..)| *status == 200).collect();
+        assert_eq!(won.len(), 1, "{responses:?}");
+        for (status, text, _) in responses.iter().filter(|(status, ..)| *status != 200) {
             assert_eq!((*status, text.as_str()), (500, "false"));
         }
-        let answer = cluster.client(round % 3).get(&key, Read::Linearizable).await.unwrap();
-        assert_eq!(answer.content(), Some(won[0].2.as_str()));
+        let response =
+            cluster.client(round % 3).get(&key, ReadConsistency::Linearizable).await.unwrap();
+        assert_eq!(response.content(), Some(won[0].2.as_str()));
     }
 }

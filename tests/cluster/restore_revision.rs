@@ -31,26 +31,26 @@ async fn issue_tokens(cluster: &Cluster) -> (u64, u64) {
 }
 
 async fn start_restored(original: &Cluster, file: &Path) -> Cluster {
-    let mut cluster = original.beside(&Options::default().patient());
-    restore(file, &cluster.nodes()[0].data()).await.done();
+    let mut cluster = original.prepare_second(&Options::default().long_write_deadline());
+    restore(file, &cluster.nodes()[0].data_dir()).await.expect_success();
     cluster.start_all();
-    cluster.ready().await;
+    cluster.wait_ready().await;
     cluster
 }
 
 #[tokio::test]
 async fn fencing_tokens_increase_across_repeated_restores() {
-    let original = Cluster::alone(&Options::default().patient()).await;
+    let original = Cluster::start_standalone(&Options::default().long_write_deadline()).await;
     let held = acquire(&original, "held").await;
     let home = tempfile::tempdir().unwrap();
     let (first, second) = (home.path().join("first"), home.path().join("second"));
-    backup(&original, 0, &first).await.done();
+    backup(&original, 0, &first).await.expect_success();
     let (_, mut highest) = issue_tokens(&original).await;
     // The same backup twice, then a backup of a restored cluster twice.
     for (round, file) in [&first, &first, &second, &second].into_iter().enumerate() {
         let restored = start_restored(&original, file).await;
         if round == 1 {
-            backup(&restored, 0, &second).await.done();
+            backup(&restored, 0, &second).await.expect_success();
         }
         let (lowest, last) = issue_tokens(&restored).await;
         assert!(lowest > highest, "restore {round}: token {lowest} follows token {highest}");
@@ -63,19 +63,19 @@ async fn fencing_tokens_increase_across_repeated_restores() {
 
 #[tokio::test]
 async fn bump_revision_flag_adds_given_amount() {
-    let original = Cluster::alone(&Options::default().patient()).await;
+    let original = Cluster::start_standalone(&Options::default().long_write_deadline()).await;
     let key = Key::new("key");
     let before = original.client(0).publish(&key, "before").await.acknowledged();
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("backup");
-    backup(&original, 0, &file).await.done();
-    let mut restored = original.beside(&Options::default().patient());
-    let data = restored.nodes()[0].data();
-    let error = restore_with_bump(&file, &data, &(1_u64 << 53).to_string()).await.refused();
+    backup(&original, 0, &file).await.expect_success();
+    let mut restored = original.prepare_second(&Options::default().long_write_deadline());
+    let data = restored.nodes()[0].data_dir();
+    let error = restore_with_bump(&file, &data, &(1_u64 << 53).to_string()).await.expect_failure();
     assert!(error.contains("use a smaller --bump-revision"), "{error}");
-    restore_with_bump(&file, &data, "5000").await.done();
+    restore_with_bump(&file, &data, "5000").await.expect_success();
     restored.start_all();
-    restored.ready().await;
+    restored.wait_ready().await;
     let after = restored.client(0).publish(&key, "after").await.acknowledged();
     assert!((5001..5100).contains(&(after - before)), "revision {before}, then {after}");
 }

@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::harness::{
-    Client, Cluster, GrpcClient, Options, Printed, READY, quorate, wait_until, within,
+    Client, Cluster, CommandOutput, GrpcClient, Options, READY_TIMEOUT, quorate, wait_until, within,
 };
 
 /// The error messages for an unauthenticated caller and for a caller without permission.
-pub(crate) const NOBODY: &str =
+pub(crate) const UNAUTHENTICATED: &str =
     "Code: 401, Message: User not found! Please check user exist or password is right!.";
 pub(crate) const FORBIDDEN: &str = "Code: 403, Message: authorization failed!.";
 pub(crate) const PASSWORD: &str = "S3cret!x";
@@ -19,33 +19,33 @@ pub(crate) const SECRET: &str = "a secret of all nodes";
 
 /// A cluster with access control enforced. `nacos` is an administrator, `dev` can read and write
 /// the namespace `dev`, and `one` can read a single config in `prod`.
-pub(crate) struct Guarded {
+pub(crate) struct AuthCluster {
     pub(crate) cluster: Cluster,
     tokens: Vec<(&'static str, String)>,
     /// Holds the cluster secret file.
     _home: TempDir,
 }
 
-pub(crate) async fn run(cluster: &Cluster, words: &[&str]) -> String {
-    operate(cluster, words).await.done()
+pub(crate) async fn admin_ok(cluster: &Cluster, args: &[&str]) -> String {
+    admin_command(cluster, args).await.expect_success()
 }
 
-pub(crate) async fn operate(cluster: &Cluster, words: &[&str]) -> Printed {
+pub(crate) async fn admin_command(cluster: &Cluster, args: &[&str]) -> CommandOutput {
     let server = format!("http://{}", cluster.client(0).address());
-    let data = cluster.nodes()[0].data();
-    let (group, rest) = words.split_first().expect("words");
-    let reach = [*group, "--server", &server, "--data-dir", data.to_str().expect("a text")];
-    quorate(&[&reach, rest].concat()).await
+    let data = cluster.nodes()[0].data_dir();
+    let (group, rest) = args.split_first().expect("words");
+    let connect_args = [*group, "--server", &server, "--data-dir", data.to_str().expect("a text")];
+    quorate(&[&connect_args, rest].concat()).await
 }
 
 pub(crate) async fn log_in(client: &Client, name: &str, password: &str) -> Option<String> {
     let path = format!("/nacos/v1/auth/users/login?username={name}&password={password}");
-    let answer = client.call("POST", &path).await.expect("an answer");
-    let body: Value = serde_json::from_str(answer.text()).ok()?;
+    let response = client.call("POST", &path).await.expect("an answer");
+    let body: Value = serde_json::from_str(response.text()).ok()?;
     Some(body["accessToken"].as_str()?.to_owned())
 }
 
-impl Guarded {
+impl AuthCluster {
     pub(crate) async fn start(count: usize) -> Self {
         Self::start_with(count, Options::default()).await
     }
@@ -53,7 +53,7 @@ impl Guarded {
     pub(crate) async fn start_with(count: usize, options: Options) -> Self {
         let home = tempfile::tempdir().expect("a directory");
         let options = Self::options(&home, options);
-        Self::of(Cluster::start_with(count, &options).await, home).await
+        Self::from_cluster(Cluster::start_with(count, &options).await, home).await
     }
 
     /// Adds the flags that enforce access control, and writes the cluster secret into `home`.
@@ -65,18 +65,18 @@ impl Guarded {
     }
 
     /// Creates the test users, roles and configs in a new cluster.
-    pub(crate) async fn of(cluster: Cluster, home: TempDir) -> Self {
+    pub(crate) async fn from_cluster(cluster: Cluster, home: TempDir) -> Self {
         let file = home.path().join("password");
         std::fs::write(&file, PASSWORD).expect("a file");
         let file = file.to_str().expect("a text");
-        run(&cluster, &["user", "add", "nacos", "--admin", "--password-file", file]).await;
+        admin_ok(&cluster, &["user", "add", "nacos", "--admin", "--password-file", file]).await;
         for (user, role, resource, actions) in [
             ("dev", "developer", "dev:*:*", "rw"),
             ("one", "reader", "prod:orders:config/app.yml", "r"),
         ] {
-            run(&cluster, &["user", "add", user, "--password-file", file]).await;
-            run(&cluster, &["role", "grant", role, resource, actions]).await;
-            run(&cluster, &["role", "bind", role, user]).await;
+            admin_ok(&cluster, &["user", "add", user, "--password-file", file]).await;
+            admin_ok(&cluster, &["role", "grant", role, resource, actions]).await;
+            admin_ok(&cluster, &["role", "bind", role, user]).await;
         }
         let mut tokens = vec![("", String::new())];
         for user in ["nacos", "dev", "one"] {
@@ -85,8 +85,8 @@ impl Guarded {
         }
         let this = Self { cluster, tokens, _home: home };
         for (namespace, data_id) in [("prod", "app.yml"), ("prod", "other"), ("dev", "a")] {
-            let path = config(namespace, data_id);
-            assert_eq!(this.ask("nacos", "POST", &format!("{path}&content=x")).await.0, 200);
+            let path = config_path(namespace, data_id);
+            assert_eq!(this.request_as("nacos", "POST", &format!("{path}&content=x")).await.0, 200);
         }
         this
     }
@@ -96,37 +96,37 @@ impl Guarded {
     }
 
     /// Sends a request as `user`, and returns the status and body.
-    pub(crate) async fn ask(&self, user: &str, method: &str, path: &str) -> (u16, String) {
+    pub(crate) async fn request_as(&self, user: &str, method: &str, path: &str) -> (u16, String) {
         let token = self.token(user);
         let headers = [("accessToken", token)];
         let headers = if token.is_empty() { &[][..] } else { &headers };
-        let answer = self.cluster.client(0).call_with(method, path, headers).await;
-        let answer = answer.expect("an answer");
+        let response = self.cluster.client(0).call_with(method, path, headers).await;
+        let response = response.expect("an answer");
         // Export responses are binary.
-        (answer.status, String::from_utf8_lossy(&answer.body).into_owned())
+        (response.status, String::from_utf8_lossy(&response.body).into_owned())
     }
 
-    pub(crate) async fn is_refused(&self, user: &str, method: &str, path: &str, why: &str) {
-        let (status, text) = self.ask(user, method, path).await;
-        assert!(status == 403 && text.contains(why), "{user} {method} {path}: {status} {text}");
+    pub(crate) async fn assert_denied(&self, user: &str, method: &str, path: &str, reason: &str) {
+        let (status, text) = self.request_as(user, method, path).await;
+        assert!(status == 403 && text.contains(reason), "{user} {method} {path}: {status} {text}");
     }
 }
 
-pub(crate) fn config(namespace: &str, data_id: &str) -> String {
+pub(crate) fn config_path(namespace: &str, data_id: &str) -> String {
     let group = if namespace == "prod" { "orders" } else { "g" };
     format!("/nacos/v1/cs/configs?dataId={data_id}&group={group}&tenant={namespace}")
 }
 
 /// Checks 5, 12, 14 and 15. gRPC is covered by a separate test below.
 #[tokio::test]
-async fn a_key_is_judged_whatever_the_dialect() {
-    let guarded = Guarded::start(1).await;
+async fn authorization_applies_in_every_api_version() {
+    let auth_cluster = AuthCluster::start(1).await;
     let names = "groupName=orders&dataId=app.yml";
     let instance = "serviceName=s&ip=127.0.0.1&port=80";
     for (method, path) in [
-        ("GET", config("prod", "app.yml")),
-        ("POST", format!("{}&content=y", config("prod", "app.yml"))),
-        ("DELETE", config("prod", "app.yml")),
+        ("GET", config_path("prod", "app.yml")),
+        ("POST", format!("{}&content=y", config_path("prod", "app.yml"))),
+        ("DELETE", config_path("prod", "app.yml")),
         ("GET", "/nacos/v2/cs/config?dataId=app.yml&group=orders&namespaceId=prod".to_owned()),
         ("POST", format!("/nacos/v2/cs/config?{names}&group=orders&namespaceId=prod&content=y")),
         ("GET", format!("/nacos/v3/client/cs/config?{names}&namespaceId=prod")),
@@ -143,27 +143,28 @@ async fn a_key_is_judged_whatever_the_dialect() {
         ("PUT", "/nacos/v3/auth/user?username=nacos&newPassword=x".to_owned()),
         ("POST", "/nacos/v1/auth/users/?username=x&password=y".to_owned()),
     ] {
-        guarded.is_refused("dev", method, &path, FORBIDDEN).await;
-        guarded.is_refused("", method, &path, NOBODY).await;
+        auth_cluster.assert_denied("dev", method, &path, FORBIDDEN).await;
+        auth_cluster.assert_denied("", method, &path, UNAUTHENTICATED).await;
     }
-    let (_, kept) = guarded.ask("nacos", "GET", &config("prod", "app.yml")).await;
-    assert_eq!(kept, "x");
+    let (_, stored) =
+        auth_cluster.request_as("nacos", "GET", &config_path("prod", "app.yml")).await;
+    assert_eq!(stored, "x");
     // With conflicting namespace parameters, the write goes to the namespace that was authorized.
-    let twice = format!("{}&content=y&tenant=prod&namespaceId=prod", config("dev", "b"));
-    assert_eq!(guarded.ask("dev", "POST", &twice).await.0, 200);
-    assert_eq!(guarded.ask("nacos", "GET", &config("prod", "b")).await.0, 404);
+    let twice = format!("{}&content=y&tenant=prod&namespaceId=prod", config_path("dev", "b"));
+    assert_eq!(auth_cluster.request_as("dev", "POST", &twice).await.0, 200);
+    assert_eq!(auth_cluster.request_as("nacos", "GET", &config_path("prod", "b")).await.0, 404);
     // Users can change their own password.
     let own = "/nacos/v3/auth/user?username=dev&newPassword=other";
-    assert!(guarded.ask("dev", "PUT", own).await.1.contains("update user ok!"));
-    guarded.is_refused("dev", "GET", &config("dev", "a"), "token expired!").await;
+    assert!(auth_cluster.request_as("dev", "PUT", own).await.1.contains("update user ok!"));
+    auth_cluster.assert_denied("dev", "GET", &config_path("dev", "a"), "token expired!").await;
 }
 
 /// Checks 3, 4, 8, 10 and 22.
 #[tokio::test]
-async fn headers_that_anybody_can_send_grant_nothing() {
-    let guarded = Guarded::start(1).await;
-    let client = guarded.cluster.client(0);
-    let token = guarded.token("dev");
+async fn forged_headers_and_tokens_grant_nothing() {
+    let auth_cluster = AuthCluster::start(1).await;
+    let client = auth_cluster.cluster.client(0);
+    let token = auth_cluster.token("dev");
     for header in [
         ("User-Agent", "Nacos-Server"),
         ("serverIdentity", "security"),
@@ -171,15 +172,15 @@ async fn headers_that_anybody_can_send_grant_nothing() {
         ("X-Forwarded-For", "127.0.0.1"),
     ] {
         for method in ["GET", "POST"] {
-            let path = format!("{}&content=y", config("dev", "a"));
-            let answer = client.call_with(method, &path, &[header]).await.unwrap();
-            let is_refused = answer.status == 403 && answer.text().contains(NOBODY);
-            assert!(is_refused, "{method} {header:?}: {answer:?}");
+            let path = format!("{}&content=y", config_path("dev", "a"));
+            let response = client.call_with(method, &path, &[header]).await.unwrap();
+            let is_denied = response.status == 403 && response.text().contains(UNAUTHENTICATED);
+            assert!(is_denied, "{method} {header:?}: {response:?}");
         }
     }
     let (_, rest) = token.split_once('.').unwrap();
-    let last = |letter: char| letter.is_ascii();
-    for (token, why) in [
+    let last = |character: char| character.is_ascii();
+    for (token, reason) in [
         (format!("eyJhbGciOiJub25lIn0.{rest}"), "unsupported signature algorithm"),
         (format!("{}x", token.strip_suffix(last).unwrap()), "Invalid signature"),
         ("xyz".to_owned(), "token invalid!"),
@@ -192,66 +193,69 @@ async fn headers_that_anybody_can_send_grant_nothing() {
         ),
     ] {
         let header = ("Authorization", &*format!("Bearer {token}"));
-        let answer = client.get_with(&config("dev", "a"), &[header]).await.unwrap();
-        assert!(answer.status == 403 && answer.text().contains(why), "{token}: {answer:?}");
+        let response = client.get_with(&config_path("dev", "a"), &[header]).await.unwrap();
+        assert!(
+            response.status == 403 && response.text().contains(reason),
+            "{token}: {response:?}"
+        );
     }
 }
 
 /// Checks 13, 23 and 51.
 #[tokio::test]
-async fn lists_show_what_the_caller_may_read() {
-    let guarded = Guarded::start(1).await;
+async fn lists_show_only_readable_resources() {
+    let auth_cluster = AuthCluster::start(1).await;
     let search = "/nacos/v1/cs/configs?search=blur&dataId=&group=&pageNo=1&pageSize=9&tenant=prod";
     let count = async |user| {
-        let (status, text) = guarded.ask(user, "GET", search).await;
+        let (status, text) = auth_cluster.request_as(user, "GET", search).await;
         let page: Value = serde_json::from_str(&text).unwrap();
         (status, page["totalCount"].as_u64().unwrap())
     };
     assert_eq!([count("nacos").await, count("one").await], [(200, 2), (200, 1)]);
     assert_eq!(count("dev").await, (200, 0));
-    assert_eq!(guarded.ask("one", "GET", &config("prod", "app.yml")).await.0, 200);
-    guarded.is_refused("one", "GET", &config("prod", "other"), FORBIDDEN).await;
-    let publish = format!("{}&content=y", config("prod", "app.yml"));
-    guarded.is_refused("one", "POST", &publish, FORBIDDEN).await;
-    let (_, text) = guarded.ask("dev", "GET", "/nacos/v1/console/namespaces").await;
+    assert_eq!(auth_cluster.request_as("one", "GET", &config_path("prod", "app.yml")).await.0, 200);
+    auth_cluster.assert_denied("one", "GET", &config_path("prod", "other"), FORBIDDEN).await;
+    let publish = format!("{}&content=y", config_path("prod", "app.yml"));
+    auth_cluster.assert_denied("one", "POST", &publish, FORBIDDEN).await;
+    let (_, text) = auth_cluster.request_as("dev", "GET", "/nacos/v1/console/namespaces").await;
     let namespaces: Value = serde_json::from_str(&text).unwrap();
     assert_eq!(
         namespaces["data"],
         json!([]),
         "the user has no permission in any existing namespace"
     );
-    let made = "/nacos/v1/console/namespaces?customNamespaceId=dev&namespaceName=dev";
-    assert_eq!(guarded.ask("nacos", "POST", made).await.1, "true");
+    let create_path = "/nacos/v1/console/namespaces?customNamespaceId=dev&namespaceName=dev";
+    assert_eq!(auth_cluster.request_as("nacos", "POST", create_path).await.1, "true");
     for path in ["/nacos/v1/console/namespaces", "/nacos/v2/console/namespace/list"] {
-        let (_, text) = guarded.ask("dev", "GET", path).await;
+        let (_, text) = auth_cluster.request_as("dev", "GET", path).await;
         assert!(text.contains("\"dev\"") && !text.contains("\"public\""), "{text}");
     }
     // A batch is authorized as a whole.
     let part = |namespace: &str| json!({"publish": {"namespace": namespace, "group": "g", "dataId": "c", "content": "y"}});
     let body = json!({"changes": [part("dev"), part("prod")]}).to_string();
-    let path = format!("/quorate/v1/changes?accessToken={}", guarded.token("dev"));
-    let answer = guarded.cluster.client(0).post_json(&path, &body).await.unwrap();
-    assert!(answer.status == 403 && answer.text().contains(FORBIDDEN), "{answer:?}");
-    assert_eq!(guarded.ask("nacos", "GET", &config("dev", "c")).await.0, 404);
+    let path = format!("/quorate/v1/changes?accessToken={}", auth_cluster.token("dev"));
+    let response = auth_cluster.cluster.client(0).post_json(&path, &body).await.unwrap();
+    assert!(response.status == 403 && response.text().contains(FORBIDDEN), "{response:?}");
+    assert_eq!(auth_cluster.request_as("nacos", "GET", &config_path("dev", "c")).await.0, 404);
 }
 
 /// Checks 39 and 40.
 #[tokio::test]
-async fn tokens_end_with_their_password_and_their_user_at_every_node() {
-    let guarded = Guarded::start(3).await;
-    let cluster = &guarded.cluster;
-    let path = config("dev", "a");
-    let of = async |token: &str| {
+async fn tokens_are_revoked_on_all_nodes_with_password_or_user() {
+    let auth_cluster = AuthCluster::start(3).await;
+    let cluster = &auth_cluster.cluster;
+    let path = config_path("dev", "a");
+    let statuses = async |token: &str| {
         let mut seen = Vec::new();
         for client in cluster.clients() {
-            let answer = client.get_with(&path, &[("accessToken", token)]).await.unwrap();
-            seen.push(answer.status);
+            let response = client.get_with(&path, &[("accessToken", token)]).await.unwrap();
+            seen.push(response.status);
         }
         seen
     };
-    let old = guarded.token("dev");
-    wait_until("all nodes to accept the token", READY, async || {
-        (of(old).await == [200; 3]).then_some(())
+    let old = auth_cluster.token("dev");
+    wait_until("all nodes to accept the token", READY_TIMEOUT, async || {
+        (statuses(old).await == [200; 3]).then_some(())
     })
     .await;
     let home = tempfile::tempdir().unwrap();
@@ -259,24 +263,24 @@ async fn tokens_end_with_their_password_and_their_user_at_every_node() {
     std::fs::write(&file, "another").unwrap();
     let file = file.to_str().unwrap();
     let change = ["user", "password", "dev", "--password-file", file];
-    run(cluster, &[&change[..], &["--overlap", "1h"]].concat()).await;
-    assert_eq!(of(old).await, [200; 3], "the old token is valid during the overlap");
+    admin_ok(cluster, &[&change[..], &["--overlap", "1h"]].concat()).await;
+    assert_eq!(statuses(old).await, [200; 3], "the old token is valid during the overlap");
     let log_in_there = async || log_in(cluster.client(1), "dev", "another").await;
-    let new = wait_until("the new password at another node", READY, log_in_there).await;
-    run(cluster, &change).await;
-    wait_until("the old token to be rejected", READY, async || {
-        (of(old).await == [403; 3]).then_some(())
+    let new = wait_until("the new password at another node", READY_TIMEOUT, log_in_there).await;
+    admin_ok(cluster, &change).await;
+    wait_until("the old token to be rejected", READY_TIMEOUT, async || {
+        (statuses(old).await == [403; 3]).then_some(())
     })
     .await;
     let newest = log_in(cluster.client(2), "dev", "another").await.unwrap();
     for _ in 0..2 {
-        run(cluster, &["auth", "rotate-keys"]).await;
+        admin_ok(cluster, &["auth", "rotate-keys"]).await;
     }
-    assert_eq!(of(&newest).await, [200; 3], "tokens signed with a previous key stay valid");
-    run(cluster, &["user", "remove", "dev"]).await;
+    assert_eq!(statuses(&newest).await, [200; 3], "tokens signed with a previous key stay valid");
+    admin_ok(cluster, &["user", "remove", "dev"]).await;
     for token in [&new, &newest] {
-        wait_until("the token to be rejected", READY, async || {
-            (of(token).await == [403; 3]).then_some(())
+        wait_until("the token to be rejected", READY_TIMEOUT, async || {
+            (statuses(token).await == [403; 3]).then_some(())
         })
         .await;
     }
@@ -285,16 +289,16 @@ async fn tokens_end_with_their_password_and_their_user_at_every_node() {
 
 /// Check 55. `interop` covers real clients.
 #[tokio::test]
-async fn an_api_token_is_a_password_too() {
-    let guarded = Guarded::start(1).await;
-    let cluster = &guarded.cluster;
-    run(cluster, &["user", "add", "ci", "--generate"]).await;
-    run(cluster, &["role", "bind", "developer", "ci"]).await;
-    let token = run(cluster, &["token", "add", "ci", "--expires", "1h"]).await;
+async fn api_token_works_as_password() {
+    let auth_cluster = AuthCluster::start(1).await;
+    let cluster = &auth_cluster.cluster;
+    admin_ok(cluster, &["user", "add", "ci", "--generate"]).await;
+    admin_ok(cluster, &["role", "bind", "developer", "ci"]).await;
+    let token = admin_ok(cluster, &["token", "add", "ci", "--expires", "1h"]).await;
     let token = token.trim();
     let client = cluster.client(0);
     let read = async |headers: &[(&str, &str)]| {
-        client.get_with(&config("dev", "a"), headers).await.unwrap().status
+        client.get_with(&config_path("dev", "a"), headers).await.unwrap().status
     };
     assert_eq!(read(&[("Authorization", &format!("Bearer {token}"))]).await, 200);
     assert_eq!(read(&[("username", "ci"), ("password", token)]).await, 200);
@@ -305,7 +309,7 @@ async fn an_api_token_is_a_password_too() {
     );
     let login = log_in(client, "ci", token).await.unwrap();
     assert_eq!(read(&[("accessToken", &login)]).await, 200);
-    let listed = run(cluster, &["token", "--json", "list"]).await;
+    let listed = admin_ok(cluster, &["token", "--json", "list"]).await;
     let listed: Value = serde_json::from_str(&listed).unwrap();
     let id = token.split('_').nth(1).unwrap();
     let row = listed["tokens"].as_array().unwrap().iter().find(|it| it["id"] == id);
@@ -314,7 +318,7 @@ async fn an_api_token_is_a_password_too() {
     let left = row["until"].as_u64().unwrap() - row["used"].as_u64().unwrap();
     assert!((3000..=3600).contains(&left), "{row}");
     assert!(!listed.to_string().contains(token));
-    run(cluster, &["token", "revoke", id]).await;
+    admin_ok(cluster, &["token", "revoke", id]).await;
     assert_eq!(
         [read(&[("accessToken", token)]).await, read(&[("accessToken", &login)]).await],
         [403; 2]
@@ -324,106 +328,110 @@ async fn an_api_token_is_a_password_too() {
 /// A connection's authentication result is cached under the user name and credential ID, which are
 /// not secret.
 #[tokio::test]
-async fn names_of_credentials_are_no_tokens() {
-    let guarded = Guarded::start(1).await;
-    let cluster = &guarded.cluster;
-    run(cluster, &["user", "add", "ci", "--generate"]).await;
-    run(cluster, &["role", "bind", "developer", "ci"]).await;
-    run(cluster, &["role", "grant", "tester", "test:*:*", "rw"]).await;
-    run(cluster, &["role", "bind", "tester", "ci"]).await;
-    let token = run(cluster, &["token", "add", "ci", "--expires", "1h"]).await;
+async fn credential_ids_are_rejected_as_tokens() {
+    let auth_cluster = AuthCluster::start(1).await;
+    let cluster = &auth_cluster.cluster;
+    admin_ok(cluster, &["user", "add", "ci", "--generate"]).await;
+    admin_ok(cluster, &["role", "bind", "developer", "ci"]).await;
+    admin_ok(cluster, &["role", "grant", "tester", "test:*:*", "rw"]).await;
+    admin_ok(cluster, &["role", "bind", "tester", "ci"]).await;
+    let token = admin_ok(cluster, &["token", "add", "ci", "--expires", "1h"]).await;
     let token = token.trim();
     let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     let instance = json!({"namespace": "test", "serviceName": "s", "type": "registerInstance",
         "instance": {"ip": "127.0.0.1", "port": 80}});
-    assert!(client.ask_as(token, "InstanceRequest", &instance).await.unwrap().is_success());
-    run(cluster, &["role", "unbind", "tester", "ci"]).await;
-    wait_until("the connection to be reauthorized", READY, async || {
+    assert!(client.request_as(token, "InstanceRequest", &instance).await.unwrap().is_success());
+    admin_ok(cluster, &["role", "unbind", "tester", "ci"]).await;
+    wait_until("the connection to be reauthorized", READY_TIMEOUT, async || {
         let list = "/nacos/v1/ns/instance/list?serviceName=s&namespaceId=test";
-        let (_, text) = guarded.ask("nacos", "GET", list).await;
+        let (_, text) = auth_cluster.request_as("nacos", "GET", list).await;
         (!text.contains("127.0.0.1")).then_some(())
     })
     .await;
     let id = token.split('_').nth(1).unwrap();
     for name in [format!("ci%02{id}"), "%02anonymous".to_owned(), "%02dns".to_owned()] {
-        let path = format!("{}&accessToken={name}", config("dev", "a"));
-        guarded.is_refused("", "GET", &path, "token invalid!").await;
+        let path = format!("{}&accessToken={name}", config_path("dev", "a"));
+        auth_cluster.assert_denied("", "GET", &path, "token invalid!").await;
     }
 }
 
 #[tokio::test]
-async fn a_form_may_say_who_asks() {
-    let guarded = Guarded::start(1).await;
-    let client = guarded.cluster.client(0);
+async fn credentials_are_accepted_in_form_body() {
+    let auth_cluster = AuthCluster::start(1).await;
+    let client = auth_cluster.cluster.client(0);
     let form = |token: &str| format!("dataId=f&group=g&tenant=dev&content=z&accessToken={token}");
     let post = async |body: String| client.post_json("/nacos/v1/cs/configs", &body).await.unwrap();
-    assert_eq!(post(form(guarded.token("dev"))).await.text(), "true");
-    assert!(post(form("")).await.text().contains(NOBODY));
+    assert_eq!(post(form(auth_cluster.token("dev"))).await.text(), "true");
+    assert!(post(form("")).await.text().contains(UNAUTHENTICATED));
     let login = format!("dataId=f&group=g&tenant=dev&content=z&username=dev&password={PASSWORD}");
     assert_eq!(post(login).await.text(), "true");
 }
 
 /// Checks 15, 53 and 54.
 #[tokio::test]
-async fn grpc_asks_who_it_is_and_follows_what_is_taken_back() {
-    let guarded = Guarded::start(1).await;
-    let cluster = &guarded.cluster;
+async fn grpc_enforces_permissions_and_revocations() {
+    let auth_cluster = AuthCluster::start(1).await;
+    let cluster = &auth_cluster.cluster;
     let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     let key = json!({"dataId": "a", "group": "g", "tenant": "dev"});
     let query = async |client: &mut GrpcClient, token: &str| {
-        let told = client.ask_as(token, "ConfigQueryRequest", &key).await.unwrap();
+        let response = client.request_as(token, "ConfigQueryRequest", &key).await.unwrap();
         (
-            told.kind.clone(),
-            told.error_code(),
-            told.body["message"].as_str().unwrap_or("").to_owned(),
+            response.kind.clone(),
+            response.error_code(),
+            response.body["message"].as_str().unwrap_or("").to_owned(),
         )
     };
     let kind = "ConfigQueryResponse".to_owned();
-    assert_eq!(query(&mut client, "").await, (kind.clone(), 403, NOBODY.to_owned()));
-    assert_eq!(query(&mut client, guarded.token("one")).await, (kind, 403, FORBIDDEN.to_owned()));
-    let token = guarded.token("dev");
+    assert_eq!(query(&mut client, "").await, (kind.clone(), 403, UNAUTHENTICATED.to_owned()));
+    assert_eq!(
+        query(&mut client, auth_cluster.token("one")).await,
+        (kind, 403, FORBIDDEN.to_owned())
+    );
+    let token = auth_cluster.token("dev");
     assert_eq!(query(&mut client, token).await.1, 0);
-    let theirs = json!({"dataId": "other", "group": "orders", "tenant": "prod", "content": "y"});
-    let told = client.ask_as(token, "ConfigPublishRequest", &theirs).await.unwrap();
-    assert_eq!((&*told.kind, told.error_code()), ("ConfigPublishResponse", 403));
+    let other_tenant =
+        json!({"dataId": "other", "group": "orders", "tenant": "prod", "content": "y"});
+    let response = client.request_as(token, "ConfigPublishRequest", &other_tenant).await.unwrap();
+    assert_eq!((&*response.kind, response.error_code()), ("ConfigPublishResponse", 403));
     let listen = json!({"listen": true, "configListenContexts": [
         {"dataId": "a", "group": "g", "tenant": "dev", "md5": ""},
         {"dataId": "app.yml", "group": "orders", "tenant": "prod", "md5": ""}]});
-    let told = client.ask_as(token, "ConfigBatchListenRequest", &listen).await.unwrap();
-    let changed = told.body["changedConfigs"].as_array().unwrap();
-    assert!(changed.len() == 1 && changed[0]["tenant"] == "dev", "{:?}", told.body);
+    let response = client.request_as(token, "ConfigBatchListenRequest", &listen).await.unwrap();
+    let changed = response.body["changedConfigs"].as_array().unwrap();
+    assert!(changed.len() == 1 && changed[0]["tenant"] == "dev", "{:?}", response.body);
     let instance = json!({"namespace": "dev", "serviceName": "s", "type": "registerInstance",
         "instance": {"ip": "127.0.0.1", "port": 80}});
-    let told = client.ask_as(token, "InstanceRequest", &instance).await.unwrap();
-    assert!(told.is_success(), "{:?}", told.body);
+    let response = client.request_as(token, "InstanceRequest", &instance).await.unwrap();
+    assert!(response.is_success(), "{:?}", response.body);
     let list = "/nacos/v1/ns/instance/list?serviceName=s&namespaceId=dev";
-    assert!(guarded.ask("nacos", "GET", list).await.1.contains("127.0.0.1"));
+    assert!(auth_cluster.request_as("nacos", "GET", list).await.1.contains("127.0.0.1"));
     // The connection stays open: a role change must not make services flap.
-    run(cluster, &["role", "unbind", "developer", "dev"]).await;
-    wait_until("the instance to be deregistered", READY, async || {
-        let (_, text) = guarded.ask("nacos", "GET", list).await;
+    admin_ok(cluster, &["role", "unbind", "developer", "dev"]).await;
+    wait_until("the instance to be deregistered", READY_TIMEOUT, async || {
+        let (_, text) = auth_cluster.request_as("nacos", "GET", list).await;
         (!text.contains("127.0.0.1")).then_some(())
     })
     .await;
     assert_eq!(query(&mut client, token).await.1, 403);
-    let change = format!("{}&content=changed", config("dev", "a"));
-    assert_eq!(guarded.ask("nacos", "POST", &change).await.1, "true");
-    run(cluster, &["user", "remove", "dev"]).await;
-    let over = async {
-        while let Ok(Some(told)) = client.next().await {
-            assert_ne!(told.kind, "ConfigChangeNotifyRequest");
+    let change = format!("{}&content=changed", config_path("dev", "a"));
+    assert_eq!(auth_cluster.request_as("nacos", "POST", &change).await.1, "true");
+    admin_ok(cluster, &["user", "remove", "dev"]).await;
+    let closed = async {
+        while let Ok(Some(response)) = client.next().await {
+            assert_ne!(response.kind, "ConfigChangeNotifyRequest");
         }
     };
-    within("the end of the connection", READY, over).await;
+    within("the end of the connection", READY_TIMEOUT, closed).await;
 }
 
 /// Checks 46, 47 and 52.
 #[tokio::test]
-async fn who_would_be_refused_is_known_before_rights_count() {
+async fn observe_mode_records_denials_before_enforcement() {
     let cluster = Cluster::start_with(1, &Options::default().with("--auth", "observe")).await;
     let client = cluster.client(0);
-    let refused = operate(&cluster, &["auth", "enforce"]).await.refused();
-    assert!(refused.contains("no administrator"), "{refused}");
+    let error = admin_command(&cluster, &["auth", "enforce"]).await.expect_failure();
+    assert!(error.contains("no administrator"), "{error}");
     let first = client.call("POST", "/nacos/v3/auth/user/admin?password=x").await.unwrap();
     assert_eq!(
         (first.status, first.text()),
@@ -434,58 +442,55 @@ async fn who_would_be_refused_is_known_before_rights_count() {
         again.text(),
         r#"{"code":409,"message":"have admin user cannot use it.","data":null}"#
     );
-    let path = format!("{}&content=x", config("prod", "app.yml"));
-    let of_client = [("User-Agent", "orders/1.0")];
-    assert_eq!(client.post_with(&path, &of_client).await.unwrap().text(), "true");
-    let refusals = run(&cluster, &["auth", "refusals"]).await;
+    let path = format!("{}&content=x", config_path("prod", "app.yml"));
+    let user_agent = [("User-Agent", "orders/1.0")];
+    assert_eq!(client.post_with(&path, &user_agent).await.unwrap().text(), "true");
+    let denials = admin_ok(&cluster, &["auth", "refusals"]).await;
     for part in ["prod:orders", "127.0.0.1", "orders/1.0"] {
-        assert!(refusals.contains(part), "{part}: {refusals}");
+        assert!(denials.contains(part), "{part}: {denials}");
     }
-    assert_eq!(refusals.matches("orders/1.0").count(), 1, "expected one denial: {refusals}");
-    let refused = operate(&cluster, &["auth", "enforce"]).await.refused();
-    assert!(
-        refused.contains("--anyway") && refused.contains("orders/1.0: w prod:orders"),
-        "{refused}"
-    );
+    assert_eq!(denials.matches("orders/1.0").count(), 1, "expected one denial: {denials}");
+    let error = admin_command(&cluster, &["auth", "enforce"]).await.expect_failure();
+    assert!(error.contains("--anyway") && error.contains("orders/1.0: w prod:orders"), "{error}");
     let mut grpc = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     let key = json!({"dataId": "a", "group": "payments", "tenant": "prod"});
-    assert_eq!(grpc.ask("ConfigQueryRequest", &key).await.unwrap().error_code(), 300);
-    let refusals = run(&cluster, &["auth", "refusals"]).await;
-    let (_, row) = refusals.split_once("prod:payments").unwrap();
-    assert!(row.split_whitespace().take(2).eq(["r", "1"]), "expected one denial: {refusals}");
-    run(&cluster, &["auth", "enforce", "--anyway"]).await;
+    assert_eq!(grpc.request("ConfigQueryRequest", &key).await.unwrap().error_code(), 300);
+    let denials = admin_ok(&cluster, &["auth", "refusals"]).await;
+    let (_, row) = denials.split_once("prod:payments").unwrap();
+    assert!(row.split_whitespace().take(2).eq(["r", "1"]), "expected one denial: {denials}");
+    admin_ok(&cluster, &["auth", "enforce", "--anyway"]).await;
     assert_eq!(client.call("POST", &path).await.unwrap().status, 403);
     assert_eq!(client.metric("quorate_auth_enabled").await.unwrap(), 1.0);
-    run(&cluster, &["role", "grant", "anonymous", "prod:*:*", "r"]).await;
-    assert_eq!(client.get_path(&config("prod", "app.yml")).await.unwrap().status, 200);
+    admin_ok(&cluster, &["role", "grant", "anonymous", "prod:*:*", "r"]).await;
+    assert_eq!(client.get_path(&config_path("prod", "app.yml")).await.unwrap().status, 200);
     assert_eq!(client.call("POST", &path).await.unwrap().status, 403);
-    run(&cluster, &["auth", "off"]).await;
+    admin_ok(&cluster, &["auth", "off"]).await;
     assert_eq!(client.call("POST", &path).await.unwrap().status, 200);
 }
 
 /// Check 48.
 #[tokio::test]
-async fn the_first_administrator_is_made_with_the_key_of_the_nodes_machine() {
-    let cluster = Cluster::alone(&Options::default().with("--auth", "enforce")).await;
-    let (client, data) = (cluster.client(0), cluster.nodes()[0].data());
+async fn first_administrator_requires_local_operator_key() {
+    let cluster = Cluster::start_standalone(&Options::default().with("--auth", "enforce")).await;
+    let (client, data) = (cluster.client(0), cluster.nodes()[0].data_dir());
     let key = std::fs::read_to_string(data.join("operator.key")).unwrap();
     let key = [("Authorization", &*format!("Bearer {}", key.trim()))];
     let path = "/nacos/v3/auth/user/admin?password=S3cret!x";
     let unknown = client.call("POST", path).await.unwrap();
     assert!(unknown.status == 403 && unknown.text().contains("quorate user add"), "{unknown:?}");
-    let elsewhere = client.calling_from(Ipv4Addr::new(127, 0, 0, 2));
+    let elsewhere = client.with_source_ip(Ipv4Addr::new(127, 0, 0, 2));
     assert_eq!(elsewhere.post_with(path, &key).await.unwrap().status, 403);
-    let made =
+    let create_path =
         r#"{"code":0,"message":"success","data":{"username":"nacos","password":"S3cret!x"}}"#;
     let once = r#"{"code":409,"message":"have admin user cannot use it.","data":null}"#;
-    for want in [made, once] {
+    for want in [create_path, once] {
         assert_eq!(client.post_with(path, &key).await.unwrap().text(), want);
     }
 }
 
 /// Check 49. A node on a non-loopback address serves no client until a user exists.
 #[tokio::test]
-async fn the_first_administrator_comes_from_a_file() {
+async fn first_administrator_is_created_from_password_file() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("password");
     std::fs::write(&file, format!("{PASSWORD}\n")).unwrap();
@@ -497,12 +502,12 @@ async fn the_first_administrator_comes_from_a_file() {
         .with("--first-password-file", file.to_str().unwrap());
     let cluster = Cluster::start_with(3, &options).await;
     for client in cluster.clients() {
-        let answer = client.get_path(&config("dev", "a")).await.unwrap();
-        assert_eq!(answer.status, 403, "{answer:?}");
+        let response = client.get_path(&config_path("dev", "a")).await.unwrap();
+        assert_eq!(response.status, 403, "{response:?}");
         // Some clients log in only once, so a ready node must already know the administrator.
         assert!(log_in(&client, "nacos", PASSWORD).await.is_some());
     }
     let path = "/nacos/v3/auth/user/admin?password=x";
-    let answer = cluster.client(0).call("POST", path).await.unwrap();
-    assert!(answer.status == 403 && answer.text().contains("quorate user add"), "{answer:?}");
+    let response = cluster.client(0).call("POST", path).await.unwrap();
+    assert!(response.status == 403 && response.text().contains("quorate user add"), "{response:?}");
 }

@@ -7,8 +7,8 @@ use serde_json::{Map, Value};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::harness::{READY, within};
-use crate::rights::{FORBIDDEN, Guarded, NOBODY, config};
+use crate::harness::{READY_TIMEOUT, within};
+use crate::rights::{AuthCluster, FORBIDDEN, UNAUTHENTICATED, config_path};
 
 /// Returns the method, path and required access of each route in `docs/routes.md`.
 pub(crate) fn routes() -> Vec<(String, String, String)> {
@@ -17,8 +17,8 @@ pub(crate) fn routes() -> Vec<(String, String, String)> {
     let rows = text.lines().filter(|line| line.contains("| `/"));
     rows.map(|line| {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
-        let (path, place) = cells[2].trim_start_matches('`').split_once('`').expect("a path");
-        let context = if place.contains('²') { "" } else { "/nacos" };
+        let (path, footnote) = cells[2].trim_start_matches('`').split_once('`').expect("a path");
+        let context = if footnote.contains('²') { "" } else { "/nacos" };
         (cells[1].to_owned(), format!("{context}{path}"), cells[3].to_owned())
     })
     .collect()
@@ -30,32 +30,35 @@ pub(crate) fn with_query(path: &str, query: &str) -> String {
 }
 
 #[tokio::test]
-async fn whatever_the_route_its_caller_is_judged() {
-    let guarded = Guarded::start(1).await;
-    nobody_reaches_more_than_open_routes(&guarded).await;
-    nobody_reaches_what_is_of_others(&guarded).await;
-    paths_are_taken_as_they_are_written(&guarded).await;
-    a_call_without_its_slash_finds_nothing(guarded.cluster.nodes()[0].grpc()).await;
-    names_are_no_markup(&guarded).await;
-    who_is_not_known_is_told_what_a_login_needs(&guarded).await;
+async fn every_route_authorizes_its_caller() {
+    let auth_cluster = AuthCluster::start(1).await;
+    check_anonymous_caller_reaches_only_open_routes(&auth_cluster).await;
+    check_routes_hide_other_tenants(&auth_cluster).await;
+    check_paths_are_not_normalized(&auth_cluster).await;
+    check_grpc_path_requires_leading_slash(auth_cluster.cluster.nodes()[0].grpc()).await;
+    check_responses_are_never_html(&auth_cluster).await;
+    check_server_state_is_minimal_for_non_admins(&auth_cluster).await;
 }
 
 /// Checks 1, 11 and 26, and 12 for `dev`.
-async fn nobody_reaches_more_than_open_routes(guarded: &Guarded) {
+async fn check_anonymous_caller_reaches_only_open_routes(auth_cluster: &AuthCluster) {
     let (mut open, mut closed) = (0, 0);
-    for (method, path, need) in routes() {
-        let (status, text) = guarded.ask("", &method, &path).await;
+    for (method, path, required_access) in routes() {
+        let (status, text) = auth_cluster.request_as("", &method, &path).await;
         // Anonymous callers can read metrics until that permission is revoked.
-        if need == "open" || need == "metrics read" {
+        if required_access == "open" || required_access == "metrics read" {
             assert!(!text.contains("Code: 401"), "{method} {path}: {status} {text}");
             open += 1;
         } else {
-            assert!(status == 403 && text.contains(NOBODY), "{method} {path}: {status} {text}");
+            assert!(
+                status == 403 && text.contains(UNAUTHENTICATED),
+                "{method} {path}: {status} {text}"
+            );
             closed += 1;
         }
         // Cluster-level routes require an explicit grant.
-        if need.contains(' ') && need != "metrics read" {
-            guarded.is_refused("dev", &method, &path, FORBIDDEN).await;
+        if required_access.contains(' ') && required_access != "metrics read" {
+            auth_cluster.assert_denied("dev", &method, &path, FORBIDDEN).await;
         }
     }
     assert!(
@@ -65,44 +68,49 @@ async fn nobody_reaches_more_than_open_routes(guarded: &Guarded) {
 }
 
 /// A query string that names the resources in `dev` with the parameter names of every API version.
-const OF_DEV: &str = "tenant=dev&namespaceId=dev&namespace=dev&customNamespaceId=dev&namespaceName=x\
+const DEV_RESOURCE_QUERY: &str = "tenant=dev&namespaceId=dev&namespace=dev&customNamespaceId=dev&namespaceName=x\
     &namespaceDesc=x&dataId=marked&group=g&groupName=g&content=y&type=text&nid=1&id=1&ids=1\
     &serviceName=g%40%40hidden&clusterName=DEFAULT&ip=10.1.2.3&port=80&ephemeral=false&healthy=true\
     &metadata=%7B%7D&checkPort=80&useInstancePort4Check=true&healthChecker=%7B%22type%22%3A%22TCP%22%7D\
     &key=dev%23%23g%40%40hidden&keys=marked%2Bg%2Bdev&search=blur&pageNo=1&pageSize=9";
 
 /// Check 2.
-async fn nobody_reaches_what_is_of_others(guarded: &Guarded) {
-    let publish = format!("{}&content=whispered", config("dev", "marked"));
+async fn check_routes_hide_other_tenants(auth_cluster: &AuthCluster) {
+    let publish = format!("{}&content=whispered", config_path("dev", "marked"));
     let instance = "/nacos/v1/ns/instance?serviceName=g%40%40hidden&namespaceId=dev";
     let instance = format!("{instance}&ephemeral=false&ip=10.1.2.3&port=80");
     let namespace = "/nacos/v1/console/namespaces?customNamespaceId=dev&namespaceName=theirs";
     for path in [&*publish, &*instance, namespace] {
-        assert_eq!(guarded.ask("nacos", "POST", path).await.0, 200, "{path}");
+        assert_eq!(auth_cluster.request_as("nacos", "POST", path).await.0, 200, "{path}");
     }
-    let mut refused = 0;
-    for (method, path, need) in routes() {
-        let (status, text) = guarded.ask("one", &method, &with_query(&path, OF_DEV)).await;
+    let mut denied = 0;
+    for (method, path, required_access) in routes() {
+        let (status, text) =
+            auth_cluster.request_as("one", &method, &with_query(&path, DEV_RESOURCE_QUERY)).await;
         if status == 403 && text.contains(FORBIDDEN) {
-            refused += 1;
+            denied += 1;
             continue;
         }
         // The remaining responses are empty lists and parameter errors.
-        let is_done = status < 300 && method != "GET" && need != "open";
-        let told = ["marked", "whispered", "hidden", "10.1.2.3", "theirs"];
-        let is_told = told.into_iter().any(|mark| text.contains(mark));
-        assert!(!is_done && !is_told, "{method} {path}: {status} {text}");
+        let is_applied = status < 300 && method != "GET" && required_access != "open";
+        let markers = ["marked", "whispered", "hidden", "10.1.2.3", "theirs"];
+        let is_leaked = markers.into_iter().any(|mark| text.contains(mark));
+        assert!(!is_applied && !is_leaked, "{method} {path}: {status} {text}");
     }
-    assert!(refused > 240, "only {refused}");
-    assert_eq!(guarded.ask("nacos", "GET", &config("dev", "marked")).await.1, "whispered");
+    assert!(denied > 240, "only {denied}");
+    assert_eq!(
+        auth_cluster.request_as("nacos", "GET", &config_path("dev", "marked")).await.1,
+        "whispered"
+    );
     let exists = "/nacos/v3/admin/core/namespace/check?namespaceId=";
-    let seen = async |user, id: &str| guarded.ask(user, "GET", &format!("{exists}{id}")).await;
+    let seen =
+        async |user, id: &str| auth_cluster.request_as(user, "GET", &format!("{exists}{id}")).await;
     assert_eq!(seen("one", "dev").await, seen("one", "none").await);
     assert_ne!(seen("dev", "dev").await, seen("dev", "none").await);
 }
 
 /// Check 6.
-async fn paths_are_taken_as_they_are_written(guarded: &Guarded) {
+async fn check_paths_are_not_normalized(auth_cluster: &AuthCluster) {
     for (path, status) in [
         ("/nacos//v1/cs/configs", 404),
         ("//nacos/v1/cs/configs", 404),
@@ -118,8 +126,9 @@ async fn paths_are_taken_as_they_are_written(guarded: &Guarded) {
         ("/nacos/v1/ns/instance;x=1", 501),
     ] {
         for user in ["", "nacos"] {
-            let asked = format!("{path}?dataId=a&group=g&tenant=dev&serviceName=g%40%40hidden");
-            let (found, text) = guarded.ask(user, "GET", &asked).await;
+            let request_path =
+                format!("{path}?dataId=a&group=g&tenant=dev&serviceName=g%40%40hidden");
+            let (found, text) = auth_cluster.request_as(user, "GET", &request_path).await;
             assert_eq!(found, status, "{path} by {user:?}: {text}");
         }
     }
@@ -127,8 +136,8 @@ async fn paths_are_taken_as_they_are_written(guarded: &Guarded) {
 
 /// Check 7. gRPC libraries add the leading slash, so the request is encoded by hand (RFC 9113, RFC
 /// 7541).
-async fn a_call_without_its_slash_finds_nothing(to: SocketAddr) {
-    let mut head = Vec::new();
+async fn check_grpc_path_requires_leading_slash(to: SocketAddr) {
+    let mut request_head = Vec::new();
     for (name, value) in [
         (":method", "POST"),
         (":scheme", "http"),
@@ -137,10 +146,10 @@ async fn a_call_without_its_slash_finds_nothing(to: SocketAddr) {
         ("content-type", "application/grpc"),
         ("te", "trailers"),
     ] {
-        head.push(0);
+        request_head.push(0);
         for text in [name, value] {
-            head.push(u8::try_from(text.len()).unwrap());
-            head.extend_from_slice(text.as_bytes());
+            request_head.push(u8::try_from(text.len()).unwrap());
+            request_head.extend_from_slice(text.as_bytes());
         }
     }
     let frame = |kind: u8, flags: u8, stream: u8, body: &[u8]| {
@@ -148,28 +157,28 @@ async fn a_call_without_its_slash_finds_nothing(to: SocketAddr) {
         [&[0, 0, length, kind, flags, 0, 0, 0, stream], body].concat()
     };
     let (settings, headers, data) =
-        (frame(4, 0, 0, &[]), frame(1, 4, 1, &head), frame(0, 1, 1, &[0; 5]));
+        (frame(4, 0, 0, &[]), frame(1, 4, 1, &request_head), frame(0, 1, 1, &[0; 5]));
     let mut stream = TcpStream::connect(to).await.unwrap();
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
     stream.write_all(&[&preface[..], &settings, &headers, &data].concat()).await.unwrap();
-    let mut answer = Vec::new();
-    let told = async {
-        while !answer.windows(12).any(|name| name == b"grpc-message") {
-            if stream.read_buf(&mut answer).await.unwrap() == 0 {
+    let mut response = Vec::new();
+    let receive = async {
+        while !response.windows(12).any(|name| name == b"grpc-message") {
+            if stream.read_buf(&mut response).await.unwrap() == 0 {
                 break;
             }
         }
     };
-    within("an answer", READY, told).await;
+    within("an answer", READY_TIMEOUT, receive).await;
     // Length-prefixed HPACK literals for the status UNIMPLEMENTED.
     let status = b"\x0bgrpc-status\x0212";
-    assert!(answer.windows(status.len()).any(|part| part == status), "{answer:?}");
+    assert!(response.windows(status.len()).any(|part| part == status), "{response:?}");
 }
 
 /// Check 18.
-async fn names_are_no_markup(guarded: &Guarded) {
-    let page = format!("{}&type=html&content=%3Cb%3E", config("dev", "page"));
-    assert_eq!(guarded.ask("dev", "POST", &page).await.1, "true");
+async fn check_responses_are_never_html(auth_cluster: &AuthCluster) {
+    let page = format!("{}&type=html&content=%3Cb%3E", config_path("dev", "page"));
+    assert_eq!(auth_cluster.request_as("dev", "POST", &page).await.1, "true");
     for (path, is_content) in [
         ("/nacos/v1/cs/configs?dataId=%3Cb%3E&group=g&tenant=dev", false),
         ("/nacos/v1/cs/configs?dataId=a&group=g&tenant=%3Cb%3E", false),
@@ -178,24 +187,24 @@ async fn names_are_no_markup(guarded: &Guarded) {
         ("/nacos/v3/admin/cs/config?dataId=%3Cb%3E&groupName=g&namespaceId=dev", false),
         ("/nacos/v1/ns/instance/list?serviceName=%3Cb%3E&namespaceId=dev", true),
         ("/nacos/%3Cb%3E", false),
-        (&*config("dev", "page"), true),
+        (&*config_path("dev", "page"), true),
     ] {
         for user in ["", "one", "dev"] {
-            let headers = [("Accept", "text/html"), ("accessToken", guarded.token(user))];
-            let answer = guarded.cluster.client(0).get_with(path, &headers).await.unwrap();
-            assert_eq!(answer.header("x-content-type-options"), Some("nosniff"), "{answer:?}");
-            let kind = answer.header("content-type").unwrap_or_default();
-            assert!(!kind.contains("html"), "{path}: {answer:?}");
-            assert!(is_content || !answer.text().contains("<b>"), "{path}: {answer:?}");
+            let headers = [("Accept", "text/html"), ("accessToken", auth_cluster.token(user))];
+            let response = auth_cluster.cluster.client(0).get_with(path, &headers).await.unwrap();
+            assert_eq!(response.header("x-content-type-options"), Some("nosniff"), "{response:?}");
+            let kind = response.header("content-type").unwrap_or_default();
+            assert!(!kind.contains("html"), "{path}: {response:?}");
+            assert!(is_content || !response.text().contains("<b>"), "{path}: {response:?}");
         }
     }
 }
 
 /// Check 17.
-async fn who_is_not_known_is_told_what_a_login_needs(guarded: &Guarded) {
+async fn check_server_state_is_minimal_for_non_admins(auth_cluster: &AuthCluster) {
     let path = "/nacos/v3/console/server/state";
-    let told = async |user| {
-        let (status, text) = guarded.ask(user, "GET", path).await;
+    let server_state = async |user| {
+        let (status, text) = auth_cluster.request_as(user, "GET", path).await;
         assert_eq!(status, 200, "{text}");
         serde_json::from_str::<Map<String, Value>>(&text).unwrap()
     };
@@ -210,7 +219,7 @@ async fn who_is_not_known_is_told_what_a_login_needs(guarded: &Guarded) {
         "console_ui_enabled",
     ];
     for user in ["", "dev"] {
-        assert_eq!(told(user).await.keys().collect::<Vec<_>>(), keys);
+        assert_eq!(server_state(user).await.keys().collect::<Vec<_>>(), keys);
     }
-    assert!(told("nacos").await.contains_key("config_retention_days"));
+    assert!(server_state("nacos").await.contains_key("config_retention_days"));
 }

@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::process::Command;
 
 use crate::harness::{
-    Client, Cluster, Key, Options, QUORATE, READY, free_addresses, wait_until, within,
+    Client, Cluster, Key, Options, QUORATE, READY_TIMEOUT, free_addresses, wait_until, within,
 };
 
 /// Runs `quorate serve` with invalid arguments, and returns its stderr.
-async fn refused(arguments: &[&str]) -> String {
+async fn startup_error(arguments: &[&str]) -> String {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let data = directory.path().join("data");
     let output = Command::new(QUORATE)
@@ -24,23 +24,23 @@ async fn refused(arguments: &[&str]) -> String {
         .kill_on_drop(true)
         .output();
     let output = within("the end of the process", Duration::from_secs(10), output).await.unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(!output.status.success(), "served with {arguments:?}");
     assert!(!data.join("ports.json").exists(), "a socket was opened");
-    said
+    stderr
 }
 
-/// Asserts that startup fails with an error that contains every string in `named`.
-async fn check(arguments: &[&str], named: &[&str]) {
-    let said = refused(arguments).await;
-    for name in named {
-        assert!(said.contains(name), "{arguments:?}: no {name} in:\n{said}");
+/// Asserts that startup fails with an error that contains every string in `expected`.
+async fn assert_startup_error(arguments: &[&str], expected: &[&str]) {
+    let stderr = startup_error(arguments).await;
+    for name in expected {
+        assert!(stderr.contains(name), "{arguments:?}: no {name} in:\n{stderr}");
     }
 }
 
 #[tokio::test]
-async fn every_mistake_is_told_at_once() {
-    check(
+async fn all_settings_errors_are_reported_together() {
+    assert_startup_error(
         &[
             "--http-listen",
             "nonsense",
@@ -57,42 +57,55 @@ async fn every_mistake_is_told_at_once() {
 }
 
 #[tokio::test]
-async fn what_cannot_work_is_refused() {
+async fn startup_rejects_unusable_settings() {
     // The gRPC port would be 66000.
-    check(&["--http-listen", "127.0.0.1:65000"], &["grpc"]).await;
+    assert_startup_error(&["--http-listen", "127.0.0.1:65000"], &["grpc"]).await;
     // The peer port would be -500.
-    check(&["--http-listen", "127.0.0.1:500"], &["peer"]).await;
+    assert_startup_error(&["--http-listen", "127.0.0.1:500"], &["peer"]).await;
     // A non-loopback peer port requires a cluster secret.
     let open = ["--http-listen", "0.0.0.0:0", "--grpc-listen", "0.0.0.0:0"];
     let peer = ["--peer-listen", "0.0.0.0:17848", "--advertise", "127.0.0.1"];
-    check(&[open, peer].concat(), &["cluster-secret-file"]).await;
+    assert_startup_error(&[open, peer].concat(), &["cluster-secret-file"]).await;
     // A wildcard peer address requires `--advertise`.
-    check(&[&open[..], &["--peer-listen", "0.0.0.0:17848"]].concat(), &["advertise"]).await;
+    assert_startup_error(
+        &[&open[..], &["--peer-listen", "0.0.0.0:17848"]].concat(),
+        &["advertise"],
+    )
+    .await;
     // Check 9. With a key from the Nacos documentation, anyone could forge a token for any user.
     let home = tempfile::tempdir().unwrap();
     let key = home.path().join("key");
-    for (text, why) in
-        [("VGhpc0lzTXlDdXN0b21TZWNyZXRLZXkwMTIzNDU2Nzg=", "publicly known"), ("c2hvcnQ=", "at least 32")]
-    {
+    for (text, reason) in [
+        ("VGhpc0lzTXlDdXN0b21TZWNyZXRLZXkwMTIzNDU2Nzg=", "publicly known"),
+        ("c2hvcnQ=", "at least 32"),
+    ] {
         std::fs::write(&key, text).unwrap();
-        check(&["--token-key-file", key.to_str().unwrap()], &["--token-key-file", why]).await;
+        assert_startup_error(
+            &["--token-key-file", key.to_str().unwrap()],
+            &["--token-key-file", reason],
+        )
+        .await;
     }
     // `peers` does not include this node.
     let ports = ["--http-listen", "127.0.0.1:18848", "--peer-listen", "127.0.0.1:17848"];
-    check(&[&ports[..], &["--peers", "127.0.0.1:1,127.0.0.1:2"]].concat(), &["peers"]).await;
+    assert_startup_error(
+        &[&ports[..], &["--peers", "127.0.0.1:1,127.0.0.1:2"]].concat(),
+        &["peers"],
+    )
+    .await;
 }
 
 #[tokio::test]
-async fn a_file_with_an_unknown_setting_is_refused() {
+async fn settings_file_rejects_unknown_key() {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let file = directory.path().join("quorate.toml");
     std::fs::write(&file, "http_listen = \"127.0.0.1:0\"\nhtpp_listen = \"typo\"\n").unwrap();
-    check(&["--config", file.to_str().unwrap()], &["htpp_listen"]).await;
-    check(&["--config", "no/such/file.toml"], &["no/such/file.toml"]).await;
+    assert_startup_error(&["--config", file.to_str().unwrap()], &["htpp_listen"]).await;
+    assert_startup_error(&["--config", "no/such/file.toml"], &["no/such/file.toml"]).await;
 }
 
 #[tokio::test]
-async fn a_flag_wins_over_the_environment_and_that_over_the_file() {
+async fn flag_overrides_environment_and_environment_overrides_file() {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let addresses = free_addresses(7);
     let file = directory.path().join("quorate.toml");
@@ -116,9 +129,9 @@ async fn a_flag_wins_over_the_environment_and_that_over_the_file() {
         .spawn()
         .unwrap();
     let client = Client::new(addresses[3]);
-    wait_until("readiness", READY, async || client.is_ready().await.then_some(())).await;
+    wait_until("readiness", READY_TIMEOUT, async || client.is_ready().await.then_some(())).await;
     let path = directory.path().join("data/ports.json");
-    let ports = wait_until("the ports", READY, async || std::fs::read(&path).ok()).await;
+    let ports = wait_until("the ports", READY_TIMEOUT, async || std::fs::read(&path).ok()).await;
     let ports: serde_json::Value = serde_json::from_slice(&ports).unwrap();
     assert_eq!(ports["http"], addresses[3].port());
     assert_eq!(ports["grpc"], addresses[5].port());
@@ -128,7 +141,7 @@ async fn a_flag_wins_over_the_environment_and_that_over_the_file() {
 
 /// Setting only the HTTP address is enough, and the peer port stays on loopback.
 #[tokio::test]
-async fn a_node_alone_serves_other_machines_and_keeps_its_peer_port() {
+async fn standalone_node_keeps_peer_port_on_loopback() {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let data = directory.path().join("data");
     let mut child = Command::new(QUORATE)
@@ -138,11 +151,15 @@ async fn a_node_alone_serves_other_machines_and_keeps_its_peer_port() {
         .kill_on_drop(true)
         .spawn()
         .unwrap();
-    let ports =
-        wait_until("the ports", READY, async || std::fs::read(data.join("ports.json")).ok());
+    let ports = wait_until("the ports", READY_TIMEOUT, async || {
+        std::fs::read(data.join("ports.json")).ok()
+    });
     let ports: serde_json::Value = serde_json::from_slice(&ports.await).unwrap();
     let http = SocketAddr::from((Ipv4Addr::LOCALHOST, port(&ports["http"])));
-    wait_until("readiness", READY, async || Client::new(http).is_ready().await.then_some(())).await;
+    wait_until("readiness", READY_TIMEOUT, async || {
+        Client::new(http).is_ready().await.then_some(())
+    })
+    .await;
     // Linux prints the address as one native-endian number. State 0A is LISTEN.
     let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
     for (name, ip) in [
@@ -162,16 +179,21 @@ fn port(value: &serde_json::Value) -> u16 {
 }
 
 #[tokio::test]
-async fn a_mistyped_log_level_is_told_by_a_node_that_serves() {
-    let cluster = Cluster::alone(&Options::default().with("--log", "warning")).await;
+async fn invalid_log_level_warns_without_blocking_startup() {
+    let cluster = Cluster::start_standalone(&Options::default().with("--log", "warning")).await;
     let log = cluster.nodes()[0].log();
-    assert!(log.contains("has no valid level") && log.contains(r#"log="warning""#) && log.contains(" INFO "), "{log}");
+    assert!(
+        log.contains("has no valid level")
+            && log.contains(r#"log="warning""#)
+            && log.contains(" INFO "),
+        "{log}"
+    );
 }
 
 #[tokio::test]
-async fn a_log_is_switched_on_and_off_while_a_node_runs() {
+async fn request_log_is_toggled_at_runtime() {
     // A global log level does not enable per-request logs.
-    let cluster = Cluster::alone(&Options::default().with("--log", "info")).await;
+    let cluster = Cluster::start_standalone(&Options::default().with("--log", "info")).await;
     let (client, node) = (cluster.client(0), &cluster.nodes()[0]);
     let lines =
         || ["config-client-request: ", "config-trace: "].map(|it| node.log().matches(it).count());
@@ -192,17 +214,18 @@ async fn chinese_data_id_is_accepted_only_without_param_check() {
     // The data ID is 订单.yaml.
     let query = "dataId=%E8%AE%A2%E5%8D%95.yaml&group=DEFAULT_GROUP";
     let publish = format!("/nacos/v1/cs/configs?{query}&content=a");
-    let strict = Cluster::alone(&Options::default()).await;
+    let strict = Cluster::start_standalone(&Options::default()).await;
     assert_eq!(strict.client(0).call("POST", &publish).await.unwrap().status, 400);
 
-    let relaxed = Cluster::alone(&Options::default().switch("--param-check=false")).await;
+    let relaxed =
+        Cluster::start_standalone(&Options::default().switch("--param-check=false")).await;
     let client = relaxed.client(0);
     assert_eq!(client.call("POST", &publish).await.unwrap().text(), "true");
     let read = client.get_path(&format!("/nacos/v1/cs/configs?{query}")).await.unwrap();
     assert_eq!((read.status, read.text()), (200, "a"));
     let server = format!("http://{}", client.address());
     let get = crate::harness::quorate(&["config", "get", "订单.yaml", "--server", &server]).await;
-    assert_eq!(get.done(), "a");
+    assert_eq!(get.expect_success(), "a");
     let with_slash = "/nacos/v1/cs/configs?dataId=..%2Fa&group=DEFAULT_GROUP&content=a";
     assert_eq!(client.call("POST", with_slash).await.unwrap().status, 400);
 }

@@ -4,69 +4,76 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::away::noise;
+use crate::away::random_text;
 use crate::disk::SmallDisk;
 use crate::harness::{
-    Client, Cluster, Key, Options, READY, Seed, cluster_status, timed, wait_until,
+    Client, Cluster, Key, Options, READY_TIMEOUT, TestRng, cluster_status, timed, wait_until,
 };
 
 /// Publishes contents of 64 KiB. Four of them fill a segment of the small log.
 async fn publish_large(client: &Client, count: usize) {
-    let content = noise(&mut Seed::of(1), 64 << 10);
+    let content = random_text(&mut TestRng::from_seed(1), 64 << 10);
     for _ in 0..count {
         client.publish(&Key::new("large"), &content).await.acknowledged();
     }
 }
 
 async fn wait_for_metric(client: &Client, name: &str, is_expected: impl Fn(f64) -> bool) {
-    wait_until(name, READY, async || is_expected(client.metric(name).await.ok()?).then_some(()))
-        .await;
+    wait_until(name, READY_TIMEOUT, async || {
+        is_expected(client.metric(name).await.ok()?).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn writes_resume_within_3s_when_freed_follower_is_needed_for_quorum() {
-    let mut all = Cluster::start_with(3, &Options::small_log().steady().patient()).await;
-    let leader = all.leader().await;
+    let mut cluster =
+        Cluster::start_with(3, &Options::small_log().stable_leader().long_write_deadline()).await;
+    let leader = cluster.leader().await;
     let (full, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    all.node(full).stop().await;
-    let (data, copy) = (all.nodes()[full].data(), all.nodes()[full].copy("copy"));
+    cluster.node(full).stop().await;
+    let (data, copy) =
+        (cluster.nodes()[full].data_dir(), cluster.nodes()[full].copy_data_dir("copy"));
     let Some(disk) = SmallDisk::mount(data.clone()) else {
         println!("SKIP full disk: mounting a file system needs root");
         return;
     };
     let mut copy_back = std::process::Command::new("cp");
     assert!(copy_back.arg("-a").arg(copy.join(".")).arg(&data).status().unwrap().success());
-    all.node(full).start();
-    all.ready().await;
+    cluster.node(full).start();
+    cluster.wait_ready().await;
 
     // Several snapshots become outdated while the follower cannot take them.
-    let client = all.client(leader).clone();
-    let transfers = || all.nodes()[leader].log().matches("sending a snapshot").count();
+    let client = cluster.client(leader).clone();
+    let transfers = || cluster.nodes()[leader].log().matches("sending a snapshot").count();
     let earlier = transfers();
-    wait_until("snapshot transfers to the full follower", READY * 3, async || {
+    wait_until("snapshot transfers to the full follower", READY_TIMEOUT * 3, async || {
         disk.fill();
         publish_large(&client, 4).await;
-        let is_full = all.client(full).metric("quorate_log_full").await.ok()? > 0.0;
+        let is_full = cluster.client(full).metric("quorate_log_full").await.ok()? > 0.0;
         (is_full && transfers() >= earlier + 2).then_some(())
     })
     .await;
 
     disk.free();
-    all.node(other).kill();
-    let write = wait_until("an acknowledged write", READY * 2, async || {
+    cluster.node(other).kill();
+    let write = wait_until("an acknowledged write", READY_TIMEOUT * 2, async || {
         client.publish(&Key::new("after"), "x").await.is_acknowledged().then_some(())
     });
-    let ((), took, late) = timed(write).await;
+    let ((), took, scheduling_delay) = timed(write).await;
     println!("writes resumed after {took:?}");
-    assert!(took < Duration::from_secs(3) + late, "resumed after {took:?}, {late:?} late");
-    all.agree().await;
-    drop((all, disk));
+    assert!(
+        took < Duration::from_secs(3) + scheduling_delay,
+        "resumed after {took:?}, {scheduling_delay:?} late"
+    );
+    cluster.wait_converged().await;
+    drop((cluster, disk));
 }
 
 #[tokio::test]
 async fn failing_snapshots_raise_alarm_until_one_succeeds() {
-    let all = Cluster::alone(&Options::small_log().patient()).await;
-    let (client, dir) = (all.client(0), all.nodes()[0].data().join("snapshot"));
+    let cluster = Cluster::start_standalone(&Options::small_log().long_write_deadline()).await;
+    let (client, dir) = (cluster.client(0), cluster.nodes()[0].data_dir().join("snapshot"));
     fs::remove_dir(&dir).unwrap();
     publish_large(client, 5).await;
     wait_for_metric(client, "quorate_problems", |count| count > 0.0).await;
@@ -82,32 +89,32 @@ async fn failing_snapshots_raise_alarm_until_one_succeeds() {
 
 #[tokio::test]
 async fn snapshot_size_threshold_counts_writes_before_restart() {
-    let mut all = Cluster::alone(&Options::small_log().patient()).await;
-    publish_large(all.client(0), 3).await;
-    all.node(0).stop().await;
-    all.start_all();
-    all.ready().await;
-    assert!(all.client(0).metric("quorate_raft_snapshot_index").await.unwrap() < 0.0);
-    publish_large(all.client(0), 2).await;
-    wait_for_metric(all.client(0), "quorate_raft_purged_index", |index| index > 0.0).await;
+    let mut cluster = Cluster::start_standalone(&Options::small_log().long_write_deadline()).await;
+    publish_large(cluster.client(0), 3).await;
+    cluster.node(0).stop().await;
+    cluster.start_all();
+    cluster.wait_ready().await;
+    assert!(cluster.client(0).metric("quorate_raft_snapshot_index").await.unwrap() < 0.0);
+    publish_large(cluster.client(0), 2).await;
+    wait_for_metric(cluster.client(0), "quorate_raft_purged_index", |index| index > 0.0).await;
 }
 
 #[tokio::test]
 async fn snapshot_interval_counts_time_before_restart() {
-    let mut all = Cluster::alone(&Options::default().patient()).await;
+    let mut cluster = Cluster::start_standalone(&Options::default().long_write_deadline()).await;
     let mut previous = 0.0;
     // First the age of the log counts, then the age of the newest snapshot.
     for dir in ["raft", "snapshot"] {
-        all.client(0).publish(&Key::new("key"), dir).await.acknowledged();
-        all.node(0).stop().await;
+        cluster.client(0).publish(&Key::new("key"), dir).await.acknowledged();
+        cluster.node(0).stop().await;
         let two_hours_ago = std::time::SystemTime::now() - Duration::from_hours(2);
-        for entry in fs::read_dir(all.nodes()[0].data().join(dir)).unwrap() {
+        for entry in fs::read_dir(cluster.nodes()[0].data_dir().join(dir)).unwrap() {
             fs::File::open(entry.unwrap().path()).unwrap().set_modified(two_hours_ago).unwrap();
         }
-        all.start_all();
-        all.ready().await;
+        cluster.start_all();
+        cluster.wait_ready().await;
         let name = "quorate_raft_snapshot_index";
-        wait_for_metric(all.client(0), name, |index| index > previous).await;
-        previous = all.client(0).metric(name).await.unwrap();
+        wait_for_metric(cluster.client(0), name, |index| index > previous).await;
+        previous = cluster.client(0).metric(name).await.unwrap();
     }
 }

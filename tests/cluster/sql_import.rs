@@ -5,15 +5,15 @@ use std::io::Write;
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Options, Printed};
-use crate::rights::{operate, run};
+use crate::harness::{Cluster, CommandOutput, Options};
+use crate::rights::{admin_command, admin_ok};
 
 const SEED: &str = "INSERT INTO `config_info` (data_id, group_id, content, gmt_create) \
     VALUES ('a', 'G', 'old', now());\n";
 const HEADER: &str = "data_id\tgroup_id\ttenant_id\tcontent\tmd5\tc_desc\n";
 
 /// Runs `migrate copy` on files named `0.sql`, `1.sql` and so on.
-async fn copy(cluster: &Cluster, files: &[&[u8]]) -> Printed {
+async fn copy(cluster: &Cluster, files: &[&[u8]]) -> CommandOutput {
     let home = tempfile::tempdir().unwrap();
     let mut words = ["migrate", "copy", "--json", "--tables"].map(str::to_owned).to_vec();
     for (number, contents) in files.iter().enumerate() {
@@ -21,21 +21,21 @@ async fn copy(cluster: &Cluster, files: &[&[u8]]) -> Printed {
         std::fs::write(&path, contents).unwrap();
         words.push(path.to_str().unwrap().to_owned());
     }
-    operate(cluster, &words.iter().map(String::as_str).collect::<Vec<_>>()).await
+    admin_command(cluster, &words.iter().map(String::as_str).collect::<Vec<_>>()).await
 }
 
 #[tokio::test]
 async fn copy_applies_update_in_gzip_file() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     write!(gzip, "{SEED}UPDATE config_info SET content = 'new' WHERE data_id = 'a';").unwrap();
-    copy(&cluster, &[&gzip.finish().unwrap()]).await.done();
-    assert_eq!(run(&cluster, &["config", "get", "G/a"]).await, "new");
+    copy(&cluster, &[&gzip.finish().unwrap()]).await.expect_success();
+    assert_eq!(admin_ok(&cluster, &["config", "get", "G/a"]).await, "new");
 }
 
 #[tokio::test]
 async fn copy_writes_nothing_when_a_file_is_inexact() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let before = cluster.client(0).state().await.unwrap().revision;
     let changed = SEED.replace("old", "new");
     let public = format!("{HEADER}a\tG\tpublic\tnew\tNULL\tNULL\n");
@@ -53,7 +53,7 @@ async fn copy_writes_nothing_when_a_file_is_inexact() {
         (b"PK\x03\x04", "compressed with ZIP"),
         (b"\x1f\x8b\x08", "cannot decompress gzip"),
     ] {
-        let error = copy(&cluster, &[SEED.as_bytes(), second]).await.refused();
+        let error = copy(&cluster, &[SEED.as_bytes(), second]).await.expect_failure();
         assert!(error.contains(expected), "{error}");
     }
     assert_eq!(cluster.client(0).state().await.unwrap().revision, before);
@@ -61,32 +61,35 @@ async fn copy_writes_nothing_when_a_file_is_inexact() {
 
 #[tokio::test]
 async fn copy_loads_identical_rows_once_from_utf16() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let tag =
         "INSERT INTO config_tags_relation (data_id, group_id, tag_name) VALUES ('a','G','eu');";
     let script = format!("\u{feff}{SEED}{tag}");
     let utf16: Vec<_> = script.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    copy(&cluster, &[script.as_bytes(), &utf16]).await.done();
-    let config = run(&cluster, &["config", "get", "G/a", "--json"]).await;
+    copy(&cluster, &[script.as_bytes(), &utf16]).await.expect_success();
+    let config = admin_ok(&cluster, &["config", "get", "G/a", "--json"]).await;
     assert!(config.contains("\"configTags\": \"eu\""), "{config}");
 }
 
 #[tokio::test]
 async fn copy_warns_for_each_md5_mismatch_and_loads_the_row() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let rows = [
         ("lost", "??", "订单", "--default-character-set=utf8mb4"),
         ("edited", "new", "old", "edited"),
         ("endings", r"a\nb", "a\r\nb", "line endings"),
         ("latin", "Ã©", "é", "Latin-1"),
     ];
-    let mut table = format!("{HEADER}good\tG\t\tx\t{}\tNULL\n", Md5::of(b"x"));
+    let mut table = format!("{HEADER}good\tG\t\tx\t{}\tNULL\n", Md5::compute(b"x"));
     for (name, content, original, _) in rows {
-        table
-            .push_str(&format!("{name}\tG\t\t{content}\t{}\tNULL\n", Md5::of(original.as_bytes())));
+        table.push_str(&format!(
+            "{name}\tG\t\t{content}\t{}\tNULL\n",
+            Md5::compute(original.as_bytes())
+        ));
     }
     let printed = copy(&cluster, &[table.as_bytes()]).await;
-    let warnings: Vec<_> = printed.err.lines().filter(|line| line.contains("md5 column")).collect();
+    let warnings: Vec<_> =
+        printed.stderr.lines().filter(|line| line.contains("md5 column")).collect();
     assert!(printed.success && warnings.len() == rows.len(), "{printed:?}");
     for (warning, (name, _, _, cause)) in warnings.iter().zip(rows) {
         assert!(
@@ -94,19 +97,19 @@ async fn copy_warns_for_each_md5_mismatch_and_loads_the_row() {
             "{warning}"
         );
     }
-    assert_eq!(run(&cluster, &["config", "get", "G/edited"]).await, "new");
+    assert_eq!(admin_ok(&cluster, &["config", "get", "G/edited"]).await, "new");
 }
 
 #[tokio::test]
 async fn copy_keeps_users_disabled_and_reports_roles_without_account() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let hash = bcrypt::hash("secret", 4).unwrap();
     let script = format!(
         "INSERT INTO `users` (username, password, enabled) VALUES ('a', '{hash}', FALSE), \
          ('b', '{hash}', b'0'), ('c', '{hash}', 'f'), ('d', '{hash}', _binary '\\0'), \
          ('e', '{hash}', TRUE); INSERT INTO roles (username, role) VALUES ('ghost', 'reader');"
     );
-    let report = copy(&cluster, &[script.as_bytes()]).await.done();
+    let report = copy(&cluster, &[script.as_bytes()]).await.expect_success();
     let access = &serde_json::from_str::<Value>(&report).unwrap()["access"];
     assert_eq!(access["disabled"], json!(["user a", "user b", "user c", "user d"]));
     assert_eq!(access["notUnderstood"], json!(["user ghost: has roles (reader) but no account"]));

@@ -5,13 +5,13 @@ use std::os::unix::fs::PermissionsExt;
 use tokio::net::UnixDatagram;
 use tokio::process::Command;
 
-use crate::harness::{Cluster, Options, READY, cluster, within};
+use crate::harness::{Cluster, Options, READY_TIMEOUT, cluster_command, within};
 
 /// Returns the notifications up to and including `last`.
 async fn notifications_until(socket: &UnixDatagram, last: &str) -> Vec<String> {
     let (mut lines, mut buffer) = (Vec::new(), [0; 1000]);
     while !lines.iter().any(|line| line == last) {
-        let length = within(last, READY, socket.recv(&mut buffer)).await.unwrap();
+        let length = within(last, READY_TIMEOUT, socket.recv(&mut buffer)).await.unwrap();
         lines.extend(String::from_utf8_lossy(&buffer[..length]).lines().map(str::to_owned));
     }
     lines
@@ -23,14 +23,16 @@ async fn join_does_not_notify_stopping() {
     let path = home.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     let target = Cluster::start(1).await;
-    let mut joining = target.beside(&Options::default());
+    let mut joining = target.prepare_second(&Options::default());
     joining
         .node(0)
         .set_wrapper(vec!["env".to_owned(), format!("NOTIFY_SOCKET={}", path.display())]);
     joining.start_all();
     notifications_until(&socket, "READY=1").await;
 
-    cluster(joining.client(0), &["join", &target.nodes()[0].peer(), "--give-up-data"]).await.done();
+    cluster_command(joining.client(0), &["join", &target.nodes()[0].peer(), "--give-up-data"])
+        .await
+        .expect_success();
     let lines = notifications_until(&socket, "READY=1").await;
     assert!(!lines.iter().any(|line| line == "STOPPING=1"), "{lines:?}");
     joining.node(0).stop().await;
@@ -61,7 +63,7 @@ async fn postinst_bounds_wait_for_restart() {
         let mut command = Command::new("sh");
         command.args(["-c", &script, "postinst", "configure", "0.1.0"]).kill_on_drop(true);
         command.env("PATH", format!("{directory}:/usr/bin:/bin"));
-        let output = within("the end of postinst", READY, command.output()).await.unwrap();
+        let output = within("the end of postinst", READY_TIMEOUT, command.output()).await.unwrap();
         let is_warned = String::from_utf8_lossy(&output.stderr).contains("not ready");
         assert_eq!((output.status.code(), is_warned), (Some(code), warns), "{restart}: {output:?}");
     }

@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 use crate::harness::{Cluster, GrpcClient};
 
 async fn targets(cluster: &Cluster, path: &str) -> Value {
-    let answer = cluster.client(0).get_path(&format!("/nacos/prometheus{path}")).await.unwrap();
-    let kind = answer.header("content-type").map(str::to_owned);
-    assert_eq!((answer.status, kind.as_deref()), (200, Some("application/json;charset=UTF-8")));
-    serde_json::from_str(answer.text()).expect("JSON")
+    let response = cluster.client(0).get_path(&format!("/nacos/prometheus{path}")).await.unwrap();
+    let kind = response.header("content-type").map(str::to_owned);
+    assert_eq!((response.status, kind.as_deref()), (200, Some("application/json;charset=UTF-8")));
+    serde_json::from_str(response.text()).expect("JSON")
 }
 
 #[tokio::test]
@@ -20,7 +20,7 @@ async fn prometheus_finds_instances_by_namespace_and_service() {
                 "metadata": {"k.x-y": "v", "1st": "w", "": "x"}});
         let body = json!({"namespace": namespace, "groupName": "G", "serviceName": service,
             "type": "registerInstance", "instance": instance});
-        assert!(client.ask("InstanceRequest", &body).await.unwrap().is_success());
+        assert!(client.request("InstanceRequest", &body).await.unwrap().is_success());
     }
     let one = |namespace: &str, service: &str, port: u16| {
         json!({"targets": [format!("10.0.0.1:{port}")],

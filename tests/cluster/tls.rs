@@ -23,8 +23,10 @@ use tokio_rustls::client::TlsStream;
 use tonic::codegen::Service;
 use tonic::transport::Endpoint;
 
-use crate::harness::{Cluster, GrpcClient, Key, Options, READY, quorate, wait_until, within};
-use crate::rights::NOBODY;
+use crate::harness::{
+    Cluster, GrpcClient, Key, Options, READY_TIMEOUT, quorate, wait_until, within,
+};
+use crate::rights::UNAUTHENTICATED;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/tls").join(name)
@@ -36,17 +38,17 @@ fn text(path: &Path) -> String {
 
 /// A TLS client with its trusted CA and optional client certificate.
 #[derive(Clone)]
-pub(crate) struct Trust(TlsConnector);
+pub(crate) struct TlsClient(TlsConnector);
 
-impl Trust {
-    pub(crate) fn new(ca: &str, shows: Option<&str>, protocol: &str) -> Self {
+impl TlsClient {
+    pub(crate) fn new(ca: &str, client_certificate: Option<&str>, protocol: &str) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(fixture(ca)).unwrap()).unwrap();
         let config = ClientConfig::builder_with_provider(default_provider().into())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots);
-        let mut config = match shows {
+        let mut config = match client_certificate {
             None => config.with_no_client_auth(),
             Some(name) => {
                 let chain =
@@ -69,9 +71,9 @@ impl Trust {
 }
 
 /// A TLS connector for gRPC channels.
-struct To(Trust, SocketAddr);
+struct GrpcTlsConnector(TlsClient, SocketAddr);
 
-impl Service<Uri> for To {
+impl Service<Uri> for GrpcTlsConnector {
     type Response = TokioIo<TlsStream<TcpStream>>;
     type Error = std::io::Error;
     type Future = BoxFuture<'static, std::io::Result<Self::Response>>;
@@ -87,18 +89,21 @@ impl Service<Uri> for To {
 }
 
 /// Sends a GET request over `stream`, and returns the raw response.
-async fn ask<S: AsyncReadExt + AsyncWriteExt + Unpin>(mut stream: S, path: &str) -> Result<String> {
+async fn http_get<S: AsyncReadExt + AsyncWriteExt + Unpin>(
+    mut stream: S,
+    path: &str,
+) -> Result<String> {
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    within("an answer", READY, stream.read_to_end(&mut answer)).await?;
-    Ok(String::from_utf8(answer)?)
+    let mut response = Vec::new();
+    within("an answer", READY_TIMEOUT, stream.read_to_end(&mut response)).await?;
+    Ok(String::from_utf8(response)?)
 }
 
 const HEALTH: &str = "/nacos/v1/console/health/liveness";
 
 /// Opens a plaintext connection from a source address that the node does not treat as local.
-async fn plain_from_elsewhere(to: SocketAddr) -> TcpStream {
+async fn connect_plaintext_remote(to: SocketAddr) -> TcpStream {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.6:0".parse().unwrap()).unwrap();
     socket.connect(to).await.unwrap()
@@ -112,36 +117,36 @@ fn with_certificate() -> Options {
 
 /// Check 57.
 #[tokio::test]
-async fn one_port_takes_plain_connections_and_tls() {
-    let all = Cluster::alone(&with_certificate()).await;
-    let (http, grpc) = (all.client(0).address(), all.nodes()[0].grpc());
-    let trust = Trust::new("ca.pem", None, "http/1.1");
-    let answer = ask(trust.connect(http).await.unwrap(), HEALTH).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
-    let answer = ask(plain_from_elsewhere(http).await, HEALTH).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+async fn port_accepts_plaintext_and_tls() {
+    let cluster = Cluster::start_standalone(&with_certificate()).await;
+    let (http, grpc) = (cluster.client(0).address(), cluster.nodes()[0].grpc());
+    let trust = TlsClient::new("ca.pem", None, "http/1.1");
+    let response = http_get(trust.connect(http).await.unwrap(), HEALTH).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
+    let response = http_get(connect_plaintext_remote(http).await, HEALTH).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
 
     let key = Key::new("secret");
-    let to = To(Trust::new("ca.pem", None, "h2"), grpc);
+    let to = GrpcTlsConnector(TlsClient::new("ca.pem", None, "h2"), grpc);
     let channel = Endpoint::from_static("http://localhost").connect_with_connector(to).await;
-    let mut secure = GrpcClient::set_up_by(channel.unwrap()).await.unwrap();
+    let mut secure = GrpcClient::set_up_on_channel(channel.unwrap()).await.unwrap();
     let mut plain = GrpcClient::set_up(grpc).await.unwrap();
     assert!(secure.publish(&key, "whispered").await.unwrap().is_success());
     assert_eq!(plain.query(&key).await.unwrap().as_deref(), Some("whispered"));
     // A client that does not trust the CA fails the handshake.
-    assert!(Trust::new("other-ca.pem", None, "http/1.1").connect(http).await.is_err());
+    assert!(TlsClient::new("other-ca.pem", None, "http/1.1").connect(http).await.is_err());
 }
 
 #[tokio::test]
-async fn an_idle_listener_over_tls_takes_little_memory() {
+async fn idle_tls_listener_uses_little_memory() {
     const LISTENERS: u64 = 400;
-    const MOST_BYTES: u64 = 25_000;
-    let all = Cluster::alone(&with_certificate()).await;
-    let (node, trust) = (&all.nodes()[0], Trust::new("ca.pem", None, "h2"));
+    const MAX_BYTES: u64 = 25_000;
+    let cluster = Cluster::start_standalone(&with_certificate()).await;
+    let (node, trust) = (&cluster.nodes()[0], TlsClient::new("ca.pem", None, "h2"));
     let listener = async |number| {
-        let to = To(trust.clone(), node.grpc());
+        let to = GrpcTlsConnector(trust.clone(), node.grpc());
         let channel = Endpoint::from_static("http://localhost").connect_with_connector(to).await;
-        let mut client = GrpcClient::set_up_by(channel.unwrap()).await.unwrap();
+        let mut client = GrpcClient::set_up_on_channel(channel.unwrap()).await.unwrap();
         client.listen(&[(&Key::new(format!("key-{number}")), "")]).await.unwrap();
         client
     };
@@ -151,54 +156,61 @@ async fn an_idle_listener_over_tls_takes_little_memory() {
     for number in 1..=LISTENERS {
         listeners.push(listener(number).await);
     }
-    let each = node.resident_bytes().saturating_sub(before) / LISTENERS;
-    println!("an idle listener over TLS takes {each} bytes");
-    assert!(each <= MOST_BYTES, "{each} bytes");
+    let bytes_per_listener = node.resident_bytes().saturating_sub(before) / LISTENERS;
+    println!("an idle listener over TLS takes {bytes_per_listener} bytes");
+    assert!(bytes_per_listener <= MAX_BYTES, "{bytes_per_listener} bytes");
 }
 
 /// Check 57.
 #[tokio::test]
-async fn where_tls_is_required_plain_connections_are_of_this_machine_alone() {
-    let all = Cluster::alone(&with_certificate().with("--tls", "required")).await;
-    let (http, grpc) = (all.client(0).address(), all.nodes()[0].grpc());
-    let answer = ask(plain_from_elsewhere(http).await, HEALTH).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 400 ") && answer.ends_with("this port requires HTTPS;"), "{answer}");
-    let mut stream = plain_from_elsewhere(grpc).await;
+async fn required_tls_allows_plaintext_only_from_localhost() {
+    let cluster = Cluster::start_standalone(&with_certificate().with("--tls", "required")).await;
+    let (http, grpc) = (cluster.client(0).address(), cluster.nodes()[0].grpc());
+    let response = http_get(connect_plaintext_remote(http).await, HEALTH).await.unwrap();
+    assert!(
+        response.starts_with("HTTP/1.1 400 ") && response.ends_with("this port requires HTTPS;"),
+        "{response}"
+    );
+    let mut stream = connect_plaintext_remote(grpc).await;
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
-    let mut answer = Vec::new();
-    drop(within("the connection to close", READY, stream.read_to_end(&mut answer)).await);
-    assert_eq!(answer, b"");
-    assert!(all.client(0).is_ready().await);
+    let mut response = Vec::new();
+    drop(within("the connection to close", READY_TIMEOUT, stream.read_to_end(&mut response)).await);
+    assert_eq!(response, b"");
+    assert!(cluster.client(0).is_ready().await);
 }
 
 /// Check 27.
 #[tokio::test]
-async fn a_certificate_lets_in_and_names_nobody() {
+async fn client_certificate_admits_but_does_not_authenticate() {
     let options = with_certificate()
         .with("--tls", "required")
         .with("--auth", "enforce")
         .with("--tls-client-ca-file", text(&fixture("ca.pem")));
-    let all = Cluster::alone(&options).await;
-    let http = all.client(0).address();
-    let shows = Trust::new("ca.pem", Some("client"), "http/1.1");
-    let answer = ask(shows.connect(http).await.unwrap(), HEALTH).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+    let cluster = Cluster::start_standalone(&options).await;
+    let http = cluster.client(0).address();
+    let client_certificate = TlsClient::new("ca.pem", Some("client"), "http/1.1");
+    let response = http_get(client_certificate.connect(http).await.unwrap(), HEALTH).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
     // The certificate's subject is the administrator's name.
     let path = "/nacos/v3/auth/user/list?pageNo=1&pageSize=9";
-    let answer = ask(shows.connect(http).await.unwrap(), path).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 403 ") && answer.contains(NOBODY), "{answer}");
-    for shows in [None, Some("other")] {
-        let refused = match Trust::new("ca.pem", shows, "http/1.1").connect(http).await {
-            Ok(stream) => ask(stream, HEALTH).await.is_err(),
-            Err(_) => true,
-        };
-        assert!(refused, "{shows:?}");
+    let response = http_get(client_certificate.connect(http).await.unwrap(), path).await.unwrap();
+    assert!(
+        response.starts_with("HTTP/1.1 403 ") && response.contains(UNAUTHENTICATED),
+        "{response}"
+    );
+    for client_certificate in [None, Some("other")] {
+        let is_rejected =
+            match TlsClient::new("ca.pem", client_certificate, "http/1.1").connect(http).await {
+                Ok(stream) => http_get(stream, HEALTH).await.is_err(),
+                Err(_) => true,
+            };
+        assert!(is_rejected, "{client_certificate:?}");
     }
 }
 
 /// Check 56.
 #[tokio::test]
-async fn a_new_certificate_counts_without_a_restart_and_a_broken_one_does_not() {
+async fn certificate_is_reloaded_unless_invalid() {
     let home = tempfile::tempdir().unwrap();
     // The key and the certificate are in one file.
     let file = home.path().join("both.pem");
@@ -207,39 +219,41 @@ async fn a_new_certificate_counts_without_a_restart_and_a_broken_one_does_not() 
         std::fs::write(&file, format!("{}{}", read("key"), read("pem"))).unwrap();
     };
     save("server");
-    let all = Cluster::alone(&Options::default().with("--tls-certificate-file", text(&file))).await;
-    let http = all.client(0).address();
-    let [old, new] = ["ca.pem", "other-ca.pem"].map(|ca| Trust::new(ca, None, "http/1.1"));
+    let cluster =
+        Cluster::start_standalone(&Options::default().with("--tls-certificate-file", text(&file)))
+            .await;
+    let http = cluster.client(0).address();
+    let [old, new] = ["ca.pem", "other-ca.pem"].map(|ca| TlsClient::new(ca, None, "http/1.1"));
     assert!(old.connect(http).await.is_ok());
     std::fs::write(&file, "-----BEGIN").unwrap();
-    wait_until("a line in the log", READY, async || {
-        all.nodes()[0].log().contains("cannot reload TLS certificates").then_some(())
+    wait_until("a line in the log", READY_TIMEOUT, async || {
+        cluster.nodes()[0].log().contains("cannot reload TLS certificates").then_some(())
     })
     .await;
     assert!(old.connect(http).await.is_ok());
     save("other");
-    wait_until("the new certificate", READY, async || new.connect(http).await.ok()).await;
+    wait_until("the new certificate", READY_TIMEOUT, async || new.connect(http).await.ok()).await;
     assert!(old.connect(http).await.is_err());
 }
 
 /// Check 28. Opens more idle connections than the limit on concurrent handshakes.
 #[tokio::test]
-async fn who_says_nothing_is_sent_away_and_holds_up_nobody() {
-    let all = Cluster::alone(&with_certificate()).await;
-    let http = all.client(0).address();
-    let mut silent = Vec::new();
+async fn idle_connections_time_out_without_blocking_others() {
+    let cluster = Cluster::start_standalone(&with_certificate()).await;
+    let http = cluster.client(0).address();
+    let mut idle = Vec::new();
     for _ in 0..300 {
         let mut stream = TcpStream::connect(http).await.unwrap();
         // Half of them start a handshake.
-        if silent.len() % 2 == 0 {
+        if idle.len() % 2 == 0 {
             stream.write_all(&[0x16, 3, 1]).await.unwrap();
         }
-        silent.push(stream);
+        idle.push(stream);
     }
-    let trust = Trust::new("ca.pem", None, "http/1.1");
-    let answer = ask(trust.connect(http).await.unwrap(), HEALTH).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
-    for mut stream in silent {
+    let trust = TlsClient::new("ca.pem", None, "http/1.1");
+    let response = http_get(trust.connect(http).await.unwrap(), HEALTH).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
+    for mut stream in idle {
         let ended =
             within("the connection to close", Duration::from_secs(30), stream.read(&mut [0; 16]))
                 .await;
@@ -249,7 +263,7 @@ async fn who_says_nothing_is_sent_away_and_holds_up_nobody() {
 
 /// Starts a proxy on 127.0.0.1. The certificate is valid for localhost, but test nodes use other
 /// loopback addresses.
-async fn as_localhost(to: SocketAddr, tasks: &mut JoinSet<()>) -> SocketAddr {
+async fn start_localhost_proxy(to: SocketAddr, tasks: &mut JoinSet<()>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tasks.spawn(async move {
@@ -263,38 +277,41 @@ async fn as_localhost(to: SocketAddr, tasks: &mut JoinSet<()>) -> SocketAddr {
 }
 
 #[tokio::test]
-async fn the_command_line_speaks_tls() {
-    let all = Cluster::alone(&with_certificate()).await;
+async fn cli_verifies_server_certificate() {
+    let cluster = Cluster::start_standalone(&with_certificate()).await;
     let mut tasks = JoinSet::new();
-    let server = as_localhost(all.client(0).address(), &mut tasks).await;
+    let server = start_localhost_proxy(cluster.client(0).address(), &mut tasks).await;
     let server = format!("https://{server}");
     let (ca, other) = (text(&fixture("ca.pem")), text(&fixture("other-ca.pem")));
-    let status =
-        quorate(&["cluster", "--server", &server, "--ca-file", &ca, "status"]).await.done();
+    let status = quorate(&["cluster", "--server", &server, "--ca-file", &ca, "status"])
+        .await
+        .expect_success();
     assert!(status.contains("leader"), "{status}");
-    let refused = quorate(&["cluster", "--server", &server, "--ca-file", &other, "status"]).await;
-    let refused = refused.refused();
-    assert!(refused.contains("--ca-file"), "{refused}");
+    let error = quorate(&["cluster", "--server", &server, "--ca-file", &other, "status"]).await;
+    let error = error.expect_failure();
+    assert!(error.contains("--ca-file"), "{error}");
 }
 
 #[tokio::test]
-async fn the_command_line_shows_a_certificate() {
+async fn cli_presents_client_certificate() {
     let [ca, certificate, key] =
         ["ca.pem", "client.pem", "client.key"].map(|it| text(&fixture(it)));
     let options = with_certificate().with("--tls", "required").with("--tls-client-ca-file", &ca);
-    let all = Cluster::alone(&options).await;
+    let cluster = Cluster::start_standalone(&options).await;
     let mut tasks = JoinSet::new();
-    let server = format!("https://{}", as_localhost(all.client(0).address(), &mut tasks).await);
-    let status = async |more: &[&str]| {
-        quorate(&[&["cluster", "status", "--server", &server, "--ca-file", &ca], more].concat())
+    let server =
+        format!("https://{}", start_localhost_proxy(cluster.client(0).address(), &mut tasks).await);
+    let status = async |extra: &[&str]| {
+        quorate(&[&["cluster", "status", "--server", &server, "--ca-file", &ca], extra].concat())
             .await
     };
-    let shown = status(&["--certificate-file", &certificate, "--key-file", &key]).await.done();
+    let shown =
+        status(&["--certificate-file", &certificate, "--key-file", &key]).await.expect_success();
     assert!(shown.contains("leader"), "{shown}");
     for (given, missing) in
         [(&[][..], "--certificate-file"), (&["--certificate-file", &certificate], "--key-file")]
     {
-        let refused = status(given).await.refused();
-        assert!(refused.contains(missing), "{refused}");
+        let error = status(given).await.expect_failure();
+        assert!(error.contains(missing), "{error}");
     }
 }

@@ -9,7 +9,9 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-use crate::harness::{Cluster, Options, Printed, READY, quorate, quorate_with, wait_until, within};
+use crate::harness::{
+    Cluster, CommandOutput, Options, READY_TIMEOUT, quorate, quorate_with, wait_until, within,
+};
 
 /// The files that `tests/fixtures/tls/variants` generates.
 struct Variants(TempDir);
@@ -27,7 +29,7 @@ impl Variants {
 
     /// Prepares a node, and generates certificates for its address.
     async fn with_node() -> (Self, Cluster) {
-        let cluster = Cluster::prepare_alone(&Options::default()).await;
+        let cluster = Cluster::prepare_standalone(&Options::default()).await;
         (Self::generate(cluster.client(0).address().ip()).await, cluster)
     }
 
@@ -45,16 +47,16 @@ impl Variants {
             node.set_flag(flag, &self.path(file));
         }
         node.start();
-        cluster.ready().await;
+        cluster.wait_ready().await;
     }
 
     /// Returns the error of a node that must not start with these files.
     async fn startup_error(&self, flags: &[(&str, &str)]) -> String {
-        let mut words = vec!["serve".to_owned(), "--http-listen=127.0.0.1:0".to_owned()];
+        let mut args = vec!["serve".to_owned(), "--http-listen=127.0.0.1:0".to_owned()];
         let flags = [("--data-dir", "data")].into_iter().chain(flags.iter().copied());
-        words.extend(flags.map(|(flag, file)| format!("{flag}={}", self.path(file))));
-        let words: Vec<_> = words.iter().map(String::as_str).collect();
-        within("the node to exit", READY, quorate(&words)).await.refused()
+        args.extend(flags.map(|(flag, file)| format!("{flag}={}", self.path(file))));
+        let args: Vec<_> = args.iter().map(String::as_str).collect();
+        within("the node to exit", READY_TIMEOUT, quorate(&args)).await.expect_failure()
     }
 
     /// Returns the CLI's error for an OpenSSL server with the certificate `name`.
@@ -70,19 +72,19 @@ impl Variants {
             .unwrap();
         let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
         let url = loop {
-            let line = within("s_server to listen", READY, lines.next_line()).await;
+            let line = within("s_server to listen", READY_TIMEOUT, lines.next_line()).await;
             if let Some(address) = line.unwrap().expect(name).strip_prefix("ACCEPT ") {
                 break format!("https://{address}");
             }
         };
-        let words = ["cluster", "status", "--server", &url, "--ca-file", &self.path(ca_file)];
-        within("the CLI to exit", READY, quorate(&words)).await.refused()
+        let args = ["cluster", "status", "--server", &url, "--ca-file", &self.path(ca_file)];
+        within("the CLI to exit", READY_TIMEOUT, quorate(&args)).await.expect_failure()
     }
 }
 
-async fn status(cluster: &Cluster, flags: &[&str], variables: &[(&str, &str)]) -> Printed {
+async fn status(cluster: &Cluster, flags: &[&str], env_vars: &[(&str, &str)]) -> CommandOutput {
     let url = format!("https://{}", cluster.client(0).address());
-    quorate_with(&[&["cluster", "status", "--server", &url], flags].concat(), variables, "").await
+    quorate_with(&[&["cluster", "status", "--server", &url], flags].concat(), env_vars, "").await
 }
 
 /// Fails with every error that lacks its expected reason.
@@ -96,9 +98,9 @@ async fn cli_accepts_self_signed_certificate_from_ca_file_or_system_store() {
     let (files, mut cluster) = Variants::with_node().await;
     files.serve(&mut cluster, &[("--tls-certificate-file", "key-first.ok")]).await;
     let certificate = files.path("self.pem");
-    status(&cluster, &["--ca-file", &certificate], &[]).await.done();
-    status(&cluster, &[], &[("SSL_CERT_FILE", &certificate)]).await.done();
-    let error = status(&cluster, &[], &[]).await.refused();
+    status(&cluster, &["--ca-file", &certificate], &[]).await.expect_success();
+    status(&cluster, &[], &[("SSL_CERT_FILE", &certificate)]).await.expect_success();
+    let error = status(&cluster, &[], &[]).await.expect_failure();
     assert!(error.contains("self-signed") && error.contains("--ca-file"), "{error}");
 }
 
@@ -107,11 +109,14 @@ async fn cli_trusts_ca_in_system_store() {
     let (files, mut cluster) = Variants::with_node().await;
     let flags = [("--tls-certificate-file", "direct.pem"), ("--tls-key-file", "direct.key")];
     files.serve(&mut cluster, &flags).await;
-    status(&cluster, &[], &[("SSL_CERT_FILE", &files.path("root.pem"))]).await.done();
+    status(&cluster, &[], &[("SSL_CERT_FILE", &files.path("root.pem"))]).await.expect_success();
     let store = tempfile::tempdir().unwrap();
     std::fs::copy(files.path("root.pem"), store.path().join("0a1b2c3d.0")).unwrap();
-    status(&cluster, &[], &[("SSL_CERT_DIR", store.path().to_str().unwrap())]).await.done();
-    let error = status(&cluster, &[], &[("SSL_CERT_FILE", &files.path("missing"))]).await.refused();
+    status(&cluster, &[], &[("SSL_CERT_DIR", store.path().to_str().unwrap())])
+        .await
+        .expect_success();
+    let error =
+        status(&cluster, &[], &[("SSL_CERT_FILE", &files.path("missing"))]).await.expect_failure();
     assert!(error.contains("system trust store could not be read"), "{error}");
 }
 
@@ -201,7 +206,7 @@ async fn server_and_cli_accept_common_pem_variations() {
     {
         let file = format!("{name}.ok");
         files.serve(&mut cluster, &[("--tls-certificate-file", &file)]).await;
-        status(&cluster, &["--ca-file", &files.path(&file)], &[]).await.done();
+        status(&cluster, &["--ca-file", &files.path(&file)], &[]).await.expect_success();
     }
 }
 
@@ -212,7 +217,7 @@ async fn server_sends_chain_in_issuing_order() {
     let mut client = Command::new("openssl");
     client.args(["s_client", "-showcerts", "-connect", &cluster.client(0).address().to_string()]);
     let output = client.stdin(Stdio::null()).kill_on_drop(true).output();
-    let output = within("s_client to exit", READY, output).await.unwrap();
+    let output = within("s_client to exit", READY_TIMEOUT, output).await.unwrap();
     let sent: Vec<_> = CertificateDer::pem_slice_iter(&output.stdout).map(Result::unwrap).collect();
     let expected = ["leaf.pem", "intermediate.pem", "root.pem"];
     assert_eq!(sent, expected.map(|name| CertificateDer::from_pem_file(files.path(name)).unwrap()));
@@ -238,11 +243,11 @@ async fn server_accepts_only_client_certificates_covered_by_its_ca_file() {
         ];
         status(&cluster, &flags.each_ref().map(String::as_str), &[]).await
     };
-    connect("self-client").await.done();
+    connect("self-client").await.expect_success();
     for name in ["direct", "self", "self-expired"] {
-        connect(name).await.refused();
+        connect(name).await.expect_failure();
     }
-    wait_until("the reason in the log", READY, async || {
+    wait_until("the reason in the log", READY_TIMEOUT, async || {
         cluster.nodes()[0].log().contains(r#"unknown CA "CN=root""#).then_some(())
     })
     .await;

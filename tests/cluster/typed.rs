@@ -3,12 +3,14 @@
 use serde_json::Value;
 
 use crate::harness::{Cluster, Options, quorate_with};
-use crate::rights::{FORBIDDEN, Guarded, PASSWORD, SECRET, config, log_in, operate, run};
+use crate::rights::{
+    AuthCluster, FORBIDDEN, PASSWORD, SECRET, admin_command, admin_ok, config_path, log_in,
+};
 
 /// Returns the permissions that `role list` shows for a role.
 async fn permissions(cluster: &Cluster, role: &str) -> Vec<String> {
     let all: Value =
-        serde_json::from_str(&run(cluster, &["role", "list", "--json"]).await).unwrap();
+        serde_json::from_str(&admin_ok(cluster, &["role", "list", "--json"]).await).unwrap();
     let role = all["roles"].as_array().unwrap().iter().find(|it| it["name"] == role).unwrap();
     let text = |it: &Value| ["resource", "action"].map(|key| it[key].as_str().unwrap()).join(" ");
     role["permissions"].as_array().unwrap().iter().map(text).collect()
@@ -16,7 +18,7 @@ async fn permissions(cluster: &Cluster, role: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn revoke_removes_actions_regardless_of_how_they_were_granted() {
-    let guarded = Guarded::start(1).await;
+    let guarded = AuthCluster::start(1).await;
     let cluster = &guarded.cluster;
     for (role, granted, taken, left, warning) in [
         ("part", &["dev:*:* rw"][..], "dev:*:* w", &["dev:*:* r"][..], ""),
@@ -27,32 +29,34 @@ async fn revoke_removes_actions_regardless_of_how_they_were_granted() {
     ] {
         let change = async |verb, permission: &str| {
             let (resource, actions) = permission.split_once(' ').unwrap();
-            operate(cluster, &["role", verb, role, resource, actions]).await
+            admin_command(cluster, &["role", verb, role, resource, actions]).await
         };
         for permission in granted {
-            change("grant", permission).await.done();
+            change("grant", permission).await.expect_success();
         }
         let done = change("revoke", taken).await;
-        assert!(done.success && done.err.contains(warning), "{role}: {done:?}");
-        assert_eq!(done.err.is_empty(), warning.is_empty(), "{role}: {done:?}");
+        assert!(done.success && done.stderr.contains(warning), "{role}: {done:?}");
+        assert_eq!(done.stderr.is_empty(), warning.is_empty(), "{role}: {done:?}");
         assert_eq!(permissions(cluster, role).await, left);
     }
     // Nacos's route removes only a permission that matches exactly.
     let path = "/nacos/v3/auth/permission?role=developer&resource=dev:*:*&action=w";
-    assert_eq!(guarded.ask("nacos", "DELETE", path).await.0, 200);
-    operate(cluster, &["role", "revoke", "developer", "dev:*:*", "write"]).await.refused();
+    assert_eq!(guarded.request_as("nacos", "DELETE", path).await.0, 200);
+    admin_command(cluster, &["role", "revoke", "developer", "dev:*:*", "write"])
+        .await
+        .expect_failure();
     assert_eq!(permissions(cluster, "developer").await, ["dev:*:* rw"]);
 
-    run(cluster, &["role", "revoke", "developer", "dev:*:*", "w"]).await;
-    let path = config("dev", "a");
-    guarded.is_refused("dev", "POST", &format!("{path}&content=y"), FORBIDDEN).await;
-    assert_eq!(guarded.ask("dev", "GET", &path).await, (200, "x".to_owned()));
+    admin_ok(cluster, &["role", "revoke", "developer", "dev:*:*", "w"]).await;
+    let path = config_path("dev", "a");
+    guarded.assert_denied("dev", "POST", &format!("{path}&content=y"), FORBIDDEN).await;
+    assert_eq!(guarded.request_as("dev", "GET", &path).await, (200, "x".to_owned()));
 }
 
 #[tokio::test]
 async fn likely_typos_in_names_cause_warnings() {
-    let guarded = Guarded::start(1).await;
-    for (line, is_done, said) in [
+    let guarded = AuthCluster::start(1).await;
+    for (line, succeeds, said) in [
         ("role bind developer one", true, ""),
         ("role grant other public:*:* r", true, ""),
         ("token add dev --expires 90d", true, ""),
@@ -67,11 +71,15 @@ async fn likely_typos_in_names_cause_warnings() {
         ("role grant other cluster/backup r", true, ""),
         ("token add dev --role other", true, "user dev does not have role other"),
         ("issuer add a --url ldap --claim groups=ops --role typo", true, "typo has no permissions"),
-        ("issuer add b --url ldap --claim group=ops --role other", false, "LDAP claim \"group\"; use"),
+        (
+            "issuer add b --url ldap --claim group=ops --role other",
+            false,
+            "LDAP claim \"group\"; use",
+        ),
     ] {
-        let done = operate(&guarded.cluster, &line.split(' ').collect::<Vec<_>>()).await;
-        assert!(done.success == is_done && done.err.contains(said), "{line}: {done:?}");
-        assert_eq!(done.err.is_empty(), said.is_empty(), "{line}: {done:?}");
+        let done = admin_command(&guarded.cluster, &line.split(' ').collect::<Vec<_>>()).await;
+        assert!(done.success == succeeds && done.stderr.contains(said), "{line}: {done:?}");
+        assert_eq!(done.stderr.is_empty(), said.is_empty(), "{line}: {done:?}");
     }
 }
 
@@ -98,5 +106,7 @@ async fn secret_files_accept_bom_utf16_and_crlf() {
     let profile = format!("[default]\r\nserver = \"http://{}\"", cluster.client(0).address());
     let (profiles, token) = (saved("profiles.toml", utf16(&profile)), format!("{token}\r"));
     let variables = [("QUORATE_PROFILES", &*profiles), ("QUORATE_TOKEN", &token)];
-    assert!(quorate_with(&["user", "list"], &variables, "").await.done().contains("nacos"));
+    assert!(
+        quorate_with(&["user", "list"], &variables, "").await.expect_success().contains("nacos")
+    );
 }

@@ -5,43 +5,43 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::harness::{Cluster, Key, Options, READY, RaftState, Role, signal, wait_until};
+use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, RaftState, Role, signal, wait_until};
 
 /// Longer than both the maximum election timeout and the leader lease.
-const TIME_OUTS_PASSED: Duration = Duration::from_millis(700);
+const PAUSE_DURATION: Duration = Duration::from_millis(700);
 
 /// The leader that the nodes reported for each term.
 #[derive(Debug, Default)]
-struct Seen(Mutex<BTreeMap<u64, String>>);
+struct LeadersByTerm(Mutex<BTreeMap<u64, String>>);
 
-impl Seen {
+impl LeadersByTerm {
     /// Polls every node once. Returns the term if all nodes follow the same leader.
-    async fn look(&self, cluster: &Cluster) -> Option<u64> {
+    async fn observe(&self, cluster: &Cluster) -> Option<u64> {
         let mut states = Vec::new();
         for node in cluster.nodes() {
             // A node that has just started may not be listening yet.
             let Ok(state) = node.client().state().await else { continue };
             if state.role == Role::Leader {
-                self.note(state.term, &node.peer(), &state);
+                self.record(state.term, &node.peer(), &state);
             }
             if let Some(leader) = &state.leader {
-                self.note(state.term, leader, &state);
+                self.record(state.term, leader, &state);
             }
             states.push(state);
         }
         (states.len() == cluster.nodes().len()).then(|| common_term(&states)).flatten()
     }
 
-    fn note(&self, term: u64, leader: &str, told: &RaftState) {
-        let mut seen = self.0.lock();
-        let known = seen.entry(term).or_insert_with(|| leader.to_owned());
-        assert_eq!(known, leader, "two leaders in term {term}: {told:#?}");
+    fn record(&self, term: u64, leader: &str, state: &RaftState) {
+        let mut leaders = self.0.lock();
+        let recorded = leaders.entry(term).or_insert_with(|| leader.to_owned());
+        assert_eq!(recorded, leader, "two leaders in term {term}: {state:#?}");
     }
 
     /// Polls until all nodes follow one leader in a term greater than `above`.
-    async fn one_leader(&self, cluster: &Cluster, above: u64) -> u64 {
-        wait_until("one leader of all nodes", READY, async || {
-            self.look(cluster).await.filter(|term| *term > above)
+    async fn wait_for_leader(&self, cluster: &Cluster, above: u64) -> u64 {
+        wait_until("one leader of all nodes", READY_TIMEOUT, async || {
+            self.observe(cluster).await.filter(|term| *term > above)
         })
         .await
     }
@@ -55,39 +55,39 @@ fn common_term(states: &[RaftState]) -> Option<u64> {
 }
 
 #[tokio::test]
-async fn four_voters_end_with_one_leader_per_term() {
+async fn four_voters_elect_one_leader_per_term() {
     // Nearly equal election timeouts make nodes campaign before they hear from each other.
     let options = Options::default()
         .with("--heartbeat", "100ms")
         .with("--election-min", "300ms")
         .with("--election-max", "310ms");
     let mut cluster = Cluster::start_with(4, &options).await;
-    let seen = Seen::default();
-    let mut term = seen.one_leader(&cluster, 0).await;
-    let mut ties = 0;
+    let leaders = LeadersByTerm::default();
+    let mut term = leaders.wait_for_leader(&cluster, 0).await;
+    let mut split_votes = 0;
     for round in 0.. {
         let leader = cluster.leader().await;
         // All timeouts expire during the pause, so the three nodes campaign at the same moment. A
         // leader needs three of four votes, so any second candidate causes a split vote.
         signal("STOP", cluster.nodes());
-        tokio::time::sleep(TIME_OUTS_PASSED).await;
+        tokio::time::sleep(PAUSE_DURATION).await;
         cluster.node(leader).kill();
         signal("CONT", cluster.nodes().iter().filter(|node| node.is_running()));
-        wait_until("an election", READY, async || {
+        wait_until("an election", READY_TIMEOUT, async || {
             let states = cluster.states().await?;
             states.iter().any(|state| state.term > term).then_some(())
         })
         .await;
         cluster.node(leader).start();
-        let ended = seen.one_leader(&cluster, term).await;
+        let ended = leaders.wait_for_leader(&cluster, term).await;
         println!("round {round}: a leader after {} terms", ended - term);
-        ties += ended - term - 1;
+        split_votes += ended - term - 1;
         term = ended;
-        cluster.ready().await;
+        cluster.wait_ready().await;
         let key = Key::new("elected");
         let content = format!("round {round}");
         cluster.client(round % 4).publish(&key, &content).await.acknowledged();
-        if ties > 0 && round >= 2 {
+        if split_votes > 0 && round >= 2 {
             break;
         }
         if round == 12 {
@@ -95,18 +95,18 @@ async fn four_voters_end_with_one_leader_per_term() {
             break;
         }
     }
-    println!("{ties} terms without a leader; leaders by term: {seen:?}");
-    cluster.agree().await;
+    println!("{split_votes} terms without a leader; leaders by term: {leaders:?}");
+    cluster.wait_converged().await;
 }
 
 #[tokio::test]
-async fn a_leader_that_was_stopped_follows_when_it_comes_back() {
-    let cluster = Cluster::start_with(3, &Options::default().steady()).await;
+async fn paused_leader_steps_down_when_resumed() {
+    let cluster = Cluster::start_with(3, &Options::default().stable_leader()).await;
     let stopped = cluster.leader().await;
-    let seen = Seen::default();
-    let before = seen.one_leader(&cluster, 0).await;
+    let leaders = LeadersByTerm::default();
+    let before = leaders.wait_for_leader(&cluster, 0).await;
     cluster.nodes()[stopped].signal("STOP");
-    wait_until("another leader", READY, async || {
+    wait_until("another leader", READY_TIMEOUT, async || {
         for at in (0..3).filter(|at| *at != stopped) {
             let state = cluster.client(at).state().await.ok()?;
             if state.role == Role::Leader && state.term > before {
@@ -117,7 +117,7 @@ async fn a_leader_that_was_stopped_follows_when_it_comes_back() {
     })
     .await;
     cluster.nodes()[stopped].signal("CONT");
-    seen.one_leader(&cluster, before).await;
+    leaders.wait_for_leader(&cluster, before).await;
     cluster.client(stopped).publish(&Key::new("back"), "x").await.acknowledged();
-    cluster.agree().await;
+    cluster.wait_converged().await;
 }

@@ -8,61 +8,61 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::harness::timed;
-use super::vector::{Answer, Send};
+use super::vector::{RawResponse, RequestSpec};
 
 /// Longer than any vector's long poll is held.
-const PATIENCE: Duration = Duration::from_secs(40);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Sends a vector's request and reads the complete response.
-pub(crate) async fn exchange(address: SocketAddr, send: &Send) -> Answer {
+pub(crate) async fn exchange(address: SocketAddr, send: &RequestSpec) -> RawResponse {
     exchange_bytes(address, &request(address, send)).await
 }
 
 /// Sends a request given as bytes and reads the complete response.
-pub(crate) async fn exchange_bytes(address: SocketAddr, request: &[u8]) -> Answer {
-    let exchanged = timeout(PATIENCE, send_and_read(address, request)).await;
+pub(crate) async fn exchange_bytes(address: SocketAddr, request: &[u8]) -> RawResponse {
+    let exchanged = timeout(RESPONSE_TIMEOUT, send_and_read(address, request)).await;
     exchanged.unwrap_or_else(|_| {
         let line = String::from_utf8_lossy(request).lines().next().unwrap_or_default().to_owned();
         panic!("no response to {line}")
     })
 }
 
-async fn send_and_read(address: SocketAddr, request: &[u8]) -> Answer {
+async fn send_and_read(address: SocketAddr, request: &[u8]) -> RawResponse {
     let mut stream = TcpStream::connect(address).await.expect("a connection");
-    let (mut answer, took, late) = timed(answered(&mut stream, request)).await;
-    (answer.took, answer.late) = (took, late);
-    answer.closed = closes(&mut stream, &answer).await;
-    answer
+    let (mut response, took, scheduling_delay) = timed(round_trip(&mut stream, request)).await;
+    (response.took, response.late) = (took, scheduling_delay);
+    response.closed = is_closed_by_server(&mut stream, &response).await;
+    response
 }
 
-async fn answered(stream: &mut TcpStream, request: &[u8]) -> Answer {
+async fn round_trip(stream: &mut TcpStream, request: &[u8]) -> RawResponse {
     stream.write_all(request).await.expect("the request is sent");
     let mut bytes = Vec::new();
-    let head_end = loop {
+    let headers_end = loop {
         if let Some(at) = bytes.windows(4).position(|four| four == b"\r\n\r\n") {
             break at;
         }
         let read = stream.read_buf(&mut bytes).await.expect("a response");
         assert_ne!(read, 0, "truncated response: {:?}", String::from_utf8_lossy(&bytes));
     };
-    let head = String::from_utf8(bytes[..head_end].to_vec()).expect("UTF-8 headers");
-    let mut answer = read_head(&head);
+    let headers = String::from_utf8(bytes[..headers_end].to_vec()).expect("UTF-8 headers");
+    let mut response = parse_headers(&headers);
     let length: usize =
-        answer.header("Content-Length").expect("a length").parse().expect("a number");
-    let mut body = bytes.split_off(head_end + 4);
+        response.header("Content-Length").expect("a length").parse().expect("a number");
+    let mut body = bytes.split_off(headers_end + 4);
     while body.len() < length {
         let read = stream.read_buf(&mut body).await.expect("the body");
         assert_ne!(read, 0, "body truncated after {} of {length} bytes", body.len());
     }
     assert_eq!(body.len(), length, "unexpected bytes after the body");
-    answer.body = body;
-    answer
+    response.body = body;
+    response
 }
 
 /// Returns whether the server closes the connection. A connection that should stay open is tested
 /// with a second request.
-async fn closes(stream: &mut TcpStream, answer: &Answer) -> bool {
-    if answer.header("Connection") != Some("close") {
+async fn is_closed_by_server(stream: &mut TcpStream, response: &RawResponse) -> bool {
+    if response.header("Connection") != Some("close") {
         let probe = b"GET /nacos/v1/console/health/liveness HTTP/1.1\r\nHost: probe\r\n\r\n";
         if stream.write_all(probe).await.is_err() {
             return true;
@@ -71,21 +71,21 @@ async fn closes(stream: &mut TcpStream, answer: &Answer) -> bool {
     stream.read_u8().await.is_err()
 }
 
-fn request(address: SocketAddr, send: &Send) -> Vec<u8> {
+fn request(address: SocketAddr, send: &RequestSpec) -> Vec<u8> {
     let body = send.form.as_deref().or(send.body.as_deref()).map(expand);
-    let mut head =
+    let mut headers =
         format!("{} {} HTTP/1.1\r\nHost: {address}\r\n", send.method, expand(&send.path));
     if send.form.is_some() {
-        head.push_str("Content-Type: application/x-www-form-urlencoded\r\n");
+        headers.push_str("Content-Type: application/x-www-form-urlencoded\r\n");
     }
     for (name, value) in &send.headers {
-        head.push_str(&format!("{name}: {value}\r\n"));
+        headers.push_str(&format!("{name}: {value}\r\n"));
     }
     if let Some(body) = &body {
-        head.push_str(&format!("Content-Length: {}\r\n", body.len()));
+        headers.push_str(&format!("Content-Length: {}\r\n", body.len()));
     }
-    head.push_str("\r\n");
-    let mut bytes = head.into_bytes();
+    headers.push_str("\r\n");
+    let mut bytes = headers.into_bytes();
     bytes.extend_from_slice(body.unwrap_or_default().as_bytes());
     bytes
 }
@@ -103,8 +103,8 @@ fn expand(text: &str) -> String {
     format!("{before}{repeated}{}", expand(after))
 }
 
-fn read_head(head: &str) -> Answer {
-    let mut lines = head.split("\r\n");
+fn parse_headers(request_head: &str) -> RawResponse {
+    let mut lines = request_head.split("\r\n");
     let status = lines.next().and_then(|line| line.split(' ').nth(1)).expect("a status line");
     let headers = lines
         .map(|line| {
@@ -112,7 +112,7 @@ fn read_head(head: &str) -> Answer {
             (name.to_owned(), value.trim().to_owned())
         })
         .collect();
-    Answer {
+    RawResponse {
         status: status.parse().expect("a status"),
         headers,
         body: Vec::new(),

@@ -21,9 +21,9 @@ use serde::Deserialize;
 use tokio::task::JoinSet;
 
 use crate::harness::{Cluster, GrpcClient, Options, payload, within};
-use crate::vector::is_like;
+use crate::vector::glob_matches;
 
-const SOON: Duration = Duration::from_secs(5);
+const PUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -31,12 +31,12 @@ struct Vector {
     source: String,
     what: String,
     /// Whether to perform connection setup before the first step, as SDKs do.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     registered: bool,
     steps: Vec<Step>,
 }
 
-const fn yes() -> bool {
+const fn default_true() -> bool {
     true
 }
 
@@ -85,66 +85,67 @@ async fn run(vector: &Vector, address: SocketAddr) {
     };
     let mut client = client.expect("a connection");
     for (number, step) in vector.steps.iter().enumerate() {
-        let named = format!("{} ({}), step {}", vector.source, vector.what, number + 1);
-        run_step(&named, step, &mut client).await;
+        let label = format!("{} ({}), step {}", vector.source, vector.what, number + 1);
+        run_step(&label, step, &mut client).await;
     }
 }
 
-async fn run_step(named: &str, step: &Step, client: &mut GrpcClient) {
+async fn run_step(label: &str, step: &Step, client: &mut GrpcClient) {
     if let Some(kind) = &step.call {
-        let told = client.ask_bytes(kind, &step.bytes()).await;
-        let told = told.unwrap_or_else(|error| panic!("{named}: {error:#}"));
-        assert_eq!(told.kind, step.r#type, "{named}: {}", told.text);
-        let short: String = told.text.chars().take(600).collect();
+        let reply = client.request_bytes(kind, &step.bytes()).await;
+        let reply = reply.unwrap_or_else(|error| panic!("{label}: {error:#}"));
+        assert_eq!(reply.kind, step.r#type, "{label}: {}", reply.text);
+        let short: String = reply.text.chars().take(600).collect();
         assert!(
-            is_like(&told.text, &step.answer),
-            "{named}: got {short}, expected {}",
+            glob_matches(&reply.text, &step.answer),
+            "{label}: got {short}, expected {}",
             step.answer
         );
     }
     if let Some(setup) = &step.setup {
         let setup = payload("ConnectionSetupRequest", setup.as_str());
-        client.open_stream(setup).await.unwrap_or_else(|error| panic!("{named}: {error:#}"));
+        client.open_stream(setup).await.unwrap_or_else(|error| panic!("{label}: {error:#}"));
     }
     if let Some(kind) = &step.say {
-        client.say(payload(kind, step.bytes())).await.expect("a stream");
+        client.send(payload(kind, step.bytes())).await.expect("a stream");
     }
     if step.half_close {
-        client.close_half();
+        client.half_close();
     }
     if let Some(kind) = &step.told {
-        let told = within(named, SOON, client.next()).await.expect("a push").expect("a push");
-        assert_eq!(&told.kind, kind, "{named}: {}", told.text);
+        let reply =
+            within(label, PUSH_TIMEOUT, client.next()).await.expect("a push").expect("a push");
+        assert_eq!(&reply.kind, kind, "{label}: {}", reply.text);
         assert!(
-            is_like(&told.text, &step.answer),
-            "{named}: got {}, expected {}",
-            told.text,
+            glob_matches(&reply.text, &step.answer),
+            "{label}: got {}, expected {}",
+            reply.text,
             step.answer
         );
-        client.acknowledge(&told).await.expect("a stream");
+        client.acknowledge(&reply).await.expect("a stream");
     }
     if let Some(path) = &step.path {
-        let answer = client.call(path.clone().leak(), payload("", "{}")).await;
-        let (code, text) = answer.expect_err(named);
-        assert_eq!((code as i32, text.as_str()), (step.status, step.text.as_str()), "{named}");
+        let response = client.call(path.clone().leak(), payload("", "{}")).await;
+        let (code, text) = response.expect_err(label);
+        assert_eq!((code as i32, text.as_str()), (step.status, step.text.as_str()), "{label}");
     }
     if let Some(status) = step.ends {
-        let ended = within(named, SOON, client.next()).await;
+        let ended = within(label, PUSH_TIMEOUT, client.next()).await;
         let code = match ended {
             Ok(None) => 0,
-            Ok(Some(told)) => panic!("{named}: {told:?}"),
+            Ok(Some(reply)) => panic!("{label}: {reply:?}"),
             Err(error) => error.downcast_ref::<tonic::Status>().expect("a status").code() as i32,
         };
-        assert_eq!(code, status, "{named}");
+        assert_eq!(code, status, "{label}");
     }
 }
 
 #[tokio::test]
-async fn grpc_requests_and_pushes() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/conformance/vectors");
-    let text = fs::read_to_string(folder.join("grpc.json")).expect("a vector file");
+async fn grpc_matches_vectors() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/conformance/vectors");
+    let text = fs::read_to_string(directory.join("grpc.json")).expect("a vector file");
     let vectors: Vec<Vector> = serde_json::from_str(&text).expect("vectors");
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let address = cluster.nodes()[0].grpc();
     let (mut running, mut failed) = (JoinSet::new(), 0);
     for vector in vectors {

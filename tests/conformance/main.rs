@@ -24,42 +24,42 @@ mod vector;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use harness::{Client, Cluster, GrpcClient, Key, Options, Probe, timed, wait_until};
+use harness::{Client, Cluster, GrpcClient, Key, ListenEntry, Options, timed, wait_until};
 use serde_json::json;
 use tokio::task::JoinSet;
 use vector::{Step, Vector};
 
 /// Longer than the server may take to stop.
-const HOLD: Duration = Duration::from_secs(30);
+const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs the vectors of one file sequentially against a new node.
-async fn check(file: &str) {
-    let cluster = Cluster::alone(&Options::default()).await;
+async fn run_vector_file(file: &str) {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     for vector in &Vector::load(file) {
         run(vector, cluster.client(0)).await;
     }
 }
 
 /// Runs the vectors of one file with the v1 and v2 admin and console routes disabled.
-async fn check_switched_off(file: &str) {
+async fn run_vector_file_with_legacy_routes_disabled(file: &str) {
     let off = Options::default()
         .switch("--compatibility-console=false")
         .switch("--compatibility-admin=false");
-    let cluster = Cluster::alone(&off).await;
+    let cluster = Cluster::start_standalone(&off).await;
     for vector in &Vector::load(file) {
         run(vector, cluster.client(0)).await;
     }
 }
 
 async fn run(vector: &Vector, client: &Client) {
-    let named = format!("{} ({})", vector.source, vector.what);
+    let label = format!("{} ({})", vector.source, vector.what);
     for (number, step) in vector.steps.iter().enumerate() {
-        run_step(&format!("{named}, step {}", number + 1), step, client).await;
+        run_step(&format!("{label}, step {}", number + 1), step, client).await;
     }
 }
 
-async fn run_step(named: &str, step: &Step, client: &Client) {
-    let answer = exchange::exchange(client.address(), &step.send);
+async fn run_step(label: &str, step: &Step, client: &Client) {
+    let response = exchange::exchange(client.address(), &step.send);
     let others = async {
         if !step.while_held.is_empty() {
             wait_until("a held poll", Duration::from_secs(5), async || {
@@ -68,22 +68,22 @@ async fn run_step(named: &str, step: &Step, client: &Client) {
             .await;
         }
         for step in step.while_held.iter().chain(&step.beside) {
-            Box::pin(run_step(named, step, client)).await;
+            Box::pin(run_step(label, step, client)).await;
         }
     };
-    let (answer, ()) = tokio::join!(answer, others);
-    step.expect.compare(named, &answer);
-    if let Some([least, most]) = step.took_ms {
-        let [took, late] = [answer.took, answer.late].map(|it| it.as_millis());
+    let (response, ()) = tokio::join!(response, others);
+    step.expect.compare(label, &response);
+    if let Some([min, max]) = step.took_ms {
+        let [took, scheduling_delay] = [response.took, response.late].map(|it| it.as_millis());
         assert!(
-            (least..=most + late).contains(&took),
-            "{named}: took {took} ms with a scheduling delay of {late} ms"
+            (min..=max + scheduling_delay).contains(&took),
+            "{label}: took {took} ms with a scheduling delay of {scheduling_delay} ms"
         );
     }
 }
 
 /// Runs vectors concurrently, each with its own client, so that their long polls overlap.
-async fn at_once(vectors: Vec<Vector>, client: &Client) {
+async fn run_concurrently(vectors: Vec<Vector>, client: &Client) {
     let address: SocketAddr = client.address();
     let mut running = JoinSet::new();
     for vector in vectors {
@@ -96,99 +96,102 @@ async fn at_once(vectors: Vec<Vector>, client: &Client) {
 }
 
 #[tokio::test]
-async fn publish_get_and_remove() {
-    check("config").await;
+async fn config_api_matches_vectors() {
+    run_vector_file("config").await;
 }
 
 #[tokio::test]
-async fn routes_of_the_cluster() {
-    check("cluster_routes").await;
+async fn cluster_routes_match_vectors() {
+    run_vector_file("cluster_routes").await;
 }
 
 #[tokio::test]
-async fn administration() {
-    check("administration").await;
+async fn admin_api_matches_vectors() {
+    run_vector_file("administration").await;
 }
 
 #[tokio::test]
-async fn naming_instances() {
-    check("naming_instances").await;
+async fn instance_api_matches_vectors() {
+    run_vector_file("naming_instances").await;
 }
 
 #[tokio::test]
-async fn naming_services() {
-    check("naming_services").await;
+async fn service_api_matches_vectors() {
+    run_vector_file("naming_services").await;
 }
 
 #[tokio::test]
-async fn naming_switches() {
-    check("naming_switches").await;
+async fn naming_switches_match_vectors() {
+    run_vector_file("naming_switches").await;
 }
 
 #[tokio::test]
-async fn naming_of_old_generations_that_is_switched_off() {
-    check_switched_off("naming_switched_off").await;
+async fn legacy_naming_routes_match_vectors_when_disabled() {
+    run_vector_file_with_legacy_routes_disabled("naming_switched_off").await;
 }
 
 #[tokio::test]
-async fn quotas() {
-    let cluster = Cluster::alone(&Options::default()).await;
+async fn quotas_are_enforced_over_http_and_grpc() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     for vector in &Vector::load("quotas") {
         run(vector, cluster.client(0)).await;
     }
     let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.expect("a connection");
     let publish = json!({"tenant": "ns", "group": "G", "dataId": "more", "content": "x"});
-    let told = client.ask("ConfigPublishRequest", &publish).await.expect("an answer");
-    assert_eq!(told.body["errorCode"], 5033, "{told:?}");
+    let response = client.request("ConfigPublishRequest", &publish).await.expect("an answer");
+    assert_eq!(response.body["errorCode"], 5033, "{response:?}");
 }
 
 #[tokio::test]
-async fn validation_and_dry_runs() {
-    check("validation").await;
+async fn validation_and_dry_run_match_vectors() {
+    run_vector_file("validation").await;
 }
 
 #[tokio::test]
-async fn routes_of_old_generations_that_are_switched_off() {
-    check_switched_off("switched_off").await;
+async fn legacy_routes_match_vectors_when_disabled() {
+    run_vector_file_with_legacy_routes_disabled("switched_off").await;
 }
 
 #[tokio::test]
-async fn polls_that_are_answered_early() {
-    check("listener").await;
+async fn long_poll_matches_vectors_when_completed_early() {
+    run_vector_file("listener").await;
 }
 
 #[tokio::test]
-async fn polls_that_are_held() {
-    let cluster = Cluster::alone(&Options::default()).await;
+async fn long_poll_completes_before_client_timeout() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let client = cluster.client(0);
-    let time_out = Duration::from_millis(11_500);
+    let timeout = Duration::from_millis(11_500);
     let in_time = async {
-        let (told, took, late) =
-            timed(client.poll(&[Probe::absent(&Key::new("h"))], time_out)).await;
-        assert_eq!(told.expect("an answer").text(), "");
+        let (response, took, scheduling_delay) =
+            timed(client.poll(&[ListenEntry::absent(&Key::new("h"))], timeout)).await;
+        assert_eq!(response.expect("an answer").text(), "");
         assert!(
-            took < time_out + late,
-            "the client would have timed out: took {took:?} with a scheduling delay of {late:?}"
+            took < timeout + scheduling_delay,
+            "the client would have timed out: took {took:?} with a scheduling delay of {scheduling_delay:?}"
         );
     };
-    tokio::join!(at_once(Vector::load("holds"), client), in_time);
+    tokio::join!(run_concurrently(Vector::load("holds"), client), in_time);
 }
 
 #[tokio::test]
-async fn polls_beyond_the_capacity() {
-    let cluster = Cluster::alone(&Options::default().with("--max-held-polls", "1")).await;
+async fn long_poll_matches_vectors_over_capacity() {
+    let cluster =
+        Cluster::start_standalone(&Options::default().with("--max-held-polls", "1")).await;
     for vector in &Vector::load("capacity") {
         run(vector, cluster.client(0)).await;
     }
 }
 
 #[tokio::test]
-async fn held_polls_end_with_the_server() {
-    let mut cluster = Cluster::alone(&Options::default()).await;
+async fn long_polls_complete_on_shutdown() {
+    let mut cluster = Cluster::start_standalone(&Options::default()).await;
     let client = cluster.client(0).clone();
     let mut polls = JoinSet::new();
     for number in 0..3 {
-        polls.spawn(client.poll(&[Probe::absent(&Key::new(format!("stop{number}")))], HOLD));
+        polls.spawn(
+            client.poll(&[ListenEntry::absent(&Key::new(format!("stop{number}")))], POLL_TIMEOUT),
+        );
     }
     wait_until("held polls", Duration::from_secs(5), async || {
         (client.held_polls().await == polls.len()).then_some(())
@@ -196,12 +199,12 @@ async fn held_polls_end_with_the_server() {
     .await;
     cluster.node(0).stop().await;
     while let Some(ended) = polls.join_next().await {
-        let answer = ended.expect("a poll ends").expect("a poll is answered");
-        assert_eq!((answer.status, answer.text()), (200, ""), "{answer:?}");
+        let response = ended.expect("a poll ends").expect("a poll is answered");
+        assert_eq!((response.status, response.text()), (200, ""), "{response:?}");
     }
 }
 
 #[tokio::test]
-async fn switches_of_polling() {
-    check("switches").await;
+async fn long_poll_switches_match_vectors() {
+    run_vector_file("switches").await;
 }

@@ -10,12 +10,12 @@ use zip::{ZipArchive, ZipWriter};
 
 use super::exchange::exchange_bytes;
 use super::harness::{Client, Cluster, Key, Options};
-use super::vector::Answer;
+use super::vector::RawResponse;
 
 const V1: &str = "/nacos/v1/cs/configs?import=true";
 const ADMIN: &str = "/nacos/v3/admin/cs/config/import";
 
-fn packed(entries: &[(&str, &str)]) -> Vec<u8> {
+fn zip_entries(entries: &[(&str, &str)]) -> Vec<u8> {
     let mut zip = ZipWriter::new(Cursor::new(Vec::new()));
     for (name, content) in entries {
         zip.start_file(*name, SimpleFileOptions::default()).unwrap();
@@ -24,7 +24,7 @@ fn packed(entries: &[(&str, &str)]) -> Vec<u8> {
     zip.finish().unwrap().into_inner()
 }
 
-fn unpacked(archive: &[u8]) -> Vec<(String, String)> {
+fn unzip_entries(archive: &[u8]) -> Vec<(String, String)> {
     let mut zip = ZipArchive::new(Cursor::new(archive)).expect("an archive");
     let count = zip.len();
     let read = |index| {
@@ -36,7 +36,7 @@ fn unpacked(archive: &[u8]) -> Vec<(String, String)> {
     (0..count).map(read).collect()
 }
 
-async fn upload(address: SocketAddr, path: &str, file: Option<&[u8]>) -> Answer {
+async fn upload(address: SocketAddr, path: &str, file: Option<&[u8]>) -> RawResponse {
     let mut body =
         b"--B\r\nContent-Disposition: form-data; name=\"src_user\"\r\n\r\nme\r\n".to_vec();
     if let Some(file) = file {
@@ -58,23 +58,29 @@ async fn upload(address: SocketAddr, path: &str, file: Option<&[u8]>) -> Answer 
     exchange_bytes(address, &request).await
 }
 
-async fn get(address: SocketAddr, path: &str) -> Answer {
+async fn get(address: SocketAddr, path: &str) -> RawResponse {
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n");
     exchange_bytes(address, request.as_bytes()).await
 }
 
-fn body(answer: &Answer) -> Value {
-    serde_json::from_slice(&answer.body).unwrap_or_else(|error| {
-        panic!("{error}: {} {}", answer.status, String::from_utf8_lossy(&answer.body))
+fn body(response: &RawResponse) -> Value {
+    serde_json::from_slice(&response.body).unwrap_or_else(|error| {
+        panic!("{error}: {} {}", response.status, String::from_utf8_lossy(&response.body))
     })
 }
 
-async fn send(address: SocketAddr, method: &str, path: &str, head: &str, body: &str) -> Answer {
+async fn send(
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    headers: &str,
+    body: &str,
+) -> RawResponse {
     let length = body.len();
-    let is_form = !head.contains("Content-Type");
+    let is_form = !headers.contains("Content-Type");
     let form = if is_form { "Content-Type: application/x-www-form-urlencoded\r\n" } else { "" };
     let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: x\r\n{form}{head}Content-Length: {length}\r\n\r\n{body}"
+        "{method} {path} HTTP/1.1\r\nHost: x\r\n{form}{headers}Content-Length: {length}\r\n\r\n{body}"
     );
     exchange_bytes(address, request.as_bytes()).await
 }
@@ -88,10 +94,10 @@ const METADATA: &str = "metadata:\n- {dataId: a.json, group: G, type: json, desc
 
 #[tokio::test]
 async fn import_applies_conflict_policy() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let client = cluster.client(0);
     let address = client.address();
-    let archive = packed(&[
+    let archive = zip_entries(&[
         ("G/a.json", "{}"),
         ("G/b", "new"),
         ("G/extra", "z"),
@@ -141,11 +147,11 @@ async fn import_applies_conflict_policy() {
 
 #[tokio::test]
 async fn invalid_import_changes_nothing() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let address = cluster.client(0).address();
-    let good = packed(&[("G/a", "1")]);
-    let metadata = |text: &str| packed(&[("G/a", "1"), (".metadata.yml", text)]);
-    let spaced = packed(&[("G/a", "1"), ("G/a b", "1"), ("G/c,d", "1")]);
+    let good = zip_entries(&[("G/a", "1")]);
+    let metadata = |text: &str| zip_entries(&[("G/a", "1"), (".metadata.yml", text)]);
+    let spaced = zip_entries(&[("G/a", "1"), ("G/a b", "1"), ("G/c,d", "1")]);
     let latin = {
         let mut zip = ZipWriter::new(Cursor::new(Vec::new()));
         zip.start_file("G/a", SimpleFileOptions::default()).unwrap();
@@ -155,10 +161,10 @@ async fn invalid_import_changes_nothing() {
     for (file, query, v1, v3) in [
         (None, "", 100_005, 100_005),
         (Some(b"no zip".to_vec()), "", 100_005, 100_005),
-        (Some(packed(&[("a/b/c/d", "1")])), "", 100_005, 100_005),
+        (Some(zip_entries(&[("a/b/c/d", "1")])), "", 100_005, 100_005),
         (Some(metadata("metadata: []")), "", 100_002, 100_002),
         (Some(metadata("metadata: [{dataId: a}]")), "", 100_002, 100_002),
-        (Some(packed(&[("G/a", "1"), (".meta.yml", "a=b=c")])), "", 100_002, 100_002),
+        (Some(zip_entries(&[("G/a", "1"), (".meta.yml", "a=b=c")])), "", 100_002, 100_002),
         (Some(latin), "", 100_004, 100_004),
         (Some(good), "away", 100_001, 22_001),
     ] {
@@ -182,7 +188,7 @@ async fn invalid_import_changes_nothing() {
 /// Each error explains how to correct the request.
 #[tokio::test]
 async fn errors_explain_the_fix() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let address = cluster.client(0).address();
     let latin = {
         let mut zip = ZipWriter::new(Cursor::new(Vec::new()));
@@ -191,7 +197,7 @@ async fn errors_explain_the_fix() {
         zip.finish().unwrap().into_inner()
     };
     for (file, told) in [
-        (packed(&[("a.txt", "1")]), "a.txt: expected an entry named GROUP/DATA-ID"),
+        (zip_entries(&[("a.txt", "1")]), "a.txt: expected an entry named GROUP/DATA-ID"),
         (latin, "G/latin.txt is not UTF-8"),
         (b"a,b".to_vec(), "the file is not a ZIP archive"),
     ] {
@@ -202,7 +208,7 @@ async fn errors_explain_the_fix() {
             assert_eq!(answer["data"]["succCount"], 0);
         }
     }
-    let archive = packed(&[("G/a", "1")]);
+    let archive = zip_entries(&[("G/a", "1")]);
     let head = format!(
         "POST {V1} HTTP/1.1\r\nHost: x\r\nContent-Type: application/x-www-form-urlencoded\r\n\
          Content-Length: {}\r\n\r\n",
@@ -234,10 +240,10 @@ async fn errors_explain_the_fix() {
 
 #[tokio::test]
 async fn export_round_trips() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let client = cluster.client(0);
     let address = client.address();
-    let archive = packed(&[
+    let archive = zip_entries(&[
         ("G/a.json", "{\"测\": 1}"),
         ("G/b", "line\n"),
         (
@@ -265,7 +271,7 @@ async fn export_round_trips() {
         let entry = |name: &str, content: &str| (name.to_owned(), content.to_owned());
         let want =
             [entry("G/a.json", "{\"测\": 1}"), entry("G/b", "line\n"), entry(name, metadata)];
-        assert_eq!(unpacked(&answer.body), want, "{path}");
+        assert_eq!(unzip_entries(&answer.body), want, "{path}");
         client.remove(&Key::new("a.json")).await.acknowledged();
         let again = upload(address, &format!("{V1}&policy=OVERWRITE"), Some(&answer.body)).await;
         assert_eq!(body(&again)["data"]["succCount"], 2, "{path}");
@@ -281,16 +287,19 @@ async fn export_round_trips() {
     let path = format!("/nacos/v1/cs/configs?export=true&dataId=nothing&ids={id}");
     assert_eq!(get(address, &format!("{path},x")).await.status, 400);
     let answer = get(address, &path).await;
-    assert_eq!(unpacked(&answer.body)[0].0, "G/b");
+    assert_eq!(unzip_entries(&answer.body)[0].0, "G/b");
     let none = get(address, "/nacos/v1/cs/configs?exportV2=true&dataId=nothing&ids=").await;
-    assert_eq!(unpacked(&none.body), [(".metadata.yml".to_owned(), "metadata: []\n".to_owned())]);
+    assert_eq!(
+        unzip_entries(&none.body),
+        [(".metadata.yml".to_owned(), "metadata: []\n".to_owned())]
+    );
 }
 
 #[tokio::test]
 async fn export_without_ids_returns_everything_that_matches_the_filter() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let address = cluster.client(0).address();
-    let archive = packed(&[("G/a", "1"), ("G/b", "2"), ("H/c", "3")]);
+    let archive = zip_entries(&[("G/a", "1"), ("G/b", "2"), ("H/c", "3")]);
     assert_eq!(body(&upload(address, V1, Some(&archive)).await)["code"], 200);
     for (path, expected) in [
         ("/nacos/v1/cs/configs?export=true", &["G/a", "G/b", "H/c"][..]),
@@ -300,7 +309,7 @@ async fn export_without_ids_returns_everything_that_matches_the_filter() {
     ] {
         let response = get(address, path).await;
         assert_eq!(response.status, 200, "{path}");
-        let mut names: Vec<_> = unpacked(&response.body).into_iter().map(|it| it.0).collect();
+        let mut names: Vec<_> = unzip_entries(&response.body).into_iter().map(|it| it.0).collect();
         names.sort();
         assert_eq!(names, expected, "{path}");
     }
@@ -308,16 +317,16 @@ async fn export_without_ids_returns_everything_that_matches_the_filter() {
 
 #[tokio::test]
 async fn overwrite_keeps_metadata_that_the_archive_omits() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let address = cluster.client(0).address();
     let form =
         "dataId=a&group=G&content=0&desc=old&use=u&effect=e&schema=s&config_tags=t&appName=p";
     assert_eq!(send(address, "POST", "/nacos/v1/cs/configs", "", form).await.status, 200);
     let metadata = |more| format!("metadata:\n- {{dataId: a, group: G, type: text{more}}}\n");
     for (archive, content, description) in [
-        (packed(&[("G/a", "1")]), "1", "old"),
-        (packed(&[("G/a", "2"), (".metadata.yml", &metadata(""))]), "2", "old"),
-        (packed(&[("G/a", "3"), (".metadata.yml", &metadata(", desc: new"))]), "3", "new"),
+        (zip_entries(&[("G/a", "1")]), "1", "old"),
+        (zip_entries(&[("G/a", "2"), (".metadata.yml", &metadata(""))]), "2", "old"),
+        (zip_entries(&[("G/a", "3"), (".metadata.yml", &metadata(", desc: new"))]), "3", "new"),
     ] {
         upload(address, &format!("{V1}&policy=OVERWRITE"), Some(&archive)).await;
         let stored = body(&get(address, "/nacos/v1/cs/configs?show=all&dataId=a&group=G").await);
@@ -329,9 +338,9 @@ async fn overwrite_keeps_metadata_that_the_archive_omits() {
 
 #[tokio::test]
 async fn import_accepts_archive_repacked_on_another_system() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let client = cluster.client(0);
-    let archive = packed(&[("export\\G\\a", "1"), ("__MACOSX/._export", "resource fork")]);
+    let archive = zip_entries(&[("export\\G\\a", "1"), ("__MACOSX/._export", "resource fork")]);
     let response = body(&upload(client.address(), V1, Some(&archive)).await);
     let expected = json!({"succCount": 1, "skipCount": 0, "unrecognizedCount": 1,
         "unrecognizedData": [{"itemName": "__MACOSX/._export"}]});
@@ -344,7 +353,7 @@ async fn export_is_rejected_when_import_would_exceed_its_memory_limit() {
     let options = Options::default()
         .with("--form-body-max-bytes", "512KiB")
         .with("--body-in-flight-max-bytes", "4MiB");
-    let cluster = Cluster::alone(&options).await;
+    let cluster = Cluster::start_standalone(&options).await;
     let address = cluster.client(0).address();
     for count in 1..=12 {
         publish(cluster.client(0), &format!("large-{count}"), &"x".repeat(100_000)).await;
@@ -367,10 +376,10 @@ async fn export_is_rejected_when_import_would_exceed_its_memory_limit() {
 #[tokio::test]
 async fn export_is_rejected_when_import_would_exceed_the_upload_limit() {
     let options = Options::default().with("--form-body-max-bytes", "64KiB");
-    let cluster = Cluster::alone(&options).await;
+    let cluster = Cluster::start_standalone(&options).await;
     for number in 0..4 {
         // Digests compress to about half their length.
-        let digest = |line| Md5::of(format!("{number} {line}").as_bytes()).to_string();
+        let digest = |line| Md5::compute(format!("{number} {line}").as_bytes()).to_string();
         let content: String = (0..1500).map(digest).collect();
         publish(cluster.client(0), &format!("random-{number}"), &content).await;
     }
@@ -381,7 +390,7 @@ async fn export_is_rejected_when_import_would_exceed_the_upload_limit() {
 }
 
 /// Returns the IDs of all configurations.
-async fn numbers(address: SocketAddr) -> Vec<String> {
+async fn config_ids(address: SocketAddr) -> Vec<String> {
     let list = "/nacos/v3/admin/cs/config/list?dataId=&groupName=&pageNo=1&pageSize=5000";
     let listed = body(&get(address, list).await);
     let rows = listed["data"]["pageItems"].as_array().expect("rows");
@@ -390,16 +399,16 @@ async fn numbers(address: SocketAddr) -> Vec<String> {
 
 #[tokio::test]
 async fn import_is_atomic() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let address = cluster.client(0).address();
     let rules =
         "tenant=public&dataId=validation.json&group=QUORATE&content={\"wellFormed\":[\"json\"]}";
     assert_eq!(send(address, "POST", "/nacos/v1/cs/configs", "", rules).await.status, 200);
-    let archive = packed(&[("Z/a.json", "{}"), ("Z/b.json", "{"), ("Z/c.json", "{}")]);
+    let archive = zip_entries(&[("Z/a.json", "{}"), ("Z/b.json", "{"), ("Z/c.json", "{}")]);
     assert_eq!(upload(address, V1, Some(&archive)).await.status, 400);
     let quota = "group=Z&quota=2";
     assert_eq!(send(address, "POST", "/nacos/v1/cs/capacity", "", quota).await.status, 200);
-    let archive = packed(&[("Z/a", "1"), ("Z/b", "2"), ("Z/c", "3")]);
+    let archive = zip_entries(&[("Z/a", "1"), ("Z/b", "2"), ("Z/c", "3")]);
     assert_eq!(upload(address, V1, Some(&archive)).await.status, 429);
     let history = "/nacos/v1/cs/history/configs?tenant=public";
     let left = body(&get(address, history).await);
@@ -408,14 +417,14 @@ async fn import_is_atomic() {
 
 #[tokio::test]
 async fn bulk_delete_removes_listed_ids() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let address = cluster.client(0).address();
     let part =
         |number| json!({"publish": {"group": "G", "dataId": format!("d{number}"), "content": "x"}});
     let changes = json!({"changes": (0..600).map(part).collect::<Vec<_>>()}).to_string();
     let made = send(address, "POST", "/quorate/v1/changes", "", &changes).await;
     assert_eq!(made.status, 200, "{}", body(&made));
-    let ids = numbers(address).await;
+    let ids = config_ids(address).await;
     assert_eq!(ids.len(), 600, "the requested page size applies");
     // Use both a comma-separated list and a repeated parameter.
     let some = format!("ids={},{}&ids={}", ids[0], ids[1], ids[2]);
@@ -426,17 +435,17 @@ async fn bulk_delete_removes_listed_ids() {
     {
         let path = format!("/nacos/v1/cs/configs?delType=ids&{some}{more}");
         let answer = send(address, "DELETE", &path, "", "").await;
-        assert_eq!((answer.status, numbers(address).await.len()), (status, left), "{more}");
+        assert_eq!((answer.status, config_ids(address).await.len()), (status, left), "{more}");
     }
 }
 
 /// The v3 API restricts IDs to the given namespace.
 #[tokio::test]
 async fn v3_ignores_ids_of_other_namespaces() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let address = cluster.client(0).address();
     publish(cluster.client(0), "a", "x").await;
-    let id = numbers(address).await.pop().expect("a number");
+    let id = config_ids(address).await.pop().expect("a number");
     let path = "/v3/console/cs/config/clone?targetNamespaceId=public&namespaceId=dev";
     let copied = json!([{"cfgId": id, "dataId": "b", "group": "G"}]).to_string();
     let answer = send(address, "POST", path, "", &copied).await;
@@ -449,17 +458,17 @@ async fn v3_ignores_ids_of_other_namespaces() {
     let copy = "/nacos/v1/cs/configs?dataId=b&group=G";
     assert_eq!(send(address, "DELETE", copy, "", "").await.status, 200);
     let path = format!("/nacos/v3/admin/cs/config/export?ids={id}&namespaceId=dev");
-    assert_eq!(unpacked(&get(address, &path).await.body).len(), 1, "only the metadata");
+    assert_eq!(unzip_entries(&get(address, &path).await.body).len(), 1, "only the metadata");
     for (namespace, left) in [("&namespaceId=dev", 1), ("&namespaceId=public", 0)] {
         let path = format!("/nacos/v3/admin/cs/config/batch?ids={id}{namespace}");
         assert_eq!(send(address, "DELETE", &path, "", "").await.status, 200);
-        assert_eq!(numbers(address).await.len(), left, "{namespace}");
+        assert_eq!(config_ids(address).await.len(), left, "{namespace}");
     }
 }
 
 #[tokio::test]
 async fn malformed_condition_is_not_ignored() {
-    let cluster = Cluster::alone(&Options::default()).await;
+    let cluster = Cluster::start_standalone(&Options::default()).await;
     let (address, path) = (cluster.client(0).address(), "/nacos/v1/cs/configs");
     let publish = |head: &'static str, content: &str| {
         let form = format!("dataId=a&group=G&content={content}");

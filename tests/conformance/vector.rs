@@ -20,8 +20,8 @@ pub(crate) struct Vector {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Step {
-    pub(crate) send: Send,
-    pub(crate) expect: Expect,
+    pub(crate) send: RequestSpec,
+    pub(crate) expect: ExpectedResponse,
     #[serde(default)]
     pub(crate) while_held: Vec<Step>,
     #[serde(default)]
@@ -31,7 +31,7 @@ pub(crate) struct Step {
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Send {
+pub(crate) struct RequestSpec {
     pub(crate) method: String,
     pub(crate) path: String,
     #[serde(default)]
@@ -44,7 +44,7 @@ pub(crate) struct Send {
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Expect {
+pub(crate) struct ExpectedResponse {
     status: u16,
     #[serde(default)]
     headers: Headers,
@@ -88,15 +88,17 @@ impl<'de> Deserialize<'de> for Headers {
 
 impl Vector {
     pub(crate) fn load(file: &str) -> Vec<Self> {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/conformance/vectors");
-        let text = fs::read_to_string(folder.join(format!("{file}.json"))).expect("a vector file");
+        let directory =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/conformance/vectors");
+        let text =
+            fs::read_to_string(directory.join(format!("{file}.json"))).expect("a vector file");
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{file}.json: {error}"))
     }
 }
 
 /// A raw HTTP response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct RawResponse {
     pub(crate) status: u16,
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) body: Vec<u8>,
@@ -108,13 +110,13 @@ pub(crate) struct Answer {
     pub(crate) late: Duration,
 }
 
-impl Answer {
+impl RawResponse {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(found, _)| found.eq_ignore_ascii_case(name));
         found.map(|(_, value)| value.as_str())
     }
 
-    fn place(&self, name: &str) -> Option<usize> {
+    fn header_position(&self, name: &str) -> Option<usize> {
         self.headers.iter().position(|(found, _)| found.eq_ignore_ascii_case(name))
     }
 
@@ -124,65 +126,67 @@ impl Answer {
     }
 }
 
-impl Expect {
-    pub(crate) fn compare(&self, named: &str, answer: &Answer) {
-        let body = answer.short_body();
-        assert_eq!(answer.status, self.status, "{named}: {:?} {body}", answer.headers);
+impl ExpectedResponse {
+    pub(crate) fn compare(&self, label: &str, response: &RawResponse) {
+        let body = response.short_body();
+        assert_eq!(response.status, self.status, "{label}: {:?} {body}", response.headers);
         let mut last = None;
-        for (name, like) in &self.headers.0 {
-            let value = answer.header(name);
-            let value = value.unwrap_or_else(|| panic!("{named}: no {name}: {:?}", answer.headers));
-            assert!(is_like(value, like), "{named}: {name} is {value:?}, not {like:?}");
-            let place = answer.place(name);
-            assert!(self.any_order || place > last, "{named}: order of {:?}", answer.headers);
-            last = place;
+        for (name, pattern) in &self.headers.0 {
+            let value = response.header(name);
+            let value =
+                value.unwrap_or_else(|| panic!("{label}: no {name}: {:?}", response.headers));
+            assert!(glob_matches(value, pattern), "{label}: {name} is {value:?}, not {pattern:?}");
+            let position = response.header_position(name);
+            assert!(self.any_order || position > last, "{label}: order of {:?}", response.headers);
+            last = position;
         }
         for name in &self.absent {
-            assert_eq!(answer.header(name), None, "{named}: {name}");
+            assert_eq!(response.header(name), None, "{label}: {name}");
         }
         if let Some(want) = &self.body {
-            assert!(answer.body == want.as_bytes(), "{named}: got {body:?}, expected {want:?}");
+            assert!(response.body == want.as_bytes(), "{label}: got {body:?}, expected {want:?}");
         }
-        if let Some(like) = &self.body_like {
-            let text = String::from_utf8_lossy(&answer.body);
-            assert!(is_like(&text, like), "{named}: {text:?} does not match {like:?}");
+        if let Some(pattern) = &self.body_like {
+            let text = String::from_utf8_lossy(&response.body);
+            assert!(glob_matches(&text, pattern), "{label}: {text:?} does not match {pattern:?}");
         }
-        let says_close = answer.header("Connection") == Some("close");
+        let has_close_header = response.header("Connection") == Some("close");
         assert_eq!(
-            says_close, answer.closed,
-            "{named}: the connection state must match the Connection header"
+            has_close_header, response.closed,
+            "{label}: the connection state must match the Connection header"
         );
     }
 }
 
 /// Matches `text` against a pattern in which `*` is any string and `?` is one character.
-pub(crate) fn is_like(text: &str, like: &str) -> bool {
-    let (text, like): (Vec<char>, Vec<char>) = (text.chars().collect(), like.chars().collect());
-    let (mut at, mut in_like) = (0, 0);
+pub(crate) fn glob_matches(text: &str, pattern: &str) -> bool {
+    let (text, pattern): (Vec<char>, Vec<char>) =
+        (text.chars().collect(), pattern.chars().collect());
+    let (mut at, mut pattern_index) = (0, 0);
     let mut retry = None;
     while at < text.len() {
-        match like.get(in_like) {
+        match pattern.get(pattern_index) {
             Some('*') => {
-                retry = Some((at, in_like + 1));
-                in_like += 1;
+                retry = Some((at, pattern_index + 1));
+                pattern_index += 1;
             }
             Some(c) if *c == '?' || *c == text[at] => {
                 at += 1;
-                in_like += 1;
+                pattern_index += 1;
             }
             Some(_) | None => {
                 let Some((from, after)) = retry else { return false };
                 retry = Some((from + 1, after));
-                (at, in_like) = (from + 1, after);
+                (at, pattern_index) = (from + 1, after);
             }
         }
     }
-    like[in_like..].iter().all(|c| *c == '*')
+    pattern[pattern_index..].iter().all(|c| *c == '*')
 }
 
 #[test]
-fn likeness() {
-    for (text, like, want) in [
+fn glob_matches_wildcards() {
+    for (text, pattern, want) in [
         ("abc", "abc", true),
         ("abc", "a*", true),
         ("abc", "*c", true),
@@ -194,6 +198,6 @@ fn likeness() {
         ("a", "", false),
         ("ab", "?", false),
     ] {
-        assert_eq!(is_like(text, like), want, "{text} {like}");
+        assert_eq!(glob_matches(text, pattern), want, "{text} {pattern}");
     }
 }

@@ -10,9 +10,9 @@ static CALLS: AtomicU32 = AtomicU32::new(0);
 pub(crate) fn free_addresses(count: usize) -> Vec<SocketAddr> {
     let ip = loopback(std::process::id(), CALLS.fetch_add(1, Ordering::Relaxed));
     // Bind all listeners before releasing any, so that the ports differ.
-    let held: Vec<TcpListener> =
+    let listeners: Vec<TcpListener> =
         (0..count).map(|_| TcpListener::bind((ip, 0)).expect("a loopback address")).collect();
-    held.iter().map(|listener| listener.local_addr().expect("bound")).collect()
+    listeners.iter().map(|listener| listener.local_addr().expect("bound")).collect()
 }
 
 /// Returns the peer, HTTP and gRPC addresses of `count` nodes. Clients expect gRPC at the HTTP port
@@ -20,9 +20,9 @@ pub(crate) fn free_addresses(count: usize) -> Vec<SocketAddr> {
 pub(crate) fn free_nodes(count: usize) -> Vec<[SocketAddr; 3]> {
     loop {
         let addresses = free_addresses(2 * count);
-        let nodes = addresses.chunks(2).map(|own| {
-            let grpc = SocketAddr::new(own[1].ip(), own[1].port().checked_add(1000)?);
-            (!addresses.contains(&grpc)).then_some([own[0], own[1], grpc])
+        let nodes = addresses.chunks(2).map(|addrs| {
+            let grpc = SocketAddr::new(addrs[1].ip(), addrs[1].port().checked_add(1000)?);
+            (!addresses.contains(&grpc)).then_some([addrs[0], addrs[1], grpc])
         });
         if let Some(nodes) = nodes.collect() {
             return nodes;

@@ -10,18 +10,18 @@ use super::client::Client;
 use super::command::cluster_status;
 use super::node::{Node, Options, signal};
 use super::state::{RaftState, Role};
-use super::wait::{READY, wait_until};
+use super::wait::{READY_TIMEOUT, wait_until};
 
 /// Limits the number of concurrent clusters in one test process. Four fit on two cores, because
 /// they mostly wait for elections and timeouts.
-static SLOTS: Semaphore = Semaphore::const_new(4);
+static CLUSTER_PERMITS: Semaphore = Semaphore::const_new(4);
 
 /// Nodes configured as each other's peers. They may be running or stopped.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
     /// `None` for a test's second cluster. Waiting for a second permit could deadlock.
-    _slot: Option<SemaphorePermit<'static>>,
+    _permit: Option<SemaphorePermit<'static>>,
 }
 
 impl Cluster {
@@ -33,41 +33,41 @@ impl Cluster {
     pub(crate) async fn start_with(count: usize, options: &Options) -> Self {
         let mut cluster = Self::prepare(count, options).await;
         cluster.start_all();
-        cluster.ready().await;
+        cluster.wait_ready().await;
         cluster
     }
 
     /// Creates `count` nodes without starting them.
     pub(crate) async fn prepare(count: usize, options: &Options) -> Self {
-        let all = free_nodes(count);
-        let peers: Vec<_> = all.iter().map(|own| own[0]).collect();
-        let nodes = all.into_iter().map(|own| Node::new(own, &peers, options)).collect();
-        Self { nodes, _slot: Some(SLOTS.acquire().await.expect("never closed")) }
+        let addresses = free_nodes(count);
+        let peers: Vec<_> = addresses.iter().map(|own| own[0]).collect();
+        let nodes = addresses.into_iter().map(|own| Node::new(own, &peers, options)).collect();
+        Self { nodes, _permit: Some(CLUSTER_PERMITS.acquire().await.expect("never closed")) }
     }
 
     /// Starts a single node without `--peers` and waits until it is ready.
-    pub(crate) async fn alone(options: &Options) -> Self {
-        let mut cluster = Self::prepare_alone(options).await;
+    pub(crate) async fn start_standalone(options: &Options) -> Self {
+        let mut cluster = Self::prepare_standalone(options).await;
         cluster.start_all();
-        cluster.ready().await;
+        cluster.wait_ready().await;
         cluster
     }
 
     /// Creates a single node without `--peers`, and does not start it.
-    pub(crate) async fn prepare_alone(options: &Options) -> Self {
+    pub(crate) async fn prepare_standalone(options: &Options) -> Self {
         Self {
-            nodes: one_alone(options),
-            _slot: Some(SLOTS.acquire().await.expect("never closed")),
+            nodes: standalone_node(options),
+            _permit: Some(CLUSTER_PERMITS.acquire().await.expect("never closed")),
         }
     }
 
     /// Creates a second, single-node cluster in the same test, and does not start it.
-    pub(crate) fn beside(&self, options: &Options) -> Self {
-        Self { nodes: one_alone(options), _slot: None }
+    pub(crate) fn prepare_second(&self, options: &Options) -> Self {
+        Self { nodes: standalone_node(options), _permit: None }
     }
 
     /// Adds a `--join-only` node without starting it, and returns its index.
-    pub(crate) fn grow(&mut self, options: &Options) -> usize {
+    pub(crate) fn add_node(&mut self, options: &Options) -> usize {
         let own = free_nodes(1)[0];
         let peers: Vec<_> = self.nodes.iter().map(|node| node.peer_address()).collect();
         self.nodes.push(Node::new(own, &peers, &options.clone().switch("--join-only")));
@@ -107,16 +107,16 @@ impl Cluster {
     }
 
     /// Waits until every running node is ready.
-    pub(crate) async fn ready(&self) {
+    pub(crate) async fn wait_ready(&self) {
         for node in self.running() {
-            node.ready().await;
+            node.wait_ready().await;
         }
     }
 
     /// Waits until the cluster reaches this release's feature level, which is the last entry that a
     /// new cluster writes on its own.
-    pub(crate) async fn own_level(&self) {
-        wait_until("the feature level of this release", READY, async || {
+    pub(crate) async fn wait_for_feature_level(&self) {
+        wait_until("the feature level of this release", READY_TIMEOUT, async || {
             (cluster_status(self.client(0)).await["featureLevel"] == FEATURE_LEVEL).then_some(())
         })
         .await;
@@ -124,7 +124,7 @@ impl Cluster {
 
     /// Waits until the running nodes agree that one of them is the leader, and returns its index.
     pub(crate) async fn leader(&self) -> usize {
-        wait_until("one leader that all running nodes follow", READY, async || {
+        wait_until("one leader that all running nodes follow", READY_TIMEOUT, async || {
             let states = self.states().await?;
             let leader = states.first()?.leader.clone()?;
             let term = states.first()?.term;
@@ -132,9 +132,9 @@ impl Cluster {
                 .iter()
                 .all(|state| state.term == term && state.leader.as_ref() == Some(&leader));
             let at = self.nodes.iter().position(|node| node.peer() == leader)?;
-            let leads = self.nodes[at].is_running()
+            let is_leader = self.nodes[at].is_running()
                 && self.client(at).state().await.is_ok_and(|state| state.role == Role::Leader);
-            (agreed && leads).then_some(at)
+            (agreed && is_leader).then_some(at)
         })
         .await
     }
@@ -148,8 +148,8 @@ impl Cluster {
 
     /// Waits until all running nodes have applied the same revision. Panics if two nodes at the
     /// same revision have different state hashes.
-    pub(crate) async fn agree(&self) -> RaftState {
-        wait_until("one revision on all running nodes", READY, async || {
+    pub(crate) async fn wait_converged(&self) -> RaftState {
+        wait_until("one revision on all running nodes", READY_TIMEOUT, async || {
             let states = self.states().await?;
             let mut hashes = BTreeMap::new();
             for state in &states {
@@ -175,7 +175,7 @@ impl Cluster {
     }
 }
 
-fn one_alone(options: &Options) -> Vec<Node> {
+fn standalone_node(options: &Options) -> Vec<Node> {
     let own = free_addresses(3).try_into().expect("three");
     vec![Node::new(own, &[], options)]
 }

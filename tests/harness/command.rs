@@ -5,48 +5,48 @@ use std::process::Stdio;
 use tokio::io::AsyncWriteExt;
 
 use super::client::Client;
-use super::node::{QUORATE, without_settings};
+use super::node::{QUORATE, clear_quorate_env};
 
 /// The output and exit status of a command.
 #[derive(Debug)]
-pub(crate) struct Printed {
+pub(crate) struct CommandOutput {
     pub(crate) success: bool,
     pub(crate) code: Option<i32>,
-    pub(crate) out: String,
-    pub(crate) err: String,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
 }
 
-impl Printed {
+impl CommandOutput {
     /// Asserts that the command succeeded, and returns its standard output.
-    pub(crate) fn done(self) -> String {
+    pub(crate) fn expect_success(self) -> String {
         assert!(self.success, "{self:#?}");
-        self.out
+        self.stdout
     }
 
     /// Asserts that the command failed, and returns its standard error.
-    pub(crate) fn refused(self) -> String {
+    pub(crate) fn expect_failure(self) -> String {
         assert!(!self.success, "{self:#?}");
-        self.err
+        self.stderr
     }
 }
 
 /// Runs `quorate` with these arguments.
-pub(crate) async fn quorate(words: &[&str]) -> Printed {
-    quorate_with(words, &[], "").await
+pub(crate) async fn quorate(args: &[&str]) -> CommandOutput {
+    quorate_with(args, &[], "").await
 }
 
-/// Runs `quorate` with environment variables and standard input. Unless `variables` sets
+/// Runs `quorate` with environment variables and standard input. Unless `env_vars` sets
 /// `XDG_CONFIG_HOME`, profiles and saved logins are in an empty temporary directory.
 pub(crate) async fn quorate_with(
-    words: &[&str],
-    variables: &[(&str, &str)],
+    args: &[&str],
+    env_vars: &[(&str, &str)],
     input: &str,
-) -> Printed {
+) -> CommandOutput {
     let mut command = tokio::process::Command::new(QUORATE);
-    without_settings(command.as_std_mut());
+    clear_quorate_env(command.as_std_mut());
     let home = tempfile::tempdir().expect("a temporary directory");
     command.env("XDG_CONFIG_HOME", home.path());
-    command.args(words).envs(variables.iter().copied()).kill_on_drop(true);
+    command.args(args).envs(env_vars.iter().copied()).kill_on_drop(true);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary starts");
     let mut pipe = child.stdin.take().expect("piped");
@@ -55,22 +55,22 @@ pub(crate) async fn quorate_with(
     drop(pipe);
     let output = child.wait_with_output().await.expect("the command exits");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Printed {
+    CommandOutput {
         success: output.status.success(),
         code: output.status.code(),
-        out: text(&output.stdout),
-        err: text(&output.stderr),
+        stdout: text(&output.stdout),
+        stderr: text(&output.stderr),
     }
 }
 
 /// Runs `quorate cluster` against one node.
-pub(crate) async fn cluster(client: &Client, words: &[&str]) -> Printed {
+pub(crate) async fn cluster_command(client: &Client, args: &[&str]) -> CommandOutput {
     let server = format!("http://{}", client.address());
-    quorate(&[&["cluster", "--server", &server], words].concat()).await
+    quorate(&[&["cluster", "--server", &server], args].concat()).await
 }
 
 /// Returns the output of `quorate cluster status --json`.
 pub(crate) async fn cluster_status(client: &Client) -> serde_json::Value {
-    let printed = cluster(client, &["--json", "status"]).await;
-    serde_json::from_str(&printed.done()).expect("JSON")
+    let printed = cluster_command(client, &["--json", "status"]).await;
+    serde_json::from_str(&printed.expect_success()).expect("JSON")
 }

@@ -15,26 +15,26 @@ use tokio_util::task::TaskTracker;
 
 /// Idle connections to one address.
 #[derive(Debug)]
-pub(crate) struct Connections {
+pub(crate) struct ConnectionPool {
     address: SocketAddr,
     /// Source address. With `None`, the operating system chooses it.
-    from: Option<Ipv4Addr>,
+    source_ip: Option<Ipv4Addr>,
     idle: Mutex<Vec<SendRequest<Full<Bytes>>>>,
     drivers: TaskTracker,
 }
 
 /// The reason why a request got no response.
 #[derive(Debug)]
-pub(crate) enum NoAnswer {
+pub(crate) enum SendError {
     /// The server did not receive the request.
     NotSent(anyhow::Error),
     /// The server may have received the request.
     Lost(anyhow::Error),
 }
 
-impl Connections {
-    pub(crate) fn new(address: SocketAddr, from: Option<Ipv4Addr>) -> Self {
-        Self { address, from, idle: Mutex::new(Vec::new()), drivers: TaskTracker::new() }
+impl ConnectionPool {
+    pub(crate) fn new(address: SocketAddr, source_ip: Option<Ipv4Addr>) -> Self {
+        Self { address, source_ip, idle: Mutex::new(Vec::new()), drivers: TaskTracker::new() }
     }
 
     pub(crate) const fn address(&self) -> SocketAddr {
@@ -45,27 +45,31 @@ impl Connections {
     pub(crate) async fn send(
         &self,
         request: Request<Full<Bytes>>,
-    ) -> Result<Response<Bytes>, NoAnswer> {
+    ) -> Result<Response<Bytes>, SendError> {
         let mut sender = match self.take_idle().await {
             Some(sender) => sender,
-            None => self.connect().await.map_err(NoAnswer::NotSent)?,
+            None => self.connect().await.map_err(SendError::NotSent)?,
         };
-        let answer = match sender.try_send_request(request).await {
-            Ok(answer) => answer,
+        let response = match sender.try_send_request(request).await {
+            Ok(response) => response,
             Err(mut error) => {
                 let unsent = error.take_message().is_some();
                 let error = error.into_error().into();
-                return Err(if unsent { NoAnswer::NotSent(error) } else { NoAnswer::Lost(error) });
+                return Err(if unsent {
+                    SendError::NotSent(error)
+                } else {
+                    SendError::Lost(error)
+                });
             }
         };
-        let (head, body) = answer.into_parts();
-        let body = body.collect().await.map_err(|error| NoAnswer::Lost(error.into()))?.to_bytes();
+        let (parts, body) = response.into_parts();
+        let body = body.collect().await.map_err(|error| SendError::Lost(error.into()))?.to_bytes();
         self.idle.lock().push(sender);
-        Ok(Response::from_parts(head, body))
+        Ok(Response::from_parts(parts, body))
     }
 
     /// Drops the idle connections, for example after the server has exited.
-    pub(crate) fn forget(&self) {
+    pub(crate) fn clear(&self) {
         self.idle.lock().clear();
     }
 
@@ -79,11 +83,11 @@ impl Connections {
     }
 
     async fn connect(&self) -> Result<SendRequest<Full<Bytes>>> {
-        let connected = match self.from {
+        let connected = match self.source_ip {
             None => TcpStream::connect(self.address).await,
-            Some(from) => {
+            Some(source_ip) => {
                 let socket = TcpSocket::new_v4()?;
-                socket.bind((from, 0).into())?;
+                socket.bind((source_ip, 0).into())?;
                 socket.connect(self.address).await
             }
         };

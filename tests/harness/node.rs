@@ -10,7 +10,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::client::Client;
-use super::wait::{READY, wait_until};
+use super::wait::{READY_TIMEOUT, wait_until};
 
 /// The binary under test.
 pub(crate) const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");
@@ -40,14 +40,14 @@ impl Options {
     /// Lengthens the election timeout, so that a late heartbeat on a busy machine does not change
     /// the leader.
     #[must_use]
-    pub(crate) fn steady(self) -> Self {
+    pub(crate) fn stable_leader(self) -> Self {
         self.with("--election-min", "2s").with("--election-max", "4s")
     }
 
     /// Lengthens the write deadline, for tests in which no write may fail. On a busy machine a
     /// write can take more than the default 5 s. Clients time out after 10 s.
     #[must_use]
-    pub(crate) fn patient(self) -> Self {
+    pub(crate) fn long_write_deadline(self) -> Self {
         self.with("--proposal-deadline", "9s")
     }
 
@@ -72,7 +72,7 @@ pub(crate) fn signal<'a>(name: &str, nodes: impl IntoIterator<Item = &'a Node>) 
 }
 
 /// Removes inherited `QUORATE_*` environment variables from `command`.
-pub(crate) fn without_settings(command: &mut Command) -> &mut Command {
+pub(crate) fn clear_quorate_env(command: &mut Command) -> &mut Command {
     for (name, _) in std::env::vars_os() {
         if name.as_encoded_bytes().starts_with(b"QUORATE_") {
             command.env_remove(name);
@@ -154,7 +154,7 @@ impl Node {
         self.peer
     }
 
-    pub(crate) fn data(&self) -> PathBuf {
+    pub(crate) fn data_dir(&self) -> PathBuf {
         self.root.path().join("data")
     }
 
@@ -169,7 +169,7 @@ impl Node {
 
     /// Sets or replaces a flag for future starts.
     pub(crate) fn set_flag(&mut self, flag: &str, value: &str) {
-        if let Some(at) = self.flags.iter().position(|known| known == flag) {
+        if let Some(at) = self.flags.iter().position(|existing| existing == flag) {
             self.flags.splice(at..at + 2, [flag.to_owned(), value.to_owned()]);
         } else {
             self.flags.extend([flag.to_owned(), value.to_owned()]);
@@ -182,7 +182,7 @@ impl Node {
     }
 
     /// Uses the binary under test for future starts.
-    pub(crate) fn set_new_binary(&mut self) {
+    pub(crate) fn use_current_binary(&mut self) {
         self.set_binary(QUORATE);
     }
 
@@ -201,7 +201,7 @@ impl Node {
     pub(crate) fn start(&mut self) {
         assert!(self.child.is_none(), "started twice");
         // Do not mistake the previous process's ports for those of this one.
-        drop(fs::remove_file(self.data().join("ports.json")));
+        drop(fs::remove_file(self.data_dir().join("ports.json")));
         let mut log = self.open_log();
         writeln!(log, "---- start {}", self.flags.join(" ")).expect("a log line");
         let mut command = match self.wrapper.split_first() {
@@ -212,11 +212,11 @@ impl Node {
                 command
             }
         };
-        let child = without_settings(&mut command)
+        let child = clear_quorate_env(&mut command)
             .envs(self.crash_at.as_ref().map(|point| ("QUORATE_CRASH_AT", point)))
             .arg("serve")
             .arg("--data-dir")
-            .arg(self.data())
+            .arg(self.data_dir())
             .args(&self.flags)
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a second handle"))
@@ -242,8 +242,8 @@ impl Node {
     }
 
     /// Waits until the node knows a leader and has caught up.
-    pub(crate) async fn ready(&self) {
-        wait_until("readiness", READY, async || {
+    pub(crate) async fn wait_ready(&self) {
+        wait_until("readiness", READY_TIMEOUT, async || {
             self.assert_alive();
             self.client.is_ready().await.then_some(())
         })
@@ -251,8 +251,8 @@ impl Node {
     }
 
     /// Waits until the node responds over HTTP. It may not know a leader yet.
-    pub(crate) async fn answering(&self) {
-        wait_until("an HTTP response", READY, async || {
+    pub(crate) async fn wait_responding(&self) {
+        wait_until("an HTTP response", READY_TIMEOUT, async || {
             self.assert_alive();
             self.client.state().await.ok().map(drop)
         })
@@ -264,7 +264,7 @@ impl Node {
         let Some(mut child) = self.child.take() else { return };
         drop(child.kill());
         drop(child.wait());
-        self.client.forget_connections();
+        self.client.close_idle_connections();
     }
 
     /// Sends a signal by its short name: `STOP`, `CONT`, `TERM`.
@@ -273,20 +273,20 @@ impl Node {
     }
 
     /// Waits for the process to exit on its own.
-    pub(crate) async fn exit(&mut self, deadline: Duration) -> ExitStatus {
+    pub(crate) async fn wait_exit(&mut self, deadline: Duration) -> ExitStatus {
         let mut child = self.child.take().expect("a running node");
         let ended = wait_until("the process to exit", deadline, || {
             std::future::ready(child.try_wait().expect("a child of this process"))
         });
         let status = ended.await;
-        self.client.forget_connections();
+        self.client.close_idle_connections();
         status
     }
 
     /// Sends SIGTERM and asserts the documented shutdown: exit code 0 within 10 s.
     pub(crate) async fn stop(&mut self) {
         self.signal("TERM");
-        let status = self.exit(Duration::from_secs(10)).await;
+        let status = self.wait_exit(Duration::from_secs(10)).await;
         assert!(status.success(), "SIGTERM ended with {status}");
     }
 
@@ -301,23 +301,23 @@ impl Node {
     }
 
     /// Copies the data directory, for later use with [`Node::restore`].
-    pub(crate) fn copy(&self, name: &str) -> PathBuf {
-        let copy = self.root.path().join(name);
-        let copied = Command::new("cp").arg("-a").arg(self.data()).arg(&copy).status();
+    pub(crate) fn copy_data_dir(&self, name: &str) -> PathBuf {
+        let target = self.root.path().join(name);
+        let copied = Command::new("cp").arg("-a").arg(self.data_dir()).arg(&target).status();
         assert!(copied.expect("cp runs").success());
-        copy
+        target
     }
 
     /// Replaces the data directory with a copy.
-    pub(crate) fn restore(&mut self, copy: &Path) {
+    pub(crate) fn restore(&mut self, source: &Path) {
         self.wipe();
-        fs::rename(copy, self.data()).expect("a rename");
+        fs::rename(source, self.data_dir()).expect("a rename");
     }
 
     /// Deletes the data directory.
     pub(crate) fn wipe(&mut self) {
         assert!(self.child.is_none(), "cannot wipe a running node");
-        fs::remove_dir_all(self.data()).expect("its data directory");
+        fs::remove_dir_all(self.data_dir()).expect("its data directory");
     }
 
     fn assert_alive(&self) {
@@ -325,7 +325,7 @@ impl Node {
         let pid = self.id();
         let status = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         let state = status.rsplit_once(") ").map_or("gone", |(_, rest)| rest);
-        assert!(!state.starts_with(['Z', 'X', 'g']), "the node exited:\n{}", self.log_end());
+        assert!(!state.starts_with(['Z', 'X', 'g']), "the node exited:\n{}", self.log_tail());
     }
 
     fn log_path(&self) -> PathBuf {
@@ -336,7 +336,7 @@ impl Node {
         OpenOptions::new().create(true).append(true).open(self.log_path()).expect("a log file")
     }
 
-    fn log_end(&self) -> String {
+    fn log_tail(&self) -> String {
         let log = self.log();
         let lines: Vec<&str> = log.lines().collect();
         lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n")
@@ -349,7 +349,7 @@ impl Drop for Node {
         if std::thread::panicking() {
             self.root.disable_cleanup(true);
             let path: &Path = self.root.path();
-            println!("---- {} in {}:\n{}", self.peer, path.display(), self.log_end());
+            println!("---- {} in {}:\n{}", self.peer, path.display(), self.log_tail());
         }
     }
 }

@@ -4,21 +4,21 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A xorshift generator. The seed is printed and can be set with `QUORATE_SEED`.
 #[derive(Debug)]
-pub(crate) struct Seed(u64);
+pub(crate) struct TestRng(u64);
 
-impl Seed {
-    pub(crate) fn new(what: &str) -> Self {
+impl TestRng {
+    pub(crate) fn new(label: &str) -> Self {
         let seed = std::env::var("QUORATE_SEED").ok().and_then(|text| text.parse().ok());
         let seed = seed.unwrap_or_else(|| {
             let nanos = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().subsec_nanos();
             (u64::from(nanos) << 20) | u64::from(std::process::id())
         });
-        println!("{what}: QUORATE_SEED={seed}");
+        println!("{label}: QUORATE_SEED={seed}");
         Self(seed.max(1))
     }
 
     /// Creates a generator from an explicit seed.
-    pub(crate) fn of(seed: u64) -> Self {
+    pub(crate) fn from_seed(seed: u64) -> Self {
         Self(seed.max(1))
     }
 
@@ -35,11 +35,11 @@ impl Seed {
     }
 
     /// Returns a random permutation of `0..count`.
-    pub(crate) fn order(&mut self, count: usize) -> Vec<usize> {
-        let mut order: Vec<usize> = (0..count).collect();
+    pub(crate) fn permutation(&mut self, count: usize) -> Vec<usize> {
+        let mut permutation: Vec<usize> = (0..count).collect();
         for last in (1..count).rev() {
-            order.swap(last, self.below(last + 1));
+            permutation.swap(last, self.below(last + 1));
         }
-        order
+        permutation
     }
 }

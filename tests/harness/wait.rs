@@ -6,14 +6,14 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 /// Long enough for a debug build on a busy machine to start, elect and catch up.
-pub(crate) const READY: Duration = Duration::from_secs(30);
+pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-const EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Polls `condition` every 20 ms until it returns a value. Panics after `deadline`.
 #[track_caller]
 pub(crate) fn wait_until<T, F>(
-    what: &str,
+    description: &str,
     deadline: Duration,
     mut condition: impl FnMut() -> F,
 ) -> impl Future<Output = T>
@@ -29,27 +29,30 @@ where
             }
             assert!(
                 started.elapsed() < deadline,
-                "{caller}: timed out after {deadline:?} waiting for {what}"
+                "{caller}: timed out after {deadline:?} waiting for {description}"
             );
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-/// Asserts every 20 ms, for the duration `time`, that `condition` holds. Use it to check that
+/// Asserts every 20 ms, for the duration `duration`, that `condition` holds. Use it to check that
 /// something does not happen, since there is no event to wait for.
-pub(crate) async fn stays<F>(what: &str, time: Duration, mut condition: impl FnMut() -> F)
-where
+pub(crate) async fn assert_holds<F>(
+    description: &str,
+    duration: Duration,
+    mut condition: impl FnMut() -> F,
+) where
     F: Future<Output = bool>,
 {
     let started = Instant::now();
-    while started.elapsed() < time {
+    while started.elapsed() < duration {
         assert!(
             condition().await,
-            "condition no longer holds: {what} (after {:?})",
+            "condition no longer holds: {description} (after {:?})",
             started.elapsed()
         );
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -57,20 +60,23 @@ where
 /// result. Use it for results aggregated from several nodes, which omit a node that responds too
 /// slowly.
 #[track_caller]
-pub(crate) fn until_is<T: PartialEq + Debug, F: Future<Output = T>>(
+pub(crate) fn wait_until_eq<T: PartialEq + Debug, F: Future<Output = T>>(
     want: T,
-    mut ask: impl FnMut() -> F,
+    mut fetch: impl FnMut() -> F,
 ) -> impl Future<Output = ()> {
     let caller = std::panic::Location::caller();
     async move {
         let started = Instant::now();
         loop {
-            let got = ask().await;
-            if got == want {
+            let actual = fetch().await;
+            if actual == want {
                 return;
             }
-            assert!(started.elapsed() < READY, "{caller}: got {got:?}, expected {want:?}");
-            tokio::time::sleep(EVERY).await;
+            assert!(
+                started.elapsed() < READY_TIMEOUT,
+                "{caller}: got {actual:?}, expected {want:?}"
+            );
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -78,7 +84,7 @@ pub(crate) fn until_is<T: PartialEq + Debug, F: Future<Output = T>>(
 /// Awaits `event` and returns its output, the elapsed time, and the worst scheduling delay of a 10
 /// ms timer in that time. Add the delay to any upper bound on the elapsed time.
 pub(crate) async fn timed<T>(event: impl Future<Output = T>) -> (T, Duration, Duration) {
-    let (begun, mut late) = (tokio::time::Instant::now(), Duration::ZERO);
+    let (started, mut scheduling_delay) = (tokio::time::Instant::now(), Duration::ZERO);
     let mut event = pin!(event);
     loop {
         let due = tokio::time::Instant::now() + Duration::from_millis(10);
@@ -87,9 +93,9 @@ pub(crate) async fn timed<T>(event: impl Future<Output = T>) -> (T, Duration, Du
             value = &mut event => Some(value),
             () = tokio::time::sleep_until(due) => None,
         };
-        late = late.max(due.elapsed());
+        scheduling_delay = scheduling_delay.max(due.elapsed());
         if let Some(value) = ended {
-            return (value, begun.elapsed(), late);
+            return (value, started.elapsed(), scheduling_delay);
         }
     }
 }
@@ -97,14 +103,14 @@ pub(crate) async fn timed<T>(event: impl Future<Output = T>) -> (T, Duration, Du
 /// Awaits `event`. Panics after `deadline`.
 #[track_caller]
 pub(crate) fn within<T>(
-    what: &str,
+    description: &str,
     deadline: Duration,
     event: impl Future<Output = T>,
 ) -> impl Future<Output = T> {
     let caller = std::panic::Location::caller();
     async move {
-        tokio::time::timeout(deadline, event)
-            .await
-            .unwrap_or_else(|_| panic!("{caller}: timed out after {deadline:?} waiting for {what}"))
+        tokio::time::timeout(deadline, event).await.unwrap_or_else(|_| {
+            panic!("{caller}: timed out after {deadline:?} waiting for {description}")
+        })
     }
 }

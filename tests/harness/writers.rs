@@ -24,15 +24,15 @@ const BACK_OFF: Duration = Duration::from_millis(20);
 /// Tasks that write through all nodes until they are stopped.
 #[derive(Debug)]
 pub(crate) struct Writers {
-    book: Arc<Book>,
-    tasks: JoinSet<Vec<Written>>,
+    stats: Arc<WriterStats>,
+    tasks: JoinSet<Vec<ExpectedKey>>,
 }
 
 #[derive(Debug)]
-struct Book {
+struct WriterStats {
     stopped: AtomicBool,
     acknowledged: AtomicU64,
-    refused: AtomicU64,
+    rejected: AtomicU64,
     unknown: AtomicU64,
     progress: Mutex<Progress>,
 }
@@ -40,7 +40,7 @@ struct Book {
 #[derive(Debug)]
 struct Progress {
     last: Instant,
-    longest: Duration,
+    longest_gap: Duration,
 }
 
 /// A key's content, or `None` if the key does not exist.
@@ -48,19 +48,19 @@ type Value = Option<String>;
 
 /// The expected state of one key.
 #[derive(Debug)]
-struct Written {
+struct ExpectedKey {
     key: Key,
     acknowledged: Value,
     /// The value of the last write, if its outcome is unknown.
-    perhaps: Option<Value>,
+    unconfirmed: Option<Value>,
 }
 
 /// The expected state of all keys, and write statistics.
 #[derive(Debug)]
-pub(crate) struct History {
-    keys: Vec<Written>,
+pub(crate) struct WriteHistory {
+    keys: Vec<ExpectedKey>,
     pub(crate) acknowledged: u64,
-    pub(crate) refused: u64,
+    pub(crate) rejected: u64,
     pub(crate) unknown: u64,
     /// The longest time without an acknowledged write.
     pub(crate) longest_gap: Duration,
@@ -68,117 +68,118 @@ pub(crate) struct History {
 
 impl Writers {
     pub(crate) fn start(clients: &[Client], count: usize) -> Self {
-        let book = Arc::new(Book {
+        let stats = Arc::new(WriterStats {
             stopped: AtomicBool::new(false),
             acknowledged: AtomicU64::new(0),
-            refused: AtomicU64::new(0),
+            rejected: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
-            progress: Mutex::new(Progress { last: Instant::now(), longest: Duration::ZERO }),
+            progress: Mutex::new(Progress { last: Instant::now(), longest_gap: Duration::ZERO }),
         });
         let mut tasks = JoinSet::new();
         for writer in 0..count {
-            tasks.spawn(write(writer, clients.to_vec(), Arc::clone(&book)));
+            tasks.spawn(write(writer, clients.to_vec(), Arc::clone(&stats)));
         }
-        Self { book, tasks }
+        Self { stats, tasks }
     }
 
     pub(crate) fn acknowledged(&self) -> u64 {
-        self.book.acknowledged.load(Ordering::Relaxed)
+        self.stats.acknowledged.load(Ordering::Relaxed)
     }
 
     /// Waits for `writes` more acknowledged writes.
     pub(crate) async fn progress(&self, writes: u64, deadline: Duration) {
         let goal = self.acknowledged() + writes;
-        let what = format!("{writes} more acknowledged writes");
-        wait_until(&what, deadline, async || (self.acknowledged() >= goal).then_some(())).await;
+        let description = format!("{writes} more acknowledged writes");
+        wait_until(&description, deadline, async || (self.acknowledged() >= goal).then_some(()))
+            .await;
     }
 
-    pub(crate) async fn stop(self) -> History {
-        self.book.stopped.store(true, Ordering::Relaxed);
+    pub(crate) async fn stop(self) -> WriteHistory {
+        self.stats.stopped.store(true, Ordering::Relaxed);
         let keys = self.tasks.join_all().await.into_iter().flatten().collect();
-        let history = History {
+        let history = WriteHistory {
             keys,
-            acknowledged: self.book.acknowledged.load(Ordering::Relaxed),
-            refused: self.book.refused.load(Ordering::Relaxed),
-            unknown: self.book.unknown.load(Ordering::Relaxed),
-            longest_gap: self.book.progress.lock().longest,
+            acknowledged: self.stats.acknowledged.load(Ordering::Relaxed),
+            rejected: self.stats.rejected.load(Ordering::Relaxed),
+            unknown: self.stats.unknown.load(Ordering::Relaxed),
+            longest_gap: self.stats.progress.lock().longest_gap,
         };
         println!(
             "{} writes acknowledged, {} refused, {} unknown; longest gap {:?}",
-            history.acknowledged, history.refused, history.unknown, history.longest_gap
+            history.acknowledged, history.rejected, history.unknown, history.longest_gap
         );
         history
     }
 }
 
-impl History {
+impl WriteHistory {
     /// Reads every key from `client`'s node and asserts that it has an expected value.
     pub(crate) async fn check(&self, client: &Client) {
-        for Written { key, acknowledged, perhaps } in &self.keys {
+        for ExpectedKey { key, acknowledged, unconfirmed } in &self.keys {
             let found = client.read(key).await;
-            let right = found == *acknowledged || perhaps.as_ref() == Some(&found);
+            let is_expected = found == *acknowledged || unconfirmed.as_ref() == Some(&found);
             assert!(
-                right,
+                is_expected,
                 "{key:?} at {}: found {found:?}, acknowledged {acknowledged:?}, unconfirmed \
-                 {perhaps:?}",
+                 {unconfirmed:?}",
                 client.address()
             );
         }
     }
 }
 
-async fn write(writer: usize, clients: Vec<Client>, book: Arc<Book>) -> Vec<Written> {
+async fn write(writer: usize, clients: Vec<Client>, stats: Arc<WriterStats>) -> Vec<ExpectedKey> {
     let mut keys = Vec::new();
     // Record a key only once it is written: an earlier writer with the same number may have used
     // it.
-    let mut open: Option<Written> = None;
+    let mut current: Option<ExpectedKey> = None;
     let (mut turn, mut writes) = (writer, 0);
-    while !book.stopped.load(Ordering::Relaxed) {
-        let written = open.get_or_insert_with(|| fresh(writer, keys.len()));
+    while !stats.stopped.load(Ordering::Relaxed) {
+        let expected = current.get_or_insert_with(|| new_key(writer, keys.len()));
         let client = &clients[turn % clients.len()];
         turn += 1;
         writes += 1;
         let removes = writes % REMOVE_EVERY == 0;
         let value = (!removes).then(|| format!("writer {writer} write {writes}"));
         let outcome = match &value {
-            Some(content) => client.publish(&written.key, content).await,
-            None => client.remove(&written.key).await,
+            Some(content) => client.publish(&expected.key, content).await,
+            None => client.remove(&expected.key).await,
         };
-        book.note(&outcome);
+        stats.record(&outcome);
         match outcome {
-            Outcome::Acknowledged { .. } => written.acknowledged = value,
-            Outcome::Refused(_) => tokio::time::sleep(BACK_OFF).await,
-            Outcome::Unknown(_) => written.perhaps = Some(value),
+            Outcome::Acknowledged { .. } => expected.acknowledged = value,
+            Outcome::Rejected(_) => tokio::time::sleep(BACK_OFF).await,
+            Outcome::Unknown(_) => expected.unconfirmed = Some(value),
         }
-        if written.perhaps.is_some() || writes % WRITES_PER_KEY == 0 {
-            keys.extend(open.take());
+        if expected.unconfirmed.is_some() || writes % WRITES_PER_KEY == 0 {
+            keys.extend(current.take());
         }
     }
-    keys.extend(open);
+    keys.extend(current);
     keys
 }
 
-fn fresh(writer: usize, number: usize) -> Written {
+fn new_key(writer: usize, number: usize) -> ExpectedKey {
     let key = Key::new(format!("writer-{writer}.key-{number}"));
-    Written { key, acknowledged: None, perhaps: None }
+    ExpectedKey { key, acknowledged: None, unconfirmed: None }
 }
 
-impl Book {
-    fn note(&self, outcome: &Outcome) {
+impl WriterStats {
+    fn record(&self, outcome: &Outcome) {
         match outcome {
             Outcome::Acknowledged { .. } => {
                 self.acknowledged.fetch_add(1, Ordering::Relaxed);
                 let mut progress = self.progress.lock();
-                progress.longest = progress.longest.max(progress.last.elapsed());
+                progress.longest_gap = progress.longest_gap.max(progress.last.elapsed());
                 progress.last = Instant::now();
             }
-            Outcome::Refused(_) => {
-                self.refused.fetch_add(1, Ordering::Relaxed);
+            Outcome::Rejected(_) => {
+                self.rejected.fetch_add(1, Ordering::Relaxed);
             }
-            Outcome::Unknown(why) => {
-                assert!(!why.starts_with("403 "), "write was denied: {why}");
+            Outcome::Unknown(reason) => {
+                assert!(!reason.starts_with("403 "), "write was denied: {reason}");
                 self.unknown.fetch_add(1, Ordering::Relaxed);
-                println!("unknown: {why}");
+                println!("unknown: {reason}");
             }
         }
     }

@@ -12,7 +12,7 @@ use tokio::process::Command;
 use tokio::sync::OnceCell;
 
 /// Timeout for downloading and compiling a client while other tests run.
-const INSTALL: Duration = Duration::from_secs(400);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(400);
 
 /// The one client that CI may skip, because not all of its Maven artifacts resolve yet.
 const OPTIONAL: &str = "java-3.3.0";
@@ -29,9 +29,9 @@ pub(crate) enum Client {
 
 /// The group of cases that a client runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Subject {
-    Configurations,
-    Services,
+pub(crate) enum Suite {
+    Config,
+    Naming,
 }
 
 /// An installation path, or the reason why the installation failed.
@@ -42,7 +42,10 @@ static INSTALLED: Mutex<BTreeMap<String, Arc<OnceCell<Installed>>>> = Mutex::new
 
 /// Runs `install` at most once per name, with a directory that is kept between runs. A failure
 /// panics if `INTEROP_REQUIRED` is set, so that CI never skips a client unnoticed.
-pub(crate) async fn once(name: &str, install: impl AsyncFnOnce(PathBuf) -> Installed) -> Installed {
+pub(crate) async fn install_once(
+    name: &str,
+    install: impl AsyncFnOnce(PathBuf) -> Installed,
+) -> Installed {
     let cell = Arc::clone(INSTALLED.lock().unwrap().entry(name.to_owned()).or_default());
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("interop").join(name);
     let installed = cell.get_or_init(async || {
@@ -60,15 +63,15 @@ pub(crate) async fn once(name: &str, install: impl AsyncFnOnce(PathBuf) -> Insta
 /// Runs a command to completion. On failure, the error includes its output.
 pub(crate) async fn run(command: &mut Command) -> Result<Output, String> {
     let name = format!("{:?}", command.as_std());
-    let output = tokio::time::timeout(INSTALL, command.kill_on_drop(true).output())
+    let output = tokio::time::timeout(INSTALL_TIMEOUT, command.kill_on_drop(true).output())
         .await
-        .map_err(|_| format!("{name}: timed out after {INSTALL:?}"))?
+        .map_err(|_| format!("{name}: timed out after {INSTALL_TIMEOUT:?}"))?
         .map_err(|error| format!("{name}: {error}"))?;
     if output.status.success() {
         return Ok(output);
     }
-    let said = [output.stdout, output.stderr].concat();
-    Err(format!("{name}: {}\n{}", output.status, String::from_utf8_lossy(&said)))
+    let printed = [output.stdout, output.stderr].concat();
+    Err(format!("{name}: {}\n{}", output.status, String::from_utf8_lossy(&printed)))
 }
 
 fn sources() -> PathBuf {
@@ -88,8 +91,8 @@ impl Client {
     }
 
     /// Returns the command that runs the client. The caller appends the node addresses.
-    pub(crate) async fn command(self, subject: Subject) -> Result<Command, String> {
-        let is_naming = subject == Subject::Services;
+    pub(crate) async fn command(self, suite: Suite) -> Result<Command, String> {
+        let is_naming = suite == Suite::Naming;
         let mut command;
         match self {
             Self::Java(version) => {
@@ -128,7 +131,7 @@ impl Client {
 
 /// Installs the client in its own virtual environment.
 async fn python(version: &str) -> Installed {
-    once(&format!("python-{version}"), async |directory| {
+    install_once(&format!("python-{version}"), async |directory| {
         let python = directory.join("bin/python");
         run(Command::new("python3").args(["-m", "venv"]).arg(&directory)).await?;
         let mut pip = Command::new(&python);
@@ -141,7 +144,7 @@ async fn python(version: &str) -> Installed {
 
 /// Compiles a program with Maven and returns its class path.
 pub(crate) async fn compile(name: &str, program: &str, defines: &[&str]) -> Result<String, String> {
-    let directory = once(name, async |directory| {
+    let directory = install_once(name, async |directory| {
         let copy = [sources().join(program), directory.clone()];
         run(Command::new("cp").arg("-rT").args(copy)).await?;
         let mut maven = Command::new("mvn");
@@ -174,7 +177,7 @@ pub(crate) async fn java_client(version: &str) -> Result<String, String> {
 }
 
 async fn go() -> Installed {
-    once("go", async |directory| {
+    install_once("go", async |directory| {
         let copy = [sources().join("go"), directory.clone()];
         run(Command::new("cp").arg("-rT").args(copy)).await?;
         let mut build = Command::new("go");
@@ -185,7 +188,7 @@ async fn go() -> Installed {
 }
 
 async fn rust() -> Installed {
-    once("rust", async |directory| {
+    install_once("rust", async |directory| {
         let mut build = Command::new(env!("CARGO"));
         build.args(["build", "--quiet", "--locked"]).current_dir(sources().join("rust"));
         build.arg("--target-dir").arg(&directory);
@@ -198,7 +201,7 @@ async fn rust() -> Installed {
 }
 
 async fn node() -> Installed {
-    once("node", async |directory| {
+    install_once("node", async |directory| {
         // Node.js resolves modules relative to the script, so copy the scripts.
         for name in ["package.json", "node_client.mjs", "node_naming.mjs"] {
             let copied = fs::copy(sources().join(name), directory.join(name));

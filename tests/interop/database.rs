@@ -7,8 +7,8 @@ use std::process::Stdio;
 
 use tokio::process::{Child, Command};
 
-use super::clients::{once, run};
-use super::harness::{Cluster, READY, quorate_with, wait_until};
+use super::clients::{install_once, run};
+use super::harness::{Cluster, READY_TIMEOUT, quorate_with, wait_until};
 
 /// Debian packages with the server and its tools. They do not start a service.
 const PACKAGES: [&str; 2] = ["mariadb-server-core", "mariadb-client"];
@@ -71,7 +71,8 @@ impl MariaDb {
         command.kill_on_drop(true).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let process = command.spawn().expect("mariadbd starts");
         let server = Self { home, _process: process };
-        wait_until("MariaDB answers", READY, async || server.query("select 1").await.ok()).await;
+        wait_until("MariaDB answers", READY_TIMEOUT, async || server.query("select 1").await.ok())
+            .await;
         server
     }
 
@@ -89,7 +90,7 @@ impl MariaDb {
     }
 }
 
-async fn filled() -> MariaDb {
+async fn populated_database() -> MariaDb {
     let server = MariaDb::start().await;
     let mut sql = format!("create database nacos; use nacos; {TABLES}");
     for (name, text, _) in CONTENTS {
@@ -111,21 +112,21 @@ async fn filled() -> MariaDb {
     server
 }
 
-async fn cli(cluster: &Cluster, words: &[&str]) -> String {
+async fn cli(cluster: &Cluster, args: &[&str]) -> String {
     let server = format!("http://{}", cluster.client(0).address());
-    let data = cluster.nodes()[0].data();
-    let own = [("QUORATE_SERVER", &*server), ("QUORATE_DATA_DIR", data.to_str().unwrap())];
-    quorate_with(words, &own, "").await.done()
+    let data = cluster.nodes()[0].data_dir();
+    let environment = [("QUORATE_SERVER", &*server), ("QUORATE_DATA_DIR", data.to_str().unwrap())];
+    quorate_with(args, &environment, "").await.expect_success()
 }
 
 async fn copy(cluster: &Cluster, path: &Path) -> serde_json::Value {
     let path = path.to_str().unwrap();
-    let words = ["migrate", "copy", "--json", "--history", "9", "--tables", path];
-    serde_json::from_str(&cli(cluster, &words).await).unwrap()
+    let args = ["migrate", "copy", "--json", "--history", "9", "--tables", path];
+    serde_json::from_str(&cli(cluster, &args).await).unwrap()
 }
 
 async fn install(name: &str, packages: &[&str]) {
-    let installed = once(name, async |directory| {
+    let installed = install_once(name, async |directory| {
         let mut install = Command::new("apt-get");
         install.args(["install", "-y", "-qq", "--no-install-recommends"]).args(packages);
         run(install.env("DEBIAN_FRONTEND", "noninteractive")).await.map(|_| directory)
@@ -137,7 +138,7 @@ async fn install(name: &str, packages: &[&str]) {
 #[ignore = "long: installs a database"]
 async fn mariadb_exports_are_imported_exactly() {
     install("mariadb", &PACKAGES).await;
-    let server = filled().await;
+    let server = populated_database().await;
     let cluster = Cluster::start(1).await;
 
     let dump = run(server.tool("mariadb-dump").arg("nacos")).await.unwrap().stdout;
@@ -149,8 +150,12 @@ async fn mariadb_exports_are_imported_exactly() {
         (&configurations["copied"], &configurations["refused"]),
         (&4.into(), &serde_json::json!([]))
     );
-    for (name, _, want) in CONTENTS {
-        assert_eq!(cli(&cluster, &["config", "get", &format!("G/{name}")]).await, want, "{name}");
+    for (name, _, expected) in CONTENTS {
+        assert_eq!(
+            cli(&cluster, &["config", "get", &format!("G/{name}")]).await,
+            expected,
+            "{name}"
+        );
     }
     let odd = cli(&cluster, &["config", "get", "G/odd", "--json"]).await;
     assert!(odd.contains("\"configTags\": \"eu\"") && odd.contains("of a table"), "{odd}");
@@ -178,8 +183,8 @@ async fn mariadb_exports_are_imported_exactly() {
     assert!(!cli(&cluster, &["user", "list"]).await.contains("shopper"));
 
     // The same tables as `mysql --batch` output, one file each.
-    let folder = server.home.path().join("tables");
-    std::fs::create_dir(&folder).unwrap();
+    let directory = server.home.path().join("tables");
+    std::fs::create_dir(&directory).unwrap();
     for table in [
         "config_info",
         "config_info_beta",
@@ -188,9 +193,9 @@ async fn mariadb_exports_are_imported_exactly() {
         "tenant_info",
     ] {
         let rows = server.query(&format!("select * from nacos.{table}")).await.unwrap();
-        std::fs::write(folder.join(format!("{table}.tsv")), rows).unwrap();
+        std::fs::write(directory.join(format!("{table}.tsv")), rows).unwrap();
     }
-    let report = copy(&cluster, &folder).await;
+    let report = copy(&cluster, &directory).await;
     for (kind, count) in [("configurations", 4), ("releases", 1), ("namespaces", 1)] {
         assert_eq!(report["kinds"][kind]["same"], count, "{kind}: {report:#}");
     }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use self::slapd::{SUFFIX, Slapd, fixture, group, operate, user};
+use self::slapd::{SUFFIX, Slapd, fixture, group, run_cli, user};
 use super::clients::run;
-use super::harness::{Cluster, GrpcClient, READY, wait_until, within};
+use super::harness::{Cluster, GrpcClient, READY_TIMEOUT, wait_until, within};
 
 const ADA: &str = "uid=ada,ou=people";
 const OPS: &str = "cn=ops,ou=groups";
@@ -24,7 +24,7 @@ fn ada_and_bob() -> Vec<String> {
 /// Returns the response to a login, or `None` if it is rejected. Retries while the node responds with 503.
 async fn log_in(cluster: &Cluster, name: &str, password: &str) -> Option<Value> {
     let path = format!("/nacos/v1/auth/users/login?username={name}&password={password}");
-    let response = wait_until("a login result", READY, async || {
+    let response = wait_until("a login result", READY_TIMEOUT, async || {
         let response = cluster.client(0).call("POST", &path).await.unwrap();
         (response.status != 503).then_some(response)
     })
@@ -46,21 +46,22 @@ async fn can_read(cluster: &Cluster, token: &str, namespace: &str) -> bool {
 }
 
 async fn wait_for_access(cluster: &Cluster, token: &str, namespace: &str, expected: bool) {
-    wait_until(&format!("access to {namespace} to be {expected}"), READY, async || {
+    wait_until(&format!("access to {namespace} to be {expected}"), READY_TIMEOUT, async || {
         (can_read(cluster, token, namespace).await == expected).then_some(())
     })
     .await;
 }
 
 async fn wait_for_log(cluster: &Cluster, text: &str) {
-    wait_until(text, READY, async || cluster.nodes()[0].log().contains(text).then_some(())).await;
+    wait_until(text, READY_TIMEOUT, async || cluster.nodes()[0].log().contains(text).then_some(()))
+        .await;
 }
 
 /// Subscribes to a service in `dev` over an existing connection.
 async fn subscribe(client: &mut GrpcClient, token: &str) {
     let request =
         json!({"namespace": "dev", "groupName": "g", "serviceName": "s", "subscribe": true});
-    let response = client.ask_as(token, "SubscribeServiceRequest", &request).await.unwrap();
+    let response = client.request_as(token, "SubscribeServiceRequest", &request).await.unwrap();
     assert!(response.is_success(), "{response:?}");
 }
 
@@ -87,7 +88,7 @@ async fn login_checks_password_and_applies_role_mappings() {
     for url in [&slapd.secure, &slapd.plain] {
         let cluster = slapd.node(&[("--ldap-url", url)], OPS_MAPPING).await;
         let password_file = slapd.write("bob", "local");
-        operate(&cluster, &["user", "add", "bob", "--password-file", &password_file]).await;
+        run_cli(&cluster, &["user", "add", "bob", "--password-file", &password_file]).await;
         let token = token(&cluster, "ada").await;
         let write = async |namespace: &str, headers: &[(&str, &str)]| {
             let path =
@@ -110,7 +111,7 @@ async fn login_checks_password_and_applies_role_mappings() {
             assert_eq!(log_in(&cluster, name, password).await, None, "{name} {password}");
         }
         assert!(log_in(&cluster, "bob", "local").await.is_some());
-        operate(&cluster, &["issuer", "remove", "dev"]).await;
+        run_cli(&cluster, &["issuer", "remove", "dev"]).await;
         assert_eq!(write("dev", &[("accessToken", &token)]).await, 403);
     }
 }
@@ -157,8 +158,8 @@ async fn locked_or_disabled_account_loses_tokens_connections_and_logins() {
     let mut tokens = Vec::new();
     for (name, dn, token, connection) in sessions {
         wait_for_access(&cluster, &token, "dev", false).await;
-        wait_for_close(connection, READY).await;
-        wait_until(&format!("{name}'s login to fail"), READY, async || {
+        wait_for_close(connection, READY_TIMEOUT).await;
+        wait_until(&format!("{name}'s login to fail"), READY_TIMEOUT, async || {
             log_in(&cluster, &name, "secret").await.is_none().then_some(())
         })
         .await;
@@ -189,7 +190,7 @@ async fn restarted_node_rechecks_token_on_first_use() {
     cluster.node(0).stop().await;
     slapd.replace(ADA, "pwdAccountLockedTime", &["000001010000Z"]).await;
     cluster.node(0).start();
-    cluster.ready().await;
+    cluster.wait_ready().await;
     wait_for_access(&cluster, &token, "dev", false).await;
     slapd.replace(ADA, "pwdAccountLockedTime", &[]).await;
     wait_for_access(&cluster, &token, "dev", true).await;
@@ -200,21 +201,21 @@ async fn restarted_node_rechecks_token_on_first_use() {
 async fn connection_closes_when_its_latest_token_expires() {
     let slapd = Slapd::start(&ada_and_bob()).await;
     let mut cluster = slapd.node(&[], OPS_MAPPING).await;
-    let lasting = token(&cluster, "ada").await;
+    let long_lived = token(&cluster, "ada").await;
     cluster.node(0).stop().await;
     cluster.node(0).set_flag("--token-ttl", "60s");
     cluster.node(0).start();
-    cluster.ready().await;
+    cluster.wait_ready().await;
     let mut refreshed = subscriber(&cluster, &token(&cluster, "ada").await).await;
-    subscribe(&mut refreshed, &lasting).await;
+    subscribe(&mut refreshed, &long_lived).await;
     let expiring = token(&cluster, "ada").await;
     let idle = subscriber(&cluster, &expiring).await;
     tokio::select! {
-        () = wait_for_close(idle, READY * 3) => {}
-        push = refreshed.pushed("NoSuchRequest") => panic!("closed despite a valid token: {push:?}"),
+        () = wait_for_close(idle, READY_TIMEOUT * 3) => {}
+        push = refreshed.next_push("NoSuchRequest") => panic!("closed despite a valid token: {push:?}"),
     }
     assert!(!can_read(&cluster, &expiring, "dev").await);
-    subscribe(&mut refreshed, &lasting).await;
+    subscribe(&mut refreshed, &long_lived).await;
 }
 
 /// Returns the entries of two groups named `ops`: ada is in the real one, eve in the other, and max in both.
@@ -326,8 +327,8 @@ async fn every_login_spelling_yields_same_user() {
     let flags = [("--ldap-filter", "(|(mail={})(uid={}))")];
     let cluster = slapd.node(&flags, &[("dev", "sub=ada"), ("all", "sub=*")]).await;
     let password_file = slapd.write("bob", "local");
-    operate(&cluster, &["user", "add", "bob", "--password-file", &password_file]).await;
-    operate(&cluster, &["user", "disable", "bob"]).await;
+    run_cli(&cluster, &["user", "add", "bob", "--password-file", &password_file]).await;
+    run_cli(&cluster, &["user", "disable", "bob"]).await;
     // A disabled local user blocks the LDAP user. Two entries have the user name `twin`.
     for login in ["bob@example.org", "bob", "BOB", "bob%20", "t2@example.org"] {
         assert_eq!(log_in(&cluster, login, "secret").await, None, "{login}");

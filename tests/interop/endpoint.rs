@@ -8,8 +8,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use crate::clients::{java, java_client};
-use crate::harness::{Cluster, Options, READY, cluster, cluster_status, wait_until, within};
-use crate::{RUN, SLOW_START};
+use crate::harness::{
+    Cluster, Options, READY_TIMEOUT, cluster_command, cluster_status, wait_until, within,
+};
+use crate::{JVM_START_TIMEOUT, RUN_TIMEOUT};
 
 /// Forwards each connection to the first node that accepts it, as a load balancer would.
 async fn balance(listener: TcpListener, nodes: [SocketAddr; 2]) {
@@ -31,7 +33,7 @@ async fn balance(listener: TcpListener, nodes: [SocketAddr; 2]) {
 async fn java_client_follows_a_membership_change_through_the_endpoint() {
     let class_path = java_client("2.5.1").await.unwrap();
     let mut all = Cluster::start(1).await;
-    let new = all.grow(&Options::default());
+    let new = all.add_node(&Options::default());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = listener.local_addr().unwrap();
     let mut tasks = JoinSet::new();
@@ -44,21 +46,23 @@ async fn java_client_follows_a_membership_change_through_the_endpoint() {
     let mut child = command.spawn().unwrap();
     let mut input = child.stdin.take().unwrap();
     let mut output = BufReader::new(child.stdout.take().unwrap()).lines();
-    let line = within("the first publish", SLOW_START, output.next_line()).await.unwrap();
+    let line = within("the first publish", JVM_START_TIMEOUT, output.next_line()).await.unwrap();
     assert_eq!(line.as_deref(), Some("ok   before the change"));
 
     all.node(new).start();
-    wait_until("two voters", READY, async || {
+    wait_until("two voters", READY_TIMEOUT, async || {
         let status = cluster_status(all.client(0)).await;
         let voters = status["members"].as_array()?.iter().filter(|it| it["isVoter"] == true);
         (voters.count() == 2).then_some(())
     })
     .await;
-    cluster(all.client(new), &["transfer-leader", &all.nodes()[new].peer()]).await.done();
-    cluster(all.client(new), &["remove", &all.nodes()[0].peer()]).await.done();
-    all.node(0).exit(READY).await;
+    cluster_command(all.client(new), &["transfer-leader", &all.nodes()[new].peer()])
+        .await
+        .expect_success();
+    cluster_command(all.client(new), &["remove", &all.nodes()[0].peer()]).await.expect_success();
+    all.node(0).wait_exit(READY_TIMEOUT).await;
 
     input.write_all(b"\n").await.unwrap();
-    let line = within("a publish to the new node", RUN, output.next_line()).await.unwrap();
+    let line = within("a publish to the new node", RUN_TIMEOUT, output.next_line()).await.unwrap();
     assert_eq!(line.as_deref(), Some("ok   after the change"));
 }

@@ -9,8 +9,8 @@ use std::fs;
 use tokio::process::Command;
 
 use self::properties::PropertiesError;
-use super::clients::{java, once, run};
-use super::harness::Seed;
+use super::clients::{install_once, java, run};
+use super::harness::TestRng;
 
 const FILES: usize = 20_000;
 
@@ -60,7 +60,7 @@ public class Load {
 "#;
 
 /// Returns a random sequence of the pieces that have a meaning in a properties file.
-fn generate(seed: &mut Seed) -> String {
+fn generate(seed: &mut TestRng) -> String {
     const COMMON: [&str; 32] = [
         "a",
         "b",
@@ -127,7 +127,7 @@ fn parse(text: &str) -> Result<String, PropertiesError> {
 
 #[tokio::test]
 async fn properties_parser_agrees_with_java() {
-    let compiled = once("java-properties", async |directory| {
+    let compiled = install_once("java-properties", async |directory| {
         fs::write(directory.join("Load.java"), PROGRAM).unwrap();
         run(Command::new("javac").arg("Load.java").current_dir(&directory)).await?;
         Ok(directory)
@@ -139,7 +139,7 @@ async fn properties_parser_agrees_with_java() {
             return;
         }
     };
-    let mut seed = Seed::new("properties files");
+    let mut seed = TestRng::new("properties files");
     let files: Vec<_> = (0..FILES).map(|_| generate(&mut seed)).collect();
     let input = tempfile::NamedTempFile::new().unwrap();
     fs::write(&input, files.iter().map(|file| hex(file) + "\n").collect::<String>()).unwrap();

@@ -14,8 +14,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use super::clients::{once, run};
-use super::harness::{Cluster, Options, Printed, READY, free_addresses, quorate, wait_until};
+use super::clients::{install_once, run};
+use super::harness::{
+    Cluster, CommandOutput, Options, READY_TIMEOUT, free_addresses, quorate, wait_until,
+};
 
 const ADMIN_TOKEN: &str = "admin-token-of-this-test";
 const START_TIMEOUT: Duration = Duration::from_secs(300);
@@ -27,7 +29,7 @@ fn fixture(name: &str) -> String {
 
 /// Installs kube-apiserver and etcd from conda-forge, and returns the directory of the executables.
 async fn install() -> PathBuf {
-    let installed = once("kubernetes", async |directory| {
+    let installed = install_once("kubernetes", async |directory| {
         let (prefix, marker) = (directory.join("env"), directory.join("installed"));
         if !marker.exists() {
             let mut create = Command::new("micromamba");
@@ -145,7 +147,7 @@ impl ApiServer {
         });
         self.create(&format!("/apis/{group}/v1/clusterrolebindings"), binding).await;
         let url = format!("{}/openid/v1/jwks", self.url);
-        wait_until("the binding takes effect", READY, async || {
+        wait_until("the binding takes effect", READY_TIMEOUT, async || {
             self.client.get(&url).send().await.ok()?.status().is_success().then_some(())
         })
         .await;
@@ -163,18 +165,18 @@ fn client() -> reqwest::Client {
     reqwest::Client::builder()
         .tls_backend_preconfigured(tls)
         .no_proxy()
-        .timeout(READY)
+        .timeout(READY_TIMEOUT)
         .build()
         .unwrap()
 }
 
 /// Runs a command as the node's operator. The arguments are separated by spaces.
-async fn operate(cluster: &Cluster, command: &str) -> Printed {
+async fn run_cli(cluster: &Cluster, command: &str) -> CommandOutput {
     let server = format!("http://{}", cluster.client(0).address());
-    let data = cluster.nodes()[0].data();
-    let mut words: Vec<_> = command.split(' ').collect();
-    words.extend(["--server", &server, "--data-dir", data.to_str().unwrap()]);
-    quorate(&words).await
+    let data = cluster.nodes()[0].data_dir();
+    let mut args: Vec<_> = command.split(' ').collect();
+    args.extend(["--server", &server, "--data-dir", data.to_str().unwrap()]);
+    quorate(&args).await
 }
 
 #[tokio::test]
@@ -188,17 +190,17 @@ async fn service_account_token_authenticates_with_kube_apiserver_as_issuer() {
     }
     let options =
         Options::default().with("--auth", "enforce").with("--issuer-ca-file", fixture("ca.pem"));
-    let cluster = Cluster::alone(&options).await;
-    operate(&cluster, "role grant orders shop:*:* rw").await.done();
+    let cluster = Cluster::start_standalone(&options).await;
+    run_cli(&cluster, "role grant orders shop:*:* rw").await.expect_success();
     let add = format!(
         "issuer add k8s --url {} --audience quorate --claim sub=system:serviceaccount:shop:orders \
          --claim kubernetes.io.namespace=shop --role orders",
         kubernetes.url
     );
-    let before_binding = operate(&cluster, &add).await;
-    operate(&cluster, "issuer remove k8s").await.done();
+    let before_binding = run_cli(&cluster, &add).await;
+    run_cli(&cluster, "issuer remove k8s").await.expect_success();
     kubernetes.allow_discovery().await;
-    let added = operate(&cluster, &add).await;
+    let added = run_cli(&cluster, &add).await;
 
     let call = async |method: &str, token: &str, namespace: &str| {
         let path = format!("/nacos/v1/cs/configs?dataId=a&group=g&content=x&tenant={namespace}");
@@ -216,6 +218,6 @@ async fn service_account_token_authenticates_with_kube_apiserver_as_issuer() {
         let (status, text) = call("GET", &kubernetes.token(account, audience).await, "shop").await;
         assert!(status == 403 && text.contains(message), "{account} {audience}: {status} {text}");
     }
-    assert!(before_binding.err.contains("403 Forbidden"), "{before_binding:?}");
-    assert!(added.success && added.err.is_empty(), "{added:?}");
+    assert!(before_binding.stderr.contains("403 Forbidden"), "{before_binding:?}");
+    assert!(added.success && added.stderr.is_empty(), "{added:?}");
 }

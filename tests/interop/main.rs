@@ -32,36 +32,36 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
-use clients::{Client, Subject};
+use clients::{Client, Suite};
 use harness::{Cluster, Options, quorate, wait_until};
 use serde_json::{Value, json};
 
 /// For a whole script: each of its own waits is shorter.
-const RUN: Duration = Duration::from_secs(240);
+const RUN_TIMEOUT: Duration = Duration::from_secs(240);
 /// For a Java on a busy machine, until it has logged in.
-const SLOW_START: Duration = Duration::from_secs(120);
+const JVM_START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs a program with the addresses of so many nodes, and gives the lines that it printed.
-async fn drive(name: &str, command: Command, nodes: usize) -> Vec<String> {
+async fn run_with_new_cluster(name: &str, command: Command, nodes: usize) -> Vec<String> {
     let mut cluster = Cluster::start(nodes).await;
-    let said = converse(name, command, &mut cluster).await;
+    let output = run_client(name, command, &mut cluster).await;
     if !cluster.nodes()[0].is_running() {
         cluster.node(0).start();
-        cluster.ready().await;
+        cluster.wait_ready().await;
     }
-    cluster.agree().await;
-    said
+    cluster.wait_converged().await;
+    output
 }
 
 /// Gives a program the addresses of all nodes.
-async fn converse(name: &str, command: Command, cluster: &mut Cluster) -> Vec<String> {
+async fn run_client(name: &str, command: Command, cluster: &mut Cluster) -> Vec<String> {
     let nodes: Vec<_> = cluster.clients().iter().map(|it| it.address().to_string()).collect();
-    converse_at(name, command, cluster, &nodes).await
+    run_client_at(name, command, cluster, &nodes).await
 }
 
 /// Gives a program addresses. It prints a line for each case, wants a node killed when it prints KILL, and
 /// goes on when it reads a line.
-async fn converse_at(
+async fn run_client_at(
     name: &str,
     mut command: Command,
     cluster: &mut Cluster,
@@ -75,108 +75,108 @@ async fn converse_at(
     let mut child = command.spawn().expect("the client starts");
     let mut input = child.stdin.take().expect("piped");
     let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
-    let mut said = Vec::new();
-    let talk = async {
+    let mut output = Vec::new();
+    let read_output = async {
         while let Some(line) = lines.next_line().await.expect("text") {
             if line == "KILL" {
                 cluster.node(0).kill();
                 input.write_all(b"\n").await.expect("a client that reads");
             } else {
                 println!("{name}: {line}");
-                said.push(line);
+                output.push(line);
             }
         }
         child.wait().await.expect("a child")
     };
-    let ended = tokio::time::timeout(RUN, talk).await;
-    match ended {
+    let result = tokio::time::timeout(RUN_TIMEOUT, read_output).await;
+    match result {
         Ok(status) if status.success() => {}
-        Ok(status) => said.push(format!("FAIL {status}")),
-        Err(_) => said.push(format!("FAIL not done within {RUN:?}")),
+        Ok(status) => output.push(format!("FAIL {status}")),
+        Err(_) => output.push(format!("FAIL not done within {RUN_TIMEOUT:?}")),
     }
-    said
+    output
 }
 
-fn assert_no_failure(name: &str, said: &[String]) {
-    assert!(!said.iter().any(|line| line.starts_with("FAIL")), "{name}: {said:#?}");
+fn assert_no_failure(name: &str, output: &[String]) {
+    assert!(!output.iter().any(|line| line.starts_with("FAIL")), "{name}: {output:#?}");
 }
 
 /// A client against so many nodes, of which one is killed unless it is the only one.
-async fn check(client: Client, subject: Subject, nodes: usize) {
+async fn check(client: Client, suite: Suite, nodes: usize) {
     let name = client.name();
-    match client.command(subject).await {
+    match client.command(suite).await {
         Ok(command) => {
-            let said = drive(&name, command, nodes).await;
-            matrix::enter(&name, subject, &said, nodes > 1);
-            assert_no_failure(&name, &said);
+            let output = run_with_new_cluster(&name, command, nodes).await;
+            matrix::record(&name, suite, &output, nodes > 1);
+            assert_no_failure(&name, &output);
         }
-        Err(why) => {
-            println!("SKIP {name}: {why}");
-            matrix::skip(&name, subject, &why);
+        Err(reason) => {
+            println!("SKIP {name}: {reason}");
+            matrix::skip(&name, suite, &reason);
         }
     }
 }
 
 #[tokio::test]
 #[ignore = "long: one more client"]
-async fn the_java_client_1() {
-    check(Client::Java("1.4.8"), Subject::Configurations, 3).await;
+async fn java_1_client_passes_config_cases() {
+    check(Client::Java("1.4.8"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
-async fn the_java_client_2() {
-    check(Client::Java("2.5.1"), Subject::Configurations, 3).await;
-}
-
-#[tokio::test]
-#[ignore = "long: one more client"]
-async fn the_java_client_3() {
-    check(Client::Java("3.2.1-2026.03.30"), Subject::Configurations, 3).await;
+async fn java_2_client_passes_config_cases() {
+    check(Client::Java("2.5.1"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
 #[ignore = "long: one more client"]
-async fn the_newest_java_client() {
-    check(Client::Java("3.3.0"), Subject::Configurations, 3).await;
-}
-
-#[tokio::test]
-async fn the_python_client_1() {
-    check(Client::Python("1.0.0"), Subject::Configurations, 3).await;
+async fn java_3_client_passes_config_cases() {
+    check(Client::Java("3.2.1-2026.03.30"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
 #[ignore = "long: one more client"]
-async fn the_python_client_2() {
-    check(Client::Python("2.0.11"), Subject::Configurations, 3).await;
+async fn latest_java_client_passes_config_cases() {
+    check(Client::Java("3.3.0"), Suite::Config, 3).await;
+}
+
+#[tokio::test]
+async fn python_1_client_passes_config_cases() {
+    check(Client::Python("1.0.0"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
 #[ignore = "long: one more client"]
-async fn the_python_client_3() {
-    check(Client::Python("3.2.0"), Subject::Configurations, 3).await;
+async fn python_2_client_passes_config_cases() {
+    check(Client::Python("2.0.11"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
 #[ignore = "long: one more client"]
-async fn the_go_client() {
-    check(Client::Go, Subject::Configurations, 3).await;
+async fn python_3_client_passes_config_cases() {
+    check(Client::Python("3.2.0"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
 #[ignore = "long: one more client"]
-async fn the_rust_client() {
-    check(Client::Rust, Subject::Configurations, 3).await;
+async fn go_client_passes_config_cases() {
+    check(Client::Go, Suite::Config, 3).await;
 }
 
 #[tokio::test]
 #[ignore = "long: one more client"]
-async fn the_node_client() {
-    check(Client::Node, Subject::Configurations, 3).await;
+async fn rust_client_passes_config_cases() {
+    check(Client::Rust, Suite::Config, 3).await;
+}
+
+#[tokio::test]
+#[ignore = "long: one more client"]
+async fn node_client_passes_config_cases() {
+    check(Client::Node, Suite::Config, 3).await;
 }
 
 /// For nodes where rights count, whose administrator is the one that all clients here log in as.
-fn where_rights_count(home: &Path) -> Options {
+fn enforcing_options(home: &Path) -> Options {
     let password = home.join("password");
     std::fs::write(&password, "nacos").unwrap();
     Options::default()
@@ -185,30 +185,31 @@ fn where_rights_count(home: &Path) -> Options {
 }
 
 /// Clients by turns, each against one node where rights count, with an API token for a password. Check 55.
-async fn check_rights(subject: Subject) {
+async fn check_with_authorization(suite: Suite) {
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let options = where_rights_count(home.path());
-    for client in LOGGING_IN {
+    let options = enforcing_options(home.path());
+    for client in AUTHENTICATING_CLIENTS {
         let name = client.name();
-        let mut command = match client.command(subject).await {
+        let mut command = match client.command(suite).await {
             Ok(command) => command,
-            Err(why) => {
-                println!("SKIP {name}: {why}");
+            Err(reason) => {
+                println!("SKIP {name}: {reason}");
                 continue;
             }
         };
         let mut cluster = Cluster::start_with(1, &options).await;
-        let (address, data) = (cluster.client(0).address(), cluster.nodes()[0].data());
+        let (address, data) = (cluster.client(0).address(), cluster.nodes()[0].data_dir());
         let (server, data) = (format!("http://{address}"), data.to_str().unwrap());
-        let reach = ["--server", &server, "--data-dir", data];
-        let run = async |words: &[&str]| quorate(&[words, &reach].concat()).await.done();
+        let connect_args = ["--server", &server, "--data-dir", data];
+        let run =
+            async |args: &[&str]| quorate(&[args, &connect_args].concat()).await.expect_success();
         let token = run(&["user", "add", "app", "--generate"]).await;
         run(&["role", "grant", "apps", "*:*:*", "rw"]).await;
         run(&["role", "bind", "apps", "app"]).await;
         let token = token.trim();
         command.env("CLIENT_USER", "app").env("CLIENT_PASSWORD", token);
-        let said = converse(&name, command, &mut cluster).await;
-        assert_no_failure(&name, &said);
+        let output = run_client(&name, command, &mut cluster).await;
+        assert_no_failure(&name, &output);
         let read = "/nacos/v1/cs/configs?dataId=a&group=b";
         let status = async |path: &str| cluster.client(0).get_path(path).await.unwrap().status;
         assert_eq!(status(read).await, 403, "rights do not count");
@@ -220,7 +221,7 @@ async fn check_rights(subject: Subject) {
 }
 
 /// Those that log in where rights count.
-const LOGGING_IN: [Client; 10] = [
+const AUTHENTICATING_CLIENTS: [Client; 10] = [
     Client::Java("1.4.8"),
     Client::Java("2.5.1"),
     Client::Java("3.2.1-2026.03.30"),
@@ -235,18 +236,21 @@ const LOGGING_IN: [Client; 10] = [
 
 #[tokio::test]
 #[ignore = "long: all clients"]
-async fn all_clients_have_configurations_where_rights_count() {
-    check_rights(Subject::Configurations).await;
+async fn all_clients_pass_config_cases_with_authorization() {
+    check_with_authorization(Suite::Config).await;
 }
 
 #[tokio::test]
 #[ignore = "long: all clients"]
-async fn all_clients_have_services_where_rights_count() {
-    check_rights(Subject::Services).await;
+async fn all_clients_pass_naming_cases_with_authorization() {
+    check_with_authorization(Suite::Naming).await;
 }
 
 /// Stands before a node at an address that the certificate of these tests names: HTTP, and gRPC 1000 above.
-async fn as_certified(cluster: &Cluster, tasks: &mut JoinSet<()>) -> SocketAddr {
+async fn start_proxy_at_certificate_address(
+    cluster: &Cluster,
+    tasks: &mut JoinSet<()>,
+) -> SocketAddr {
     let (http, grpc, address) = loop {
         let http = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = http.local_addr().unwrap();
@@ -278,10 +282,10 @@ async fn check_tls(client: Client) {
         .with("--tls-certificate-file", file("server.pem"))
         .with("--tls-key-file", file("server.key"));
     let name = format!("{} over TLS", client.name());
-    let mut command = match client.command(Subject::Configurations).await {
+    let mut command = match client.command(Suite::Config).await {
         Ok(command) => command,
-        Err(why) => {
-            println!("SKIP {name}: {why}");
+        Err(reason) => {
+            println!("SKIP {name}: {reason}");
             return;
         }
     };
@@ -293,58 +297,62 @@ async fn check_tls(client: Client) {
     );
     command.env("JAVA_TOOL_OPTIONS", flags).env("TLS_FOLDER", fixtures);
     let (mut cluster, mut tasks) = (Cluster::start_with(1, &options).await, JoinSet::new());
-    let address = as_certified(&cluster, &mut tasks).await;
-    let said = converse_at(&name, command, &mut cluster, &[format!("https://{address}")]).await;
-    assert_no_failure(&name, &said);
-    let met = cluster.client(0).metric("quorate_tls_connections_total").await.unwrap();
-    assert!(met > 1.0, "{met}");
+    let address = start_proxy_at_certificate_address(&cluster, &mut tasks).await;
+    let output = run_client_at(&name, command, &mut cluster, &[format!("https://{address}")]).await;
+    assert_no_failure(&name, &output);
+    let tls_connections = cluster.client(0).metric("quorate_tls_connections_total").await.unwrap();
+    assert!(tls_connections > 1.0, "{tls_connections}");
 }
 
 #[tokio::test]
-async fn the_java_client_2_over_tls() {
+async fn java_2_client_passes_config_cases_over_tls() {
     check_tls(Client::Java("2.5.1")).await;
 }
 
 #[tokio::test]
 #[ignore = "long: one more client"]
-async fn the_go_client_over_tls() {
+async fn go_client_passes_config_cases_over_tls() {
     check_tls(Client::Go).await;
 }
 
 #[tokio::test]
 #[ignore = "long: one more client"]
-async fn the_python_client_2_over_tls() {
+async fn python_2_client_passes_config_cases_over_tls() {
     check_tls(Client::Python("2.0.11")).await;
 }
 
 /// Java's client looks every five seconds whether nine tenths of this are over.
-const TOKENS_COUNT: &str = "100s";
+const TOKEN_TTL: &str = "100s";
 
 /// Clients keep the token of their login while it counts, and some do not log in again when they are refused.
 /// Check 41.
 #[tokio::test]
 #[ignore = "long: as two tokens count"]
-async fn clients_do_not_notice_that_tokens_are_signed_with_another_key() {
+async fn clients_keep_working_after_signing_key_rotation() {
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let options = where_rights_count(home.path()).with("--token-ttl", TOKENS_COUNT);
+    let options = enforcing_options(home.path()).with("--token-ttl", TOKEN_TTL);
     let cluster = Cluster::start_with(1, &options).await;
-    let (address, data) = (cluster.client(0).address().to_string(), cluster.nodes()[0].data());
+    let (address, data) = (cluster.client(0).address().to_string(), cluster.nodes()[0].data_dir());
     let mut running = Vec::new();
     for (client, key) in [
         (Client::Java("2.5.1"), "lasting-java"),
         (Client::Python("2.0.11"), "lasting-python"),
         (Client::Go, "lasting-go"),
     ] {
-        let mut command = match client.command(Subject::Configurations).await {
+        let mut command = match client.command(Suite::Config).await {
             Ok(command) => command,
-            Err(why) => {
-                println!("SKIP {}: {why}", client.name());
+            Err(reason) => {
+                println!("SKIP {}: {reason}", client.name());
                 continue;
             }
         };
-        let own = home.path().join(key);
-        std::fs::create_dir(&own).unwrap();
-        command.arg(&address).env("LASTS", "260").env("HOME", &own).current_dir(&own);
+        let client_home = home.path().join(key);
+        std::fs::create_dir(&client_home).unwrap();
+        command
+            .arg(&address)
+            .env("LASTS", "260")
+            .env("HOME", &client_home)
+            .current_dir(&client_home);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         let child = command.kill_on_drop(true).spawn().expect("the client starts");
         running.push((client.name(), child));
@@ -352,7 +360,7 @@ async fn clients_do_not_notice_that_tokens_are_signed_with_another_key() {
         let login = cluster.client(0).call("POST", path).await.unwrap();
         let token = login.header("authorization").unwrap();
         let path = format!("/nacos/v1/cs/configs?dataId={key}&group=interop");
-        wait_until("its first publish", SLOW_START, async || {
+        wait_until("its first publish", JVM_START_TIMEOUT, async || {
             let headers = [("Authorization", token)];
             let read = cluster.client(0).get_with(&path, &headers).await.unwrap();
             (read.status == 200).then_some(())
@@ -360,14 +368,16 @@ async fn clients_do_not_notice_that_tokens_are_signed_with_another_key() {
         .await;
     }
     let (server, data) = (format!("http://{address}"), data.to_str().unwrap());
-    let reach = ["--server", &server, "--data-dir", data];
-    quorate(&[&["auth", "rotate-keys"], &reach[..]].concat()).await.done();
+    let connect_args = ["--server", &server, "--data-dir", data];
+    quorate(&[&["auth", "rotate-keys"], &connect_args[..]].concat()).await.expect_success();
     for (name, child) in running {
-        let ended = child.wait_with_output().await.unwrap();
-        let said = String::from_utf8_lossy(&ended.stdout);
-        assert!(ended.status.success() && !said.contains("FAIL"), "{name}: {said}");
+        let result = child.wait_with_output().await.unwrap();
+        let output = String::from_utf8_lossy(&result.stdout);
+        assert!(result.status.success() && !output.contains("FAIL"), "{name}: {output}");
     }
-    let refused = quorate(&[&["audit", "--refused", "--json"], &reach[..]].concat()).await.done();
-    let refused: Value = serde_json::from_str(&refused).unwrap();
-    assert_eq!(refused["records"], json!([]));
+    let denials = quorate(&[&["audit", "--refused", "--json"], &connect_args[..]].concat())
+        .await
+        .expect_success();
+    let denials: Value = serde_json::from_str(&denials).unwrap();
+    assert_eq!(denials["records"], json!([]));
 }

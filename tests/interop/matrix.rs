@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use super::clients::Subject;
+use super::clients::Suite;
 
 /// A result table and the rows collected so far.
 struct Table {
@@ -24,7 +24,7 @@ struct Row {
     notes: Vec<String>,
 }
 
-static CONFIGURATIONS: Table = Table {
+static CONFIG_TABLE: Table = Table {
     title: "configurations",
     cases: &[
         ("publish, get", "get"),
@@ -44,7 +44,7 @@ static CONFIGURATIONS: Table = Table {
     rows: Mutex::new(BTreeMap::new()),
 };
 
-static SERVICES: Table = Table {
+static NAMING_TABLE: Table = Table {
     title: "services",
     cases: &[
         ("register, list, deregister", "register"),
@@ -66,26 +66,28 @@ static SERVICES: Table = Table {
     rows: Mutex::new(BTreeMap::new()),
 };
 
-const fn table(subject: Subject) -> &'static Table {
-    match subject {
-        Subject::Configurations => &CONFIGURATIONS,
-        Subject::Services => &SERVICES,
+const fn table(suite: Suite) -> &'static Table {
+    match suite {
+        Suite::Config => &CONFIG_TABLE,
+        Suite::Naming => &NAMING_TABLE,
     }
 }
 
 /// Records a client's output. Panics if a case is missing or failed.
-pub(crate) fn enter(client: &str, subject: Subject, said: &[String], with_kill: bool) {
-    let table = table(subject);
+pub(crate) fn record(client: &str, suite: Suite, output: &[String], with_kill: bool) {
+    let table = table(suite);
     let count = table.cases.len() - if with_kill { 0 } else { table.with_kill };
     let mut row = Row::default();
     let mut missing = Vec::new();
     for (case, _) in &table.cases[..count] {
-        let lack = format!("lacks {case}: ");
-        if said.contains(&format!("ok   {case}")) {
+        let unsupported_prefix = format!("lacks {case}: ");
+        if output.contains(&format!("ok   {case}")) {
             row.cells.push("ok");
-        } else if let Some(why) = said.iter().find_map(|line| line.strip_prefix(&lack)) {
+        } else if let Some(reason) =
+            output.iter().find_map(|line| line.strip_prefix(&unsupported_prefix))
+        {
             row.cells.push("-");
-            row.notes.push(format!("{case}: {why}"));
+            row.notes.push(format!("{case}: {reason}"));
         } else {
             row.cells.push("FAIL");
             missing.push(case);
@@ -93,18 +95,19 @@ pub(crate) fn enter(client: &str, subject: Subject, said: &[String], with_kill: 
     }
     // Client-specific cases have no column and are listed as notes.
     let is_known = |line: &&String| table.cases.iter().any(|(case, _)| line.contains(case));
-    let others = said.iter().filter(|line| line.starts_with("ok   ") || line.starts_with("lacks "));
+    let others =
+        output.iter().filter(|line| line.starts_with("ok   ") || line.starts_with("lacks "));
     row.notes.extend(others.filter(|line| !is_known(line)).cloned());
     if with_kill {
         table.put(client, row);
     }
-    assert!(missing.is_empty(), "{client} did not pass {missing:?}: {said:#?}");
+    assert!(missing.is_empty(), "{client} did not pass {missing:?}: {output:#?}");
 }
 
 /// Records that a client could not be installed.
-pub(crate) fn skip(client: &str, subject: Subject, why: &str) {
-    let why = why.lines().next().unwrap_or_default();
-    table(subject).put(client, Row { cells: Vec::new(), notes: vec![format!("SKIP: {why}")] });
+pub(crate) fn skip(client: &str, suite: Suite, reason: &str) {
+    let reason = reason.lines().next().unwrap_or_default();
+    table(suite).put(client, Row { cells: Vec::new(), notes: vec![format!("SKIP: {reason}")] });
 }
 
 impl Table {
@@ -117,13 +120,13 @@ impl Table {
     }
 
     fn shown(&self, rows: &BTreeMap<String, Row>) -> String {
-        let mut shown = format!("{:<36}", self.title);
-        self.cases.iter().for_each(|(_, column)| shown.push_str(&format!(" {column:>8}")));
+        let mut text = format!("{:<36}", self.title);
+        self.cases.iter().for_each(|(_, column)| text.push_str(&format!(" {column:>8}")));
         for (client, row) in rows {
-            shown.push_str(&format!("\n{client:<36}"));
-            row.cells.iter().for_each(|cell| shown.push_str(&format!(" {cell:>8}")));
-            row.notes.iter().for_each(|note| shown.push_str(&format!("\n    {note}")));
+            text.push_str(&format!("\n{client:<36}"));
+            row.cells.iter().for_each(|cell| text.push_str(&format!(" {cell:>8}")));
+            row.notes.iter().for_each(|note| text.push_str(&format!("\n    {note}")));
         }
-        shown
+        text
     }
 }

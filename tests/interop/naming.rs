@@ -1,63 +1,63 @@
 //! Runs each client's naming cases: registration, discovery, subscription and node failure.
 
 use super::check;
-use super::clients::{Client, Subject};
+use super::clients::{Client, Suite};
 
 #[tokio::test]
 #[ignore = "long: additional client version"]
-async fn the_java_client_1() {
-    check(Client::Java("1.4.8"), Subject::Services, 3).await;
+async fn java_1_client_passes_naming_cases() {
+    check(Client::Java("1.4.8"), Suite::Naming, 3).await;
 }
 
 #[tokio::test]
-async fn the_java_client_2() {
-    check(Client::Java("2.5.1"), Subject::Services, 3).await;
-}
-
-#[tokio::test]
-#[ignore = "long: additional client version"]
-async fn the_java_client_3() {
-    check(Client::Java("3.2.1-2026.03.30"), Subject::Services, 3).await;
+async fn java_2_client_passes_naming_cases() {
+    check(Client::Java("2.5.1"), Suite::Naming, 3).await;
 }
 
 #[tokio::test]
 #[ignore = "long: additional client version"]
-async fn the_newest_java_client() {
-    check(Client::Java("3.3.0"), Subject::Services, 3).await;
+async fn java_3_client_passes_naming_cases() {
+    check(Client::Java("3.2.1-2026.03.30"), Suite::Naming, 3).await;
 }
 
 #[tokio::test]
 #[ignore = "long: additional client version"]
-async fn the_python_client_1() {
-    check(Client::Python("1.0.0"), Subject::Services, 3).await;
+async fn latest_java_client_passes_naming_cases() {
+    check(Client::Java("3.3.0"), Suite::Naming, 3).await;
 }
 
 #[tokio::test]
 #[ignore = "long: additional client version"]
-async fn the_python_client_2() {
-    check(Client::Python("2.0.11"), Subject::Services, 3).await;
+async fn python_1_client_passes_naming_cases() {
+    check(Client::Python("1.0.0"), Suite::Naming, 3).await;
 }
 
 #[tokio::test]
 #[ignore = "long: additional client version"]
-async fn the_python_client_3() {
-    check(Client::Python("3.2.0"), Subject::Services, 3).await;
+async fn python_2_client_passes_naming_cases() {
+    check(Client::Python("2.0.11"), Suite::Naming, 3).await;
 }
 
 #[tokio::test]
 #[ignore = "long: additional client version"]
-async fn the_go_client() {
-    check(Client::Go, Subject::Services, 3).await;
+async fn python_3_client_passes_naming_cases() {
+    check(Client::Python("3.2.0"), Suite::Naming, 3).await;
 }
 
 #[tokio::test]
 #[ignore = "long: additional client version"]
-async fn the_rust_client() {
-    check(Client::Rust, Subject::Services, 3).await;
+async fn go_client_passes_naming_cases() {
+    check(Client::Go, Suite::Naming, 3).await;
 }
 
 #[tokio::test]
 #[ignore = "long: additional client version"]
-async fn the_node_client() {
-    check(Client::Node, Subject::Services, 3).await;
+async fn rust_client_passes_naming_cases() {
+    check(Client::Rust, Suite::Naming, 3).await;
+}
+
+#[tokio::test]
+#[ignore = "long: additional client version"]
+async fn node_client_passes_naming_cases() {
+    check(Client::Node, Suite::Naming, 3).await;
 }

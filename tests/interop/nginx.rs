@@ -8,8 +8,10 @@ use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
-use super::clients::{once, run};
-use super::harness::{Client, Cluster, Options, READY, free_addresses, quorate, wait_until};
+use super::clients::{install_once, run};
+use super::harness::{
+    Client, Cluster, Options, READY_TIMEOUT, free_addresses, quorate, wait_until,
+};
 
 const NGINX: &str = "usr/sbin/nginx";
 /// The client's real address. The proxy connects from 127.0.0.1.
@@ -29,7 +31,7 @@ const FORGERIES: &[&[(&str, &str)]] = &[
 
 /// Returns the nginx binary. A missing package is unpacked, because installing it would start a server on port 80.
 async fn install() -> PathBuf {
-    let installed = once("nginx", async |directory| {
+    let installed = install_once("nginx", async |directory| {
         if Path::new("/").join(NGINX).exists() {
             return Ok(Path::new("/").join(NGINX));
         }
@@ -70,8 +72,8 @@ impl Nginx {
         let mut command = Command::new(program);
         command.arg("-p").arg(home.path()).args(["-c", "nginx.conf", "-e", "stderr"]);
         let process = command.stdin(Stdio::null()).kill_on_drop(true).spawn().unwrap();
-        wait_until("nginx", READY, async || TcpStream::connect(http).await.ok()).await;
-        let client = Client::new(http).calling_from(CLIENT);
+        wait_until("nginx", READY_TIMEOUT, async || TcpStream::connect(http).await.ok()).await;
+        let client = Client::new(http).with_source_ip(CLIENT);
         Self { client, _process: process, _home: home }
     }
 
@@ -79,8 +81,9 @@ impl Nginx {
         let body =
             json!({"addUser": {"name": "eve", "password": "x", "isAdmin": true}}).to_string();
         for headers in FORGERIES {
-            let answer = self.client.post_form("/quorate/v1/access", headers, &body).await.unwrap();
-            assert_eq!(answer.status, 403, "{headers:?}: {answer:?}");
+            let response =
+                self.client.post_form("/quorate/v1/access", headers, &body).await.unwrap();
+            assert_eq!(response.status, 403, "{headers:?}: {response:?}");
         }
     }
 }
@@ -88,9 +91,9 @@ impl Nginx {
 /// Returns the addresses of the audit records with this action.
 async fn audited_addresses(cluster: &Cluster, action: &str) -> Vec<String> {
     let server = format!("http://{}", cluster.client(0).address());
-    let data = cluster.nodes()[0].data();
-    let words = ["audit", "--json", "--server", &server, "--data-dir", data.to_str().unwrap()];
-    let audit: Value = serde_json::from_str(&quorate(&words).await.done()).unwrap();
+    let data = cluster.nodes()[0].data_dir();
+    let args = ["audit", "--json", "--server", &server, "--data-dir", data.to_str().unwrap()];
+    let audit: Value = serde_json::from_str(&quorate(&args).await.expect_success()).unwrap();
     let records = audit["records"].as_array().unwrap().iter().filter(|it| it["action"] == action);
     let mut addresses: Vec<_> =
         records.map(|it| it["address"].as_str().unwrap().to_owned()).collect();
@@ -104,7 +107,7 @@ fn observing() -> Options {
 
 /// Sends every forgery through nginx, and checks the address that the node records.
 async fn check(options: Options, directives: &str, expected: Ipv4Addr) {
-    let cluster = Cluster::alone(&options).await;
+    let cluster = Cluster::start_standalone(&options).await;
     // With HTTP/1.1, only the headers show that a request was forwarded.
     let nginx = Nginx::start(&cluster, &format!("proxy_http_version 1.1; {directives}")).await;
     nginx.assert_clients_are_not_local().await;
@@ -156,7 +159,7 @@ async fn untrusted_proxy_on_loopback_is_recorded_itself() {
 #[tokio::test]
 #[ignore = "long: installs nginx"]
 async fn proxy_without_headers_is_not_local() {
-    let cluster = Cluster::alone(&observing()).await;
+    let cluster = Cluster::start_standalone(&observing()).await;
     for directives in ["proxy_http_version 1.0;", "proxy_http_version 1.1; proxy_bind 127.0.0.2;"] {
         Nginx::start(&cluster, directives).await.assert_clients_are_not_local().await;
     }

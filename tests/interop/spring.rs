@@ -10,9 +10,9 @@ use super::clients::{compile, java};
 use super::harness::{Client, Cluster, Key, wait_until};
 
 /// Timeout for the JVM application to start on a busy machine.
-const START: Duration = Duration::from_secs(90);
+const START_TIMEOUT: Duration = Duration::from_secs(90);
 /// Timeout for a change to reach the application.
-const SOON: Duration = Duration::from_secs(30);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn key() -> Key {
     Key { data_id: "app.yaml".to_owned(), group: "DEFAULT_GROUP".to_owned() }
@@ -27,25 +27,25 @@ fn readme_properties(servers: &str) -> String {
     snippet.replace("127.0.0.1:8848", servers)
 }
 
-async fn until_said(app: &Client, wanted: &str) {
-    let said = async || {
-        let said = app.get_path("/said").await.ok()?;
-        (said.status == 200 && said.text() == wanted).then_some(())
+async fn wait_for_greeting(app: &Client, expected: &str) {
+    let response = async || {
+        let response = app.get_path("/said").await.ok()?;
+        (response.status == 200 && response.text() == expected).then_some(())
     };
-    wait_until(wanted, SOON, said).await;
+    wait_until(expected, REFRESH_TIMEOUT, response).await;
 }
 
 #[tokio::test]
 #[ignore = "long: builds a Java application"]
-async fn a_spring_boot_application() {
+async fn spring_boot_application_registers_and_refreshes_config() {
     let class_path = match compile("spring", "spring", &[]).await {
         Ok(class_path) => class_path,
-        Err(why) => return println!("SKIP a Spring Boot application: {why}"),
+        Err(reason) => return println!("SKIP a Spring Boot application: {reason}"),
     };
     let mut cluster = Cluster::start(3).await;
     let content = "greeting: hello\nlimits:\n  most: 3\n";
     cluster.client(1).publish(&key(), content).await.acknowledged();
-    cluster.agree().await;
+    cluster.wait_converged().await;
     let servers: Vec<String> =
         cluster.clients().iter().map(|client| client.address().to_string()).collect();
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
@@ -57,42 +57,42 @@ async fn a_spring_boot_application() {
     command.current_dir(home.path()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = command.kill_on_drop(true).spawn().expect("Java starts");
     let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     let started = async {
         while let Some(line) = lines.next_line().await.expect("text") {
             let port = line.split("Tomcat started on port ").nth(1);
-            said.push(line.clone());
+            output.push(line.clone());
             if let Some(port) = port.and_then(|rest| rest.split(' ').next()) {
                 return port.parse::<u16>().expect("a port");
             }
         }
         panic!("the application exited");
     };
-    let port = tokio::time::timeout(START, started).await;
-    let port = port.unwrap_or_else(|_| panic!("the application did not start: {said:#?}"));
+    let port = tokio::time::timeout(START_TIMEOUT, started).await;
+    let port = port.unwrap_or_else(|_| panic!("the application did not start: {output:#?}"));
     // Drain the remaining output so that a full pipe does not block the application.
     let rest = async { while let Ok(Some(_)) = lines.next_line().await {} };
     let app = Client::new(([127, 0, 0, 1], port).into());
     let body = async {
-        until_said(&app, "hello 3").await;
+        wait_for_greeting(&app, "hello 3").await;
         println!("spring: properties at the start: ok");
         let registered = async || {
             let path = "/nacos/v1/ns/instance/list?serviceName=orders";
             let list = cluster.client(2).get_path(path).await.ok()?;
             list.text().contains(&format!("\"port\":{port}")).then_some(())
         };
-        wait_until("the application to register", SOON, registered).await;
+        wait_until("the application to register", REFRESH_TIMEOUT, registered).await;
         let content = "greeting: hi\nlimits:\n  most: 4\n";
         cluster.client(0).publish(&key(), content).await.acknowledged();
-        until_said(&app, "hi 4").await;
+        wait_for_greeting(&app, "hi 4").await;
         println!("spring: refreshed after a change: ok");
         cluster.node(0).kill();
         let content = "greeting: hey\nlimits:\n  most: 5\n";
         let published = async || {
             cluster.client(1).publish(&key(), content).await.is_acknowledged().then_some(())
         };
-        wait_until("a publish", SOON, published).await;
-        until_said(&app, "hey 5").await;
+        wait_until("a publish", REFRESH_TIMEOUT, published).await;
+        wait_for_greeting(&app, "hey 5").await;
         println!("spring: refreshed with a node killed: ok");
     };
     tokio::select! {

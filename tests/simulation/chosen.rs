@@ -2,34 +2,34 @@
 //! other faults.
 
 use crate::check;
-use crate::plan::{Fault, seeds_of};
+use crate::plan::{Fault, dedicated_seeds};
 
 #[test]
-fn names_that_a_killed_process_left_are_durable_before_they_are_trusted() {
-    check(seeds_of(Fault::HalfNamed), false);
+fn restart_syncs_directory_after_kill_during_rename() {
+    check(dedicated_seeds(Fault::HalfNamed), false);
 }
 
 #[test]
-fn a_leader_without_space_hands_over() {
-    check(seeds_of(Fault::FullLeader), false);
+fn leader_transfers_leadership_when_disk_is_full() {
+    check(dedicated_seeds(Fault::FullLeader), false);
 }
 
 #[test]
-fn what_a_snapshot_contradicts_stays_away_when_the_power_goes() {
-    check(seeds_of(Fault::Overruled), false);
+fn log_truncation_survives_power_loss_after_snapshot_install() {
+    check(dedicated_seeds(Fault::Overruled), false);
 }
 
 #[test]
-fn lost_disks_are_replaced_and_nothing_is_lost() {
-    check(seeds_of(Fault::LostDisk), false);
+fn node_replacement_keeps_writes_after_disk_loss() {
+    check(dedicated_seeds(Fault::LostDisk), false);
 }
 
 #[test]
 fn lock_lasts_its_ttl_when_paused_node_returns_after_outage() {
-    check(seeds_of(Fault::PausedOutage), false);
+    check(dedicated_seeds(Fault::PausedOutage), false);
 }
 
 #[test]
 fn connected_majority_elects_leader_in_partial_partition() {
-    check(seeds_of(Fault::PartialPartition), false);
+    check(dedicated_seeds(Fault::PartialPartition), false);
 }

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::command::{
-    Cause, Command, Describe, ExpectedMd5, Outcome as Applied, Presence, Publish, Remove, Reply,
-    Writer,
+    Cause, Command, ConfigMetadata, ExpectedMd5, Outcome as Applied, Presence, Publish, Remove,
+    Reply, WriteSource,
 };
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
-use quorate_core::kind::config::ConfigDatum;
+use quorate_core::kind::config::ConfigEntry;
 use quorate_core::time::Revision;
 use quorate_raft::error::ProposeError;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -21,38 +21,39 @@ use crate::history::{Action, Outcome, content};
 use crate::invariant::own_writes;
 use crate::random::Random;
 use crate::trace::trace;
-use crate::world::{Running, World};
+use crate::world::{RunningNode, World};
 
 /// Extra time that a client waits after its request deadline, because the node may be paused.
-const PATIENCE: Duration = Duration::from_secs(1);
+const DEADLINE_GRACE: Duration = Duration::from_secs(1);
 
 /// A node's entry for a key, and the store revision at which it was read.
-pub(crate) type Seen = (Option<ConfigDatum>, Revision);
+pub(crate) type ObservedConfig = (Option<ConfigEntry>, Revision);
 
 /// Writes until the safety phase is over.
 pub(crate) async fn write(world: Arc<World>, client: usize) {
     let mut random = world.random(&format!("writer {client}"));
-    let mut home = random.below(world.nodes());
+    let mut node_index = random.below(world.nodes());
     while !world.is_over.load(Ordering::Relaxed) {
-        sleep(random.millis(world.plan.think.0..world.plan.think.1)).await;
-        if random.per_mille(100) || !world.is_up(home) {
-            home = random.below(world.nodes());
+        sleep(random.millis(world.plan.think_millis.0..world.plan.think_millis.1)).await;
+        if random.per_mille(100) || !world.is_up(node_index) {
+            node_index = random.below(world.nodes());
         }
-        let Some(running) = world.running(home) else { continue };
+        let Some(running) = world.running(node_index) else { continue };
         let key = random.below(world.keys.len());
-        let action = draw(&world, &running, key, &mut random);
-        let limit = random.millis(300..4000);
-        attempt(&world, client, home, running, key, action, limit).await;
+        let action = random_action(&world, &running, key, &mut random);
+        let timeout = random.millis(300..4000);
+        write_once(&world, client, node_index, running, key, action, timeout).await;
     }
 }
 
-fn draw(world: &World, running: &Running, key: usize, random: &mut Random) -> Action {
-    let value = world.history.lock().fresh();
+fn random_action(world: &World, running: &RunningNode, key: usize, random: &mut Random) -> Action {
+    let value = world.history.lock().next_value();
     match random.below(20) {
         0..3 => Action::Remove,
         3..9 => {
-            let (datum, _) = running.node.store().config(&world.keys[key]);
-            let stored = datum.and_then(|datum| world.history.lock().see(key, &datum.content()));
+            let (entry, _) = running.node.store().config(&world.keys[key]);
+            let stored =
+                entry.and_then(|entry| world.history.lock().observe(key, &entry.content()));
             // Sometimes expect a value that cannot match.
             let expected = stored.filter(|_| !random.per_mille(200)).unwrap_or(1);
             Action::CompareAndSet { expected, value }
@@ -64,13 +65,13 @@ fn draw(world: &World, running: &Running, key: usize, random: &mut Random) -> Ac
 fn command(world: &World, key: usize, action: Action) -> Command {
     let key = world.keys[key].clone();
     let Some(value) = action.value() else {
-        return Command::Remove(Remove::new(key, Writer::default()));
+        return Command::Remove(Remove::new(key, WriteSource::default()));
     };
     let content = Bytes::from(content(value));
     let expected = match action {
         Action::CompareAndSet { expected, .. } => {
             let text = crate::history::content(expected);
-            Some(ExpectedMd5::Digest(Md5::of(text.as_bytes())))
+            Some(ExpectedMd5::Digest(Md5::compute(text.as_bytes())))
         }
         Action::Publish(_) | Action::Remove | Action::Read => None,
     };
@@ -81,11 +82,11 @@ fn command(world: &World, key: usize, action: Action) -> Command {
 pub(crate) fn publish(key: GroupKey, content: Bytes, expected: Option<ExpectedMd5>) -> Command {
     Command::Publish(Publish {
         key,
-        md5: Md5::of(&content),
+        md5: Md5::compute(&content),
         content,
         content_type: ContentType::parse_or_text("text"),
-        describe: Describe::default(),
-        writer: Writer::default(),
+        metadata: ConfigMetadata::default(),
+        source: WriteSource::default(),
         expected,
         presence: Presence::Any,
         cause: Cause::Publish,
@@ -93,19 +94,22 @@ pub(crate) fn publish(key: GroupKey, content: Bytes, expected: Option<ExpectedMd
 }
 
 /// Sends one write to a node, records it in the history and returns its outcome.
-pub(crate) async fn attempt(
+pub(crate) async fn write_once(
     world: &Arc<World>,
     client: usize,
-    home: usize,
-    running: Running,
+    node_index: usize,
+    running: RunningNode,
     key: usize,
     action: Action,
-    limit: Duration,
+    timeout: Duration,
 ) -> Outcome {
     let operation = world.history.lock().invoke(client, key, action);
-    trace!(world, "c{client} op {operation} at n{home} key{key} {action:?} within {limit:?}");
+    trace!(
+        world,
+        "c{client} op {operation} at n{node_index} key{key} {action:?} within {timeout:?}"
+    );
     let command = command(world, key, action);
-    let deadline = Instant::now() + limit;
+    let deadline = Instant::now() + timeout;
     let group_key = world.keys[key].clone();
     let node = running.node.clone();
     let task = async move {
@@ -114,12 +118,12 @@ pub(crate) async fn attempt(
         (result, node.store().config(&group_key), node.store().fingerprint())
     };
     drop(running);
-    let mut task = world.host(home).run(task).expect("a simulated host");
-    let ended = timeout_at(deadline + PATIENCE, &mut task).await;
-    let outcome = match ended {
-        Ok(Ok((result, seen, mark))) => {
-            world.observe(home, mark);
-            judge(world, key, home, action, &result, &seen)
+    let mut task = world.host(node_index).run(task).expect("a simulated host");
+    let joined = timeout_at(deadline + DEADLINE_GRACE, &mut task).await;
+    let outcome = match joined {
+        Ok(Ok((result, observed, fingerprint))) => {
+            world.observe(node_index, fingerprint);
+            check_write_result(world, key, node_index, action, &result, &observed)
         }
         // The node was killed.
         Ok(Err(_)) => Outcome::Unknown,
@@ -133,24 +137,24 @@ pub(crate) async fn attempt(
     outcome
 }
 
-fn judge(
+fn check_write_result(
     world: &World,
     key: usize,
-    home: usize,
+    node_index: usize,
     action: Action,
     result: &Result<Reply, ProposeError>,
-    seen: &Seen,
+    observed: &ObservedConfig,
 ) -> Outcome {
     match result {
         Ok(Reply { revision, outcome, .. }) => {
             let (revision, outcome) = (*revision, *outcome);
-            own_writes::check(world, home, key, action, revision, outcome, seen);
+            own_writes::check(world, node_index, key, action, revision, outcome, observed);
             match outcome {
                 Applied::Done => Outcome::Done(revision),
                 Applied::CasMismatch => Outcome::Mismatch(revision),
                 Applied::Absent => Outcome::Absent(revision),
                 Applied::Superseded => Outcome::Unknown,
-                Applied::Exists | Applied::TooManyReleases | Applied::InUse => {
+                Applied::Exists | Applied::TooManyGrayReleases | Applied::InUse => {
                     unreachable!("the simulated clients send no command with this outcome")
                 }
             }
@@ -160,8 +164,8 @@ fn judge(
             | ProposeError::Overloaded { .. }
             | ProposeError::TooLarge { .. }
             | ProposeError::DiskFull
-            | ProposeError::NoFiles,
-        ) => Outcome::Refused,
+            | ProposeError::TooManyOpenFiles,
+        ) => Outcome::Rejected,
         Err(
             ProposeError::NoMajority { .. }
             | ProposeError::OutcomeUnknown { .. }
@@ -176,28 +180,30 @@ pub(crate) async fn read(world: Arc<World>, client: usize) {
     // Latest revision seen per node, incarnation and key. It must never decrease.
     let mut newest: BTreeMap<(usize, u64, usize), Revision> = BTreeMap::new();
     while !world.is_over.load(Ordering::Relaxed) {
-        sleep(random.millis(world.plan.think.0..world.plan.think.1)).await;
-        let home = random.below(world.nodes());
-        let Some(running) = world.running(home) else { continue };
+        sleep(random.millis(world.plan.think_millis.0..world.plan.think_millis.1)).await;
+        let node_index = random.below(world.nodes());
+        let Some(running) = world.running(node_index) else { continue };
         let key = random.below(world.keys.len());
         match random.below(10) {
             0..6 => {
-                let limit = random.millis(300..3000);
-                linearizable(&world, client, home, running, key, limit).await;
+                let timeout = random.millis(300..3000);
+                linearizable_read(&world, client, node_index, running, key, timeout).await;
             }
-            6..8 => at_revision(&world, home, running, &mut random).await,
+            6..8 => read_at_min_revision(&world, node_index, running, &mut random).await,
             _ => {
-                let place = (home, running.incarnation, key);
+                let observer = (node_index, running.incarnation, key);
                 let group_key = world.keys[key].clone();
                 let task = async move { running.node.store().config(&group_key) };
-                let task = world.host(home).run(task).expect("a simulated host");
-                let Ok((datum, at)) = task.await else { continue };
-                let before = newest.insert(place, at).unwrap_or_default();
+                let task = world.host(node_index).run(task).expect("a simulated host");
+                let Ok((entry, at)) = task.await else { continue };
+                let before = newest.insert(observer, at).unwrap_or_default();
                 if before > at {
-                    world.broken(format!("revision of n{home} went back from {before} to {at}"));
+                    world.report_violation(format!(
+                        "revision of n{node_index} went back from {before} to {at}"
+                    ));
                 }
-                if let Some(datum) = datum {
-                    world.history.lock().see(key, &datum.content());
+                if let Some(entry) = entry {
+                    world.history.lock().observe(key, &entry.content());
                 }
             }
         }
@@ -205,34 +211,34 @@ pub(crate) async fn read(world: Arc<World>, client: usize) {
 }
 
 /// Performs one linearizable read on a node. Returns whether it succeeded.
-pub(crate) async fn linearizable(
+pub(crate) async fn linearizable_read(
     world: &Arc<World>,
     client: usize,
-    home: usize,
-    running: Running,
+    node_index: usize,
+    running: RunningNode,
     key: usize,
-    limit: Duration,
+    timeout: Duration,
 ) -> bool {
     let operation = world.history.lock().invoke(client, key, Action::Read);
-    trace!(world, "c{client} op {operation} at n{home} key{key} read within {limit:?}");
-    let deadline = Instant::now() + limit;
+    trace!(world, "c{client} op {operation} at n{node_index} key{key} read within {timeout:?}");
+    let deadline = Instant::now() + timeout;
     let group_key = world.keys[key].clone();
     let task = async move {
         running.node.read_barrier(deadline).await.ok()?;
         Some(running.node.store().config(&group_key))
     };
-    let mut task = world.host(home).run(task).expect("a simulated host");
-    let ended = timeout_at(deadline + PATIENCE, &mut task).await;
-    let Ok(Ok(Some((datum, at)))) = ended else {
+    let mut task = world.host(node_index).run(task).expect("a simulated host");
+    let joined = timeout_at(deadline + DEADLINE_GRACE, &mut task).await;
+    let Ok(Ok(Some((entry, at)))) = joined else {
         task.abort();
         trace!(world, "c{client} op {operation} read failed");
         return false;
     };
-    let value = datum.map(|datum| (world.history.lock().see(key, &datum.content()), datum));
-    if let Some((None, datum)) = &value {
-        world.broken(format!(
-            "n{home} returned content that was never written: {:?}",
-            datum.content()
+    let value = entry.map(|entry| (world.history.lock().observe(key, &entry.content()), entry));
+    if let Some((None, entry)) = &value {
+        world.report_violation(format!(
+            "n{node_index} returned content that was never written: {:?}",
+            entry.content()
         ));
     }
     let value = value.and_then(|(value, _)| value);
@@ -243,7 +249,12 @@ pub(crate) async fn linearizable(
 
 /// Reads the key of the last acknowledged write, with that write's revision as the minimum
 /// revision.
-async fn at_revision(world: &Arc<World>, home: usize, running: Running, random: &mut Random) {
+async fn read_at_min_revision(
+    world: &Arc<World>,
+    node_index: usize,
+    running: RunningNode,
+    random: &mut Random,
+) {
     let Some(write) = world.history.lock().last_acknowledged().copied() else { return };
     let Outcome::Done(revision) = write.outcome else { return };
     let deadline = Instant::now() + random.millis(100..2000);
@@ -252,10 +263,18 @@ async fn at_revision(world: &Arc<World>, home: usize, running: Running, random: 
         running.node.wait_revision(revision, deadline).await.ok()?;
         Some(running.node.store().config(&group_key))
     };
-    let mut task = world.host(home).run(task).expect("a simulated host");
-    match timeout_at(deadline + PATIENCE, &mut task).await {
-        Ok(Ok(Some(seen))) => {
-            own_writes::check(world, home, write.key, write.action, revision, Applied::Done, &seen);
+    let mut task = world.host(node_index).run(task).expect("a simulated host");
+    match timeout_at(deadline + DEADLINE_GRACE, &mut task).await {
+        Ok(Ok(Some(observed))) => {
+            own_writes::check(
+                world,
+                node_index,
+                write.key,
+                write.action,
+                revision,
+                Applied::Done,
+                &observed,
+            );
         }
         Ok(_) => {}
         Err(_) => task.abort(),

@@ -15,25 +15,25 @@ const SECTOR: u64 = 512;
 
 /// The effect of a crash on unsynced data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Loss {
+pub(crate) enum CrashMode {
     /// Power loss that discards all unsynced data.
-    All,
+    PowerLoss,
     /// Power loss after an arbitrary subset of the sectors reached the disk.
-    Torn,
+    TornPowerLoss,
     /// Process kill. Unsynced data stays readable, but a later power loss can still discard it.
-    Nothing,
+    ProcessKill,
 }
 
 #[derive(Debug)]
-enum NameChange {
+enum DirectoryChange {
     Created(PathBuf),
     Renamed { from: PathBuf, to: PathBuf },
-    Removed { path: PathBuf, kept: PathBuf },
+    Removed { path: PathBuf, trash_path: PathBuf },
 }
 
 /// A file that is or was open.
 #[derive(Debug)]
-struct Known {
+struct TrackedFile {
     inode: u64,
     file: File,
     /// Durable content of each sector that was written since the last sync.
@@ -47,17 +47,17 @@ struct Known {
 #[derive(Debug)]
 pub(crate) struct Disk {
     /// Directory that holds removed files until the removal is durable.
-    grave: PathBuf,
-    buried: u64,
-    files: Vec<Known>,
-    names: Vec<NameChange>,
-    pub(crate) faults: Faults,
+    trash_dir: PathBuf,
+    trashed_files: u64,
+    files: Vec<TrackedFile>,
+    directory_changes: Vec<DirectoryChange>,
+    pub(crate) faults: DiskFaults,
     pub(crate) syncs: u64,
 }
 
 /// Disk faults that are active while the node runs.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Faults {
+pub(crate) struct DiskFaults {
     /// Every write to a file returns ENOSPC.
     pub(crate) is_full: bool,
     /// Preallocation (a write of zeros) returns ENOSPC.
@@ -69,21 +69,28 @@ pub(crate) struct Faults {
 }
 
 impl Disk {
-    pub(crate) fn new(grave: PathBuf) -> Self {
-        fs::create_dir_all(&grave).expect("a directory for removed files");
-        let (files, names) = (Vec::new(), Vec::new());
-        Self { grave, buried: 0, files, names, faults: Faults::default(), syncs: 0 }
+    pub(crate) fn new(trash_dir: PathBuf) -> Self {
+        fs::create_dir_all(&trash_dir).expect("a directory for removed files");
+        let (files, directory_changes) = (Vec::new(), Vec::new());
+        Self {
+            trash_dir,
+            trashed_files: 0,
+            files,
+            directory_changes,
+            faults: DiskFaults::default(),
+            syncs: 0,
+        }
     }
 
-    fn known(&mut self, file: &File) -> io::Result<&mut Known> {
+    fn tracked(&mut self, file: &File) -> io::Result<&mut TrackedFile> {
         let inode = file.metadata()?.ino();
-        let at = match self.files.iter().position(|known| known.inode == inode) {
+        let at = match self.files.iter().position(|tracked| tracked.inode == inode) {
             Some(at) => at,
             None => {
                 // Keeping the file open prevents reuse of its inode number.
                 let file = file.try_clone()?;
                 let (durable, ends) = (BTreeMap::new(), [0; 2]);
-                self.files.push(Known { inode, file, durable, ends, written_end: 0 });
+                self.files.push(TrackedFile { inode, file, durable, ends, written_end: 0 });
                 self.files.len() - 1
             }
         };
@@ -91,19 +98,19 @@ impl Disk {
     }
 
     pub(crate) fn write_at(&mut self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let is_new = bytes.iter().all(|byte| *byte == 0);
-        if self.faults.is_full || (self.faults.is_nearly_full && is_new) {
+        let is_preallocation = bytes.iter().all(|byte| *byte == 0);
+        if self.faults.is_full || (self.faults.is_nearly_full && is_preallocation) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let end = offset + bytes.len() as u64;
-        let known = self.known(file)?;
+        let tracked = self.tracked(file)?;
         for sector in offset / SECTOR..end.div_ceil(SECTOR) {
-            if let Entry::Vacant(unknown) = known.durable.entry(sector) {
-                unknown.insert(read_sector(file, sector)?);
+            if let Entry::Vacant(vacant) = tracked.durable.entry(sector) {
+                vacant.insert(read_sector(file, sector)?);
             }
         }
-        if !is_new {
-            known.written_end = known.written_end.max(end);
+        if !is_preallocation {
+            tracked.written_end = tracked.written_end.max(end);
         }
         file.write_all_at(bytes, offset)
     }
@@ -113,98 +120,105 @@ impl Disk {
             return Err(io::Error::other("injected EIO"));
         }
         self.syncs += 1;
-        let known = self.known(file)?;
-        known.durable.clear();
-        if known.written_end > known.ends[1] {
-            known.ends = [known.ends[1], known.written_end];
+        let tracked = self.tracked(file)?;
+        tracked.durable.clear();
+        if tracked.written_end > tracked.ends[1] {
+            tracked.ends = [tracked.ends[1], tracked.written_end];
         }
         Ok(())
     }
 
     pub(crate) fn created(&mut self, path: &Path) {
-        self.names.push(NameChange::Created(path.to_owned()));
+        self.directory_changes.push(DirectoryChange::Created(path.to_owned()));
     }
 
     pub(crate) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to)?;
-        self.names.push(NameChange::Renamed { from: from.to_owned(), to: to.to_owned() });
+        self.directory_changes
+            .push(DirectoryChange::Renamed { from: from.to_owned(), to: to.to_owned() });
         Ok(())
     }
 
     pub(crate) fn remove(&mut self, path: &Path) -> io::Result<()> {
-        let kept = self.grave.join(self.buried.to_string());
-        self.buried += 1;
-        fs::rename(path, &kept)?;
-        self.names.push(NameChange::Removed { path: path.to_owned(), kept });
+        let trash_path = self.trash_dir.join(self.trashed_files.to_string());
+        self.trashed_files += 1;
+        fs::rename(path, &trash_path)?;
+        self.directory_changes.push(DirectoryChange::Removed { path: path.to_owned(), trash_path });
         Ok(())
     }
 
     pub(crate) fn sync_dir(&mut self, dir: &Path) -> io::Result<()> {
         let is_in = |path: &PathBuf| path.parent() == Some(dir);
-        for change in std::mem::take(&mut self.names) {
+        for change in std::mem::take(&mut self.directory_changes) {
             match change {
-                NameChange::Created(path) if is_in(&path) => {}
-                NameChange::Renamed { to, .. } if is_in(&to) => {}
-                NameChange::Removed { path, kept } if is_in(&path) => fs::remove_file(kept)?,
-                other @ (NameChange::Created(_)
-                | NameChange::Renamed { .. }
-                | NameChange::Removed { .. }) => self.names.push(other),
+                DirectoryChange::Created(path) if is_in(&path) => {}
+                DirectoryChange::Renamed { to, .. } if is_in(&to) => {}
+                DirectoryChange::Removed { path, trash_path: kept } if is_in(&path) => {
+                    fs::remove_file(kept)?
+                }
+                other @ (DirectoryChange::Created(_)
+                | DirectoryChange::Renamed { .. }
+                | DirectoryChange::Removed { .. }) => self.directory_changes.push(other),
             }
         }
         // Stop tracking unlinked files.
-        self.files.retain(|known| known.file.metadata().is_ok_and(|it| it.nlink() > 0));
+        self.files.retain(|tracked| tracked.file.metadata().is_ok_and(|it| it.nlink() > 0));
         Ok(())
     }
 
     /// Returns whether a rename is not yet durable.
-    pub(crate) fn is_naming(&self) -> bool {
-        self.names.iter().any(|change| matches!(change, NameChange::Renamed { .. }))
+    pub(crate) fn has_unsynced_rename(&self) -> bool {
+        self.directory_changes
+            .iter()
+            .any(|change| matches!(change, DirectoryChange::Renamed { .. }))
     }
 
     /// Simulates a crash. Returns the numbers of lost sectors and lost directory changes.
-    pub(crate) fn crash(&mut self, loss: Loss, random: &mut Random) -> (usize, usize) {
-        if loss == Loss::Nothing {
+    pub(crate) fn crash(&mut self, mode: CrashMode, random: &mut Random) -> (usize, usize) {
+        if mode == CrashMode::ProcessKill {
             return (0, 0);
         }
-        let is_all = loss == Loss::All;
+        let is_all = mode == CrashMode::PowerLoss;
         let mut sectors = 0;
-        for known in self.files.drain(..) {
-            for (sector, before) in known.durable {
+        for tracked in self.files.drain(..) {
+            for (sector, before) in tracked.durable {
                 if is_all || random.per_mille(500) {
                     sectors += 1;
-                    known.file.write_all_at(&before, sector * SECTOR).expect("restore a sector");
+                    tracked.file.write_all_at(&before, sector * SECTOR).expect("restore a sector");
                 }
             }
         }
         // Directory changes become durable in order.
-        let kept = if is_all { 0 } else { random.below(self.names.len() + 1) };
-        let lost = self.names.split_off(kept);
-        let names = lost.len();
+        let kept = if is_all { 0 } else { random.below(self.directory_changes.len() + 1) };
+        let lost = self.directory_changes.split_off(kept);
+        let lost_changes = lost.len();
         for change in lost.into_iter().rev() {
             match change {
-                NameChange::Created(path) => drop(fs::remove_file(path)),
-                NameChange::Renamed { from, to } => fs::rename(to, from).expect("undo a rename"),
-                NameChange::Removed { path, kept } => {
+                DirectoryChange::Created(path) => drop(fs::remove_file(path)),
+                DirectoryChange::Renamed { from, to } => {
+                    fs::rename(to, from).expect("undo a rename")
+                }
+                DirectoryChange::Removed { path, trash_path: kept } => {
                     fs::rename(kept, path).expect("undo a removal")
                 }
             }
         }
-        self.names.clear();
-        (sectors, names)
+        self.directory_changes.clear();
+        (sectors, lost_changes)
     }
 
     /// Picks a file offset where corruption must be detected: the byte is durable, and a later
     /// record was written after it became durable.
-    pub(crate) fn provable(&self, random: &mut Random) -> Option<(File, u64)> {
+    pub(crate) fn corruptible_offset(&self, random: &mut Random) -> Option<(File, u64)> {
         let candidates: Vec<_> = self
             .files
             .iter()
-            .filter(|known| known.ends[0] > 0 && known.durable.is_empty())
-            .filter(|known| known.file.metadata().is_ok_and(|it| it.nlink() > 0))
+            .filter(|tracked| tracked.ends[0] > 0 && tracked.durable.is_empty())
+            .filter(|tracked| tracked.file.metadata().is_ok_and(|it| it.nlink() > 0))
             .collect();
-        let known = candidates.last()?;
-        let at = random.within(0..known.ends[0]);
-        Some((known.file.try_clone().ok()?, at))
+        let tracked = candidates.last()?;
+        let at = random.within(0..tracked.ends[0]);
+        Some((tracked.file.try_clone().ok()?, at))
     }
 }
 
@@ -223,7 +237,7 @@ fn read_sector(file: &File, sector: u64) -> io::Result<Vec<u8>> {
 }
 
 /// Flips one bit.
-pub(crate) fn flip(file: &File, at: u64, bit: u32) -> io::Result<()> {
+pub(crate) fn flip_bit(file: &File, at: u64, bit: u32) -> io::Result<()> {
     let mut byte = [0];
     file.read_exact_at(&mut byte, at)?;
     byte[0] ^= 1 << (bit % 8);

@@ -13,30 +13,30 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 #[derive(Debug, Default)]
-pub(crate) struct Gate(Mutex<Inner>);
+pub(crate) struct Scheduler(Mutex<SchedulerState>);
 
 #[derive(Debug, Default)]
-struct Inner {
-    numbers: u64,
+struct SchedulerState {
+    last_task_id: u64,
     /// Tasks queued for the next round.
     waiting: BTreeMap<u64, Waker>,
     /// Tasks of the current round that have not run yet.
-    admitted: BTreeSet<u64>,
-    usher: Option<Waker>,
+    runnable: BTreeSet<u64>,
+    dispatcher: Option<Waker>,
 }
 
 /// A scheduled task that belongs to no node.
-struct Gated<F> {
-    gate: Arc<Gate>,
-    number: u64,
+struct ScheduledTask<F> {
+    scheduler: Arc<Scheduler>,
+    task_id: u64,
     task: Pin<Box<F>>,
 }
 
-impl<F: Future> Future for Gated<F> {
+impl<F: Future> Future for ScheduledTask<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        if self.gate.admits(self.number, context.waker()) {
+        if self.scheduler.may_run(self.task_id, context.waker()) {
             self.task.as_mut().poll(context)
         } else {
             Poll::Pending
@@ -44,27 +44,27 @@ impl<F: Future> Future for Gated<F> {
     }
 }
 
-impl Gate {
+impl Scheduler {
     /// Starts a scheduler on the current runtime.
-    pub(crate) fn open() -> Arc<Self> {
-        let gate = Arc::new(Self::default());
-        let usher = Arc::downgrade(&gate);
+    pub(crate) fn start() -> Arc<Self> {
+        let scheduler = Arc::new(Self::default());
+        let dispatcher = Arc::downgrade(&scheduler);
         // The first task of a round wakes the dispatcher, so tokio queues the dispatcher behind all
         // tasks that were woken at the same time.
-        let usher = poll_fn(move |context| match usher.upgrade() {
-            Some(gate) => gate.begin_round(context.waker()),
+        let dispatcher = poll_fn(move |context| match dispatcher.upgrade() {
+            Some(scheduler) => scheduler.begin_round(context.waker()),
             None => Poll::Ready(()),
         });
-        drop(Handle::current().spawn(usher));
-        gate
+        drop(Handle::current().spawn(dispatcher));
+        scheduler
     }
 
-    fn begin_round(&self, usher: &Waker) -> Poll<()> {
+    fn begin_round(&self, dispatcher: &Waker) -> Poll<()> {
         let round = {
             let mut inner = self.0.lock();
-            inner.usher = Some(usher.clone());
+            inner.dispatcher = Some(dispatcher.clone());
             let round = std::mem::take(&mut inner.waiting);
-            inner.admitted.extend(round.keys().copied());
+            inner.runnable.extend(round.keys().copied());
             round
         };
         round.into_values().for_each(Waker::wake);
@@ -72,30 +72,30 @@ impl Gate {
     }
 
     /// Allocates a task ID.
-    pub(crate) fn number(&self) -> u64 {
+    pub(crate) fn next_task_id(&self) -> u64 {
         let mut inner = self.0.lock();
-        inner.numbers += 1;
-        inner.numbers
+        inner.last_task_id += 1;
+        inner.last_task_id
     }
 
     /// Returns whether the task may run now. Otherwise queues it for the next round.
-    pub(crate) fn admits(&self, number: u64, waker: &Waker) -> bool {
+    pub(crate) fn may_run(&self, task_id: u64, waker: &Waker) -> bool {
         let mut inner = self.0.lock();
-        if inner.admitted.remove(&number) {
+        if inner.runnable.remove(&task_id) {
             return true;
         }
-        inner.waiting.insert(number, waker.clone());
-        let usher = inner.usher.take();
+        inner.waiting.insert(task_id, waker.clone());
+        let dispatcher = inner.dispatcher.take();
         drop(inner);
-        if let Some(usher) = usher {
-            usher.wake();
+        if let Some(dispatcher) = dispatcher {
+            dispatcher.wake();
         }
         false
     }
 
     /// Removes a task that cannot run from the current round.
-    pub(crate) fn forget(&self, number: u64) {
-        self.0.lock().admitted.remove(&number);
+    pub(crate) fn remove_from_round(&self, task_id: u64) {
+        self.0.lock().runnable.remove(&task_id);
     }
 
     /// Starts a task that belongs to no node.
@@ -104,7 +104,7 @@ impl Gate {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        let (gate, number) = (Arc::clone(self), self.number());
-        Handle::current().spawn(Gated { gate, number, task: Box::pin(task) })
+        let (scheduler, task_id) = (Arc::clone(self), self.next_task_id());
+        Handle::current().spawn(ScheduledTask { scheduler, task_id, task: Box::pin(task) })
     }
 }

@@ -40,16 +40,16 @@ pub(crate) enum Outcome {
     /// later.
     Unknown,
     /// The write was rejected and will never be applied.
-    Refused,
+    Rejected,
     /// The publish or removal was applied.
     Done(Revision),
     /// The config was removed or did not exist. The HTTP API does not distinguish the two.
-    Gone(Revision),
+    RemovedOrAbsent(Revision),
     /// Compare-and-set found different content.
     Mismatch(Revision),
     /// Compare-and-set mismatch at an unknown revision. HTTP reports only the node's current
     /// revision.
-    Differed,
+    MismatchAtUnknownRevision,
     /// The config to remove did not exist.
     Absent(Revision),
     /// The result of a read.
@@ -61,10 +61,12 @@ impl Outcome {
     pub(crate) const fn revision(self) -> Option<Revision> {
         match self {
             Self::Done(revision)
-            | Self::Gone(revision)
+            | Self::RemovedOrAbsent(revision)
             | Self::Mismatch(revision)
             | Self::Absent(revision) => Some(revision),
-            Self::Unknown | Self::Refused | Self::Differed | Self::Value(_) => None,
+            Self::Unknown | Self::Rejected | Self::MismatchAtUnknownRevision | Self::Value(_) => {
+                None
+            }
         }
     }
 }
@@ -85,21 +87,21 @@ pub(crate) struct Operation {
 pub(crate) struct History {
     pub(crate) operations: Vec<Operation>,
     /// Logical time at which each key and content was first observed.
-    pub(crate) seen: BTreeMap<(usize, String), u64>,
-    moment: u64,
-    values: Value,
+    pub(crate) observed: BTreeMap<(usize, String), u64>,
+    logical_time: u64,
+    last_value: Value,
 }
 
 impl History {
     fn now(&mut self) -> u64 {
-        self.moment += 1;
-        self.moment
+        self.logical_time += 1;
+        self.logical_time
     }
 
     /// Returns a value that has not been written yet.
-    pub(crate) fn fresh(&mut self) -> Value {
-        self.values += 1;
-        self.values
+    pub(crate) fn next_value(&mut self) -> Value {
+        self.last_value += 1;
+        self.last_value
     }
 
     /// Records an invocation and returns the operation's index.
@@ -117,11 +119,11 @@ impl History {
     }
 
     /// Records that content was read, and returns its value.
-    pub(crate) fn see(&mut self, key: usize, content: &[u8]) -> Option<Value> {
+    pub(crate) fn observe(&mut self, key: usize, content: &[u8]) -> Option<Value> {
         let now = self.now();
         let text = String::from_utf8_lossy(content).into_owned();
-        let value = number(&text);
-        self.seen.entry((key, text)).or_insert(now);
+        let value = parse_value(&text);
+        self.observed.entry((key, text)).or_insert(now);
         value
     }
 
@@ -137,6 +139,6 @@ pub(crate) fn content(value: Value) -> String {
     format!("v{value} {}", "x".repeat(40 + value as usize % 120))
 }
 
-pub(crate) fn number(text: &str) -> Option<Value> {
+pub(crate) fn parse_value(text: &str) -> Option<Value> {
     text.strip_prefix('v')?.split(' ').next()?.parse().ok()
 }

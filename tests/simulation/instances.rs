@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_core::naming::registry::liveness::Beat;
+use quorate_core::naming::registry::liveness::HeartbeatResult;
 use quorate_core::naming::{ClientId, Instance, ServiceKey};
 use quorate_raft::node::Node;
 use tokio::time::{Instant, sleep, timeout};
@@ -17,39 +17,39 @@ use crate::trace::trace;
 use crate::world::World;
 
 /// Heartbeat interval of an instance.
-const BEAT: Duration = Duration::from_secs(5);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout for a call to a node, which may be paused.
-const PATIENCE: Duration = Duration::from_secs(3);
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The registrations and deregistrations that nodes acknowledged.
 #[derive(Debug, Default)]
 pub(crate) struct Instances {
     /// Registration time of each long-lived instance, by port.
-    pub(crate) lasting: BTreeMap<u16, Instant>,
+    pub(crate) long_lived: BTreeMap<u16, Instant>,
     /// Time and node of each deregistration, by port.
-    pub(crate) gone: BTreeMap<u16, (Instant, usize)>,
+    pub(crate) deregistered: BTreeMap<u16, (Instant, usize)>,
     next: u16,
     /// Whether a clock has jumped. If so, a registration on a partitioned node may appear newer
     /// than later changes on other nodes.
-    pub(crate) has_jumped: bool,
+    pub(crate) has_clock_jumped: bool,
 }
 
 impl Instances {
     /// Resets expectations when no node holds the registry in memory. Changes from the last second
     /// were not persisted, so clients register again and deregistered instances may reappear for a
     /// while.
-    pub(crate) fn all_forgot(&mut self) {
-        self.lasting.values_mut().for_each(|since| *since = Instant::now());
-        self.gone.clear();
+    pub(crate) fn on_all_nodes_lost(&mut self) {
+        self.long_lived.values_mut().for_each(|since| *since = Instant::now());
+        self.deregistered.clear();
     }
 
     /// Drops the recent deregistrations of a killed node. It may not have persisted or replicated
     /// those from its last second.
-    pub(crate) fn forgot(&mut self, index: usize) {
-        let is_known = |(since, home): &(Instant, usize)| {
-            *home != index || since.elapsed() > Duration::from_secs(2)
+    pub(crate) fn on_node_killed(&mut self, index: usize) {
+        let is_durable = |(since, node_index): &(Instant, usize)| {
+            *node_index != index || since.elapsed() > Duration::from_secs(2)
         };
-        self.gone.retain(|_, gone| is_known(gone));
+        self.deregistered.retain(|_, deregistered| is_durable(deregistered));
     }
 }
 
@@ -71,45 +71,45 @@ fn instance(port: u16) -> Instance {
 }
 
 /// Runs `work` as a task of the node. Returns `None` if the node is down, times out or is killed.
-async fn at<T: Send + 'static>(
+async fn run_on_node<T: Send + 'static>(
     world: &Arc<World>,
-    home: usize,
+    node_index: usize,
     work: impl FnOnce(Node) -> T + Send + 'static,
 ) -> Option<T> {
-    let node = world.running(home)?.node;
-    let mut task = world.host(home).run(async move { work(node) }).expect("a simulated host");
-    let done = timeout(PATIENCE, &mut task).await;
+    let node = world.running(node_index)?.node;
+    let mut task = world.host(node_index).run(async move { work(node) }).expect("a simulated host");
+    let done = timeout(CALL_TIMEOUT, &mut task).await;
     task.abort();
     done.ok()?.ok()
 }
 
-fn lasts(world: &World, port: u16) {
-    world.instances.lock().lasting.entry(port).or_insert_with(Instant::now);
+fn record_long_lived(world: &World, port: u16) {
+    world.instances.lock().long_lived.entry(port).or_insert_with(Instant::now);
 }
 
 /// Keeps an instance registered by sending each heartbeat to a random node.
-pub(crate) async fn beat(world: Arc<World>, port: u16) {
+pub(crate) async fn run_heartbeat_instance(world: Arc<World>, port: u16) {
     let mut random = world.random(&format!("beats {port}"));
     loop {
-        let home = random.below(world.nodes());
-        let beaten = at(&world, home, move |node| {
-            let (service, client) = (service("lasting"), ClientId::of_address("10.0.0.1", port));
+        let node_index = random.below(world.nodes());
+        let heartbeat = run_on_node(&world, node_index, move |node| {
+            let (service, client) = (service("lasting"), ClientId::for_address("10.0.0.1", port));
             let now = Instant::now();
-            if node.naming().beat(&service, &client, now) == Beat::Unknown {
+            if node.naming().heartbeat(&service, &client, now) == HeartbeatResult::Unknown {
                 node.naming().register(&service, &client, [instance(port)].into(), now);
                 return true;
             }
             false
         });
-        let Some(is_new) = beaten.await else {
+        let Some(is_new) = heartbeat.await else {
             sleep(Duration::from_millis(50)).await;
             continue;
         };
         if is_new {
-            trace!(world, "i{port} is registered at n{home}");
+            trace!(world, "i{port} is registered at n{node_index}");
         }
-        lasts(&world, port);
-        sleep(BEAT).await;
+        record_long_lived(&world, port);
+        sleep(HEARTBEAT_INTERVAL).await;
     }
 }
 
@@ -123,33 +123,33 @@ async fn connect(
 ) -> (usize, u64, ClientId) {
     loop {
         sleep(random.millis(10..500)).await;
-        let home = random.below(world.nodes());
-        let Some(running) = world.running(home) else { continue };
+        let node_index = random.below(world.nodes());
+        let Some(running) = world.running(node_index) else { continue };
         // A node rejects clients until it is ready.
         if !running.node.is_ready() {
             continue;
         }
-        let client = ClientId::of_connection(&format!("{port}_{home}_{}", random.next()));
+        let client = ClientId::for_connection(&format!("{port}_{node_index}_{}", random.next()));
         let id = client.clone();
-        let registered = at(world, home, move |node| {
+        let registered = run_on_node(world, node_index, move |node| {
             node.naming().register(&service(name), &id, [instance(port)].into(), Instant::now());
         });
         if registered.await.is_some() {
-            trace!(world, "i{port} is connected to n{home}");
-            return (home, running.incarnation, client);
+            trace!(world, "i{port} is connected to n{node_index}");
+            return (node_index, running.incarnation, client);
         }
     }
 }
 
-fn is_open(world: &World, home: usize, incarnation: u64) -> bool {
-    world.running(home).is_some_and(|running| running.incarnation == incarnation)
+fn is_open(world: &World, node_index: usize, incarnation: u64) -> bool {
+    world.running(node_index).is_some_and(|running| running.incarnation == incarnation)
 }
 
 /// Closes a connection to an unresponsive node. The node handles the close when it resumes.
-async fn close(world: Arc<World>, (home, incarnation): (usize, u64), client: ClientId) {
-    while is_open(&world, home, incarnation) {
+async fn close(world: Arc<World>, (node_index, incarnation): (usize, u64), client: ClientId) {
+    while is_open(&world, node_index, incarnation) {
         let client = client.clone();
-        let closed = at(&world, home, move |node| {
+        let closed = run_on_node(&world, node_index, move |node| {
             node.naming().deregister(&service("passing"), &client, None, Instant::now());
         });
         if closed.await.is_some() {
@@ -159,36 +159,48 @@ async fn close(world: Arc<World>, (home, incarnation): (usize, u64), client: Cli
 }
 
 /// Keeps an instance registered through a connection, and reconnects when the node goes down.
-pub(crate) async fn stay(world: Arc<World>, port: u16) {
+pub(crate) async fn run_connected_instance(world: Arc<World>, port: u16) {
     let mut random = world.random(&format!("connected {port}"));
     loop {
-        let (home, incarnation, _) = connect(&world, "lasting", port, &mut random).await;
-        lasts(&world, port);
-        while is_open(&world, home, incarnation) {
+        let (node_index, incarnation, _) = connect(&world, "lasting", port, &mut random).await;
+        record_long_lived(&world, port);
+        while is_open(&world, node_index, incarnation) {
             sleep(Duration::from_millis(100)).await;
         }
     }
 }
 
 /// Instances per service in the churn workload. They are registered in one call.
-const CROWD: u16 = 500;
+const CHURN_INSTANCES_PER_SERVICE: u16 = 500;
 
 /// Returns the services of the churn workload.
-pub(crate) fn crowded(world: &World) -> Vec<ServiceKey> {
-    (0..world.plan.flapping / CROWD).map(|number| service(&format!("crowd{number}"))).collect()
+pub(crate) fn churn_services(world: &World) -> Vec<ServiceKey> {
+    (0..world.plan.churn_instances / CHURN_INSTANCES_PER_SERVICE)
+        .map(|number| service(&format!("crowd{number}")))
+        .collect()
 }
 
 /// Registers or deregisters all instances of one churn service on a node.
-async fn turn(world: &Arc<World>, home: usize, service: &ServiceKey, comes: bool) -> bool {
+async fn set_churn_registered(
+    world: &Arc<World>,
+    node_index: usize,
+    service: &ServiceKey,
+    is_registered: bool,
+) -> bool {
     let service = service.clone();
-    let done = at(world, home, move |node| {
-        for port in 0..CROWD {
-            let (client, now) = (ClientId::of_address("10.0.0.1", port), Instant::now());
+    let done = run_on_node(world, node_index, move |node| {
+        for port in 0..CHURN_INSTANCES_PER_SERVICE {
+            let (client, now) = (ClientId::for_address("10.0.0.1", port), Instant::now());
             let registry = node.naming();
-            if comes {
+            if is_registered {
                 registry.register(&service, &client, [instance(port)].into(), now);
             } else {
-                registry.deregister(&service, &client, Some(&instance(port).place()), now);
+                registry.deregister(
+                    &service,
+                    &client,
+                    Some(&instance(port).instance_address()),
+                    now,
+                );
             }
         }
     });
@@ -196,26 +208,26 @@ async fn turn(world: &Arc<World>, home: usize, service: &ServiceKey, comes: bool
 }
 
 /// Registers and deregisters the churn instances on random nodes until the safety phase is over.
-pub(crate) async fn flap(world: Arc<World>) {
+pub(crate) async fn run_churn(world: Arc<World>) {
     let mut random = world.random("crowd");
-    let services = crowded(&world);
+    let services = churn_services(&world);
     while !world.is_over.load(Ordering::Relaxed) && !services.is_empty() {
-        let (service, home) = (random.pick(&services).clone(), random.below(world.nodes()));
-        turn(&world, home, &service, random.per_mille(500)).await;
+        let (service, node_index) = (random.pick(&services).clone(), random.below(world.nodes()));
+        set_churn_registered(&world, node_index, &service, random.per_mille(500)).await;
         sleep(random.millis(50..300)).await;
     }
 }
 
 /// Deregisters all churn instances.
-pub(crate) async fn disperse(world: &Arc<World>) {
+pub(crate) async fn deregister_churn(world: &Arc<World>) {
     let mut random = world.random("dispersed");
-    for service in crowded(world) {
-        while !turn(world, random.below(world.nodes()), &service, false).await {}
+    for service in churn_services(world) {
+        while !set_churn_registered(world, random.below(world.nodes()), &service, false).await {}
     }
 }
 
 /// Registers and deregisters short-lived instances, one at a time.
-pub(crate) async fn come_and_go(world: Arc<World>, number: usize) {
+pub(crate) async fn run_short_lived_instances(world: Arc<World>, number: usize) {
     let mut random = world.random(&format!("coming and going {number}"));
     while !world.is_over.load(Ordering::Relaxed) {
         let port = {
@@ -223,27 +235,27 @@ pub(crate) async fn come_and_go(world: Arc<World>, number: usize) {
             instances.next += 1;
             1000 + instances.next
         };
-        let (mut home, mut incarnation, mut client) =
+        let (mut node_index, mut incarnation, mut client) =
             connect(&world, "passing", port, &mut random).await;
         sleep(random.millis(100..4000)).await;
         let mut has_moved = false;
         loop {
-            let (id, place) = (client.clone(), instance(port).place());
-            let taken_back = at(&world, home, move |node| {
-                node.naming().deregister(&service("passing"), &id, Some(&place), Instant::now());
+            let (id, address) = (client.clone(), instance(port).instance_address());
+            let deregistration = run_on_node(&world, node_index, move |node| {
+                node.naming().deregister(&service("passing"), &id, Some(&address), Instant::now());
             });
-            if is_open(&world, home, incarnation) && taken_back.await.is_some() {
+            if is_open(&world, node_index, incarnation) && deregistration.await.is_some() {
                 break;
             }
             // The connection was lost. Register again on a new one, then deregister there.
-            drop(world.spawn(close(Arc::clone(&world), (home, incarnation), client)));
-            (home, incarnation, client) = connect(&world, "passing", port, &mut random).await;
+            drop(world.spawn(close(Arc::clone(&world), (node_index, incarnation), client)));
+            (node_index, incarnation, client) = connect(&world, "passing", port, &mut random).await;
             has_moved = true;
         }
-        trace!(world, "i{port} is deregistered at n{home}");
+        trace!(world, "i{port} is deregistered at n{node_index}");
         let mut instances = world.instances.lock();
-        if !(has_moved && instances.has_jumped) {
-            instances.gone.insert(port, (Instant::now(), home));
+        if !(has_moved && instances.has_clock_jumped) {
+            instances.deregistered.insert(port, (Instant::now(), node_index));
         }
     }
 }

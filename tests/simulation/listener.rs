@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorate_core::content::Md5;
-use quorate_core::kind::gray::Labels;
-use quorate_core::poll::{PollEnd, PolledKey};
+use quorate_core::kind::gray::ClientLabels;
+use quorate_core::poll::{PollResult, PolledKey};
 use quorate_core::watch::ClientMd5;
 use quorate_raft::node::Node;
 use tokio::time::{Instant, sleep};
@@ -18,46 +18,54 @@ use crate::world::World;
 
 /// Long-poll timeout. It exceeds the wait at the end of a run, so that a new poll cannot hide a
 /// missed notification.
-const HOLD: Duration = Duration::from_secs(30);
+const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The keys that a listener watches, each with its client MD5.
-pub(crate) type Claims = Vec<(usize, Option<Md5>)>;
+pub(crate) type ClientMd5s = Vec<(usize, Option<Md5>)>;
 
 /// Listens until the simulation ends.
 pub(crate) async fn listen(world: Arc<World>, number: usize) {
     let mut random = world.random(&format!("listener {number}"));
-    let mut claims: Claims = (0..world.keys.len()).map(|key| (key, None)).collect();
-    while claims.len() > 1 && random.per_mille(600) {
-        claims.remove(random.below(claims.len()));
+    let mut client_md5s: ClientMd5s = (0..world.keys.len()).map(|key| (key, None)).collect();
+    while client_md5s.len() > 1 && random.per_mille(600) {
+        client_md5s.remove(random.below(client_md5s.len()));
     }
-    let mut home = random.below(world.nodes());
+    let mut node_index = random.below(world.nodes());
     loop {
         // Network round trip.
         sleep(random.millis(1..20)).await;
         let moves = random.per_mille(20) && !world.is_over.load(Ordering::Relaxed);
-        if moves || !world.is_up(home) {
-            home = random.below(world.nodes());
+        if moves || !world.is_up(node_index) {
+            node_index = random.below(world.nodes());
         }
-        let Some(running) = world.running(home) else {
+        let Some(running) = world.running(node_index) else {
             sleep(Duration::from_millis(50)).await;
             continue;
         };
         let hold = (random.millis(0..4), Instant::now() + hold(&world, &mut random));
-        let place = (home, running.incarnation);
-        let poll = poll(Arc::downgrade(&world), number, place, running.node, claims.clone(), hold);
-        let polled = world.host(home).run(poll).expect("a simulated host");
+        let location = (node_index, running.incarnation);
+        let poll =
+            poll(Arc::downgrade(&world), number, location, running.node, client_md5s.clone(), hold);
+        let polled = world.host(node_index).run(poll).expect("a simulated host");
         match polled.await {
-            Ok(Some(news)) => {
-                for (key, md5) in news {
-                    trace!(world, "l{number} is notified of key{key} at n{home}");
-                    claims.iter_mut().filter(|claim| claim.0 == key).for_each(|it| it.1 = md5);
+            Ok(Some(changes)) => {
+                for (key, md5) in changes {
+                    trace!(world, "l{number} is notified of key{key} at n{node_index}");
+                    client_md5s
+                        .iter_mut()
+                        .filter(|watched| watched.0 == key)
+                        .for_each(|it| it.1 = md5);
                 }
-                world.held.lock().claims.insert(number, (home, claims.clone()));
+                world
+                    .listeners
+                    .lock()
+                    .client_md5s
+                    .insert(number, (node_index, client_md5s.clone()));
             }
             // The node is shutting down.
-            Ok(None) => home = random.below(world.nodes()),
+            Ok(None) => node_index = random.below(world.nodes()),
             // The node was killed.
-            Err(_) => home = random.below(world.nodes()),
+            Err(_) => node_index = random.below(world.nodes()),
         }
     }
 }
@@ -67,17 +75,17 @@ fn hold(world: &World, random: &mut Random) -> Duration {
     if random.per_mille(300) && !world.is_over.load(Ordering::Relaxed) {
         random.millis(1..2000)
     } else {
-        HOLD
+        POLL_TIMEOUT
     }
 }
 
 /// Guard that removes a long poll from the held set when dropped.
-struct Holding(Weak<World>, usize);
+struct HeldPollGuard(Weak<World>, usize);
 
-impl Drop for Holding {
+impl Drop for HeldPollGuard {
     fn drop(&mut self) {
         if let Some(world) = self.0.upgrade() {
-            world.held.lock().polls.remove(&self.1);
+            world.listeners.lock().polls.remove(&self.1);
         }
     }
 }
@@ -86,15 +94,15 @@ impl Drop for Holding {
 async fn poll(
     world: Weak<World>,
     number: usize,
-    (home, incarnation): (usize, u64),
+    (node_index, incarnation): (usize, u64),
     node: Node,
-    claims: Claims,
+    client_md5s: ClientMd5s,
     (interrupted, deadline): (Duration, Instant),
-) -> Option<Claims> {
+) -> Option<ClientMd5s> {
     let (keys, polled) = {
         let world = world.upgrade()?;
         let keys: Vec<_> = world.keys.clone();
-        let polled = claims.iter().map(|(key, md5)| PolledKey {
+        let polled = client_md5s.iter().map(|(key, md5)| PolledKey {
             key: keys[*key].clone(),
             md5: md5.map_or(ClientMd5::Empty, ClientMd5::Digest),
             tag: u8::try_from(*key).unwrap_or_default(),
@@ -103,35 +111,33 @@ async fn poll(
         (keys, polled)
     };
     let store = Arc::clone(node.store());
-    let poll = node.polls().open(polled, Labels::default()).ok()?;
+    let poll = node.polls().open(polled, ClientLabels::default()).ok()?;
     drop(node);
-    let holding = Holding(Weak::clone(&world), number);
-    world
-        .upgrade()?
-        .held
-        .lock()
-        .polls
-        .insert(number, HeldPoll { home, incarnation, claims: claims.clone(), stale_since: None });
+    let guard = HeldPollGuard(Weak::clone(&world), number);
+    world.upgrade()?.listeners.lock().polls.insert(
+        number,
+        HeldPoll { node_index, incarnation, client_md5s: client_md5s.clone(), stale_since: None },
+    );
     let changed = poll.changed(|key| store.md5(key));
     if !changed.is_empty() {
-        drop((poll, holding));
-        let news = changed.into_iter().map(|at| {
-            let key = claims[at].0;
+        drop((poll, guard));
+        let changes = changed.into_iter().map(|at| {
+            let key = client_md5s[at].0;
             (key, store.md5(&keys[key]))
         });
-        return Some(news.collect());
+        return Some(changes.collect());
     }
     // A server thread can be preempted at any point.
     sleep(interrupted).await;
     let end = poll.wait(deadline).await;
-    drop(holding);
+    drop(guard);
     match end {
         // The client then reads the changed config.
-        PollEnd::Changed { tag, .. } => {
+        PollResult::Changed { tag, .. } => {
             let key = usize::from(tag);
             Some(vec![(key, store.md5(&keys[key]))])
         }
-        PollEnd::TimedOut => Some(Vec::new()),
-        PollEnd::Closed => None,
+        PollResult::TimedOut => Some(Vec::new()),
+        PollResult::Closed => None,
     }
 }

@@ -32,15 +32,16 @@ use std::time::{Duration, Instant};
 use run::Report;
 
 /// Seeds that run by default.
-const FIXED: std::ops::Range<u64> = 1..25;
+const DEFAULT_SEEDS: std::ops::Range<u64> = 1..25;
 /// Additional seeds that run with `--ignored`, as in CI.
-const LONG: std::ops::Range<u64> = 25..201;
+const EXTENDED_SEEDS: std::ops::Range<u64> = 25..201;
 /// Number of failures after which no more seeds are started.
-const FAILURES_KEPT: usize = 3;
+const MAX_FAILURES: usize = 3;
 
 #[test]
-fn promises_hold_under_every_seed() {
-    let (seeds, is_one) = match (variable("QUORATE_SIM_SEED"), variable("QUORATE_SIM_SEEDS")) {
+fn invariants_hold_for_default_seeds() {
+    let (seeds, is_single_seed) = match (env_var("QUORATE_SIM_SEED"), env_var("QUORATE_SIM_SEEDS"))
+    {
         (Some(one), _) => {
             let seed: u64 = one.parse().expect("QUORATE_SIM_SEED is a number");
             (seed..seed + 1, true)
@@ -50,24 +51,24 @@ fn promises_hold_under_every_seed() {
             let number = |text: &str| text.parse().expect("a seed is a number");
             (number(from)..number(to), false)
         }
-        (None, None) => (FIXED, false),
+        (None, None) => (DEFAULT_SEEDS, false),
     };
-    check(seeds, is_one);
+    check(seeds, is_single_seed);
 }
 
 #[test]
 #[ignore = "long: runs the additional seeds"]
-fn promises_hold_under_many_seeds() {
-    check(LONG, false);
+fn invariants_hold_for_extended_seeds() {
+    check(EXTENDED_SEEDS, false);
 }
 
-/// Runs the seeds and prints the failures. With `is_one`, also prints the trace of a passing run.
-fn check(seeds: std::ops::Range<u64>, is_one: bool) {
-    run::note_panics();
+/// Runs the seeds and prints the failures. With `is_single_seed`, also prints the trace of a passing run.
+fn check(seeds: std::ops::Range<u64>, is_single_seed: bool) {
+    run::record_panics();
     let begin = Instant::now();
     let reports = run_all(seeds);
     let simulated: Duration = reports.iter().map(|report| report.simulated).sum();
-    let sum = |of: fn(&Report) -> u64| reports.iter().map(of).sum::<u64>();
+    let sum = |field: fn(&Report) -> u64| reports.iter().map(field).sum::<u64>();
     println!(
         "{} seeds, {:.2} simulated hours in {:.0} s: {} operations, {} acknowledged writes, {} \
          replica states compared, {} lines of trace",
@@ -91,7 +92,7 @@ fn check(seeds: std::ops::Range<u64>, is_one: bool) {
             report.seed,
         );
     }
-    if is_one {
+    if is_single_seed {
         for report in &reports {
             println!("{}\nseed {} trace {:016x}", report.tail, report.seed, report.hash.0);
         }
@@ -115,7 +116,7 @@ fn run_all(seeds: std::ops::Range<u64>) -> Vec<Report> {
             scope.spawn(|| {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds.end || failures() >= FAILURES_KEPT {
+                    if seed >= seeds.end || failures() >= MAX_FAILURES {
                         return;
                     }
                     let report = run::run(seed);
@@ -134,16 +135,16 @@ fn run_all(seeds: std::ops::Range<u64>) -> Vec<Report> {
 }
 
 #[test]
-fn ten_thousand_instances_come_and_go() {
-    run::note_panics();
+fn registry_converges_under_instance_churn() {
+    run::record_panics();
     for seed in 1..3 {
-        let report = run::run(plan::CROWDED + seed);
+        let report = run::run(plan::FIRST_CHURN_SEED + seed);
         assert_eq!(report.failure, None, "seed {}", report.seed);
     }
 }
 
 #[test]
-fn a_seed_replays_to_the_same_trace() {
+fn simulation_is_deterministic_for_same_seed() {
     for seed in [3, 7, 11, 19] {
         let (one, other) = (run::run(seed), run::run(seed));
         assert!(one.hash.1 > 500, "seed {seed} produced only {} trace lines", one.hash.1);
@@ -152,6 +153,6 @@ fn a_seed_replays_to_the_same_trace() {
     assert_ne!(run::run(3).hash, run::run(4).hash);
 }
 
-fn variable(name: &str) -> Option<String> {
+fn env_var(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }

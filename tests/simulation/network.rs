@@ -3,7 +3,7 @@
 //!
 //! Calls behave as over TCP: data arrives complete and in order, or the call is aborted. Packet
 //! loss causes delay, and a link that stays down for the keep-alive timeout aborts its calls. Only
-//! unary calls (see `DOUBLED`) and forwarded proposals can be duplicated.
+//! unary calls (see `DUPLICABLE_METHODS`) and forwarded proposals can be duplicated.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,18 +19,18 @@ use tonic::body::Body;
 use tonic::codegen::{StdError, http};
 
 use crate::random::Random;
-use crate::stream::{Collected, Incoming, Part};
+use crate::stream::{BufferedBody, Incoming, Part};
 use crate::trace::{digest, trace};
 use crate::world::World;
 
 /// The transport's keep-alive timeout, after which a dead connection is detected.
 const KEEP_ALIVE: Duration = Duration::from_secs(4);
 /// Connect timeout.
-const CONNECT_LIMIT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of frames in flight at each end of a call.
-const IN_FLIGHT: usize = 8;
+const MAX_IN_FLIGHT: usize = 8;
 /// Unary calls that the network may deliver twice.
-const DOUBLED: [&str; 4] = ["Vote", "Hello", "ReadIndex", "PutSnapshot"];
+const DUPLICABLE_METHODS: [&str; 4] = ["Vote", "Hello", "ReadIndex", "PutSnapshot"];
 
 /// One direction between two nodes.
 #[derive(Debug, Clone, Copy)]
@@ -40,22 +40,22 @@ pub(crate) struct Link {
     /// Minimum and maximum latency of a frame, in milliseconds.
     pub(crate) millis: (u64, u64),
     /// Frames per thousand that are lost and retransmitted.
-    pub(crate) lost: u64,
+    pub(crate) loss_per_mille: u64,
     /// Calls or frames per thousand that are duplicated.
-    pub(crate) doubled: u64,
+    pub(crate) duplicate_per_mille: u64,
 }
 
 impl Default for Link {
     fn default() -> Self {
-        Self { blocks: 0, millis: (1, 4), lost: 0, doubled: 0 }
+        Self { blocks: 0, millis: (1, 4), loss_per_mille: 0, duplicate_per_mille: 0 }
     }
 }
 
 #[derive(Debug)]
-struct Inner {
+struct NetworkState {
     links: Vec<Link>,
     /// Time since which each pair of nodes has been disconnected, indexed by `pair`.
-    mute_since: Vec<Option<Instant>>,
+    disconnected_since: Vec<Option<Instant>>,
     /// Per-pair counter, incremented when the pair's connections are reset.
     epochs: Vec<u64>,
     random: Random,
@@ -65,15 +65,15 @@ struct Inner {
 #[derive(Debug)]
 pub(crate) struct Network {
     nodes: usize,
-    inner: Mutex<Inner>,
+    inner: Mutex<NetworkState>,
     changed: Notify,
 }
 
 impl Network {
     pub(crate) fn new(nodes: usize, seed: u64) -> Self {
-        let inner = Inner {
+        let inner = NetworkState {
             links: vec![Link::default(); nodes * nodes],
-            mute_since: vec![None; nodes * nodes],
+            disconnected_since: vec![None; nodes * nodes],
             epochs: vec![0; nodes * nodes],
             random: Random::new(seed, "network"),
             calls: 0,
@@ -99,13 +99,13 @@ impl Network {
         }
         for one in 0..self.nodes {
             for other in one + 1..self.nodes {
-                let is_mute = inner.links[one * self.nodes + other].blocks > 0
+                let is_disconnected = inner.links[one * self.nodes + other].blocks > 0
                     || inner.links[other * self.nodes + one].blocks > 0
                     || is_paused(one)
                     || is_paused(other);
                 let pair = self.pair(one, other);
-                let since = inner.mute_since[pair].unwrap_or_else(Instant::now);
-                inner.mute_since[pair] = is_mute.then_some(since);
+                let since = inner.disconnected_since[pair].unwrap_or_else(Instant::now);
+                inner.disconnected_since[pair] = is_disconnected.then_some(since);
             }
         }
         drop(inner);
@@ -138,33 +138,36 @@ impl Network {
         let link = self.link(from, to);
         let random = &mut self.inner.lock().random;
         let mut delay = random.millis(link.millis.0..link.millis.1);
-        while random.per_mille(link.lost) {
+        while random.per_mille(link.loss_per_mille) {
             // TCP retransmission delay.
             delay += random.millis(200..500);
         }
         delay
     }
 
-    fn doubles(&self, from: usize, to: usize) -> bool {
-        let doubled = self.link(from, to).doubled;
-        self.inner.lock().random.per_mille(doubled)
+    fn should_duplicate(&self, from: usize, to: usize) -> bool {
+        let duplicate_per_mille = self.link(from, to).duplicate_per_mille;
+        self.inner.lock().random.per_mille(duplicate_per_mille)
     }
 
     fn random_millis(&self, range: std::ops::Range<u64>) -> Duration {
         self.inner.lock().random.millis(range)
     }
 
-    /// Waits until `look` succeeds. Retries after each network change, or at the time in its error.
-    async fn when<T>(&self, mut look: impl FnMut(&Inner) -> Result<T, Option<Instant>>) -> T {
+    /// Waits until `check` succeeds. Retries after each network change, or at the time in its error.
+    async fn wait_until<T>(
+        &self,
+        mut check: impl FnMut(&NetworkState) -> Result<T, Option<Instant>>,
+    ) -> T {
         loop {
             let changed = self.changed.notified();
             tokio::pin!(changed);
             changed.as_mut().enable();
-            let again = match look(&self.inner.lock()) {
+            let retry_at = match check(&self.inner.lock()) {
                 Ok(found) => return found,
-                Err(again) => again,
+                Err(retry_at) => retry_at,
             };
-            match again {
+            match retry_at {
                 None => changed.await,
                 Some(at) => drop(timeout_at(at, changed).await),
             }
@@ -172,13 +175,13 @@ impl Network {
     }
 
     /// Resolves when a connection of this epoch is reset or its keep-alive times out.
-    async fn dead(&self, one: usize, other: usize, epoch: u64) {
+    async fn wait_disconnected(&self, one: usize, other: usize, epoch: u64) {
         let pair = self.pair(one, other);
-        self.when(|inner| {
+        self.wait_until(|inner| {
             if inner.epochs[pair] != epoch {
                 return Ok(());
             }
-            match inner.mute_since[pair].map(|since| since + KEEP_ALIVE) {
+            match inner.disconnected_since[pair].map(|since| since + KEEP_ALIVE) {
                 Some(end) if end <= Instant::now() => Ok(()),
                 end => Err(end),
             }
@@ -187,23 +190,24 @@ impl Network {
     }
 
     /// Waits until the link is not blocked.
-    async fn open(&self, from: usize, to: usize) {
+    async fn wait_unblocked(&self, from: usize, to: usize) {
         let link = from * self.nodes + to;
-        self.when(|inner| if inner.links[link].blocks > 0 { Err(None) } else { Ok(()) }).await;
+        self.wait_until(|inner| if inner.links[link].blocks > 0 { Err(None) } else { Ok(()) })
+            .await;
     }
 
     fn is_dead(&self, one: usize, other: usize) -> bool {
-        let since = self.inner.lock().mute_since[self.pair(one, other)];
+        let since = self.inner.lock().disconnected_since[self.pair(one, other)];
         since.is_some_and(|since| since.elapsed() >= KEEP_ALIVE)
     }
 }
 
-fn unavailable(why: &'static str) -> StdError {
-    Box::new(Status::unavailable(why))
+fn unavailable(message: &'static str) -> StdError {
+    Box::new(Status::unavailable(message))
 }
 
 /// Returns the timeout in the request's `grpc-timeout` header.
-fn time_limit(request: &http::Request<Body>) -> Option<Duration> {
+fn grpc_timeout(request: &http::Request<Body>) -> Option<Duration> {
     let text = request.headers().get("grpc-timeout")?.to_str().ok()?;
     let (number, unit) = text.split_at_checked(text.len() - 1)?;
     let number = number.parse().ok()?;
@@ -224,33 +228,33 @@ pub(crate) async fn call(
     request: http::Request<Body>,
 ) -> Result<http::Response<Body>, StdError> {
     let Some(to) = world.index_of(&address) else { return Err(unavailable("no such host")) };
-    let limit = time_limit(&request);
+    let limit = grpc_timeout(&request);
     let number = world.network.next_call();
     let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
     trace!(world, "call {number} n{from}>n{to} {method}");
-    let wire = Wire { world, from, to, number, method };
+    let wire = Call { world, from, to, number, method };
     let exchange = wire.exchange(request);
-    let ended = match limit {
+    let result = match limit {
         None => exchange.await,
         Some(limit) => match timeout(limit, exchange).await {
-            Ok(ended) => ended,
+            Ok(result) => result,
             Err(_) => Err(Box::new(Status::cancelled("Timeout expired")) as StdError),
         },
     };
-    if let Err(error) = &ended {
+    if let Err(error) = &result {
         trace!(wire.world, "call {number} failed: {error}");
     }
-    ended
+    result
 }
 
 /// A frame and its arrival time.
-type Sent = (Instant, Part);
+type TimedPart = (Instant, Part);
 /// Response headers and a stream of body frames.
-type Answer = http::Response<mpsc::Receiver<Sent>>;
+type StreamedResponse = http::Response<mpsc::Receiver<TimedPart>>;
 
 /// One call in flight.
 #[derive(Clone)]
-struct Wire {
+struct Call {
     world: Arc<World>,
     from: usize,
     to: usize,
@@ -258,7 +262,7 @@ struct Wire {
     method: String,
 }
 
-impl Wire {
+impl Call {
     async fn exchange(
         &self,
         request: http::Request<Body>,
@@ -266,16 +270,16 @@ impl Wire {
         let network = &self.world.network;
         let epoch = network.epoch(self.from, self.to);
         if network.is_dead(self.from, self.to) {
-            sleep(CONNECT_LIMIT).await;
+            sleep(CONNECT_TIMEOUT).await;
             return Err(unavailable("connect timeout"));
         }
         let stopped = CancellationToken::new();
         let guard = stopped.clone().drop_guard();
-        let answer = self.deliver(request, epoch, &stopped);
+        let response = self.deliver(request, epoch, &stopped);
         tokio::select! {
             biased;
-            answer = answer => answer.map(|answer| answer.map(|incoming| hold(incoming, guard))),
-            () = network.dead(self.from, self.to, epoch) => Err(unavailable("connection lost")),
+            response = response => response.map(|response| response.map(|incoming| with_guard(incoming, guard))),
+            () = network.wait_disconnected(self.from, self.to, epoch) => Err(unavailable("connection lost")),
         }
     }
 
@@ -286,62 +290,68 @@ impl Wire {
         stopped: &CancellationToken,
     ) -> Result<http::Response<Incoming>, StdError> {
         let (parts, body) = request.into_parts();
-        let body = if DOUBLED.contains(&self.method.as_str()) {
-            let message = Collected::read(body).await?;
-            if self.world.network.doubles(self.from, self.to) {
-                self.again(http::Request::from_parts(parts.clone(), message.clone().into_body()));
+        let body = if DUPLICABLE_METHODS.contains(&self.method.as_str()) {
+            let message = BufferedBody::read(body).await?;
+            if self.world.network.should_duplicate(self.from, self.to) {
+                self.send_duplicate(http::Request::from_parts(
+                    parts.clone(),
+                    message.clone().into_body(),
+                ));
             }
             message.into_body()
         } else {
             body
         };
         sleep(self.world.network.delay(self.from, self.to)).await;
-        self.world.network.open(self.from, self.to).await;
-        let (out, sent) = mpsc::channel(IN_FLIGHT);
-        drop(self.host(self.from).run(pump(self.clone(), self.from, self.to, body, out)));
-        let incoming = self.carry(self.from, self.to, sent, epoch, stopped);
-        let answer = self.ask(http::Request::from_parts(parts, Body::new(incoming)))?;
-        let answer = answer.await.map_err(|_| unavailable("connection reset"))?;
-        let (parts, sent) = answer.into_parts();
-        let incoming = self.carry(self.to, self.from, sent, epoch, stopped);
+        self.world.network.wait_unblocked(self.from, self.to).await;
+        let (out, sent) = mpsc::channel(MAX_IN_FLIGHT);
+        drop(self.host(self.from).run(send_body(self.clone(), self.from, self.to, body, out)));
+        let incoming = self.transmit_body(self.from, self.to, sent, epoch, stopped);
+        let response = self.dispatch(http::Request::from_parts(parts, Body::new(incoming)))?;
+        let response = response.await.map_err(|_| unavailable("connection reset"))?;
+        let (parts, sent) = response.into_parts();
+        let incoming = self.transmit_body(self.to, self.from, sent, epoch, stopped);
         sleep(self.world.network.delay(self.to, self.from)).await;
-        self.world.network.open(self.to, self.from).await;
+        self.world.network.wait_unblocked(self.to, self.from).await;
         Ok(http::Response::from_parts(parts, incoming))
     }
 
     /// Handles the request in a task of the target node. That task also sends the response body.
-    fn ask(&self, request: http::Request<Body>) -> Result<oneshot::Receiver<Answer>, StdError> {
+    fn dispatch(
+        &self,
+        request: http::Request<Body>,
+    ) -> Result<oneshot::Receiver<StreamedResponse>, StdError> {
         let Some(mut calls) = self.world.calls(self.to) else {
             return Err(unavailable("connection refused"));
         };
-        let (answer, answered) = oneshot::channel();
+        let (response, response_receiver) = oneshot::channel();
         let wire = self.clone();
         let handle = async move {
             let (parts, body) = calls.call(request).await.into_parts();
             if wire.method == "Vote" {
-                wire.world.has_voted(wire.to);
+                wire.world.on_vote(wire.to);
             }
-            let (out, sent) = mpsc::channel(IN_FLIGHT);
+            let (out, sent) = mpsc::channel(MAX_IN_FLIGHT);
             // The caller may have canceled the call.
-            if answer.send(http::Response::from_parts(parts, sent)).is_ok() {
+            if response.send(http::Response::from_parts(parts, sent)).is_ok() {
                 let (from, to) = (wire.to, wire.from);
-                pump(wire, from, to, body, out).await;
+                send_body(wire, from, to, body, out).await;
             }
         };
         drop(self.host(self.to).run(handle));
-        Ok(answered)
+        Ok(response_receiver)
     }
 
     /// Delivers a duplicate of the request after a delay and discards the response.
-    fn again(&self, request: http::Request<Body>) {
+    fn send_duplicate(&self, request: http::Request<Body>) {
         let wire = self.clone();
         let later = wire.world.network.random_millis(1..1500);
         trace!(wire.world, "call {} is duplicated", wire.number);
         self.world.spawn(async move {
             sleep(later).await;
-            wire.world.network.open(wire.from, wire.to).await;
-            if let Ok(answer) = wire.ask(request) {
-                drop(answer.await);
+            wire.world.network.wait_unblocked(wire.from, wire.to).await;
+            if let Ok(response) = wire.dispatch(request) {
+                drop(response.await);
             }
         });
     }
@@ -351,32 +361,32 @@ impl Wire {
     }
 
     /// Carries a body from one node to another.
-    fn carry(
+    fn transmit_body(
         &self,
         from: usize,
         to: usize,
-        mut sent: mpsc::Receiver<Sent>,
+        mut sent: mpsc::Receiver<TimedPart>,
         epoch: u64,
         stopped: &CancellationToken,
     ) -> Incoming {
-        let (arrive, arrived) = mpsc::channel(IN_FLIGHT);
-        let mut courier = Courier { wire: self.clone(), from, to, held: None };
+        let (arrive, arrived) = mpsc::channel(MAX_IN_FLIGHT);
+        let mut delivery = FrameDelivery { wire: self.clone(), from, to, pending: None };
         let (stopped, is_request) = (stopped.clone(), from == self.from);
         self.world.spawn(async move {
-            let network = &courier.wire.world.clone().network;
+            let network = &delivery.wire.world.clone().network;
             tokio::select! {
                 biased;
-                () = network.dead(from, to, epoch) => {}
+                () = network.wait_disconnected(from, to, epoch) => {}
                 () = stopped.cancelled() => if is_request {
                     // The caller canceled, but frames that it already sent are still delivered.
                     sent.close();
                     tokio::select! {
                         biased;
-                        () = network.dead(from, to, epoch) => {}
-                        () = courier.run(&mut sent, &arrive) => {}
+                        () = network.wait_disconnected(from, to, epoch) => {}
+                        () = delivery.run(&mut sent, &arrive) => {}
                     }
                 },
-                () = courier.run(&mut sent, &arrive) => {}
+                () = delivery.run(&mut sent, &arrive) => {}
             }
             // Report a reset if the channel has capacity. A reader that saw the end ignores it.
             drop(arrive.try_send(Err(Status::unavailable("connection reset"))));
@@ -386,7 +396,7 @@ impl Wire {
 }
 
 /// Sends a body. Runs as a task of the sending node.
-async fn pump(wire: Wire, from: usize, to: usize, body: Body, out: mpsc::Sender<Sent>) {
+async fn send_body(wire: Call, from: usize, to: usize, body: Body, out: mpsc::Sender<TimedPart>) {
     let mut parts = Part::read(body);
     while let Some(part) = parts.next().await {
         let at = Instant::now() + wire.world.network.delay(from, to);
@@ -397,30 +407,30 @@ async fn pump(wire: Wire, from: usize, to: usize, body: Body, out: mpsc::Sender<
 }
 
 /// Delivers frames in order, each at its arrival time.
-struct Courier {
-    wire: Wire,
+struct FrameDelivery {
+    wire: Call,
     from: usize,
     to: usize,
-    held: Option<(Instant, Part)>,
+    pending: Option<(Instant, Part)>,
 }
 
-impl Courier {
+impl FrameDelivery {
     async fn run(
         &mut self,
-        sent: &mut mpsc::Receiver<Sent>,
+        sent: &mut mpsc::Receiver<TimedPart>,
         arrive: &mpsc::Sender<Result<Part, Status>>,
     ) {
         let (from, to) = (self.from, self.to);
         let wire = self.wire.clone();
         let network = &wire.world.network;
         loop {
-            if self.held.is_none() {
-                self.held = sent.recv().await;
+            if self.pending.is_none() {
+                self.pending = sent.recv().await;
             }
-            let Some((at, _)) = &self.held else { break };
+            let Some((at, _)) = &self.pending else { break };
             sleep_until(*at).await;
-            network.open(from, to).await;
-            let Some((_, part)) = self.held.take() else { break };
+            network.wait_unblocked(from, to).await;
+            let Some((_, part)) = self.pending.take() else { break };
             let bytes = part.data().map(Bytes::as_ref).unwrap_or_default();
             trace!(
                 wire.world,
@@ -429,10 +439,10 @@ impl Courier {
                 bytes.len(),
                 digest(bytes)
             );
-            let twice = wire.method == "Forward" && network.doubles(from, to);
-            if twice && let Some(data) = part.data() {
+            let is_duplicated = wire.method == "Forward" && network.should_duplicate(from, to);
+            if is_duplicated && let Some(data) = part.data() {
                 trace!(wire.world, "call {} is duplicated", wire.number);
-                if arrive.send(Ok(Part::of(data.clone()))).await.is_err() {
+                if arrive.send(Ok(Part::from_data(data.clone()))).await.is_err() {
                     return;
                 }
             }
@@ -442,11 +452,11 @@ impl Courier {
             }
         }
         // The sender crashed or canceled in the middle of the body.
-        network.open(from, to).await;
+        network.wait_unblocked(from, to).await;
     }
 }
 
 /// Keeps the call alive until its response body is dropped.
-fn hold(incoming: Incoming, guard: DropGuard) -> Body {
-    Body::new(incoming.holding(guard))
+fn with_guard(incoming: Incoming, guard: DropGuard) -> Body {
+    Body::new(incoming.with_guard(guard))
 }

@@ -61,7 +61,7 @@ pub(crate) enum Fault {
 }
 
 /// Faults that random seeds choose from.
-const ALL: [Fault; 18] = [
+const RANDOM_FAULTS: [Fault; 18] = [
     Fault::Partition,
     Fault::OneWay,
     Fault::Slow,
@@ -83,9 +83,9 @@ const ALL: [Fault; 18] = [
 ];
 
 /// First seed that adds the instance churn workload.
-pub(crate) const CROWDED: u64 = 1 << 32;
+pub(crate) const FIRST_CHURN_SEED: u64 = 1 << 32;
 /// Dedicated seed ranges: the first seed of each, and the only faults that it uses.
-const CHOSEN: [(u64, &[Fault]); 6] = [
+const DEDICATED_SEEDS: [(u64, &[Fault]); 6] = [
     (1 << 33, &[Fault::HalfNamed]),
     (2 << 33, &[Fault::FullLeader]),
     (3 << 33, &[Fault::Overruled]),
@@ -98,9 +98,9 @@ const CHOSEN: [(u64, &[Fault]); 6] = [
 ];
 
 /// Returns the dedicated seeds for a fault.
-pub(crate) fn seeds_of(fault: Fault) -> Range<u64> {
-    let chosen = CHOSEN.iter().find(|(_, faults)| faults.first() == Some(&fault));
-    let (first, _) = chosen.expect("a fault with dedicated seeds");
+pub(crate) fn dedicated_seeds(fault: Fault) -> Range<u64> {
+    let dedicated = DEDICATED_SEEDS.iter().find(|(_, faults)| faults.first() == Some(&fault));
+    let (first, _) = dedicated.expect("a fault with dedicated seeds");
     first + 1..first + 4
 }
 
@@ -112,15 +112,15 @@ pub(crate) struct Plan {
     pub(crate) readers: usize,
     pub(crate) listeners: usize,
     /// Number of instances in the churn workload.
-    pub(crate) flapping: u16,
+    pub(crate) churn_instances: u16,
     /// Length of the safety phase, during which clients run and faults are injected.
-    pub(crate) safety: Duration,
+    pub(crate) safety_phase: Duration,
     /// Faults to choose from. A repeated entry is more likely.
     pub(crate) faults: Vec<Fault>,
     /// Minimum and maximum interval between faults, in milliseconds.
-    pub(crate) fault_pause: (u64, u64),
+    pub(crate) fault_interval_millis: (u64, u64),
     /// Minimum and maximum interval between a client's operations, in milliseconds.
-    pub(crate) think: (u64, u64),
+    pub(crate) think_millis: (u64, u64),
 }
 
 impl Plan {
@@ -128,13 +128,13 @@ impl Plan {
         let random = &mut Random::new(seed, "plan");
         // Pick only a few kinds per run, so that different seeds cover different combinations.
         let kinds = random.within(2..7);
-        let mut faults: Vec<Fault> = (0..kinds).map(|_| *random.pick(&ALL)).collect();
+        let mut faults: Vec<Fault> = (0..kinds).map(|_| *random.pick(&RANDOM_FAULTS)).collect();
         faults.push(*random.pick(&[Fault::Crash, Fault::Partition, Fault::PowerLoss]));
-        let chosen = CHOSEN.iter().rev().find(|(first, _)| seed >= *first);
-        if let Some((_, chosen)) = chosen {
-            faults = chosen.to_vec();
+        let dedicated = DEDICATED_SEEDS.iter().rev().find(|(first, _)| seed >= *first);
+        if let Some((_, dedicated)) = dedicated {
+            faults = dedicated.to_vec();
         }
-        let least = random.within(100..1500);
+        let min_interval = random.within(100..1500);
         let needs_five = faults.contains(&Fault::PartialPartition);
         Self {
             nodes: if random.per_mille(250) || needs_five { 5 } else { 3 },
@@ -142,11 +142,15 @@ impl Plan {
             writers: random.count(3..6),
             readers: random.count(2..5),
             listeners: random.count(4..9),
-            flapping: if chosen.is_none() && seed >= CROWDED { 10_000 } else { 0 },
-            safety: random.millis(7_000..18_000),
+            churn_instances: if dedicated.is_none() && seed >= FIRST_CHURN_SEED {
+                10_000
+            } else {
+                0
+            },
+            safety_phase: random.millis(7_000..18_000),
             faults,
-            fault_pause: (least, least + random.within(300..3000)),
-            think: (5, random.within(60..250)),
+            fault_interval_millis: (min_interval, min_interval + random.within(300..3000)),
+            think_millis: (5, random.within(60..250)),
         }
     }
 }

@@ -10,9 +10,9 @@ pub(crate) struct Random(u64);
 
 impl Random {
     /// Creates the stream for the named component.
-    pub(crate) fn new(seed: u64, part: &str) -> Self {
+    pub(crate) fn new(seed: u64, component: &str) -> Self {
         let mut state = seed ^ 0x9e37_79b9_7f4a_7c15;
-        for byte in part.bytes() {
+        for byte in component.bytes() {
             state = mix(state ^ u64::from(byte));
         }
         Self(state)
@@ -38,8 +38,8 @@ impl Random {
         usize::try_from(self.next() % len as u64).expect("below a length")
     }
 
-    pub(crate) fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
-        &of[self.below(of.len())]
+    pub(crate) fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
+        &items[self.below(items.len())]
     }
 
     /// Returns true with probability `times` / 1000.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use crate::disk::Loss;
+use crate::disk::CrashMode;
 use crate::invariant::{self, acknowledged, converged, dates, held, linearizable, once, phantom};
 use crate::locks::{self, Locks};
 use crate::trace::trace;
@@ -17,11 +17,11 @@ use crate::world::World;
 use crate::{client, instances, listener, nemesis};
 
 /// Interval between invariant checks during a run.
-const LOOK_EVERY: Duration = Duration::from_millis(40);
+const CHECK_INTERVAL: Duration = Duration::from_millis(40);
 /// Time limit for clients to finish their last operation.
-const CLIENT_LIMIT: Duration = Duration::from_secs(20);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time allowed for listeners to be notified of the last change.
-const LAST_NEWS: Duration = Duration::from_secs(2);
+const NOTIFY_GRACE: Duration = Duration::from_secs(2);
 
 thread_local! {
     /// Panics on this thread, which runs one simulation at a time.
@@ -43,7 +43,7 @@ pub(crate) struct Report {
 }
 
 /// Installs a hook that records panics. A panic in a detached task would otherwise go unnoticed.
-pub(crate) fn note_panics() {
+pub(crate) fn record_panics() {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         PANICS.with_borrow_mut(|panics| panics.push(panic.to_string()));
@@ -60,17 +60,18 @@ pub(crate) fn run(seed: u64) -> Report {
         .build()
         .expect("a runtime");
     let world = runtime.block_on(async { World::new(seed) });
-    let lived = std::panic::catch_unwind(AssertUnwindSafe(|| {
+    let result = std::panic::catch_unwind(AssertUnwindSafe(|| {
         let world = Arc::clone(&world);
         // Spawn the scenario so that the deterministic scheduler orders it too.
-        let lived = runtime.block_on(async { world.spawn(live(Arc::clone(&world))).await });
-        lived.expect("the scenario does not panic");
+        let result =
+            runtime.block_on(async { world.spawn(run_scenario(Arc::clone(&world))).await });
+        result.expect("the scenario does not panic");
     }));
-    if lived.is_err() {
-        world.broken("the simulation panicked".to_owned());
+    if result.is_err() {
+        world.report_violation("the simulation panicked".to_owned());
     }
     for panic in PANICS.with_borrow_mut(std::mem::take) {
-        world.broken(format!("panic: {panic}"));
+        world.report_violation(format!("panic: {panic}"));
     }
     let simulated = runtime.block_on(async { world.trace.elapsed() });
     world.trace.write();
@@ -92,7 +93,7 @@ pub(crate) fn run(seed: u64) -> Report {
     report
 }
 
-async fn live(world: Arc<World>) {
+async fn run_scenario(world: Arc<World>) {
     trace!(world, "seed {} {:?}", world.seed, world.plan);
     let starts: Vec<_> = (0..world.nodes())
         .map(|index| {
@@ -103,24 +104,28 @@ async fn live(world: Arc<World>) {
     for start in starts {
         start.await.expect("a start");
     }
-    if !converged::agreement(&world).await {
+    if !converged::wait_for_convergence(&world).await {
         return;
     }
-    let look = world.spawn(look(Arc::clone(&world)));
+    let check_periodically = world.spawn(check_periodically(Arc::clone(&world)));
     for number in 0..world.plan.listeners {
         drop(world.spawn(listener::listen(Arc::clone(&world), number)));
     }
     for port in 1..4 {
-        drop(world.spawn(instances::beat(Arc::clone(&world), port)));
-        drop(world.spawn(instances::stay(Arc::clone(&world), 10 + port)));
+        drop(world.spawn(instances::run_heartbeat_instance(Arc::clone(&world), port)));
+        drop(world.spawn(instances::run_connected_instance(Arc::clone(&world), 10 + port)));
     }
     let mut clients = Vec::new();
-    clients.push(world.spawn(instances::come_and_go(Arc::clone(&world), 0)));
-    clients.push(world.spawn(instances::come_and_go(Arc::clone(&world), 1)));
-    clients.push(world.spawn(instances::flap(Arc::clone(&world))));
+    clients.push(world.spawn(instances::run_short_lived_instances(Arc::clone(&world), 0)));
+    clients.push(world.spawn(instances::run_short_lived_instances(Arc::clone(&world), 1)));
+    clients.push(world.spawn(instances::run_churn(Arc::clone(&world))));
     let locks = Arc::new(Locks::default());
     for number in 0..2 {
-        clients.push(world.spawn(locks::take(Arc::clone(&world), Arc::clone(&locks), number)));
+        clients.push(world.spawn(locks::run_lock_client(
+            Arc::clone(&world),
+            Arc::clone(&locks),
+            number,
+        )));
     }
     for number in 0..world.plan.writers {
         clients.push(world.spawn(client::write(Arc::clone(&world), number)));
@@ -129,59 +134,59 @@ async fn live(world: Arc<World>) {
         clients.push(world.spawn(client::read(Arc::clone(&world), 100 + number)));
     }
     let faults = world.spawn(nemesis::run(Arc::clone(&world)));
-    sleep(world.plan.safety).await;
+    sleep(world.plan.safety_phase).await;
     world.is_over.store(true, Ordering::Relaxed);
     if let Err(error) = faults.await {
-        world.broken(format!("nemesis: {error}"));
+        world.report_violation(format!("nemesis: {error}"));
     }
     for client in clients {
-        match timeout(CLIENT_LIMIT, client).await {
+        match timeout(CLIENT_TIMEOUT, client).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => world.broken(format!("client task failed: {error}")),
-            Err(_) => world.broken("a client did not finish in time".to_owned()),
+            Ok(Err(error)) => world.report_violation(format!("client task failed: {error}")),
+            Err(_) => world.report_violation("a client did not finish in time".to_owned()),
         }
     }
     nemesis::heal(&world).await;
     finish(&world).await;
-    look.abort();
+    check_periodically.abort();
 }
 
 async fn finish(world: &Arc<World>) {
-    if !converged::agreement(world).await {
+    if !converged::wait_for_convergence(world).await {
         return;
     }
-    converged::service(world).await;
+    converged::check_availability(world).await;
     dates::check(world);
-    locks::run_out(world).await;
+    locks::check_expiry(world).await;
     // Let the last change reach all nodes.
-    sleep(LAST_NEWS).await;
-    instances::disperse(world).await;
+    sleep(NOTIFY_GRACE).await;
+    instances::deregister_churn(world).await;
     invariant::instances::converge(world).await;
     // Acknowledged writes must be durable: cut all power and discard unsynced data.
     for index in 0..world.nodes() {
-        world.crash(index, Loss::All).await;
+        world.crash(index, CrashMode::PowerLoss).await;
     }
     for index in 0..world.nodes() {
         world.restart(index).await;
     }
-    if !converged::agreement(world).await {
+    if !converged::wait_for_convergence(world).await {
         return;
     }
-    sleep(LAST_NEWS).await;
+    sleep(NOTIFY_GRACE).await;
     held::check_final(world);
     acknowledged::check(world);
     once::check(world);
     let history = world.history.lock();
-    let mut wrong = phantom::check(&history);
-    wrong.extend(linearizable::check(&history, world.keys.len()));
+    let mut violations = phantom::check(&history);
+    violations.extend(linearizable::check(&history, world.keys.len()));
     drop(history);
-    wrong.into_iter().for_each(|why| world.broken(why));
+    violations.into_iter().for_each(|violation| world.report_violation(violation));
     trace!(world, "checked");
 }
 
-async fn look(world: Arc<World>) {
+async fn check_periodically(world: Arc<World>) {
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_INTERVAL).await;
         for index in 0..world.nodes() {
             if let Some(running) = world.running(index) {
                 world.observe(index, running.node.store().fingerprint());

@@ -17,7 +17,7 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, StdError, http};
 
 use crate::disk::Disk;
-use crate::gate::Gate;
+use crate::gate::Scheduler;
 use crate::network;
 use crate::random::Random;
 use crate::trace::trace;
@@ -26,10 +26,10 @@ use crate::world::World;
 /// Range of normal sync latency, in milliseconds.
 const SYNC_MILLIS: (u64, u64) = (1, 8);
 
-pub(crate) struct Station {
+pub(crate) struct SimulatedHost {
     pub(crate) index: usize,
     world: Weak<World>,
-    gate: Arc<Gate>,
+    scheduler: Arc<Scheduler>,
     tasks: Mutex<Vec<AbortHandle>>,
     pause: Mutex<Pause>,
     random: Mutex<Random>,
@@ -43,28 +43,28 @@ struct Pause {
     wakers: BTreeMap<u64, Waker>,
 }
 
-impl fmt::Debug for Station {
+impl fmt::Debug for SimulatedHost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Station").field("index", &self.index).finish_non_exhaustive()
     }
 }
 
-impl Station {
+impl SimulatedHost {
     pub(crate) fn new(
         world: Weak<World>,
-        gate: Arc<Gate>,
+        scheduler: Arc<Scheduler>,
         index: usize,
         seed: u64,
-        grave: &Path,
+        trash_dir: &Path,
     ) -> Self {
         Self {
             index,
             world,
-            gate,
+            scheduler,
             tasks: Mutex::default(),
             pause: Mutex::default(),
             random: Mutex::new(Random::new(seed, &format!("station {index}"))),
-            disk: Mutex::new(Disk::new(grave.to_owned())),
+            disk: Mutex::new(Disk::new(trash_dir.to_owned())),
         }
     }
 
@@ -101,9 +101,9 @@ impl Station {
         self.pause.lock().is_paused
     }
 
-    fn with_world(&self, tell: impl FnOnce(&World)) {
+    fn with_world(&self, action: impl FnOnce(&World)) {
         if let Some(world) = self.world.upgrade() {
-            tell(&world);
+            action(&world);
         }
     }
 }
@@ -113,8 +113,8 @@ fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-impl Simulation for Station {
-    fn started(&self, task: AbortHandle) {
+impl Simulation for SimulatedHost {
+    fn register_task(&self, task: AbortHandle) {
         let mut tasks = self.tasks.lock();
         if tasks.len() >= 64 && tasks.len().is_power_of_two() {
             tasks.retain(|task| !task.is_finished());
@@ -122,18 +122,18 @@ impl Simulation for Station {
         tasks.push(task);
     }
 
-    fn number(&self) -> u64 {
-        self.gate.number()
+    fn next_task_id(&self) -> u64 {
+        self.scheduler.next_task_id()
     }
 
-    fn runs(&self, task: u64, waker: &Waker) -> bool {
+    fn may_run(&self, task: u64, waker: &Waker) -> bool {
         let mut pause = self.pause.lock();
         if pause.is_paused {
-            self.gate.forget(task);
+            self.scheduler.remove_from_round(task);
             pause.wakers.insert(task, waker.clone());
             return false;
         }
-        self.gate.admits(task, waker)
+        self.scheduler.may_run(task, waker)
     }
 
     fn random(&self) -> u64 {
@@ -156,8 +156,8 @@ impl Simulation for Station {
     }
 
     fn sync_delay(&self) -> Duration {
-        let (least, most) = self.disk.lock().faults.sync_millis.unwrap_or(SYNC_MILLIS);
-        self.random.lock().millis(least..most)
+        let (min, max) = self.disk.lock().faults.sync_millis.unwrap_or(SYNC_MILLIS);
+        self.random.lock().millis(min..max)
     }
 
     fn sync(&self, file: &File) -> io::Result<()> {

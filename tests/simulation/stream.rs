@@ -28,7 +28,7 @@ impl Part {
         Parts(Some(body))
     }
 
-    pub(crate) fn of(data: Bytes) -> Self {
+    pub(crate) fn from_data(data: Bytes) -> Self {
         Self::Frame(Frame::data(data))
     }
 
@@ -71,7 +71,7 @@ impl Incoming {
     }
 
     /// Keeps `guard` alive until this body is dropped.
-    pub(crate) fn holding(mut self, guard: DropGuard) -> Self {
+    pub(crate) fn with_guard(mut self, guard: DropGuard) -> Self {
         self.guard = Some(guard);
         self
     }
@@ -105,9 +105,9 @@ impl hyper::body::Body for Incoming {
 
 /// The buffered body of a unary call.
 #[derive(Debug, Clone)]
-pub(crate) struct Collected(Bytes);
+pub(crate) struct BufferedBody(Bytes);
 
-impl Collected {
+impl BufferedBody {
     pub(crate) async fn read(body: Body) -> Result<Self, StdError> {
         Ok(Self(body.collect().await?.to_bytes()))
     }

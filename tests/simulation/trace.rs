@@ -8,16 +8,16 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Number of lines retained for a failure report.
-const KEPT_LINES: usize = 400;
+const TAIL_LINES: usize = 400;
 
 #[derive(Debug)]
 pub(crate) struct Trace {
     start: Instant,
-    inner: Mutex<Inner>,
+    inner: Mutex<TraceState>,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct TraceState {
     hasher: DefaultHasher,
     lines: u64,
     tail: VecDeque<String>,
@@ -29,7 +29,7 @@ impl Trace {
     pub(crate) fn new() -> Self {
         let all = std::env::var_os("QUORATE_SIM_TRACE").map(|_| Vec::new());
         let (hasher, tail) = (DefaultHasher::new(), VecDeque::new());
-        let inner = Mutex::new(Inner { hasher, lines: 0, tail, all });
+        let inner = Mutex::new(TraceState { hasher, lines: 0, tail, all });
         Self { start: Instant::now(), inner }
     }
 
@@ -38,15 +38,15 @@ impl Trace {
         self.start.elapsed()
     }
 
-    pub(crate) fn line(&self, what: fmt::Arguments<'_>) {
-        let line = format!("{:>9.3} {what}", self.elapsed().as_secs_f64());
+    pub(crate) fn line(&self, message: fmt::Arguments<'_>) {
+        let line = format!("{:>9.3} {message}", self.elapsed().as_secs_f64());
         let mut inner = self.inner.lock();
         inner.hasher.write(line.as_bytes());
         inner.lines += 1;
         if let Some(all) = &mut inner.all {
             all.push(line.clone());
         }
-        if inner.tail.len() == KEPT_LINES {
+        if inner.tail.len() == TAIL_LINES {
             inner.tail.pop_front();
         }
         inner.tail.push_back(line);

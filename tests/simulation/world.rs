@@ -8,28 +8,28 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_core::key::{DataId, Group, GroupKey, NamespaceId};
-use quorate_core::poll::Capacity;
+use quorate_core::poll::PollLimits;
 use quorate_core::time::WallClock;
-use quorate_raft::config::NodeConfig;
+use quorate_raft::config::NodeSettings;
 use quorate_raft::host::{Host, Simulation};
 use quorate_raft::log;
 use quorate_raft::node::Node;
 use quorate_raft::start::{PeerCalls, StartError};
-use quorate_raft::trim::HistoryBounds;
+use quorate_raft::trim::HistoryRetention;
 use quorate_raft::types::Member;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
-use crate::disk::Loss;
-use crate::gate::Gate;
+use crate::disk::CrashMode;
+use crate::gate::Scheduler;
 use crate::history::History;
 use crate::instances::Instances;
-use crate::invariant::held::Held;
+use crate::invariant::held::ListenerStates;
 use crate::invariant::replicas::Replicas;
 use crate::network::Network;
 use crate::plan::Plan;
 use crate::random::Random;
-use crate::station::Station;
+use crate::station::SimulatedHost;
 use crate::trace::{Trace, trace};
 
 /// Initial time of every wall clock: 2026-01-01.
@@ -47,7 +47,7 @@ pub(crate) struct World {
     pub(crate) keys: Vec<GroupKey>,
     pub(crate) history: Mutex<History>,
     pub(crate) replicas: Mutex<Replicas>,
-    pub(crate) held: Mutex<Held>,
+    pub(crate) listeners: Mutex<ListenerStates>,
     pub(crate) instances: Mutex<Instances>,
     /// The safety phase has ended: clients and faults stop.
     pub(crate) is_over: AtomicBool,
@@ -55,22 +55,22 @@ pub(crate) struct World {
     /// lost meanwhile.
     pub(crate) is_replacing: AtomicBool,
     /// A term, and a channel that receives the first vote cast in a later term.
-    pub(crate) ballot: Mutex<Option<(u64, oneshot::Sender<Ballot>)>>,
-    slots: Vec<Slot>,
-    gate: Arc<Gate>,
+    pub(crate) vote_waiter: Mutex<Option<(u64, oneshot::Sender<GrantedVote>)>>,
+    slots: Vec<NodeSlot>,
+    scheduler: Arc<Scheduler>,
     failure: Mutex<Option<String>>,
     _dir: TempDir,
 }
 
-struct Slot {
+struct NodeSlot {
     data_dir: PathBuf,
-    station: Arc<Station>,
-    state: Mutex<State>,
+    simulated_host: Arc<SimulatedHost>,
+    state: Mutex<SlotState>,
 }
 
 #[derive(Default)]
-struct State {
-    running: Option<Running>,
+struct SlotState {
+    running: Option<RunningNode>,
     /// Incremented at each start.
     incarnation: u64,
     clock_offset_ms: i64,
@@ -81,14 +81,14 @@ struct State {
 
 /// A vote that a node has granted.
 #[derive(Debug)]
-pub(crate) struct Ballot {
+pub(crate) struct GrantedVote {
     pub(crate) voter: usize,
     pub(crate) term: u64,
     voted_for: Option<u64>,
 }
 
 #[derive(Clone)]
-pub(crate) struct Running {
+pub(crate) struct RunningNode {
     pub(crate) node: Node,
     pub(crate) incarnation: u64,
     calls: PeerCalls,
@@ -99,16 +99,17 @@ impl World {
         let plan = Plan::new(seed);
         let dir = tempfile::tempdir().expect("a directory");
         let keys = (0..plan.keys).map(key).collect();
-        let gate = Gate::open();
+        let scheduler = Scheduler::start();
         Arc::new_cyclic(|world: &Weak<Self>| {
             let slots = (0..plan.nodes)
                 .map(|index| {
-                    let grave = dir.path().join(format!("grave{index}"));
-                    let gate = Arc::clone(&gate);
-                    let station = Station::new(world.clone(), gate, index, seed, &grave);
-                    Slot {
+                    let trash_dir = dir.path().join(format!("grave{index}"));
+                    let scheduler = Arc::clone(&scheduler);
+                    let simulated_host =
+                        SimulatedHost::new(world.clone(), scheduler, index, seed, &trash_dir);
+                    NodeSlot {
                         data_dir: dir.path().join(format!("n{index}")),
-                        station: Arc::new(station),
+                        simulated_host: Arc::new(simulated_host),
                         state: Mutex::default(),
                     }
                 })
@@ -120,13 +121,13 @@ impl World {
                 keys,
                 history: Mutex::default(),
                 replicas: Mutex::default(),
-                held: Mutex::default(),
+                listeners: Mutex::default(),
                 instances: Mutex::default(),
                 is_over: AtomicBool::new(false),
                 is_replacing: AtomicBool::new(false),
-                ballot: Mutex::new(None),
+                vote_waiter: Mutex::new(None),
                 slots,
-                gate,
+                scheduler,
                 failure: Mutex::new(None),
                 _dir: dir,
                 plan,
@@ -138,8 +139,8 @@ impl World {
         self.slots.len()
     }
 
-    pub(crate) fn random(&self, part: &str) -> Random {
-        Random::new(self.seed, part)
+    pub(crate) fn random(&self, component: &str) -> Random {
+        Random::new(self.seed, component)
     }
 
     /// Spawns a task that belongs to no node.
@@ -148,26 +149,27 @@ impl World {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        self.gate.spawn(task)
+        self.scheduler.spawn(task)
     }
 
     /// Traces an invariant violation. The first one becomes the run's failure.
-    pub(crate) fn broken(&self, what: String) {
-        trace!(self, "VIOLATION {what}");
-        self.failure.lock().get_or_insert(what);
+    pub(crate) fn report_violation(&self, message: String) {
+        trace!(self, "VIOLATION {message}");
+        self.failure.lock().get_or_insert(message);
     }
 
     pub(crate) fn failure(&self) -> Option<String> {
         self.failure.lock().clone()
     }
 
-    pub(crate) fn station(&self, index: usize) -> &Arc<Station> {
-        &self.slots[index].station
+    pub(crate) fn simulated_host(&self, index: usize) -> &Arc<SimulatedHost> {
+        &self.slots[index].simulated_host
     }
 
     pub(crate) fn host(&self, index: usize) -> Host {
-        let station: Arc<dyn Simulation> = Arc::clone(&self.slots[index].station) as _;
-        Host::simulated(station)
+        let simulated_host: Arc<dyn Simulation> =
+            Arc::clone(&self.slots[index].simulated_host) as _;
+        Host::simulated(simulated_host)
     }
 
     pub(crate) fn index_of(&self, address: &str) -> Option<usize> {
@@ -175,7 +177,7 @@ impl World {
     }
 
     /// Returns the node if it is up.
-    pub(crate) fn running(&self, index: usize) -> Option<Running> {
+    pub(crate) fn running(&self, index: usize) -> Option<RunningNode> {
         self.slots[index].state.lock().running.clone()
     }
 
@@ -205,43 +207,46 @@ impl World {
     }
 
     /// Returns the true time if a majority of the clocks are correct.
-    pub(crate) fn date_ms(&self) -> Option<u64> {
-        let is_right = |slot: &&Slot| slot.state.lock().clock_offset_ms == 0;
-        let right = self.slots.iter().filter(is_right).count();
-        (right * 2 > self.nodes()).then(|| self.true_ms())
+    pub(crate) fn majority_time_ms(&self) -> Option<u64> {
+        let is_correct = |slot: &&NodeSlot| slot.state.lock().clock_offset_ms == 0;
+        let correct = self.slots.iter().filter(is_correct).count();
+        (correct * 2 > self.nodes()).then(|| self.true_ms())
     }
 
-    fn config(self: &Arc<Self>, index: usize) -> NodeConfig {
+    fn config(self: &Arc<Self>, index: usize) -> NodeSettings {
         let world = Arc::downgrade(self);
         let now = move || world.upgrade().map_or(EPOCH_MS, |world| world.now_ms(index));
-        NodeConfig {
+        NodeSettings {
             data_dir: self.slots[index].data_dir.clone(),
-            me: Member { peer: address(index), ..Member::default() },
+            local_member: Member { peer: address(index), ..Member::default() },
             peers: (0..self.nodes()).map(address).collect(),
             join_only: false,
             command: "quorate cluster".to_owned(),
             auto_replace: false,
             auto_replace_after: Duration::from_secs(30),
-            history: HistoryBounds::default(),
+            history: HistoryRetention::default(),
             secrets: vec!["secret".to_owned()],
             certificates: None,
             heartbeat: Duration::from_millis(100),
             election_min: Duration::from_millis(400),
             election_max: Duration::from_millis(800),
-            snapshot_every_bytes: SNAPSHOT_EVERY_BYTES,
-            snapshot_every: Duration::from_secs(3600),
+            snapshot_threshold_bytes: SNAPSHOT_EVERY_BYTES,
+            snapshot_interval: Duration::from_secs(3600),
             log_keep_bytes: LOG_KEEP_BYTES,
             segment_bytes: SEGMENT_BYTES,
-            capacity: Capacity { polls: 1000, keys: 10_000 },
-            now_ms: WallClock::new(now),
-            held_back_percent: 50,
+            poll_limits: PollLimits { polls: 1000, keys: 10_000 },
+            wall_clock: WallClock::new(now),
+            orphan_protect_percent: 50,
             host: self.host(index),
         }
     }
 
     /// Starts a node that is down.
     pub(crate) async fn start(self: &Arc<Self>, index: usize) -> Result<(), Option<StartError>> {
-        assert!(!self.is_up(index) && self.station(index).is_idle(), "n{index} is up already");
+        assert!(
+            !self.is_up(index) && self.simulated_host(index).is_idle(),
+            "n{index} is up already"
+        );
         let incarnation = {
             let mut state = self.slots[index].state.lock();
             state.incarnation += 1;
@@ -255,23 +260,23 @@ impl World {
             Ok(Ok(node)) => node,
             Ok(Err(error)) => {
                 trace!(self, "n{index} did not start");
-                self.station(index).kill().await;
+                self.simulated_host(index).kill().await;
                 return Err(Some(error));
             }
             // The node was killed during startup.
             Err(_) => return Err(None),
         };
         let calls = node.peer_calls();
-        let mark = node.store().fingerprint();
-        self.observe(index, mark);
-        trace!(self, "n{index} is up at revision {}", mark.revision);
-        let running = Running { node: node.clone(), incarnation, calls };
+        let fingerprint = node.store().fingerprint();
+        self.observe(index, fingerprint);
+        trace!(self, "n{index} is up at revision {}", fingerprint.revision);
+        let running = RunningNode { node: node.clone(), incarnation, calls };
         self.slots[index].state.lock().running = Some(running);
         let world = Arc::downgrade(self);
         let watch = async move {
-            let why = node.failed().await;
+            let reason = node.failed().await;
             if let Some(world) = world.upgrade() {
-                world.ended(index, &why);
+                world.on_node_exit(index, &reason);
             }
         };
         drop(self.host(index).run(watch));
@@ -279,7 +284,7 @@ impl World {
     }
 
     /// Handles a node that stopped on its own, which is allowed only after a disk fault.
-    fn ended(self: &Arc<Self>, index: usize, why: &str) {
+    fn on_node_exit(self: &Arc<Self>, index: usize, reason: &str) {
         let (is_stopping, may_fail) = {
             let state = self.slots[index].state.lock();
             (state.is_stopping, state.may_fail)
@@ -289,42 +294,43 @@ impl World {
             return;
         }
         if !may_fail {
-            self.broken(format!("n{index} stopped unexpectedly: {why}"));
+            self.report_violation(format!("n{index} stopped unexpectedly: {reason}"));
         }
         let world = Arc::clone(self);
         self.spawn(async move {
             // Simulate the process exit by killing the remaining tasks.
-            world.crash(index, Loss::Torn).await;
+            world.crash(index, CrashMode::TornPowerLoss).await;
             tokio::time::sleep(Duration::from_millis(300)).await;
             world.restart(index).await;
         });
     }
 
     /// Kills a node. Returns whether it was up.
-    pub(crate) async fn crash(self: &Arc<Self>, index: usize, loss: Loss) -> bool {
+    pub(crate) async fn crash(self: &Arc<Self>, index: usize, mode: CrashMode) -> bool {
         let was_up = self.slots[index].state.lock().running.take().is_some();
-        let knows = |index| self.running(index).is_some_and(|it| it.node.is_settled());
-        self.instances.lock().forgot(index);
-        if was_up && !(0..self.nodes()).any(knows) {
-            self.instances.lock().all_forgot();
+        let has_registry =
+            |index| self.running(index).is_some_and(|it| it.node.is_initial_sync_done());
+        self.instances.lock().on_node_killed(index);
+        if was_up && !(0..self.nodes()).any(has_registry) {
+            self.instances.lock().on_all_nodes_lost();
         }
-        let station = self.station(index);
-        station.set_paused(false);
-        self.refresh();
-        station.kill().await;
+        let simulated_host = self.simulated_host(index);
+        simulated_host.set_paused(false);
+        self.sync_paused_nodes();
+        simulated_host.kill().await;
         let mut random =
             Random::new(self.seed, &format!("crash {index} {:?}", self.trace.elapsed()));
-        let (sectors, names) = station.disk.lock().crash(loss, &mut random);
+        let (sectors, names) = simulated_host.disk.lock().crash(mode, &mut random);
         trace!(
             self,
-            "n{index} crashed: {loss:?} lost {sectors} sectors, {names} directory changes"
+            "n{index} crashed: {mode:?} lost {sectors} sectors, {names} directory changes"
         );
         was_up
     }
 
     /// Kills a node and wipes its disk, so that it restarts with a new identity.
     pub(crate) async fn lose_disk(self: &Arc<Self>, index: usize) {
-        self.crash(index, Loss::All).await;
+        self.crash(index, CrashMode::PowerLoss).await;
         std::fs::remove_dir_all(&self.slots[index].data_dir).expect("remove a data directory");
         trace!(self, "n{index} lost its disk");
     }
@@ -332,17 +338,18 @@ impl World {
     /// Restarts a node after a crash, retrying while a disk fault prevents it.
     pub(crate) async fn restart(self: &Arc<Self>, index: usize) {
         for _ in 0..200 {
-            if self.is_up(index) || !self.station(index).is_idle() {
+            if self.is_up(index) || !self.simulated_host(index).is_idle() {
                 return;
             }
             match self.start(index).await {
                 Ok(()) => return,
                 Err(None) => return,
                 Err(Some(error)) => {
-                    let why = chain(&error);
-                    let is_fault = why.contains("injected") || why.contains("no storage space");
+                    let reason = error_chain(&error);
+                    let is_fault =
+                        reason.contains("injected") || reason.contains("no storage space");
                     if !is_fault {
-                        self.broken(format!("n{index} failed to start: {why}"));
+                        self.report_violation(format!("n{index} failed to start: {reason}"));
                         return;
                     }
                     tokio::time::sleep(Duration::from_millis(250)).await;
@@ -352,39 +359,43 @@ impl World {
     }
 
     /// Updates the network with the set of paused nodes.
-    pub(crate) fn refresh(&self) {
-        self.network.change(|index| self.station(index).is_paused(), |_, _, _| {});
+    pub(crate) fn sync_paused_nodes(&self) {
+        self.network.change(|index| self.simulated_host(index).is_paused(), |_, _, _| {});
     }
 
     /// Marks a node as shutting down, so that its exit does not fail the run.
-    pub(crate) fn stopping(&self, index: usize) {
+    pub(crate) fn mark_stopping(&self, index: usize) {
         self.slots[index].state.lock().is_stopping = true;
     }
 
     /// Reports a node's vote to a waiting fault, after the node has handled a vote request.
-    pub(crate) fn has_voted(&self, voter: usize) {
+    pub(crate) fn on_vote(&self, voter: usize) {
         let Some(running) = self.running(voter) else { return };
         let status = running.node.status();
         if status.voted_for.is_none() {
             return;
         }
-        let ballot = Ballot { voter, term: status.term, voted_for: status.voted_for };
-        let waiting = self.ballot.lock().take_if(|(term, _)| ballot.term > *term);
-        if let Some((_, tell)) = waiting {
-            drop(tell.send(ballot));
+        let vote_waiter = GrantedVote { voter, term: status.term, voted_for: status.voted_for };
+        let waiting = self.vote_waiter.lock().take_if(|(term, _)| vote_waiter.term > *term);
+        if let Some((_, sender)) = waiting {
+            drop(sender.send(vote_waiter));
         }
     }
 
     /// Checks that a crashed node persisted the vote that it granted.
-    pub(crate) fn check_ballot(&self, ballot: &Ballot) {
-        let kept = log::verify(&self.slots[ballot.voter].data_dir.join("raft"));
-        let vote = kept.as_ref().ok().and_then(|log| log.vote);
-        let is_kept = vote.map(|vote| vote.leader_id).is_some_and(|kept| {
-            kept.term > ballot.term
-                || kept.term == ballot.term && Some(kept.voted_for) == ballot.voted_for
+    pub(crate) fn check_vote_persisted(&self, vote_waiter: &GrantedVote) {
+        let stored = log::verify(&self.slots[vote_waiter.voter].data_dir.join("raft"));
+        let vote = stored.as_ref().ok().and_then(|log| log.vote);
+        let is_persisted = vote.map(|vote| vote.leader_id).is_some_and(|stored| {
+            stored.term > vote_waiter.term
+                || stored.term == vote_waiter.term
+                    && Some(stored.voted_for) == vote_waiter.voted_for
         });
-        if !is_kept {
-            self.broken(format!("n{} forgot its vote: {ballot:?}, {kept:?}", ballot.voter));
+        if !is_persisted {
+            self.report_violation(format!(
+                "n{} forgot its vote: {vote_waiter:?}, {stored:?}",
+                vote_waiter.voter
+            ));
         }
     }
 
@@ -396,10 +407,10 @@ impl World {
     }
 
     /// Records a replica's fingerprint and compares it with the others.
-    pub(crate) fn observe(&self, index: usize, mark: quorate_core::store::Fingerprint) {
-        let odd = self.replicas.lock().observe(index, mark);
-        if let Some(odd) = odd {
-            self.broken(odd);
+    pub(crate) fn observe(&self, index: usize, fingerprint: quorate_core::store::Fingerprint) {
+        let violation = self.replicas.lock().observe(index, fingerprint);
+        if let Some(violation) = violation {
+            self.report_violation(violation);
         }
     }
 }
@@ -415,7 +426,7 @@ pub(crate) fn key(index: usize) -> GroupKey {
 }
 
 /// Formats an error with its chain of sources.
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
+pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {

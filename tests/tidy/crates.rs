@@ -8,7 +8,7 @@ use super::{File, assert_none, files};
 const CRATES: &[&str] = &["crates/core/src/", "crates/raft/src/"];
 
 /// The one allowed cycle: the disk writer thread, the tree that it writes, and the tree's rebuild.
-const KNOWN: &[&str] =
+const ALLOWED_CYCLE: &[&str] =
     &["core::store::disk::rebuild", "core::store::disk::tree", "core::store::disk::writer"];
 
 /// Returns a file's module path, such as `raft::peer::codec`, and its code without comments and
@@ -42,9 +42,9 @@ fn expand(tree: &str, into: &mut Vec<String>) {
     };
     let inside = inside.rsplit_once('}').map_or(inside, |it| it.0);
     let mut depth = 0;
-    let parts = inside.split(|letter| {
-        depth += i32::from(letter == '{') - i32::from(letter == '}');
-        letter == ',' && depth == 0
+    let parts = inside.split(|character| {
+        depth += i32::from(character == '{') - i32::from(character == '}');
+        character == ',' && depth == 0
     });
     for part in parts.filter(|part| !part.trim().is_empty()) {
         expand(&format!("{}{}", before.trim(), part.trim()), into);
@@ -57,9 +57,10 @@ fn named(module: &str, code: &str) -> Vec<String> {
     let mut names = Vec::new();
     let statements = code.split(';').filter_map(|it| it.rsplit_once("use ").map(|it| it.1));
     statements.for_each(|tree| expand(tree, &mut names));
-    let is_path = |letter: char| letter.is_alphanumeric() || letter == '_' || letter == ':';
+    let is_path =
+        |character: char| character.is_alphanumeric() || character == '_' || character == ':';
     for rest in code.split("crate::").skip(1) {
-        let path = rest.split(|letter| !is_path(letter)).next().unwrap_or_default();
+        let path = rest.split(|character| !is_path(character)).next().unwrap_or_default();
         names.push(format!("crate::{path}"));
     }
     let full = |name: String| {
@@ -79,16 +80,16 @@ fn named(module: &str, code: &str) -> Vec<String> {
 }
 
 /// Returns the module that defines an item, following re-exports.
-fn home<'a>(names: &'a BTreeMap<String, Vec<String>>, name: &str) -> Option<&'a str> {
+fn defining_module<'a>(names: &'a BTreeMap<String, Vec<String>>, name: &str) -> Option<&'a str> {
     let mut path = name;
     loop {
         if let Some((module, own)) = names.get_key_value(path) {
             let item = name.strip_prefix(path)?;
-            let handed_on = own.iter().find(|it| {
+            let reexport = own.iter().find(|it| {
                 !item.is_empty() && it.starts_with(&format!("{path}::")) && it.ends_with(item)
             });
-            return match handed_on {
-                Some(further) if further != name => home(names, further),
+            return match reexport {
+                Some(further) if further != name => defining_module(names, further),
                 _ => Some(module),
             };
         }
@@ -97,42 +98,42 @@ fn home<'a>(names: &'a BTreeMap<String, Vec<String>>, name: &str) -> Option<&'a 
 }
 
 #[test]
-fn no_file_needs_one_that_needs_it() {
+fn modules_have_no_import_cycles() {
     let modules = modules(CRATES);
     let named: BTreeMap<_, _> =
         modules.iter().map(|(name, code)| (name.clone(), named(name, code))).collect();
-    let needs = |module: &str| -> BTreeSet<&str> {
+    let imports_of = |module: &str| -> BTreeSet<&str> {
         let below = format!("{module}::");
-        let homes = named[module].iter().filter_map(|name| home(&named, name));
+        let sources = named[module].iter().filter_map(|name| defining_module(&named, name));
         // A module may import from its own submodules.
-        homes.filter(|other| *other != module && !other.starts_with(&below)).collect()
+        sources.filter(|other| *other != module && !other.starts_with(&below)).collect()
     };
     let direct: BTreeMap<&str, BTreeSet<&str>> =
-        named.keys().map(|module| (module.as_str(), needs(module))).collect();
+        named.keys().map(|module| (module.as_str(), imports_of(module))).collect();
     assert!(
         direct.values().map(BTreeSet::len).sum::<usize>() > 400,
         "found too few imports; the import parser may be broken"
     );
-    let mut circle = Vec::new();
+    let mut cycles = Vec::new();
     for start in direct.keys() {
-        let (mut met, mut open) = (BTreeSet::new(), vec![*start]);
+        let (mut visited, mut open) = (BTreeSet::new(), vec![*start]);
         while let Some(module) = open.pop() {
-            open.extend(direct[module].iter().filter(|next| met.insert(**next)));
+            open.extend(direct[module].iter().filter(|next| visited.insert(**next)));
         }
-        if met.contains(start) && !KNOWN.contains(start) {
-            circle.push(format!("{start} is part of an import cycle"));
+        if visited.contains(start) && !ALLOWED_CYCLE.contains(start) {
+            cycles.push(format!("{start} is part of an import cycle"));
         }
     }
-    assert_none("break these import cycles", &circle);
+    assert_none("break these import cycles", &cycles);
 }
 
 #[test]
-fn a_type_has_its_name_for_itself() {
-    assert_names_differ(CRATES);
-    assert_names_differ(&["crates/server/src/"]);
+fn type_names_are_unique() {
+    assert_unique_type_names(CRATES);
+    assert_unique_type_names(&["crates/server/src/"]);
 }
 
-fn assert_names_differ(crates: &[&str]) {
+fn assert_unique_type_names(crates: &[&str]) {
     let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (module, code) in modules(crates) {
         for line in code.lines() {
@@ -141,14 +142,14 @@ fn assert_names_differ(crates: &[&str]) {
             let item = line.strip_prefix("pub ").or_else(part).unwrap_or(line);
             let Some((kind, rest)) = item.split_once(' ') else { continue };
             if ["struct", "enum", "trait", "type", "union"].contains(&kind) {
-                let name = rest.split(|letter: char| !letter.is_alphanumeric()).next();
+                let name = rest.split(|character: char| !character.is_alphanumeric()).next();
                 found.entry(name.unwrap_or_default().to_owned()).or_default().push(module.clone());
             }
         }
     }
     assert!(found.len() > 300, "found only {} types; the source scan may be broken", found.len());
     found.retain(|_, modules| modules.len() > 1);
-    let twice: Vec<_> =
+    let duplicates: Vec<_> =
         found.iter().map(|(name, modules)| format!("{name}: {}", modules.join(", "))).collect();
-    assert_none("give each of these types a unique name", &twice);
+    assert_none("give each of these types a unique name", &duplicates);
 }

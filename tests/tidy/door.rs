@@ -5,7 +5,7 @@ use std::fs;
 
 use super::{assert_none, files, root};
 
-/// Uses of `Allowed::by_server`, where the server acts for itself or has already authorized the
+/// Uses of `Allowed::unchecked`, where the server acts for itself or has already authorized the
 /// caller: file, count and reason.
 const BY_SERVER: &[(&str, usize, &str)] = &[
     (
@@ -24,11 +24,11 @@ const BY_SERVER: &[(&str, usize, &str)] = &[
 
 /// Every bypass of the authorization check must be listed in `BY_SERVER` with a reason.
 #[test]
-fn proofs_are_made_by_judging_a_caller() {
+fn authorization_bypasses_are_all_listed() {
     let mut found = BTreeMap::new();
     for file in files() {
         let Some(path) = file.path.strip_prefix("crates/server/src/") else { continue };
-        let count = file.text.matches("Allowed::by_server").count();
+        let count = file.text.matches("Allowed::unchecked").count();
         if count > 0 {
             found.insert(path.to_owned(), count);
         }
@@ -41,7 +41,7 @@ fn proofs_are_made_by_judging_a_caller() {
 /// macros make that argument mandatory. For gRPC, the match must be exhaustive, and clippy (with
 /// warnings denied in CI) rejects wildcard arms.
 #[test]
-fn what_is_needed_is_said_of_each_route() {
+fn every_route_declares_required_access() {
     let manifest: toml::Table =
         fs::read_to_string(root().join("Cargo.toml")).unwrap().parse().unwrap();
     assert_eq!(
@@ -61,7 +61,7 @@ fn what_is_needed_is_said_of_each_route() {
         "it is let off the lint"
     );
     let (_, body) = text
-        .split_once("const fn need(self) -> Need {")
+        .split_once("const fn required_access(self) -> RequiredAccess {")
         .expect("the function that returns the required access of a gRPC request");
     let body = body.split("fn ").next().unwrap_or_default();
     assert!(body.contains("match ") && !body.contains("_ =>"), "{body}");
@@ -70,7 +70,7 @@ fn what_is_needed_is_said_of_each_route() {
 /// Each numbered authorization check in tests/cluster/README.md must be cited by a test comment,
 /// and vice versa.
 #[test]
-fn each_check_of_rights_has_a_test_that_names_it() {
+fn every_authorization_check_is_cited_by_a_test() {
     let table = fs::read_to_string(root().join("tests/cluster/README.md")).unwrap();
     let rows = table.lines().filter_map(|line| line.strip_prefix("| ")?.split(' ').next());
     let rows: BTreeSet<u32> = rows.filter_map(|number| number.parse().ok()).collect();
@@ -78,10 +78,15 @@ fn each_check_of_rights_has_a_test_that_names_it() {
     let mut named = BTreeSet::new();
     for file in files().iter().filter(|it| it.path.starts_with("tests/") && it.is_source()) {
         let comments = file.text.lines().filter(|line| line.trim_start().starts_with("//"));
-        for said in comments.flat_map(|line| line.split("Check").skip(1)) {
-            let said = said.strip_prefix('s').unwrap_or(said).split('.').next().unwrap_or_default();
-            if said.trim_start().starts_with(|letter: char| letter.is_ascii_digit()) {
-                let words = said.split(|letter: char| !letter.is_ascii_digit());
+        for citation in comments.flat_map(|line| line.split("Check").skip(1)) {
+            let citation = citation
+                .strip_prefix('s')
+                .unwrap_or(citation)
+                .split('.')
+                .next()
+                .unwrap_or_default();
+            if citation.trim_start().starts_with(|character: char| character.is_ascii_digit()) {
+                let words = citation.split(|character: char| !character.is_ascii_digit());
                 named.extend(words.filter_map(|word| word.parse::<u32>().ok()));
             }
         }
@@ -92,12 +97,12 @@ fn each_check_of_rights_has_a_test_that_names_it() {
 /// Protocol handlers must not read content directly from the store. They may read only revisions
 /// and the MD5s of authorized keys.
 #[test]
-fn dialects_read_through_operations() {
+fn protocol_handlers_read_through_operations() {
     let mut findings = Vec::new();
     for file in files() {
         let path = file.path.trim_start_matches("crates/server/src/");
-        let is_dialect = ["http/", "grpc/", "dns/"].iter().any(|place| path.starts_with(place));
-        if !is_dialect || path == file.path || path == "http/v1/listen.rs" {
+        let is_protocol = ["http/", "grpc/", "dns/"].iter().any(|prefix| path.starts_with(prefix));
+        if !is_protocol || path == file.path || path == "http/v1/listen.rs" {
             continue;
         }
         for (at, line) in file.text.lines().enumerate() {

@@ -74,37 +74,37 @@ fn module_of(path: &str) -> Vec<String> {
 
 /// Returns every `crate::`, `super::` and `self::` path in a file, with use trees expanded. Unit
 /// tests are exempt.
-fn named(text: &str, module: &[String]) -> Vec<Vec<String>> {
+fn imported_paths(text: &str, module: &[String]) -> Vec<Vec<String>> {
     let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
     let code = text.lines().filter(|line| !line.trim_start().starts_with("//"));
     let code = code.collect::<Vec<_>>().join("\n");
     let (mut found, mut rest) = (Vec::new(), code.as_str());
     while let Some((before, more)) = rest.split_once("::") {
-        let is_end = |letter: char| !letter.is_alphanumeric() && letter != '_';
+        let is_end = |character: char| !character.is_alphanumeric() && character != '_';
         let base = match before.rsplit(is_end).next() {
             Some("crate") => Default::default(),
             Some("self") => module,
-            Some("super") => above(module),
+            Some("super") => parent(module),
             _ => {
                 rest = more;
                 continue;
             }
         };
-        rest = branches(base, more, &mut found);
+        rest = expand_use_tree(base, more, &mut found);
     }
     found
 }
 
-fn above(module: &[String]) -> &[String] {
-    module.split_last().map_or(Default::default(), |(_, above)| above)
+fn parent(module: &[String]) -> &[String] {
+    module.split_last().map_or(Default::default(), |(_, parent)| parent)
 }
 
 /// Expands one path or use tree into `found`, and returns the remaining text.
-fn branches<'a>(prefix: &[String], text: &'a str, found: &mut Vec<Vec<String>>) -> &'a str {
+fn expand_use_tree<'a>(prefix: &[String], text: &'a str, found: &mut Vec<Vec<String>>) -> &'a str {
     let text = text.trim_start();
     if let Some(mut list) = text.strip_prefix('{') {
         while !list.trim_start().starts_with('}') {
-            let rest = branches(prefix, list, found);
+            let rest = expand_use_tree(prefix, list, found);
             // Skip an `as` alias.
             list = match rest.find([',', '}']) {
                 Some(end) => rest.split_at(end).1.trim_start_matches(','),
@@ -113,24 +113,24 @@ fn branches<'a>(prefix: &[String], text: &'a str, found: &mut Vec<Vec<String>>) 
         }
         return list.trim_start().strip_prefix('}').unwrap_or_default();
     }
-    let end = text.find(|letter: char| !letter.is_alphanumeric() && letter != '_');
+    let end = text.find(|character: char| !character.is_alphanumeric() && character != '_');
     let (name, rest) = text.split_at(end.unwrap_or(text.len()));
     let path = match name {
-        "super" => above(prefix).to_vec(),
+        "super" => parent(prefix).to_vec(),
         "self" => prefix.to_vec(),
         _ => [prefix, &[name.to_owned()]].concat(),
     };
     if let Some(more) = rest.strip_prefix("::") {
-        return branches(&path, more, found);
+        return expand_use_tree(&path, more, found);
     }
     found.push(path);
     rest
 }
 
 #[test]
-fn the_server_imports_downwards() {
+fn server_imports_follow_layer_order() {
     let mut findings = Vec::new();
-    let mut met = 0;
+    let mut imports = 0;
     for file in files() {
         let Some(path) = file.path.strip_prefix(SERVER).filter(|path| path.ends_with(".rs")) else {
             continue;
@@ -144,9 +144,9 @@ fn the_server_imports_downwards() {
             findings.push(format!("{path}: not assigned to a layer in LAYERS"));
             continue;
         };
-        for name in named(&file.text, &module) {
+        for name in imported_paths(&file.text, &module) {
             let Some(other) = layer(&name) else { continue };
-            met += 1;
+            imports += 1;
             if other > own {
                 let (own, other, name) = (LAYERS[own].0, LAYERS[other].0, name.join("::"));
                 findings.push(format!("{path}: layer {own} imports {name} from layer {other}"));
@@ -154,40 +154,40 @@ fn the_server_imports_downwards() {
         }
     }
     findings.dedup();
-    assert!(met > 2000, "found only {met} imports; the import parser may be broken");
+    assert!(imports > 2000, "found only {imports} imports; the import parser may be broken");
     assert_none("import only from the same layer or a lower one", &findings);
 }
 
 #[test]
-fn paths_are_read_with_all_their_branches() {
+fn import_parser_expands_use_trees() {
     let text = "use crate::a::{self, b::{c, D as E}};\nuse super::{f, super::g};\n// crate::no\n\
                 let x = super::h::i(crate::j);\n#[cfg(test)]\nmod tests {\n    use super::*;";
-    let found = named(text, &module_of("http/v1/get.rs"));
+    let found = imported_paths(text, &module_of("http/v1/get.rs"));
     let found: Vec<_> = found.iter().map(|path| path.join("::")).collect();
-    let want = ["a", "a::b::c", "a::b::D", "http::v1::f", "http::g", "http::v1::h::i", "j"];
-    assert_eq!(found, want);
+    let expected = ["a", "a::b::c", "a::b::D", "http::v1::f", "http::g", "http::v1::h::i", "j"];
+    assert_eq!(found, expected);
 }
 
-/// A scan of all configs must be cancelable, and only `App::walk`, which runs off the request
+/// A scan of all configs must be cancelable, and only `App::scan_blocking`, which runs off the request
 /// threads, may create the cancellation guard.
 #[test]
-fn issue_14_walks_are_off_the_request_threads() {
-    let (mut findings, mut walks) = (Vec::new(), 0);
+fn config_scans_run_off_request_threads() {
+    let (mut findings, mut scans) = (Vec::new(), 0);
     for file in files() {
         let Some(path) = file.path.strip_prefix(SERVER) else { continue };
         let code = file.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         for line in code.lines().filter(|_| !path.ends_with("tests.rs")) {
             // The permission import scans a bounded number of configs on its own thread.
-            let is_walk =
+            let is_scan =
                 line.contains("state.configs()") && !path.starts_with("operations/import");
-            walks += usize::from(is_walk);
-            if is_walk && !line.contains("is_waited.during(")
-                || line.contains("Waited::default()") && path != "app.rs"
+            scans += usize::from(is_scan);
+            if is_scan && !line.contains(".until_canceled(")
+                || line.contains("CancelGuard::default()") && path != "app.rs"
             {
                 findings.push(format!("{path}: {}", line.trim()));
             }
         }
     }
-    assert!(walks > 0, "found no config scans; this check may be out of date");
-    assert_none("run full scans through App::walk", &findings);
+    assert!(scans > 0, "found no config scans; this check may be out of date");
+    assert_none("run full scans through App::scan_blocking", &findings);
 }

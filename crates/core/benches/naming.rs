@@ -8,7 +8,7 @@ use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use quorate_core::naming::registry::silent::Patience;
+use quorate_core::naming::registry::silent::OrphanPolicy;
 use quorate_core::naming::{ClientId, Instance, Registry, ServiceKey};
 use quorate_core::time::WallClock;
 use tokio::time::Instant;
@@ -16,11 +16,11 @@ use tokio::time::Instant;
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 const PER_SERVICE: u32 = 10;
-const LOOKS: u32 = 10;
-const PATIENCE: Patience = Patience {
+const SWEEPS: u32 = 10;
+const ORPHAN_POLICY: OrphanPolicy = OrphanPolicy {
     grace: Duration::from_secs(45),
-    held_back_percent: 50,
-    longest: Duration::from_secs(180),
+    protect_percent: 50,
+    max_retention: Duration::from_secs(180),
 };
 
 fn main() -> Result<()> {
@@ -49,22 +49,25 @@ fn register(registry: &Registry, number: u32, now: Instant) -> Result<()> {
         metadata: Default::default(),
         id: Default::default(),
     };
-    let client = ClientId::of_connection(&format!("connection-{number}"));
+    let client = ClientId::for_connection(&format!("connection-{number}"));
     registry.register(&service, &client, [instance].into(), now);
     Ok(())
 }
 
 /// Runs `work` while another thread registers instances of other services. Returns the duration of
 /// `work` and of the slowest registration.
-fn beside(registry: &Registry, work: impl FnOnce()) -> Result<(Duration, Duration)> {
+fn time_with_registrations(
+    registry: &Registry,
+    work: impl FnOnce(),
+) -> Result<(Duration, Duration)> {
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let registrations = scope.spawn(|| {
             let mut longest = Duration::ZERO;
             for number in 15_000_000.. {
-                let begun = Instant::now();
-                register(registry, number, begun).map_err(|error| error.to_string())?;
-                longest = longest.max(begun.elapsed());
+                let started = Instant::now();
+                register(registry, number, started).map_err(|error| error.to_string())?;
+                longest = longest.max(started.elapsed());
                 if is_done.load(Ordering::Relaxed) {
                     break;
                 }
@@ -74,42 +77,52 @@ fn beside(registry: &Registry, work: impl FnOnce()) -> Result<(Duration, Duratio
             }
             Ok::<_, String>(longest)
         });
-        let begun = Instant::now();
+        let started = Instant::now();
         work();
-        let took = begun.elapsed();
+        let elapsed = started.elapsed();
         is_done.store(true, Ordering::Relaxed);
         let longest = registrations.join().map_err(|_| "a registration panicked")??;
-        Ok((took, longest))
+        Ok((elapsed, longest))
     })
 }
 
 fn measure(count: u32) -> Result<()> {
-    let (lost, left) = (registry(1), registry(2));
+    let (failed, survivor) = (registry(1), registry(2));
     let now = Instant::now();
     for number in 0..count {
-        register(&lost, number, now)?;
+        register(&failed, number, now)?;
     }
     let mut since = Some(0);
-    while let Some(part) = since.and_then(|since| lost.part_of(lost.me(), since)) {
-        since = part.upto();
-        left.take(part, now);
+    while let Some(delta) = since.and_then(|since| failed.delta_since(failed.local_set(), since)) {
+        since = delta.upto();
+        survivor.apply_delta(delta, now);
     }
     let at = |seconds| now + Duration::from_secs(seconds);
     println!("{count} instances of a node, {PER_SERVICE} a service:");
-    let print = |what: &str, (took, longest): (Duration, Duration)| {
-        println!("  {what:<32} {took:>10.1?}, a registration waits {longest:>10.1?} at most");
+    let print = |label: &str, (elapsed, longest): (Duration, Duration)| {
+        println!("  {label:<32} {elapsed:>10.1?}, a registration waits {longest:>10.1?} at most");
     };
     // With no other work, the wait is only scheduler noise.
-    print("nothing (baseline)", beside(&left, || std::thread::sleep(Duration::from_millis(200)))?);
-    print("the node becomes unreachable", beside(&left, || left.fell_silent(1, now))?);
-    let held_back = usize::try_from(count)?;
-    let look = |seconds| assert_eq!(left.tend_silent(at(seconds), &PATIENCE), held_back);
-    print("first sweep", beside(&left, || look(45))?);
-    let (took, longest) = beside(&left, || (0..LOOKS).for_each(|more| look(46 + u64::from(more))))?;
-    print("each later sweep", (took / LOOKS, longest));
+    print(
+        "nothing (baseline)",
+        time_with_registrations(&survivor, || std::thread::sleep(Duration::from_millis(200)))?,
+    );
+    print(
+        "the node becomes unreachable",
+        time_with_registrations(&survivor, || survivor.mark_unreachable(1, now))?,
+    );
+    let retained = usize::try_from(count)?;
+    let sweep = |seconds| assert_eq!(survivor.sweep_orphans(at(seconds), &ORPHAN_POLICY), retained);
+    print("first sweep", time_with_registrations(&survivor, || sweep(45))?);
+    let (elapsed, longest) = time_with_registrations(&survivor, || {
+        (0..SWEEPS).for_each(|more| sweep(46 + u64::from(more)))
+    })?;
+    print("each later sweep", (elapsed / SWEEPS, longest));
     print(
         "removal of the instances",
-        beside(&left, || assert_eq!(left.tend_silent(at(180), &PATIENCE), 0))?,
+        time_with_registrations(&survivor, || {
+            assert_eq!(survivor.sweep_orphans(at(180), &ORPHAN_POLICY), 0)
+        })?,
     );
     Ok(())
 }

@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use quorate_core::content::Md5;
 use quorate_core::key::{DataId, Group, GroupKey, NamespaceId};
-use quorate_core::kind::gray::{Labels, Standing};
-use quorate_core::poll::{Capacity, PollEnd, PollService, PolledKey};
-use quorate_core::watch::{AnnounceQueue, ClientMd5, WaiterId, WatchIndex};
+use quorate_core::kind::gray::{ClientLabels, PublishedVersions};
+use quorate_core::poll::{PollLimits, PollResult, PollService, PolledKey};
+use quorate_core::watch::{ClientMd5, NotifyQueue, WaiterId, WatchIndex};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
 
@@ -34,14 +34,14 @@ fn main() {
     match arguments.next().as_deref() {
         Some("measure") => {
             let numbers: Vec<usize> = arguments.filter_map(|number| number.parse().ok()).collect();
-            let [keys, polls, keys_of_each] = numbers[..] else { return };
-            println!("{}", measure_bytes(keys, polls, keys_of_each));
+            let [keys, polls, keys_per_poll] = numbers[..] else { return };
+            println!("{}", measure_bytes(keys, polls, keys_per_poll));
         }
         // `cargo test --all-targets` also runs this binary, without `--bench`.
         Some("--bench") => {
             print_bytes();
             print_with_tasks();
-            print_bare();
+            print_single_thread();
             print_hot_key();
         }
         _ => println!("run by cargo bench"),
@@ -60,16 +60,16 @@ fn polled(key: &GroupKey) -> PolledKey {
 
 struct Node {
     index: Arc<WatchIndex>,
-    queue: AnnounceQueue,
+    queue: NotifyQueue,
     polls: Arc<PollService>,
 }
 
 impl Node {
     fn new() -> Arc<Self> {
         let index = Arc::new(WatchIndex::new());
-        let capacity = Capacity { polls: usize::MAX, keys: usize::MAX };
+        let capacity = PollLimits { polls: usize::MAX, keys: usize::MAX };
         Arc::new(Self {
-            queue: AnnounceQueue::new(Arc::clone(&index)),
+            queue: NotifyQueue::new(Arc::clone(&index)),
             polls: PollService::new(Arc::clone(&index), capacity, Instant::now()),
             index,
         })
@@ -81,10 +81,13 @@ impl Node {
     }
 
     /// Opens a long poll and polls its future once, so that it is waiting.
-    fn hold(&self, keys: Vec<PolledKey>) -> Pin<Box<impl Future<Output = PollEnd> + use<>>> {
+    fn open_poll(
+        &self,
+        keys: Vec<PolledKey>,
+    ) -> Pin<Box<impl Future<Output = PollResult> + use<>>> {
         let deadline = Instant::now() + Duration::from_secs(100_000);
         let mut wait = Box::pin(
-            self.polls.open(keys, Labels::default()).expect("has capacity").wait(deadline),
+            self.polls.open(keys, ClientLabels::default()).expect("has capacity").wait(deadline),
         );
         assert!(wait.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         wait
@@ -114,13 +117,14 @@ fn measure_bytes(keys: usize, polls: usize, each: usize) -> usize {
         return resident_bytes() - before;
     }
     let mut chosen = keys.iter().cycle();
-    let held: Vec<_> =
-        (0..polls).map(|_| node.hold(chosen.by_ref().take(each).map(polled).collect())).collect();
+    let held: Vec<_> = (0..polls)
+        .map(|_| node.open_poll(chosen.by_ref().take(each).map(polled).collect()))
+        .collect();
     assert_eq!((held.len(), node.index.listeners()), (polls, polls * each));
     resident_bytes() - before
 }
 
-fn measured_apart(keys: usize, polls: usize, each: usize) -> f64 {
+fn measure_in_child(keys: usize, polls: usize, each: usize) -> f64 {
     let mut child = Command::new(std::env::current_exe().expect("a path"));
     let numbers = [keys, polls, each].map(|number| number.to_string());
     let output = child.arg("measure").args(numbers).output().expect("runs");
@@ -130,9 +134,9 @@ fn measured_apart(keys: usize, polls: usize, each: usize) -> f64 {
 #[expect(clippy::cast_precision_loss, reason = "approximate values for display")]
 fn print_bytes() {
     for count in [100_000, 1_000_000] {
-        let bytes = measured_apart(count, 0, 0) / count as f64;
+        let bytes = measure_in_child(count, 0, 0) / count as f64;
         println!("listener in the index, {count} each of its own key: {bytes:.1} B");
-        let bytes = measured_apart(count, count, 1) / count as f64;
+        let bytes = measure_in_child(count, count, 1) / count as f64;
         println!("held poll of one key with its future, {count}: {bytes:.1} B each");
     }
     let mut worst = 0.0_f64;
@@ -142,8 +146,8 @@ fn print_bytes() {
         (1_000, 1_000, 1_000),
         (10_000, 10_000, 100),
     ] {
-        let base = measured_apart(keys, polls, 1);
-        let further = (measured_apart(keys, polls, each) - base) / (polls * (each - 1)) as f64;
+        let base = measure_in_child(keys, polls, 1);
+        let further = (measure_in_child(keys, polls, each) - base) / (polls * (each - 1)) as f64;
         println!("further key, {polls} polls of {each} keys out of {keys}: {further:.1} B");
         worst = worst.max(further);
     }
@@ -153,18 +157,18 @@ fn print_bytes() {
 // Latency
 
 /// A node with single-key long polls, and the latencies measured on it.
-struct Held<W> {
+struct Scenario<W> {
     node: Arc<Node>,
     keys: Vec<GroupKey>,
     waits: Vec<W>,
     times: Vec<Duration>,
 }
 
-impl<W> Held<W> {
-    fn new(count: usize, hold: impl Fn(&Arc<Node>, PolledKey) -> W) -> Self {
+impl<W> Scenario<W> {
+    fn new(count: usize, open_poll: impl Fn(&Arc<Node>, PolledKey) -> W) -> Self {
         let node = Node::new();
         // Each waiter allocates its own key, as a real request does.
-        let waits = (0..count).map(|number| hold(&node, polled(&key(number)))).collect();
+        let waits = (0..count).map(|number| open_poll(&node, polled(&key(number)))).collect();
         Self { node, keys: (0..count).map(key).collect(), waits, times: Vec::new() }
     }
 
@@ -180,15 +184,15 @@ impl<W> Held<W> {
 
 /// Prints the median latency of each size. Sizes are measured in rotation, so that background load
 /// affects all of them equally.
-fn print_ratios<W>(what: &str, held: &mut [Held<W>]) {
-    let times: Vec<(usize, Duration)> = held
+fn print_ratios<W>(label: &str, scenarios: &mut [Scenario<W>]) {
+    let times: Vec<(usize, Duration)> = scenarios
         .iter_mut()
-        .map(|held| (held.keys.len(), median(std::mem::take(&mut held.times))))
+        .map(|scenarios| (scenarios.keys.len(), median(std::mem::take(&mut scenarios.times))))
         .collect();
     let among_few = times.first().map_or(0.0, |(_, time)| time.as_secs_f64());
     for (count, time) in times {
         let ratio = time.as_secs_f64() / among_few;
-        println!("{what}: {time:.2?} among {count} listeners, {ratio:.2} x");
+        println!("{label}: {time:.2?} among {count} listeners, {ratio:.2} x");
     }
 }
 
@@ -198,30 +202,31 @@ fn median(mut times: Vec<Duration>) -> Duration {
 }
 
 /// Measures from queueing a change to the end of the wait, on this thread and without a scheduler.
-fn print_bare() {
+fn print_single_thread() {
     let mut flush = vec![0_u64; FLUSH_BYTES / 8];
     let mut context = Context::from_waker(Waker::noop());
-    let mut all = SIZES.map(|count| Held::new(count, |node, polled| node.hold(vec![polled])));
-    let nodes = all.each_ref().map(|held| Arc::clone(&held.node));
-    let mut announcers = nodes
-        .each_ref()
-        .map(|node| Box::pin(node.queue.run(|_| Standing::formal(Some(NEW)), &*node.polls)));
-    for (what, rounds, cold) in [("cold", ROUNDS / 20, true), ("warm", ROUNDS, false)] {
+    let mut all =
+        SIZES.map(|count| Scenario::new(count, |node, polled| node.open_poll(vec![polled])));
+    let nodes = all.each_ref().map(|scenario| Arc::clone(&scenario.node));
+    let mut dispatchers = nodes.each_ref().map(|node| {
+        Box::pin(node.queue.run(|_| PublishedVersions::formal(Some(NEW)), &*node.polls))
+    });
+    for (label, rounds, cold) in [("cold", ROUNDS / 20, true), ("warm", ROUNDS, false)] {
         for round in 1..=rounds {
-            for (held, announcer) in all.iter_mut().zip(&mut announcers) {
+            for (scenario, dispatcher) in all.iter_mut().zip(&mut dispatchers) {
                 let words = flush.iter_mut().step_by(8).take(if cold { usize::MAX } else { 0 });
                 words.for_each(|word| *word = black_box(*word + 1));
-                let Some((node, key, wait)) = held.next(round) else { return };
+                let Some((node, key, wait)) = scenario.next(round) else { return };
                 let start = Instant::now();
                 node.queue.queue(key, start);
-                assert!(announcer.as_mut().poll(&mut context).is_pending());
+                assert!(dispatcher.as_mut().poll(&mut context).is_pending());
                 assert!(wait.as_mut().poll(&mut context).is_ready());
                 let time = start.elapsed();
-                *wait = node.hold(vec![polled(key)]);
-                held.times.push(time);
+                *wait = node.open_poll(vec![polled(key)]);
+                scenario.times.push(time);
             }
         }
-        print_ratios(&format!("change to end of wait on one thread, caches {what}"), &mut all);
+        print_ratios(&format!("change to end of wait on one thread, caches {label}"), &mut all);
     }
 }
 
@@ -229,18 +234,19 @@ fn spawn_poll(runtime: &Runtime, node: &Arc<Node>, polled: PolledKey, done: &Sen
     let (node, done) = (Arc::clone(node), done.clone());
     runtime.spawn(async move {
         // Opening fails only at the end of a measurement.
-        let Ok(poll) = node.polls.open(vec![polled], Labels::default()) else { return };
+        let Ok(poll) = node.polls.open(vec![polled], ClientLabels::default()) else { return };
         let end = poll.wait(Instant::now() + Duration::from_secs(100_000)).await;
-        if let PollEnd::Changed { change, .. } = end {
+        if let PollResult::Changed { change, .. } = end {
             done.send(change.at.elapsed()).expect("the bench waits");
         }
     });
 }
 
-fn spawn_announcer(runtime: &Runtime, node: &Arc<Node>) {
+fn spawn_dispatcher(runtime: &Runtime, node: &Arc<Node>) {
     let node = Arc::clone(node);
-    runtime
-        .spawn(async move { node.queue.run(|_| Standing::formal(Some(NEW)), &*node.polls).await });
+    runtime.spawn(async move {
+        node.queue.run(|_| PublishedVersions::formal(Some(NEW)), &*node.polls).await
+    });
 }
 
 fn wait_for_listeners(node: &Node, count: usize) {
@@ -261,24 +267,24 @@ fn runtime() -> Runtime {
 fn print_with_tasks() {
     let runtime = runtime();
     let (done, ends) = channel();
-    let hold = |node: &Arc<Node>, polled| spawn_poll(&runtime, node, polled, &done);
-    let mut all = SIZES.map(|count| Held::new(count, hold));
-    for held in &all {
-        wait_for_listeners(&held.node, held.keys.len());
-        spawn_announcer(&runtime, &held.node);
+    let open_poll = |node: &Arc<Node>, polled| spawn_poll(&runtime, node, polled, &done);
+    let mut all = SIZES.map(|count| Scenario::new(count, open_poll));
+    for scenario in &all {
+        wait_for_listeners(&scenario.node, scenario.keys.len());
+        spawn_dispatcher(&runtime, &scenario.node);
     }
     for round in 1..=ROUNDS {
-        for held in &mut all {
-            let Some((node, key, ())) = held.next(round) else { return };
+        for scenario in &mut all {
+            let Some((node, key, ())) = scenario.next(round) else { return };
             node.queue.queue(key, Instant::now());
             let time = ends.recv().expect("woken");
-            hold(node, polled(key));
-            held.times.push(time);
-            wait_for_listeners(&held.node, held.keys.len());
+            open_poll(node, polled(key));
+            scenario.times.push(time);
+            wait_for_listeners(&scenario.node, scenario.keys.len());
         }
     }
     print_ratios("change to end of wait, with tasks", &mut all);
-    all.iter().for_each(|held| held.node.close());
+    all.iter().for_each(|scenario| scenario.node.close());
 }
 
 /// Measures the time until the last waiter of one key is notified.
@@ -286,7 +292,7 @@ fn print_hot_key() {
     for count in [1_000, 10_000, 100_000] {
         let (runtime, node) = (runtime(), Node::new());
         let (done, ends) = channel();
-        spawn_announcer(&runtime, &node);
+        spawn_dispatcher(&runtime, &node);
         (0..count).for_each(|_| spawn_poll(&runtime, &node, polled(&key(0)), &done));
         wait_for_listeners(&node, count);
         node.queue.queue(&key(0), Instant::now());

@@ -3,16 +3,16 @@
 
 use crate::content::Md5;
 use crate::key::GroupKey;
-use crate::kind::cell::{self, CellWrite};
-pub use crate::kind::config::{ChangeItem, Describe, Publish, Remove};
+use crate::kind::cell::{self, KvOp};
+pub use crate::kind::config::{ChangeItem, ConfigMetadata, Publish, Remove};
 pub use crate::kind::gray::{PublishGray, RemoveGray};
 pub use crate::kind::history::TrimHistory;
 pub use crate::kind::namespace::{RemoveNamespace, SetNamespace};
-use crate::time::Stamp;
-pub use crate::write::{Cause, ExpectedMd5, Outcome, Presence, ProposalId, Reply, Writer};
+use crate::time::Timestamp;
+pub use crate::write::{Cause, ExpectedMd5, Outcome, Presence, ProposalId, Reply, WriteSource};
 
 /// Minimum feature level at which a publish can keep the stored content type.
-pub const KEEPING_LEVEL: u32 = 7;
+pub const KEEP_TYPE_LEVEL: u32 = 7;
 
 /// A replicated write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,19 +22,19 @@ pub enum Command {
     /// Removes a config.
     Remove(Remove),
     /// Raises the cluster's feature level. Requires level 2.
-    Raise {
+    RaiseLevel {
         /// The new level. A value below the current level has no effect.
         level: u32,
     },
     /// Bootstraps a new cluster: sets its first feature level and records that no auth mode has
     /// been chosen. In a cluster that already has a level, or was in use without one, only raises
     /// the level. Requires level 7.
-    Found {
+    Bootstrap {
         /// The initial feature level.
         level: u32,
     },
     /// Records node IDs that must never rejoin. Requires level 2.
-    Retire {
+    RetireNodes {
         /// The retired node IDs.
         nodes: Vec<u64>,
     },
@@ -54,37 +54,37 @@ pub enum Command {
     /// Publishes and removes several configs atomically. Requires level 3.
     Changes(Vec<ChangeItem>),
     /// Checks and writes several KV entries in one transaction. Requires level 4.
-    WriteCells(Vec<CellWrite>),
+    KvTransaction(Vec<KvOp>),
 }
 
 impl Command {
     /// Returns the minimum feature level at which this command may be proposed.
     #[must_use]
     pub fn level(&self) -> u32 {
-        let of = |presence: Presence, cause: Cause| {
+        let level_for = |presence: Presence, cause: Cause| {
             if presence == Presence::Any && cause == Cause::Publish { 1 } else { 3 }
         };
-        let keeps = |item: &ChangeItem| match item {
-            ChangeItem::Publish(publish) => publish.describe.keeps_type,
+        let keeps_type = |item: &ChangeItem| match item {
+            ChangeItem::Publish(publish) => publish.metadata.keeps_type,
             ChangeItem::Remove(_) => false,
         };
         match self {
-            Self::Publish(publish) if publish.describe.keeps_type => KEEPING_LEVEL,
-            Self::Changes(items) if items.iter().any(keeps) => KEEPING_LEVEL,
-            Self::Publish(publish) => of(publish.presence, publish.cause),
+            Self::Publish(publish) if publish.metadata.keeps_type => KEEP_TYPE_LEVEL,
+            Self::Changes(items) if items.iter().any(keeps_type) => KEEP_TYPE_LEVEL,
+            Self::Publish(publish) => level_for(publish.presence, publish.cause),
             Self::Remove(remove) if remove.expected.is_some() => 3,
-            Self::Remove(remove) => of(remove.presence, remove.cause),
-            Self::Raise { .. } | Self::Retire { .. } | Self::Checkpoint => 2,
+            Self::Remove(remove) => level_for(remove.presence, remove.cause),
+            Self::RaiseLevel { .. } | Self::RetireNodes { .. } | Self::Checkpoint => 2,
             Self::PublishGray(_)
             | Self::RemoveGray(_)
             | Self::SetNamespace(_)
             | Self::RemoveNamespace(_)
             | Self::TrimHistory(_)
             | Self::Changes(_) => 3,
-            Self::WriteCells(writes) => {
+            Self::KvTransaction(writes) => {
                 writes.iter().map(|write| write.key.table.level()).max().unwrap_or(cell::LEVEL)
             }
-            Self::Found { .. } => cell::ACCESS_LEVEL,
+            Self::Bootstrap { .. } => cell::AUTH_LEVEL,
         }
     }
 }
@@ -95,7 +95,7 @@ pub struct Proposal {
     /// The ID used for deduplication.
     pub id: ProposalId,
     /// The leader's timestamp.
-    pub time: Stamp,
+    pub time: Timestamp,
     /// The command to apply.
     pub command: Command,
 }

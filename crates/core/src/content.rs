@@ -15,7 +15,7 @@ impl Md5 {
     /// Computes the digest of `bytes`. Runs at about 650 MB/s, so never hash config content in
     /// apply.
     #[must_use]
-    pub fn of(bytes: &[u8]) -> Self {
+    pub fn compute(bytes: &[u8]) -> Self {
         Self(Hasher::digest(bytes).into())
     }
 
@@ -46,9 +46,9 @@ const fn hex_value(digit: u8) -> Option<u8> {
 impl Md5 {
     /// Returns the digest as 32 lowercase hexadecimal digits.
     #[must_use]
-    pub fn digits(&self) -> [u8; 32] {
+    pub fn to_hex(&self) -> [u8; 32] {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
-        let digit = |half: u8| DIGITS.get(usize::from(half)).copied().unwrap_or_default();
+        let digit = |nibble: u8| DIGITS.get(usize::from(nibble)).copied().unwrap_or_default();
         let mut text = [0; 32];
         for (pair, byte) in text.as_chunks_mut::<2>().0.iter_mut().zip(self.0) {
             *pair = [digit(byte >> 4), digit(byte & 15)];
@@ -59,7 +59,7 @@ impl Md5 {
 
 impl fmt::Display for Md5 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(std::str::from_utf8(&self.digits()).map_err(|_| fmt::Error)?)
+        f.write_str(std::str::from_utf8(&self.to_hex()).map_err(|_| fmt::Error)?)
     }
 }
 
@@ -149,23 +149,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn md5_of_the_reference_samples() {
+    fn md5_matches_nacos_samples() {
         for (content, digest) in [
             ("hello", "5d41402abc4b2a76b9719d911017c592"),
             ("测试", "db06c78d1e24cf708a14ce81c9b617ec"),
             ("a=1", "3872c9ae3f427af0be0ead09d07ae2cf"),
         ] {
-            let md5 = Md5::of(content.as_bytes());
+            let md5 = Md5::compute(content.as_bytes());
             assert_eq!(md5.to_string(), digest);
             assert_eq!(Md5::parse(digest), Some(md5));
         }
-        for wrong in ["", "5d41", "5D41402ABC4B2A76B9719D911017C592", &"g".repeat(32)] {
-            assert_eq!(Md5::parse(wrong), None);
+        for invalid in ["", "5d41", "5D41402ABC4B2A76B9719D911017C592", &"g".repeat(32)] {
+            assert_eq!(Md5::parse(invalid), None);
         }
     }
 
     #[test]
-    fn types_are_case_sensitive() {
+    fn content_type_parsing_is_case_sensitive() {
         assert_eq!(ContentType::parse_or_text("yaml"), ContentType::Yaml);
         assert_eq!(ContentType::parse_or_text("YAML"), ContentType::Text);
         for kind in ContentType::ALL {

@@ -9,8 +9,8 @@ pub fn point(name: &str) {
     use std::sync::OnceLock;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    static WANTED: OnceLock<Option<(String, AtomicU64)>> = OnceLock::new();
-    let wanted = WANTED.get_or_init(|| {
+    static TARGET: OnceLock<Option<(String, AtomicU64)>> = OnceLock::new();
+    let wanted = TARGET.get_or_init(|| {
         let text = std::env::var("QUORATE_CRASH_AT").ok()?;
         let (name, count) = text.split_once(':').unwrap_or((&text, "1"));
         Some((name.to_owned(), AtomicU64::new(count.parse().ok()?)))

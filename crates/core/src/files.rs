@@ -13,9 +13,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 /// Delay between attempts.
-const PAUSE: Duration = Duration::from_millis(100);
-/// With `PAUSE`, this retries for ten minutes.
-const TRIES: u32 = 6000;
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// With `RETRY_DELAY`, this retries for ten minutes.
+const MAX_ATTEMPTS: u32 = 6000;
 
 /// The directory that some file systems create in their root.
 pub const LOST_AND_FOUND: &str = "lost+found";
@@ -24,8 +24,8 @@ pub const LOST_AND_FOUND: &str = "lost+found";
 ///
 /// # Errors
 /// Returns an error if the directory cannot be read.
-pub fn is_bare(folder: &Path) -> io::Result<bool> {
-    for entry in fs::read_dir(folder)? {
+pub fn is_empty_dir(dir: &Path) -> io::Result<bool> {
+    for entry in fs::read_dir(dir)? {
         if entry?.file_name() != LOST_AND_FOUND {
             return Ok(false);
         }
@@ -35,7 +35,7 @@ pub fn is_bare(folder: &Path) -> io::Result<bool> {
 
 /// Returns whether `error` means that the process or the system has too many open files.
 #[must_use]
-pub fn are_used_up(error: &io::Error) -> bool {
+pub fn is_fd_exhausted(error: &io::Error) -> bool {
     // The values are the same on Linux, macOS and the BSDs.
     const ENFILE: i32 = 23;
     const EMFILE: i32 = 24;
@@ -46,15 +46,15 @@ pub fn are_used_up(error: &io::Error) -> bool {
 ///
 /// # Errors
 /// Returns "too many open files" after ten minutes, and any other error immediately.
-pub fn patiently<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    for tried in 0..TRIES {
+pub fn retry_on_fd_exhaustion<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    for attempt in 0..MAX_ATTEMPTS {
         match open() {
-            Err(error) if are_used_up(&error) => {
-                if tried == 0 {
+            Err(error) if is_fd_exhausted(&error) => {
+                if attempt == 0 {
                     tracing::warn!(%error, "cannot open a file: too many open files; retrying");
                 }
                 // There is no notification when a descriptor becomes free, so poll.
-                sleep(PAUSE);
+                sleep(RETRY_DELAY);
             }
             opened => return opened,
         }
@@ -66,7 +66,7 @@ pub fn patiently<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
 ///
 /// # Errors
 /// Returns any I/O error.
-pub fn read_part(file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
+pub fn read_range(file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
     let mut part = vec![0; length];
     let read = read_into(file, &mut part, offset)?;
     part.truncate(read);
@@ -99,17 +99,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_many_files_are_waited_out_and_nothing_else() {
-        let answer = |numbers: &[i32]| {
+    fn open_retries_only_on_fd_exhaustion() {
+        let open_with_errors = |numbers: &[i32]| {
             let mut numbers = numbers.iter().rev().copied().collect::<Vec<_>>();
-            let opened = patiently(|| match numbers.pop() {
+            let opened = retry_on_fd_exhaustion(|| match numbers.pop() {
                 Some(number) => Err(io::Error::from_raw_os_error(number)),
                 None => Ok("open"),
             });
             (opened.map_err(|error| error.raw_os_error()), numbers.len())
         };
-        assert_eq!(answer(&[24, 23]), (Ok("open"), 0));
+        assert_eq!(open_with_errors(&[24, 23]), (Ok("open"), 0));
         let no_entry = 2;
-        assert_eq!(answer(&[24, no_entry, 24]), (Err(Some(no_entry)), 1));
+        assert_eq!(open_with_errors(&[24, no_entry, 24]), (Err(Some(no_entry)), 1));
     }
 }

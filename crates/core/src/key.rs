@@ -167,7 +167,7 @@ impl GroupKey {
     /// Joins the three parts.
     #[must_use]
     pub fn new(namespace: &NamespaceId, group: &Group, data_id: &DataId) -> Self {
-        Self::joined([namespace.as_str(), group.as_str(), data_id.as_str()])
+        Self::join([namespace.as_str(), group.as_str(), data_id.as_str()])
     }
 
     /// Validates and joins the three parts. A blank namespace means the public namespace.
@@ -178,7 +178,7 @@ impl GroupKey {
         let namespace = Some(namespace.trim()).filter(|text| !text.is_empty());
         let namespace = namespace.unwrap_or(PUBLIC_NAMESPACE);
         Self::check([namespace, group, data_id])?;
-        Ok(Self::joined([namespace, group, data_id]))
+        Ok(Self::join([namespace, group, data_id]))
     }
 
     fn check([namespace, group, data_id]: [&str; 3]) -> Result<(), InvalidKey> {
@@ -187,7 +187,7 @@ impl GroupKey {
         check_part(KeyPart::Group, group, Group::MAX_CHARS)
     }
 
-    fn joined(parts: [&str; 3]) -> Self {
+    fn join(parts: [&str; 3]) -> Self {
         let mut text = String::with_capacity(parts.iter().map(|part| part.len() + 1).sum());
         for (number, part) in parts.into_iter().enumerate() {
             if number > 0 {
@@ -200,20 +200,20 @@ impl GroupKey {
 
     /// Returns a range bound that sorts just before all keys of `namespace`.
     #[must_use]
-    pub fn first_of(namespace: &NamespaceId) -> Self {
+    pub fn namespace_start(namespace: &NamespaceId) -> Self {
         Self(Arc::from(format!("{namespace}{SEPARATOR}")))
     }
 
     /// Returns a range bound that sorts just after all keys of `namespace`.
     #[must_use]
-    pub fn end_of(namespace: &NamespaceId) -> Self {
+    pub fn namespace_end(namespace: &NamespaceId) -> Self {
         // U+0003 follows the separator and cannot occur in a key.
         Self(Arc::from(format!("{namespace}\u{3}")))
     }
 
     /// Returns a range bound that sorts just before all keys of `group` in `namespace`.
     #[must_use]
-    pub fn first_of_group(namespace: &NamespaceId, group: &Group) -> Self {
+    pub fn group_start(namespace: &NamespaceId, group: &Group) -> Self {
         Self(Arc::from(format!("{namespace}{SEPARATOR}{group}{SEPARATOR}")))
     }
 
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_checked_alike_alone_and_together() {
+    fn key_parts_validate_identically_alone_and_joined() {
         let long = "x".repeat(129);
         for text in ["a", "a.b:c-d_e", "", " ", "a b", "测", "a\u{2}b", long.as_str()] {
             let alone = Group::parse(text).map(|group| group.to_string());
@@ -331,16 +331,19 @@ mod tests {
     }
 
     #[test]
-    fn parts_survive_joining() {
-        let made = key(" ", "G", "a:b-c_d.测").expect("valid");
-        assert_eq!((made.namespace(), made.group(), made.data_id()), ("public", "G", "a:b-c_d.测"));
-        assert_eq!(GroupKey::from_record(made.as_str()), Ok(made.clone()));
-        assert_eq!(made.to_string(), "a:b-c_d.测+G+public");
-        assert_eq!(made.to_string().parse(), Ok(made));
+    fn group_key_round_trips() {
+        let parsed = key(" ", "G", "a:b-c_d.测").expect("valid");
+        assert_eq!(
+            (parsed.namespace(), parsed.group(), parsed.data_id()),
+            ("public", "G", "a:b-c_d.测")
+        );
+        assert_eq!(GroupKey::from_record(parsed.as_str()), Ok(parsed.clone()));
+        assert_eq!(parsed.to_string(), "a:b-c_d.测+G+public");
+        assert_eq!(parsed.to_string().parse(), Ok(parsed));
     }
 
     #[test]
-    fn keys_of_the_wire_are_read() {
+    fn group_key_parses_nacos_form() {
         for (text, want) in [
             ("d+G+dev", Ok(key("dev", "G", "d"))),
             ("d+G", Ok(key("", "G", "d"))),
@@ -355,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_name_the_part() {
+    fn invalid_key_names_the_invalid_part() {
         let long = "x".repeat(129);
         let cases = [
             (key("", "", "d"), InvalidKey::Blank(KeyPart::Group)),

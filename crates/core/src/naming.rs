@@ -9,6 +9,6 @@ pub mod key;
 pub mod listing;
 pub mod registry;
 
-pub use self::instance::{Instance, InstanceId, Metadata, Place};
+pub use self::instance::{Instance, InstanceAddress, InstanceId, Metadata};
 pub use self::key::{ClientId, DEFAULT_CLUSTER, ServiceKey};
 pub use self::registry::Registry;

@@ -3,15 +3,15 @@
 //! Use these steps in order, so that no change is missed (see [`crate::watch`]):
 //!
 //! 1. [`PollService::open`] registers the keys.
-//! 2. [`Poll::changed`] compares them with the store. If any differs, respond immediately.
-//! 3. [`Poll::wait`] waits for a change, the deadline or server shutdown.
+//! 2. [`LongPoll::changed`] compares them with the store. If any differs, respond immediately.
+//! 3. [`LongPoll::wait`] waits for a change, the deadline or server shutdown.
 //!
 //! Dropping a poll or its future, as a disconnect does, frees all its resources. Notifications, the
 //! deadline, [`PollService::close`] and drop all go through the poll's slot. The first result wins,
 //! so a poll completes only once.
 //!
 //! The caller must also drive [`PollService::run_deadlines`] and
-//! [`crate::watch::AnnounceQueue::run`], which takes the service as its [`Waiters`].
+//! [`crate::watch::NotifyQueue::run`], which takes the service as its [`Waiters`].
 
 mod slots;
 #[cfg(test)]
@@ -27,11 +27,11 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use self::slots::{Ending, NEVER, Slots};
+use self::slots::{NEVER, SlotState, Slots};
 use crate::content::Md5;
 use crate::key::GroupKey;
-use crate::kind::gray::Labels;
-use crate::watch::{Announcement, ClientMd5, ListenerId, WaiterId, Waiters, WatchIndex, yield_now};
+use crate::kind::gray::ClientLabels;
+use crate::watch::{ClientMd5, ListenerId, Notification, WaiterId, Waiters, WatchIndex, yield_now};
 
 /// Deadline resolution. A deadline never fires early, and fires at most this late.
 const TICK: Duration = Duration::from_millis(100);
@@ -43,7 +43,7 @@ const SHARDS: u32 = 1 << SHARD_BITS;
 const SLOT_BITS: u32 = 31 - SHARD_BITS;
 
 /// Maximum polls expired per lock acquisition.
-const STEP: usize = 256;
+const EXPIRE_BATCH: usize = 256;
 
 /// One key of a long poll.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub struct PolledKey {
 
 /// The limits of a [`PollService`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Capacity {
+pub struct PollLimits {
     /// Maximum number of concurrent polls.
     pub polls: usize,
     /// Maximum number of keys across all polls.
@@ -67,7 +67,7 @@ pub struct Capacity {
 
 /// The reason that a long poll was rejected. A rejected poll holds no resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum PollRefused {
+pub enum PollRejected {
     /// The node has reached its limit of concurrent polls.
     #[error("too many long polls: the limit is {limit}")]
     Polls {
@@ -87,11 +87,11 @@ pub enum PollRefused {
 
 /// The result of waiting on a long poll.
 #[derive(Debug, Clone)]
-pub enum PollEnd {
+pub enum PollResult {
     /// A key changed and now differs from the client's MD5.
     Changed {
         /// The key and its new state, shared with the other waiters.
-        change: Arc<Announcement>,
+        change: Arc<Notification>,
         /// The tag of the [`PolledKey`].
         tag: u8,
     },
@@ -105,36 +105,36 @@ pub enum PollEnd {
 #[derive(Debug)]
 pub struct PollService {
     index: Arc<WatchIndex>,
-    capacity: Capacity,
+    capacity: PollLimits,
     /// The time of tick 0.
     start: Instant,
     shards: [Mutex<Slots>; SHARDS as usize],
     next_shard: AtomicU32,
-    held: AtomicUsize,
-    named: AtomicUsize,
+    open_polls: AtomicUsize,
+    key_count: AtomicUsize,
     closed: AtomicBool,
     /// The tick that [`PollService::run_deadlines`] sleeps until, or [`NEVER`] while it searches
     /// for the next deadline.
     sleeping_until: AtomicU32,
     /// Signaled when a deadline before `sleeping_until` is set.
-    earlier: Notify,
+    earlier_deadline: Notify,
 }
 
 impl PollService {
     /// Creates a service without polls. `start` is the current time, from which ticks are counted.
     #[must_use]
-    pub fn new(index: Arc<WatchIndex>, capacity: Capacity, start: Instant) -> Arc<Self> {
+    pub fn new(index: Arc<WatchIndex>, capacity: PollLimits, start: Instant) -> Arc<Self> {
         Arc::new(Self {
             index,
             capacity,
             start,
             shards: std::array::from_fn(|_| Mutex::new(Slots::new(1 << SLOT_BITS))),
             next_shard: AtomicU32::new(0),
-            held: AtomicUsize::new(0),
-            named: AtomicUsize::new(0),
+            open_polls: AtomicUsize::new(0),
+            key_count: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
             sleeping_until: AtomicU32::new(NEVER),
-            earlier: Notify::new(),
+            earlier_deadline: Notify::new(),
         })
     }
 
@@ -142,39 +142,39 @@ impl PollService {
     /// before.
     ///
     /// # Errors
-    /// Returns [`PollRefused`] if a limit is reached or the server is stopping.
+    /// Returns [`PollRejected`] if a limit is reached or the server is stopping.
     pub fn open(
         self: &Arc<Self>,
         keys: Vec<PolledKey>,
-        labels: Labels,
-    ) -> Result<Poll, PollRefused> {
-        let Capacity { polls, keys: limit } = self.capacity;
-        if !reserve(&self.held, 1, polls) {
-            return Err(PollRefused::Polls { limit: polls });
+        labels: ClientLabels,
+    ) -> Result<LongPoll, PollRejected> {
+        let PollLimits { polls, keys: limit } = self.capacity;
+        if !reserve(&self.open_polls, 1, polls) {
+            return Err(PollRejected::Polls { limit: polls });
         }
-        if !reserve(&self.named, keys.len(), limit) {
-            self.held.fetch_sub(1, Ordering::Relaxed);
-            return Err(PollRefused::Keys { limit });
+        if !reserve(&self.key_count, keys.len(), limit) {
+            self.open_polls.fetch_sub(1, Ordering::Relaxed);
+            return Err(PollRejected::Keys { limit });
         }
         let shard = self.next_shard.fetch_add(1, Ordering::Relaxed) % SHARDS;
         let slot = {
             let mut slots = self.shard(shard).lock();
             // Read the flag under the lock: `close` sets it before it locks this shard.
             if self.closed.load(Ordering::SeqCst) {
-                Err(PollRefused::Closed)
+                Err(PollRejected::Closed)
             } else {
-                slots.open(labels).ok_or(PollRefused::Polls { limit: polls })
+                slots.open(labels).ok_or(PollRejected::Polls { limit: polls })
             }
         };
         let slot = slot.inspect_err(|_| {
-            self.held.fetch_sub(1, Ordering::Relaxed);
-            self.named.fetch_sub(keys.len(), Ordering::Relaxed);
+            self.open_polls.fetch_sub(1, Ordering::Relaxed);
+            self.key_count.fetch_sub(keys.len(), Ordering::Relaxed);
         })?;
         // From here on, dropping the poll undoes everything.
-        let mut poll = Poll {
+        let mut poll = LongPoll {
             service: Arc::clone(self),
             number: (shard << SLOT_BITS) | slot,
-            named: keys.len(),
+            key_count: keys.len(),
             listeners: Listeners::None,
             keys,
         };
@@ -187,21 +187,21 @@ impl PollService {
     pub async fn run_deadlines(&self) {
         let mut wakers = Vec::new();
         while !self.closed.load(Ordering::SeqCst) {
-            // While this is NEVER, every new deadline signals `earlier`, so none is missed.
+            // While this is NEVER, every new deadline signals `earlier_deadline`, so none is missed.
             self.sleeping_until.store(NEVER, Ordering::SeqCst);
             let first = self.shards.iter().filter_map(|slots| slots.lock().first_tick()).min();
             let Some(first) = first else {
-                self.earlier.notified().await;
+                self.earlier_deadline.notified().await;
                 continue;
             };
             self.sleeping_until.store(first, Ordering::SeqCst);
             // Sweep after a signal as well as after the timeout, so that a stream of new deadlines
             // cannot postpone the old ones.
-            drop(timeout_at(self.start + TICK * first, self.earlier.notified()).await);
+            drop(timeout_at(self.start + TICK * first, self.earlier_deadline.notified()).await);
             let now = Instant::now().saturating_duration_since(self.start);
             let now = u32::try_from(now.as_nanos() / TICK.as_nanos()).unwrap_or(NEVER - 1);
             for slots in &self.shards {
-                while slots.lock().expire(now, STEP, &mut wakers) {
+                while slots.lock().expire(now, EXPIRE_BATCH, &mut wakers) {
                     wakers.drain(..).for_each(Waker::wake);
                     yield_now().await;
                 }
@@ -210,7 +210,7 @@ impl PollService {
         }
     }
 
-    /// Completes all polls with [`PollEnd::Closed`] and rejects new ones.
+    /// Completes all polls with [`PollResult::Closed`] and rejects new ones.
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         let mut wakers = Vec::new();
@@ -218,24 +218,24 @@ impl PollService {
             slots.lock().close(&mut wakers);
             wakers.drain(..).for_each(Waker::wake);
         }
-        self.earlier.notify_one();
+        self.earlier_deadline.notify_one();
     }
 
     /// Returns the number of open polls.
     #[must_use]
-    pub fn held(&self) -> usize {
-        self.held.load(Ordering::Relaxed)
+    pub fn open_polls(&self) -> usize {
+        self.open_polls.load(Ordering::Relaxed)
     }
 
     /// Returns the total number of keys in all polls. A key counts once per poll.
     #[must_use]
-    pub fn named_keys(&self) -> usize {
-        self.named.load(Ordering::Relaxed)
+    pub fn total_keys(&self) -> usize {
+        self.key_count.load(Ordering::Relaxed)
     }
 
     /// Returns the configured limits.
     #[must_use]
-    pub const fn capacity(&self) -> Capacity {
+    pub const fn capacity(&self) -> PollLimits {
         self.capacity
     }
 
@@ -243,7 +243,7 @@ impl PollService {
     pub(crate) fn with_labels<T>(
         &self,
         waiter: WaiterId,
-        read: impl FnOnce(&Labels) -> T,
+        read: impl FnOnce(&ClientLabels) -> T,
     ) -> Option<T> {
         let number = waiter.number();
         self.slots(number).lock().labels(slot(number)).map(read)
@@ -255,7 +255,7 @@ impl PollService {
         let tick = tick.min(NEVER - 1);
         self.slots(number).lock().arm(slot(number), tick);
         if tick < self.sleeping_until.load(Ordering::SeqCst) {
-            self.earlier.notify_one();
+            self.earlier_deadline.notify_one();
         }
     }
 
@@ -283,28 +283,28 @@ impl Waiters for PollService {
     fn wake(
         &self,
         waiter: WaiterId,
-        change: &Arc<Announcement>,
-        (tag, claim): (u8, ClientMd5),
+        change: &Arc<Notification>,
+        (tag, client_md5): (u8, ClientMd5),
         wakers: &mut Vec<Waker>,
     ) -> bool {
         let number = waiter.number();
         let mut slots = self.slots(number).lock();
-        if change.standing.releases.is_some() {
+        if change.versions.releases.is_some() {
             let labels = slots.labels(slot(number));
-            if !labels.is_some_and(|labels| change.concerns(labels, claim)) {
+            if !labels.is_some_and(|labels| change.affects(labels, client_md5)) {
                 return false;
             }
         }
-        slots.end(slot(number), Ending::Changed(Arc::clone(change), tag), wakers)
+        slots.complete(slot(number), SlotState::Changed(Arc::clone(change), tag), wakers)
     }
 }
 
 /// A registered long poll. Dropping it frees all its resources.
 #[derive(Debug)]
-pub struct Poll {
+pub struct LongPoll {
     service: Arc<PollService>,
     number: u32,
-    named: usize,
+    key_count: usize,
     listeners: Listeners,
     /// Needed only for the comparison, and freed when the wait begins.
     keys: Vec<PolledKey>,
@@ -318,8 +318,8 @@ enum Listeners {
     Many(Box<[ListenerId]>),
 }
 
-impl Poll {
-    fn listen(&mut self) -> Result<(), PollRefused> {
+impl LongPoll {
+    fn listen(&mut self) -> Result<(), PollRejected> {
         let mut ids = Vec::with_capacity(self.keys.len());
         let waiter = WaiterId::new(self.number);
         let mut full = false;
@@ -336,7 +336,7 @@ impl Poll {
                 Listeners::Many(ids.into_boxed_slice())
             }
         };
-        if full { Err(PollRefused::Keys { limit: self.service.capacity.keys }) } else { Ok(()) }
+        if full { Err(PollRejected::Keys { limit: self.service.capacity.keys }) } else { Ok(()) }
     }
 
     /// Returns the keys passed to [`PollService::open`].
@@ -345,7 +345,7 @@ impl Poll {
         &self.keys
     }
 
-    /// Compares the client's MD5s with `lookup`. Returns the indexes into [`Poll::keys`] of those
+    /// Compares the client's MD5s with `lookup`. Returns the indexes into [`LongPoll::keys`] of those
     /// that differ.
     pub fn changed(&self, lookup: impl Fn(&GroupKey) -> Option<Md5>) -> Vec<usize> {
         let differs = |polled: &PolledKey| !polled.md5.matches(lookup(&polled.key));
@@ -356,26 +356,28 @@ impl Poll {
     /// Waits until a key changes, the deadline passes (at most 100 ms late) or the service closes.
     /// Events since [`PollService::open`] are not lost. The key list is freed first, and everything
     /// else when the future completes or is dropped.
-    pub async fn wait(mut self, deadline: Instant) -> PollEnd {
+    pub async fn wait(mut self, deadline: Instant) -> PollResult {
         self.keys = Vec::new();
         self.service.arm(self.number, deadline);
-        poll_fn(|context| self.progress(context)).await
+        poll_fn(|context| self.poll_result(context)).await
     }
 
-    fn progress(&self, context: &Context<'_>) -> Progress<PollEnd> {
+    fn poll_result(&self, context: &Context<'_>) -> Progress<PollResult> {
         let (outcome, old_waker) =
             self.service.slots(self.number).lock().poll(slot(self.number), context);
         drop(old_waker);
         match outcome {
-            None | Some(Ending::Waiting) => Progress::Pending,
-            Some(Ending::Changed(change, tag)) => Progress::Ready(PollEnd::Changed { change, tag }),
-            Some(Ending::TimedOut) => Progress::Ready(PollEnd::TimedOut),
-            Some(Ending::Closed) => Progress::Ready(PollEnd::Closed),
+            None | Some(SlotState::Waiting) => Progress::Pending,
+            Some(SlotState::Changed(change, tag)) => {
+                Progress::Ready(PollResult::Changed { change, tag })
+            }
+            Some(SlotState::TimedOut) => Progress::Ready(PollResult::TimedOut),
+            Some(SlotState::Closed) => Progress::Ready(PollResult::Closed),
         }
     }
 }
 
-impl Drop for Poll {
+impl Drop for LongPoll {
     fn drop(&mut self) {
         // Leave the index first. Nothing refers to the slot after that, so its ID can be reused.
         match std::mem::replace(&mut self.listeners, Listeners::None) {
@@ -387,7 +389,7 @@ impl Drop for Poll {
         }
         let slot = self.service.slots(self.number).lock().remove(slot(self.number));
         drop(slot);
-        self.service.held.fetch_sub(1, Ordering::Relaxed);
-        self.service.named.fetch_sub(self.named, Ordering::Relaxed);
+        self.service.open_polls.fetch_sub(1, Ordering::Relaxed);
+        self.service.key_count.fetch_sub(self.key_count, Ordering::Relaxed);
     }
 }

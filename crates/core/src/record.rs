@@ -10,9 +10,9 @@ use crate::command::{
     RemoveNamespace, Reply, SetNamespace, TrimHistory,
 };
 use crate::kind::cell;
-use crate::time::{LogTime, Stamp, SteadyTime};
+use crate::time::{LogTime, MonotonicTime, Timestamp};
 pub use crate::wire::RecordError;
-use crate::wire::{self, exact};
+use crate::wire::{self, encode_exact};
 
 /// Encodes a command without the proposal header. A follower forwards this form to the leader.
 #[must_use]
@@ -21,9 +21,11 @@ pub fn encode_command(command: &Command) -> Bytes {
     let body = match command {
         Command::Publish(publish) => Wire::PublishConfig(publish.to_wire()),
         Command::Remove(remove) => Wire::RemoveConfig(remove.to_wire()),
-        Command::Raise { level } => Wire::RaiseLevel(wire::RaiseLevel { level: *level }),
-        Command::Found { level } => Wire::Found(wire::Found { level: *level }),
-        Command::Retire { nodes } => Wire::RetireNodes(wire::RetireNodes { nodes: nodes.clone() }),
+        Command::RaiseLevel { level } => Wire::RaiseLevel(wire::RaiseLevel { level: *level }),
+        Command::Bootstrap { level } => Wire::Found(wire::Found { level: *level }),
+        Command::RetireNodes { nodes } => {
+            Wire::RetireNodes(wire::RetireNodes { nodes: nodes.clone() })
+        }
         Command::Checkpoint => Wire::Checkpoint(wire::Checkpoint {}),
         Command::PublishGray(publish) => Wire::PublishGray(publish.to_wire()),
         Command::RemoveGray(remove) => Wire::RemoveGray(remove.to_wire()),
@@ -33,22 +35,23 @@ pub fn encode_command(command: &Command) -> Bytes {
         Command::Changes(items) => {
             Wire::Changes(wire::Changes { items: items.iter().map(ChangeItem::to_wire).collect() })
         }
-        Command::WriteCells(writes) => Wire::WriteCells(wire::WriteCells {
+        Command::KvTransaction(writes) => Wire::WriteCells(wire::WriteCells {
             writes: writes.iter().map(cell::write_to_wire).collect(),
         }),
     };
-    exact(&wire::Proposal { command: Some(body), ..wire::Proposal::default() })
+    encode_exact(&wire::Proposal { command: Some(body), ..wire::Proposal::default() })
 }
 
 /// Prepends the proposal header to an encoded command. Returns the log entry's payload in one
 /// exactly sized allocation.
 #[must_use]
-pub fn seal(id: ProposalId, time: Stamp, command: &[u8]) -> Bytes {
+pub fn encode_proposal(id: ProposalId, time: Timestamp, command: &[u8]) -> Bytes {
     let ProposalId { origin, nonce, sequence, floor } = id;
-    let Stamp { date: LogTime(time_ms), steady: SteadyTime(steady_ms) } = time;
-    let head = wire::Proposal { origin, nonce, sequence, floor, time_ms, steady_ms, command: None };
-    let mut buffer = BytesMut::with_capacity(head.encoded_len() + command.len());
-    head.encode_raw(&mut buffer);
+    let Timestamp { wall: LogTime(time_ms), monotonic: MonotonicTime(steady_ms) } = time;
+    let header =
+        wire::Proposal { origin, nonce, sequence, floor, time_ms, steady_ms, command: None };
+    let mut buffer = BytesMut::with_capacity(header.encoded_len() + command.len());
+    header.encode_raw(&mut buffer);
     buffer.put_slice(command);
     buffer.freeze()
 }
@@ -62,7 +65,7 @@ pub fn decode_proposal(bytes: Bytes) -> Result<Proposal, RecordError> {
         wire::Proposal::decode(bytes)?;
     let command = command_from_wire(command.ok_or(RecordError::UnknownKind)?)?;
     let id = ProposalId { origin, nonce, sequence, floor };
-    let time = Stamp { date: LogTime(time_ms), steady: SteadyTime(steady_ms) };
+    let time = Timestamp { wall: LogTime(time_ms), monotonic: MonotonicTime(steady_ms) };
     Ok(Proposal { id, time, command })
 }
 
@@ -71,9 +74,9 @@ fn command_from_wire(command: wire::proposal::Command) -> Result<Command, Record
     Ok(match command {
         Wire::PublishConfig(publish) => Command::Publish(Publish::from_wire(publish)?),
         Wire::RemoveConfig(remove) => Command::Remove(Remove::from_wire(remove)?),
-        Wire::RaiseLevel(raise) => Command::Raise { level: raise.level },
-        Wire::Found(found) => Command::Found { level: found.level },
-        Wire::RetireNodes(retire) => Command::Retire { nodes: retire.nodes },
+        Wire::RaiseLevel(raise) => Command::RaiseLevel { level: raise.level },
+        Wire::Found(found) => Command::Bootstrap { level: found.level },
+        Wire::RetireNodes(retire) => Command::RetireNodes { nodes: retire.nodes },
         Wire::Checkpoint(wire::Checkpoint {}) => Command::Checkpoint,
         Wire::PublishGray(publish) => Command::PublishGray(PublishGray::from_wire(publish)?),
         Wire::RemoveGray(remove) => Command::RemoveGray(RemoveGray::from_wire(remove)?),
@@ -88,7 +91,7 @@ fn command_from_wire(command: wire::proposal::Command) -> Result<Command, Record
         }
         Wire::WriteCells(cells) => {
             let writes = cells.writes.into_iter().map(cell::write_from_wire);
-            Command::WriteCells(writes.collect::<Result<_, _>>()?)
+            Command::KvTransaction(writes.collect::<Result<_, _>>()?)
         }
     })
 }
@@ -96,7 +99,7 @@ fn command_from_wire(command: wire::proposal::Command) -> Result<Command, Record
 /// Encodes the reply to a forwarded proposal.
 #[must_use]
 pub fn encode_reply(reply: Reply) -> Bytes {
-    exact(&wire::Reply::from(reply))
+    encode_exact(&wire::Reply::from(reply))
 }
 
 /// Decodes the output of [`encode_reply`].

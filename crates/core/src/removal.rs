@@ -1,7 +1,7 @@
 //! Incremental deletion of large files. A disk may block while it discards (trims) freed blocks, so
 //! freeing gigabytes at once would stall Raft log syncs for seconds.
 //!
-//! [`discard`] renames a file, which deletes it logically. [`clear`] then truncates it in steps,
+//! [`discard`] renames a file, which deletes it logically. [`delete_discarded`] then truncates it in steps,
 //! either right away or after the next start.
 
 use std::fs::{self, File, TryLockError};
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 /// Extension of discarded files, which are named `NAME.NUMBER.removed`.
 const SUFFIX: &str = "removed";
 /// Bytes freed per step.
-pub const PART_BYTES: u64 = 16 << 20;
+pub const TRUNCATE_STEP_BYTES: u64 = 16 << 20;
 
 /// Returns whether `path` names a discarded file or directory.
 #[must_use]
@@ -51,20 +51,23 @@ fn numbered(path: &Path, number: u32) -> PathBuf {
 /// Returns `NotFound` if the file is being deleted, or any other I/O error.
 pub fn open(path: &Path) -> io::Result<File> {
     let file = File::open(path)?;
-    // Other errors mean that the file system does not support locks. See `cut_off`.
-    let is_going = matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
-    if is_going || file.metadata()?.nlink() == 0 {
+    // Other errors mean that the file system does not support locks. See `lock_and_truncate`.
+    let is_being_deleted = matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
+    if is_being_deleted || file.metadata()?.nlink() == 0 {
         return Err(io::ErrorKind::NotFound.into());
     }
     Ok(file)
 }
 
-/// Deletes the discarded files in `dir` one by one, except those still being read. Calls `pace`
+/// Deletes the discarded files in `dir` one by one, except those still being read. Calls `throttle`
 /// after each step; an `Interrupted` error from it stops the work. Blocks.
 ///
 /// # Errors
-/// Returns any I/O error or error from `pace`.
-pub fn clear(dir: &Path, pace: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
+/// Returns any I/O error or error from `throttle`.
+pub fn delete_discarded(
+    dir: &Path,
+    throttle: &mut dyn FnMut() -> io::Result<()>,
+) -> io::Result<()> {
     let mut found = Vec::new();
     match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -84,7 +87,7 @@ pub fn clear(dir: &Path, pace: &mut dyn FnMut() -> io::Result<()>) -> io::Result
     // A failure to delete one file must not block the others.
     let mut cleared = Ok(());
     for path in &found {
-        match remove(path, pace) {
+        match remove(path, throttle) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Err(error),
             Err(error) => {
                 tracing::debug!(%error, path = %path.display(), "failed to delete a discarded file");
@@ -97,12 +100,12 @@ pub fn clear(dir: &Path, pace: &mut dyn FnMut() -> io::Result<()>) -> io::Result
 }
 
 /// Deletes a file or directory. Returns false if it is still being read.
-fn remove(path: &Path, pace: &mut dyn FnMut() -> io::Result<()>) -> io::Result<bool> {
+fn remove(path: &Path, throttle: &mut dyn FnMut() -> io::Result<()>) -> io::Result<bool> {
     let metadata = fs::symlink_metadata(path)?;
     if metadata.is_dir() {
         let mut is_empty = true;
         for entry in fs::read_dir(path)? {
-            is_empty &= remove(&entry?.path(), pace)?;
+            is_empty &= remove(&entry?.path(), throttle)?;
         }
         if is_empty {
             fs::remove_dir(path)?;
@@ -110,27 +113,28 @@ fn remove(path: &Path, pace: &mut dyn FnMut() -> io::Result<()>) -> io::Result<b
         return Ok(is_empty);
     }
     // A file with another hard link is still in use, and unlinking it frees nothing.
-    let is_large = metadata.is_file() && metadata.nlink() == 1 && metadata.len() > PART_BYTES;
+    let is_large =
+        metadata.is_file() && metadata.nlink() == 1 && metadata.len() > TRUNCATE_STEP_BYTES;
     // Hold the lock until the file is unlinked, so that no reader opens the truncated file.
     let mut locked = None;
     if is_large {
-        locked = cut_off(path, metadata.len(), pace)?;
+        locked = lock_and_truncate(path, metadata.len(), throttle)?;
         if locked.is_none() {
             return Ok(false);
         }
     }
     fs::remove_file(path)?;
     drop(locked);
-    pace()?;
+    throttle()?;
     Ok(true)
 }
 
 /// Locks a file and truncates it down to its first part. Returns the locked file, or `None` if it
 /// is being read.
-fn cut_off(
+fn lock_and_truncate(
     path: &Path,
     bytes: u64,
-    pace: &mut dyn FnMut() -> io::Result<()>,
+    throttle: &mut dyn FnMut() -> io::Result<()>,
 ) -> io::Result<Option<File>> {
     let file = File::options().write(true).open(path)?;
     match file.try_lock() {
@@ -140,7 +144,7 @@ fn cut_off(
         // when its last reader closes it.
         Err(TryLockError::Error(_)) => return Ok(Some(file)),
     }
-    free(&file, bytes, pace)?;
+    truncate_in_steps(&file, bytes, throttle)?;
     Ok(Some(file))
 }
 
@@ -148,21 +152,21 @@ fn cut_off(
 /// with the file's last name and handle. Blocks.
 ///
 /// # Errors
-/// Returns any error from `pace`.
-pub fn free(
+/// Returns any error from `throttle`.
+pub fn truncate_in_steps(
     file: &File,
     mut bytes: u64,
-    pace: &mut dyn FnMut() -> io::Result<()>,
+    throttle: &mut dyn FnMut() -> io::Result<()>,
 ) -> io::Result<()> {
-    while bytes > PART_BYTES {
+    while bytes > TRUNCATE_STEP_BYTES {
         // Truncate at a block boundary. Otherwise some file systems allocate a new block, and the
         // disk may be full.
-        bytes = (bytes.div_ceil(PART_BYTES) - 1) * PART_BYTES;
+        bytes = (bytes.div_ceil(TRUNCATE_STEP_BYTES) - 1) * TRUNCATE_STEP_BYTES;
         // Freed blocks are discarded at the next journal commit, so force a commit after each step.
         if file.set_len(bytes).and_then(|()| file.sync_all()).is_err() {
             return Ok(());
         }
-        pace()?;
+        throttle()?;
     }
     Ok(())
 }
@@ -180,29 +184,29 @@ pub(crate) mod tests {
         names
     }
 
-    /// Creates a sparse file of `parts` times `PART_BYTES`.
-    fn make(path: &Path, parts: u64) {
-        File::create(path).unwrap().set_len(parts * PART_BYTES).unwrap();
+    /// Creates a sparse file of `parts` times `TRUNCATE_STEP_BYTES`.
+    fn create_sparse(path: &Path, parts: u64) {
+        File::create(path).unwrap().set_len(parts * TRUNCATE_STEP_BYTES).unwrap();
     }
 
     #[test]
-    fn large_files_go_in_parts() {
-        let home = tempfile::tempdir().unwrap();
-        let dir = home.path();
-        let folder = dir.join("folder");
-        fs::create_dir(&folder).unwrap();
-        make(&folder.join("a"), 3);
+    fn large_files_are_deleted_in_steps() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let dir = temp_dir.path();
+        let subdir = dir.join("folder");
+        fs::create_dir(&subdir).unwrap();
+        create_sparse(&subdir.join("a"), 3);
         for _ in 0..2 {
-            make(&dir.join("b"), 2);
+            create_sparse(&dir.join("b"), 2);
             discard(&dir.join("b")).unwrap();
         }
-        discard(&folder).unwrap();
+        discard(&subdir).unwrap();
         discard(&dir.join("absent")).unwrap();
-        make(&dir.join("kept"), 2);
+        create_sparse(&dir.join("kept"), 2);
         assert_eq!(names(dir), ["b.0.removed", "b.1.removed", "folder.0.removed", "kept"]);
 
         let mut freed = 0;
-        let stopped = clear(dir, &mut || {
+        let stopped = delete_discarded(dir, &mut || {
             freed += 1;
             if freed == 4 { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
         });
@@ -212,29 +216,29 @@ pub(crate) mod tests {
             freed += 1;
             Ok(())
         };
-        clear(dir, &mut count).unwrap();
+        delete_discarded(dir, &mut count).unwrap();
         assert_eq!((freed, names(dir)), (7, vec!["kept".to_owned()]));
-        clear(&dir.join("absent"), &mut || Ok(())).unwrap();
+        delete_discarded(&dir.join("absent"), &mut || Ok(())).unwrap();
     }
 
     #[test]
-    fn what_somebody_has_stays_whole() {
-        let home = tempfile::tempdir().unwrap();
-        let dir = home.path();
+    fn open_or_hard_linked_file_is_not_truncated() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let dir = temp_dir.path();
         let (read, linked) = (dir.join("read"), dir.join("linked"));
-        make(&read, 2);
-        make(&linked, 2);
+        create_sparse(&read, 2);
+        create_sparse(&linked, 2);
         fs::hard_link(&linked, dir.join("backup")).unwrap();
         let reader = open(&read).unwrap();
         discard(&read).unwrap();
         discard(&linked).unwrap();
-        clear(dir, &mut || Ok(())).unwrap();
+        delete_discarded(dir, &mut || Ok(())).unwrap();
         assert_eq!(names(dir), ["backup", "read.0.removed"]);
         let size = |file: &File| file.metadata().unwrap().len();
-        assert_eq!(size(&reader), 2 * PART_BYTES);
-        assert_eq!(size(&File::open(dir.join("backup")).unwrap()), 2 * PART_BYTES);
+        assert_eq!(size(&reader), 2 * TRUNCATE_STEP_BYTES);
+        assert_eq!(size(&File::open(dir.join("backup")).unwrap()), 2 * TRUNCATE_STEP_BYTES);
         drop(reader);
-        clear(dir, &mut || Ok(())).unwrap();
+        delete_discarded(dir, &mut || Ok(())).unwrap();
         assert_eq!(names(dir), ["backup"]);
     }
 }

@@ -19,36 +19,36 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 use crate::command::{ChangeItem, Command, Proposal, Publish, TrimHistory};
 use crate::content::{ContentType, Md5};
 use crate::key::GroupKey;
-use crate::kind::cell::CellKey;
-use crate::kind::config::{self, ConfigDatum, Drafts};
-use crate::kind::gray::{Gray, Labels, Rule, Standing};
+use crate::kind::cell::KvKey;
+use crate::kind::config::{self, ConfigEntry, PreparedConfigs};
+use crate::kind::gray::{ClientLabels, GrayRelease, GrayRule, PublishedVersions};
 use crate::time::{LogTime, Revision};
 
-pub use state::{Applied, CellsSeen, Header, RowChange, State, StateBuilder};
-pub use stub::{Stub, Unreadable};
+pub use state::{Applied, KvSnapshot, RowChange, State, StateBuilder, StateHeader};
+pub use stub::{HistoryEntry, HistoryReadError};
 
 /// This node's replicated state, behind a read-write lock.
 #[derive(Debug, Default)]
 pub struct Store {
     state: RwLock<State>,
-    access: AtomicU64,
+    auth_generation: AtomicU64,
 }
 
 /// The version of a config that a particular client receives.
 #[derive(Debug, Clone)]
-pub enum Seen {
+pub enum ResolvedConfig {
     /// The formal content, for clients that match no gray release.
-    Formal(ConfigDatum),
+    Formal(ConfigEntry),
     /// A gray release, with the type of the formal content if that exists.
-    Gray(Arc<Gray>, Option<ContentType>),
+    Gray(Arc<GrayRelease>, Option<ContentType>),
 }
 
-impl Seen {
+impl ResolvedConfig {
     /// Returns the content without copying it.
     #[must_use]
     pub fn content(&self) -> Bytes {
         match self {
-            Self::Formal(datum) => datum.content(),
+            Self::Formal(entry) => entry.content(),
             Self::Gray(gray, _) => gray.content.clone(),
         }
     }
@@ -57,7 +57,7 @@ impl Seen {
     #[must_use]
     pub fn content_bytes(&self) -> usize {
         match self {
-            Self::Formal(datum) => datum.content_bytes(),
+            Self::Formal(entry) => entry.content_bytes(),
             Self::Gray(gray, _) => gray.content.len(),
         }
     }
@@ -66,7 +66,7 @@ impl Seen {
     #[must_use]
     pub fn md5(&self) -> Md5 {
         match self {
-            Self::Formal(datum) => datum.md5(),
+            Self::Formal(entry) => entry.md5(),
             Self::Gray(gray, _) => gray.md5,
         }
     }
@@ -75,7 +75,7 @@ impl Seen {
     #[must_use]
     pub fn content_type(&self) -> ContentType {
         match self {
-            Self::Formal(datum) => datum.content_type(),
+            Self::Formal(entry) => entry.content_type(),
             Self::Gray(_, content_type) => content_type.unwrap_or_default(),
         }
     }
@@ -84,7 +84,7 @@ impl Seen {
     #[must_use]
     pub fn modified(&self) -> LogTime {
         match self {
-            Self::Formal(datum) => datum.modified(),
+            Self::Formal(entry) => entry.modified(),
             Self::Gray(gray, _) => gray.modified,
         }
     }
@@ -93,14 +93,14 @@ impl Seen {
     #[must_use]
     pub fn encrypted_data_key(&self) -> String {
         match self {
-            Self::Formal(datum) => datum.encrypted_data_key(),
+            Self::Formal(entry) => entry.encrypted_data_key(),
             Self::Gray(gray, _) => gray.encrypted_data_key.to_string(),
         }
     }
 
     /// Returns the gray rule that matched, or `None` for formal content.
     #[must_use]
-    pub fn rule(&self) -> Option<&Rule> {
+    pub fn rule(&self) -> Option<&GrayRule> {
         match self {
             Self::Formal(_) => None,
             Self::Gray(gray, _) => Some(&gray.rule),
@@ -122,12 +122,12 @@ pub struct Fingerprint {
 /// A proposal whose large contents were copied into their final allocations before the store was
 /// locked.
 #[derive(Debug)]
-pub struct Drafted {
+pub struct PreparedProposal {
     proposal: Proposal,
-    drafts: Drafts,
+    prepared_configs: PreparedConfigs,
 }
 
-impl Drafted {
+impl PreparedProposal {
     /// Returns the proposal.
     #[must_use]
     pub const fn proposal(&self) -> &Proposal {
@@ -139,12 +139,12 @@ impl Store {
     /// Creates a store from a loaded state.
     #[must_use]
     pub const fn new(state: State) -> Self {
-        Self { state: RwLock::new(state), access: AtomicU64::new(0) }
+        Self { state: RwLock::new(state), auth_generation: AtomicU64::new(0) }
     }
 
     /// Returns a config's formal version and this node's applied revision.
     #[must_use]
-    pub fn config(&self, key: &GroupKey) -> (Option<ConfigDatum>, Revision) {
+    pub fn config(&self, key: &GroupKey) -> (Option<ConfigEntry>, Revision) {
         let state = self.state.read();
         (state.config(key).cloned(), state.header().revision)
     }
@@ -152,47 +152,47 @@ impl Store {
     /// Returns the version of a config that a client should receive, and this node's applied
     /// revision. Calls `labels` only if the config has gray releases.
     #[must_use]
-    pub fn seen<'a>(
+    pub fn resolve<'a>(
         &self,
         key: &GroupKey,
-        labels: impl FnOnce() -> &'a Labels,
-    ) -> (Option<Seen>, Revision) {
+        labels: impl FnOnce() -> &'a ClientLabels,
+    ) -> (Option<ResolvedConfig>, Revision) {
         let state = self.state.read();
-        let gray = state.releases(key).and_then(|releases| releases.matching(labels()));
-        let seen = match gray {
+        let gray = state.gray_releases(key).and_then(|releases| releases.matching(labels()));
+        let resolve = match gray {
             Some(gray) => {
-                let content_type = state.config(key).map(ConfigDatum::content_type);
-                Some(Seen::Gray(Arc::clone(gray), content_type))
+                let content_type = state.config(key).map(ConfigEntry::content_type);
+                Some(ResolvedConfig::Gray(Arc::clone(gray), content_type))
             }
-            None => state.config(key).cloned().map(Seen::Formal),
+            None => state.config(key).cloned().map(ResolvedConfig::Formal),
         };
-        (seen, state.header().revision)
+        (resolve, state.header().revision)
     }
 
     /// Returns the MD5 of a config's formal content, if it exists.
     #[must_use]
     pub fn md5(&self, key: &GroupKey) -> Option<Md5> {
-        self.state.read().config(key).map(|datum| datum.md5())
+        self.state.read().config(key).map(|entry| entry.md5())
     }
 
     /// Returns the MD5 of the content that a client with these labels receives.
     #[must_use]
-    pub fn md5_for(&self, key: &GroupKey, labels: &Labels) -> Option<Md5> {
+    pub fn md5_for(&self, key: &GroupKey, labels: &ClientLabels) -> Option<Md5> {
         let state = self.state.read();
-        let gray = state.releases(key).and_then(|releases| releases.matching(labels));
-        gray.map_or_else(|| state.config(key).map(|datum| datum.md5()), |gray| Some(gray.md5))
+        let gray = state.gray_releases(key).and_then(|releases| releases.matching(labels));
+        gray.map_or_else(|| state.config(key).map(|entry| entry.md5()), |gray| Some(gray.md5))
     }
 
     /// Returns the revision of a KV entry's last write, if the entry exists.
     #[must_use]
-    pub fn written(&self, key: &CellKey) -> Option<Revision> {
-        self.state.read().cell(key).map(|cell| cell.modify_revision)
+    pub fn kv_revision(&self, key: &KvKey) -> Option<Revision> {
+        self.state.read().kv_entry(key).map(|entry| entry.modify_revision)
     }
 
     /// Returns all published versions of a config.
     #[must_use]
-    pub fn standing(&self, key: &GroupKey) -> Standing {
-        self.state.read().standing(key)
+    pub fn published_versions(&self, key: &GroupKey) -> PublishedVersions {
+        self.state.read().published_versions(key)
     }
 
     /// Returns the last applied revision.
@@ -204,11 +204,11 @@ impl Store {
     /// Returns the summary used to compare replicas.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
-        let frozen = self.freeze();
+        let snapshot = self.snapshot();
         Fingerprint {
-            revision: frozen.header().revision,
-            hash: frozen.hash(),
-            configs: frozen.config_count(),
+            revision: snapshot.header().revision,
+            hash: snapshot.hash(),
+            configs: snapshot.config_count(),
         }
     }
 
@@ -224,73 +224,73 @@ impl Store {
         self.state.read().header().cluster.feature_level
     }
 
-    /// Returns whether the cluster is new and not yet in use. See [`State::has_just_begun`].
+    /// Returns whether the cluster is new and not yet in use. See [`State::is_new_cluster`].
     #[must_use]
-    pub fn has_just_begun(&self) -> bool {
-        self.look(|state| state.has_just_begun(state.header().revision))
+    pub fn is_new_cluster(&self) -> bool {
+        self.with_state(|state| state.is_new_cluster(state.header().revision))
     }
 
     /// Returns the configs with this data ID in all namespaces and groups. Scans all configs, so
     /// use it only at startup.
     #[must_use]
-    pub fn configs_of_data_id(&self, data_id: &str) -> Vec<(GroupKey, ConfigDatum)> {
-        let frozen = self.freeze();
-        frozen
+    pub fn configs_with_data_id(&self, data_id: &str) -> Vec<(GroupKey, ConfigEntry)> {
+        let snapshot = self.snapshot();
+        snapshot
             .configs()
             .filter(|(key, _)| key.data_id() == data_id)
-            .map(|(key, datum)| (key.clone(), datum.clone()))
+            .map(|(key, entry)| (key.clone(), entry.clone()))
             .collect()
     }
 
     /// Returns a counter for invalidating auth caches. It increases with each write to an auth
     /// table and each feature level change, before the write is acknowledged.
     #[must_use]
-    pub fn access_changes(&self) -> u64 {
-        self.access.load(Ordering::Acquire)
+    pub fn auth_generation(&self) -> u64 {
+        self.auth_generation.load(Ordering::Acquire)
     }
 
     /// Returns a consistent snapshot of the state in O(1).
     #[must_use]
-    pub fn freeze(&self) -> State {
+    pub fn snapshot(&self) -> State {
         self.state.read().clone()
     }
 
-    /// Calls `look` with the state under the read lock. This blocks apply, so `look` must be quick.
-    pub fn look<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        look(&self.state.read())
+    /// Calls `with_state` with the state under the read lock. This blocks apply, so `with_state` must be quick.
+    pub fn with_state<T>(&self, with_state: impl FnOnce(&State) -> T) -> T {
+        with_state(&self.state.read())
     }
 
     /// Copies a proposal's large contents in advance, to shorten the time that apply holds the
     /// lock.
     #[must_use]
-    pub fn draft(&self, proposal: Proposal) -> Drafted {
-        let draft = |publish: &Publish| {
-            config::is_drafted(publish).then(|| {
+    pub fn prepare(&self, proposal: Proposal) -> PreparedProposal {
+        let prepare = |publish: &Publish| {
+            config::should_prepare(publish).then(|| {
                 let (before, _) = self.config(&publish.key);
-                config::draft(before.as_ref(), publish)
+                config::prepare(before.as_ref(), publish)
             })
         };
-        let mut drafts = Vec::new();
+        let mut prepared_configs = Vec::new();
         if let Command::Publish(publish) = &proposal.command {
-            drafts.extend(draft(publish));
+            prepared_configs.extend(prepare(publish));
         } else if let Command::Changes(items) = &proposal.command {
-            drafts.extend(items.iter().filter_map(|item| match item {
-                ChangeItem::Publish(publish) => draft(publish),
+            prepared_configs.extend(items.iter().filter_map(|item| match item {
+                ChangeItem::Publish(publish) => prepare(publish),
                 ChangeItem::Remove(_) => None,
             }));
         }
-        Drafted { proposal, drafts: drafts.into_iter() }
+        PreparedProposal { proposal, prepared_configs: prepared_configs.into_iter() }
     }
 
     /// Returns whether [`Command::TrimHistory`] would remove anything. The first call with a new
     /// version limit scans all configs. Later calls examine only the entries to trim.
     #[must_use]
     pub fn would_trim(&self, trim: TrimHistory) -> bool {
-        if let Some(known) = self.look(|state| state.would_trim(trim)) {
-            return known;
+        if let Some(result) = self.with_state(|state| state.would_trim(trim)) {
+            return result;
         }
         let mut state = self.state.write();
-        state.count_beyond(trim);
+        state.track_version_limit(trim);
         state.would_trim(trim).unwrap_or_default()
     }
 
@@ -299,13 +299,13 @@ impl Store {
     pub fn apply(&self) -> Apply<'_> {
         let state = self.state.write();
         let level = state.header().cluster.feature_level;
-        Apply { state, touched: BTreeSet::new(), access: &self.access, level }
+        Apply { state, touched: BTreeSet::new(), auth_generation: &self.auth_generation, level }
     }
 
     /// Replaces the state, as when installing a snapshot, and returns the old state.
     pub fn replace(&self, state: State) -> State {
         let before = std::mem::replace(&mut *self.state.write(), state);
-        self.access.fetch_add(1, Ordering::AcqRel);
+        self.auth_generation.fetch_add(1, Ordering::AcqRel);
         before
     }
 }
@@ -316,7 +316,7 @@ pub struct Apply<'a> {
     state: RwLockWriteGuard<'a, State>,
     /// The origins whose cached replies changed.
     touched: BTreeSet<u64>,
-    access: &'a AtomicU64,
+    auth_generation: &'a AtomicU64,
     /// The feature level that the auth change counter already reflects.
     level: u32,
 }
@@ -328,29 +328,34 @@ impl Apply<'_> {
             self.touched.insert(proposal.id.origin);
         }
         let applied = self.state.apply(revision, proposal);
-        self.count_access(&applied);
+        self.bump_auth_generation(&applied);
         applied
     }
 
-    /// Applies a proposal prepared by [`Store::draft`], without copying its contents again.
-    pub fn drafted(&mut self, revision: Revision, drafted: Drafted) -> Applied {
-        let Drafted { proposal, drafts } = drafted;
+    /// Applies a proposal prepared by [`Store::prepare`], without copying its contents again.
+    pub fn prepared_proposal(
+        &mut self,
+        revision: Revision,
+        prepared_proposal: PreparedProposal,
+    ) -> Applied {
+        let PreparedProposal { proposal, prepared_configs } = prepared_proposal;
         if proposal.id.sequence > 0 {
             self.touched.insert(proposal.id.origin);
         }
-        let applied = self.state.apply_drafted(revision, &proposal, drafts);
-        self.count_access(&applied);
+        let applied = self.state.apply_prepared(revision, &proposal, prepared_configs);
+        self.bump_auth_generation(&applied);
         applied
     }
 
     /// Increments the auth change counter if needed. A reader that sees the new value blocks on
     /// this guard, so it cannot read the old state.
-    fn count_access(&mut self, applied: &Applied) {
-        let is_of_access = |change: &RowChange| matches!(change, RowChange::Cell(key, _) if key.table.is_of_access());
+    fn bump_auth_generation(&mut self, applied: &Applied) {
+        let is_auth_change =
+            |change: &RowChange| matches!(change, RowChange::Kv(key, _) if key.table.is_auth());
         let level = self.state.header().cluster.feature_level;
-        if level != self.level || applied.changes.iter().any(is_of_access) {
+        if level != self.level || applied.changes.iter().any(is_auth_change) {
             self.level = level;
-            self.access.fetch_add(1, Ordering::AcqRel);
+            self.auth_generation.fetch_add(1, Ordering::AcqRel);
         }
     }
 
@@ -361,13 +366,13 @@ impl Apply<'_> {
     }
 
     /// Records the log position and revision of the last applied entry.
-    pub fn mark(&mut self, term: u64, index: u64, revision: Revision) {
-        self.state.mark(term, index, revision);
+    pub fn set_applied(&mut self, term: u64, index: u64, revision: Revision) {
+        self.state.set_applied(term, index, revision);
     }
 
     /// Returns a consistent snapshot of the current state in O(1).
     #[must_use]
-    pub fn freeze(&self) -> State {
+    pub fn snapshot(&self) -> State {
         self.state.clone()
     }
 
@@ -378,7 +383,7 @@ impl Apply<'_> {
 
     /// Returns the current header.
     #[must_use]
-    pub fn header(&self) -> &Header {
+    pub fn header(&self) -> &StateHeader {
         self.state.header()
     }
 

@@ -11,35 +11,35 @@ use parking_lot::RwLock;
 
 use crate::content::Md5;
 use crate::key::GroupKey;
-use crate::kind::gray::Labels;
+use crate::kind::gray::ClientLabels;
 use crate::poll::PollService;
-use crate::watch::{Announcement, ClientMd5, WaiterId, Waiters};
+use crate::watch::{ClientMd5, Notification, WaiterId, Waiters};
 
-const SUBSCRIBER: u32 = 1 << 31;
+const SUBSCRIBER_BIT: u32 = 1 << 31;
 
 /// A receiver of change notifications for as long as it is registered.
 pub trait Subscriber: Send + Sync {
     /// Reports that the content for this client differs from the client's MD5. `tag` is the value
     /// given at registration. Called under a shard lock, so it must not access the index, and must
     /// return its waker rather than wake it.
-    fn changed(&self, change: &Arc<Announcement>, tag: u8) -> Option<Waker>;
+    fn changed(&self, change: &Arc<Notification>, tag: u8) -> Option<Waker>;
 
     /// Returns whether the client has acknowledged all notifications for `key`. Called under a
     /// shard lock, like [`Self::changed`].
-    fn has_heard(&self, key: &GroupKey) -> bool;
+    fn has_acknowledged(&self, key: &GroupKey) -> bool;
 
     /// Returns the client's labels, which select a gray release.
-    fn labels(&self) -> &Labels;
+    fn labels(&self) -> &ClientLabels;
 }
 
 /// The subscribers of a node, by waiter ID.
 #[derive(Default)]
 pub struct Subscribers {
-    table: RwLock<Numbers>,
+    table: RwLock<SlotTable>,
 }
 
 #[derive(Default)]
-struct Numbers {
+struct SlotTable {
     slots: Vec<Option<Arc<dyn Subscriber>>>,
     free: Vec<u32>,
 }
@@ -52,7 +52,7 @@ impl std::fmt::Debug for Subscribers {
 
 impl Subscribers {
     /// Registers a subscriber. Returns `None` if all of the roughly two billion IDs are in use.
-    pub fn enter(&self, subscriber: Arc<dyn Subscriber>) -> Option<WaiterId> {
+    pub fn register(&self, subscriber: Arc<dyn Subscriber>) -> Option<WaiterId> {
         let mut table = self.table.write();
         let number = match table.free.pop() {
             Some(number) => number,
@@ -63,27 +63,27 @@ impl Subscribers {
             }
         };
         // With the subscriber bit set, the largest number would be the reserved `u32::MAX`.
-        let id = WaiterId::new(number | SUBSCRIBER).filter(|_| number < SUBSCRIBER - 1)?;
+        let id = WaiterId::new(number | SUBSCRIBER_BIT).filter(|_| number < SUBSCRIBER_BIT - 1)?;
         *table.slots.get_mut(number as usize)? = Some(subscriber);
         Some(id)
     }
 
     /// Unregisters a subscriber. Remove its listeners from the index first.
-    pub fn leave(&self, id: WaiterId) {
-        let number = id.number() & !SUBSCRIBER;
+    pub fn unregister(&self, id: WaiterId) {
+        let number = id.number() & !SUBSCRIBER_BIT;
         let mut table = self.table.write();
-        let left = table.slots.get_mut(number as usize).and_then(Option::take);
-        if left.is_some() {
+        let removed = table.slots.get_mut(number as usize).and_then(Option::take);
+        if removed.is_some() {
             table.free.push(number);
         }
         drop(table);
     }
 
-    /// Calls `look` with a subscriber, if it is registered.
-    fn with<T>(&self, id: WaiterId, look: impl FnOnce(&dyn Subscriber) -> T) -> Option<T> {
+    /// Calls `read` with a subscriber, if it is registered.
+    fn with<T>(&self, id: WaiterId, read: impl FnOnce(&dyn Subscriber) -> T) -> Option<T> {
         let table = self.table.read();
-        let slot = table.slots.get((id.number() & !SUBSCRIBER) as usize)?;
-        slot.as_deref().map(look)
+        let slot = table.slots.get((id.number() & !SUBSCRIBER_BIT) as usize)?;
+        slot.as_deref().map(read)
     }
 
     /// Returns the number of subscribers.
@@ -113,33 +113,37 @@ impl AllWaiters<'_> {
     /// Returns whether a waiter is a long poll rather than a subscriber.
     #[must_use]
     pub const fn is_poll(waiter: WaiterId) -> bool {
-        waiter.number() & SUBSCRIBER == 0
+        waiter.number() & SUBSCRIBER_BIT == 0
     }
 
     /// Calls `read` with the labels of a waiter's client, under the waiter's lock. Returns `None`
     /// if the waiter is gone.
-    pub fn with_labels<T>(&self, waiter: WaiterId, read: impl FnOnce(&Labels) -> T) -> Option<T> {
-        if waiter.number() & SUBSCRIBER == 0 {
+    pub fn with_labels<T>(
+        &self,
+        waiter: WaiterId,
+        read: impl FnOnce(&ClientLabels) -> T,
+    ) -> Option<T> {
+        if waiter.number() & SUBSCRIBER_BIT == 0 {
             return self.polls.with_labels(waiter, read);
         }
         self.subscribers.with(waiter, |subscriber| read(subscriber.labels()))
     }
 
-    /// Returns whether a waiter's client is up to date: either its MD5 `claim` matches `server`, or
+    /// Returns whether a waiter's client is up to date: either its MD5 `client_md5` matches `server`, or
     /// it has acknowledged the change notification.
     #[must_use]
     pub fn is_current(
         &self,
         waiter: WaiterId,
         key: &GroupKey,
-        claim: ClientMd5,
+        client_md5: ClientMd5,
         server: Option<Md5>,
     ) -> bool {
-        let has_heard = |subscriber: &dyn Subscriber| subscriber.has_heard(key);
-        claim.matches(server)
-            || (claim == ClientMd5::Other
-                && waiter.number() & SUBSCRIBER != 0
-                && self.subscribers.with(waiter, has_heard) == Some(true))
+        let has_acknowledged = |subscriber: &dyn Subscriber| subscriber.has_acknowledged(key);
+        client_md5.matches(server)
+            || (client_md5 == ClientMd5::Other
+                && waiter.number() & SUBSCRIBER_BIT != 0
+                && self.subscribers.with(waiter, has_acknowledged) == Some(true))
     }
 }
 
@@ -147,19 +151,19 @@ impl Waiters for AllWaiters<'_> {
     fn wake(
         &self,
         waiter: WaiterId,
-        change: &Arc<Announcement>,
+        change: &Arc<Notification>,
         registered: (u8, ClientMd5),
         wakers: &mut Vec<Waker>,
     ) -> bool {
-        if waiter.number() & SUBSCRIBER == 0 {
+        if waiter.number() & SUBSCRIBER_BIT == 0 {
             return self.polls.wake(waiter, change, registered, wakers);
         }
-        let (tag, claim) = registered;
-        let told = self.subscribers.with(waiter, |subscriber| {
-            let is_concerned = change.concerns(subscriber.labels(), claim);
-            is_concerned.then(|| subscriber.changed(change, tag))
+        let (tag, client_md5) = registered;
+        let notified = self.subscribers.with(waiter, |subscriber| {
+            let is_affected = change.affects(subscriber.labels(), client_md5);
+            is_affected.then(|| subscriber.changed(change, tag))
         });
-        let Some(Some(waker)) = told else { return false };
+        let Some(Some(waker)) = notified else { return false };
         wakers.extend(waker);
         true
     }
@@ -173,42 +177,43 @@ mod tests {
 
     use super::*;
     use crate::key::{DataId, Group, GroupKey, NamespaceId};
-    use crate::kind::gray::Standing;
-    use crate::poll::Capacity;
+    use crate::kind::gray::PublishedVersions;
+    use crate::poll::PollLimits;
     use crate::watch::WatchIndex;
 
     #[derive(Default)]
-    struct Counting(AtomicU32, Labels);
+    struct CountingSubscriber(AtomicU32, ClientLabels);
 
-    impl Subscriber for Counting {
-        fn changed(&self, _: &Arc<Announcement>, tag: u8) -> Option<Waker> {
+    impl Subscriber for CountingSubscriber {
+        fn changed(&self, _: &Arc<Notification>, tag: u8) -> Option<Waker> {
             self.0.fetch_add(u32::from(tag), Ordering::SeqCst);
             None
         }
 
-        fn has_heard(&self, _: &GroupKey) -> bool {
+        fn has_acknowledged(&self, _: &GroupKey) -> bool {
             self.0.load(Ordering::SeqCst) == 0
         }
 
-        fn labels(&self) -> &Labels {
+        fn labels(&self) -> &ClientLabels {
             &self.1
         }
     }
 
     #[test]
-    fn numbers_are_used_again_and_lead_to_their_owner() {
+    fn waiter_ids_are_reused_and_resolve_to_their_subscriber() {
         let subscribers = Subscribers::default();
-        let (one, other) = (Arc::new(Counting::default()), Arc::new(Counting::default()));
-        let id = subscribers.enter(Arc::<Counting>::clone(&one)).unwrap();
-        subscribers.leave(id);
-        subscribers.leave(id);
-        let again = subscribers.enter(Arc::<Counting>::clone(&other)).unwrap();
-        let second = subscribers.enter(Arc::<Counting>::clone(&one)).unwrap();
+        let (one, other) =
+            (Arc::new(CountingSubscriber::default()), Arc::new(CountingSubscriber::default()));
+        let id = subscribers.register(Arc::<CountingSubscriber>::clone(&one)).unwrap();
+        subscribers.unregister(id);
+        subscribers.unregister(id);
+        let again = subscribers.register(Arc::<CountingSubscriber>::clone(&other)).unwrap();
+        let second = subscribers.register(Arc::<CountingSubscriber>::clone(&one)).unwrap();
         assert_eq!((id, subscribers.count()), (again, 2));
         assert_ne!(again, second);
 
         let index = Arc::new(WatchIndex::new());
-        let capacity = Capacity { polls: 1, keys: 1 };
+        let capacity = PollLimits { polls: 1, keys: 1 };
         let polls = PollService::new(Arc::clone(&index), capacity, Instant::now());
         let waiters = AllWaiters { polls: &polls, subscribers: &subscribers };
         let key = GroupKey::new(
@@ -218,32 +223,32 @@ mod tests {
         );
         let listener = index.listen(key.clone(), ClientMd5::Empty, 7, again).unwrap();
         let mut seen = Vec::new();
-        index.listeners_of(&key, &mut |waiter, claim| {
-            seen.push((waiters.with_labels(waiter, Labels::clone), claim));
+        index.listeners_of(&key, &mut |waiter, client_md5| {
+            seen.push((waiters.with_labels(waiter, ClientLabels::clone), client_md5));
         });
         let labels = other.labels().clone();
         assert_eq!(seen, [(Some(labels.clone()), ClientMd5::Empty)]);
         // A client is current if its MD5 matches or it acknowledged the notification.
         let server = Some(Md5([1; 16]));
-        for (claim, server, want) in [
+        for (client_md5, server, want) in [
             (ClientMd5::Empty, None, true),
             (ClientMd5::Empty, server, false),
             (ClientMd5::Other, server, true),
         ] {
-            assert_eq!(waiters.is_current(again, &key, claim, server), want, "{claim:?}");
+            assert_eq!(waiters.is_current(again, &key, client_md5, server), want, "{client_md5:?}");
         }
         let mut all = Vec::new();
         index.all_listeners(&mut |key, waiter, _| {
-            all.push((key.clone(), waiters.with_labels(waiter, Labels::clone)));
+            all.push((key.clone(), waiters.with_labels(waiter, ClientLabels::clone)));
         });
         assert_eq!(all, [(key.clone(), Some(labels))]);
-        let change = Arc::new(Announcement::new(key, Standing::default(), Instant::now()));
+        let change = Arc::new(Notification::new(key, PublishedVersions::default(), Instant::now()));
         let other_md5 = ClientMd5::Other;
         assert!(!waiters.wake(again, &change, (7, ClientMd5::Empty), &mut Vec::new()));
         assert!(waiters.wake(again, &change, (7, other_md5), &mut Vec::new()));
         assert_eq!((other.0.load(Ordering::SeqCst), one.0.load(Ordering::SeqCst)), (7, 0));
         index.unlisten(listener);
-        subscribers.leave(again);
+        subscribers.unregister(again);
         assert!(!waiters.wake(again, &change, (7, other_md5), &mut Vec::new()));
     }
 }

@@ -37,7 +37,7 @@ impl fmt::Debug for WallClock {
 /// it, both are the latest wall-clock time of any entry.
 pub const LEVEL: u32 = 6;
 /// Tolerated clock skew, in milliseconds.
-pub const SKEW_MS: u64 = 5000;
+pub const MAX_SKEW_MS: u64 = 5000;
 
 /// Unix time in milliseconds by the leader's wall clock. Used for display and for retention periods
 /// measured in days.
@@ -47,9 +47,9 @@ pub struct LogTime(pub u64);
 impl LogTime {
     /// Returns the state's time after an entry with time `next`. A small backward step is ignored
     /// as skew between leaders. A larger one is accepted as a clock correction.
-    pub(crate) const fn then(self, next: Self) -> Self {
-        // Each of the two leaders may be off by `SKEW_MS`.
-        let is_skew = next.0 < self.0 && self.0 - next.0 <= 2 * SKEW_MS;
+    pub(crate) const fn advance(self, next: Self) -> Self {
+        // Each of the two leaders may be off by `MAX_SKEW_MS`.
+        let is_skew = next.0 < self.0 && self.0 - next.0 <= 2 * MAX_SKEW_MS;
         if is_skew { self } else { next }
     }
 }
@@ -57,22 +57,22 @@ impl LogTime {
 /// Monotonic cluster time, in milliseconds from an arbitrary origin. It is unaffected by wall clock
 /// changes, and stops while no member is running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct SteadyTime(pub u64);
+pub struct MonotonicTime(pub u64);
 
 /// The time at which the leader accepted an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Stamp {
+pub struct Timestamp {
     /// The wall-clock time, for display.
-    pub date: LogTime,
+    pub wall: LogTime,
     /// The monotonic cluster time, for expiry. Ignored below [`LEVEL`].
-    pub steady: SteadyTime,
+    pub monotonic: MonotonicTime,
 }
 
-impl Stamp {
+impl Timestamp {
     /// Creates a timestamp with both times set to `ms`.
     #[must_use]
     pub const fn at(ms: u64) -> Self {
-        Self { date: LogTime(ms), steady: SteadyTime(ms) }
+        Self { wall: LogTime(ms), monotonic: MonotonicTime(ms) }
     }
 }
 

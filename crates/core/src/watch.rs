@@ -4,7 +4,7 @@
 //! or a gRPC connection) can listen to any number of keys, at O(1) time and at most 64 bytes each.
 //! A change costs O(listeners of that key). A key's entry is removed with its last listener.
 //!
-//! [`AnnounceQueue`] decouples apply from the waiters. Apply only marks watched keys as dirty, and
+//! [`NotifyQueue`] decouples apply from the waiters. Apply only marks watched keys as dirty, and
 //! one dispatcher task compares and wakes concurrently.
 //!
 //! No change is missed, because both sides keep an order. A waiter *registers, then compares* its
@@ -12,7 +12,7 @@
 //! comparison sees the new state or the dispatcher finds the listener.
 //!
 //! After a notification, a listener's MD5 is unknown until the client sends it again
-//! ([`WatchIndex::claim`]). Clients do not always report what they read, and the config could
+//! ([`WatchIndex::update_md5`]). Clients do not always report what they read, and the config could
 //! revert to the old MD5 in the meantime.
 //!
 //! Lock order: a shard lock is always taken before a waiter's lock (see [`Waiters`]). It is never
@@ -32,9 +32,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub(crate) use self::announce::yield_now;
-pub use self::announce::{AnnounceQueue, Announcement, Waiters};
-pub use self::feed::{Fed, KeyFeed};
-use self::shard::{Hashing, LISTENER_BITS, Shard};
+pub use self::announce::{Notification, NotifyQueue, Waiters};
+pub use self::feed::{ChangedKeys, KeyFeed};
+use self::shard::{KeyHasher, LISTENER_BITS, Shard};
 pub(crate) use self::slab::{NIL, Slab, slot_bytes};
 use crate::content::Md5;
 use crate::key::GroupKey;
@@ -43,7 +43,7 @@ use crate::key::GroupKey;
 const SHARDS: usize = 256;
 
 /// Capacity that a reusable buffer retains after use.
-const KEPT: usize = 1024;
+const RETAINED_CAPACITY: usize = 1024;
 
 /// The MD5 that a client sent for a key, identifying the content that it has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,7 +111,7 @@ pub struct ListenerId(u32);
 #[derive(Debug)]
 pub struct WatchIndex {
     /// Randomly seeded, because clients choose the keys.
-    state: Hashing,
+    hasher: KeyHasher,
     shards: Box<[Mutex<Shard>]>,
 }
 
@@ -125,18 +125,18 @@ impl WatchIndex {
     /// Creates an empty index.
     #[must_use]
     pub fn new() -> Self {
-        Self::hashing(Hashing::seeded())
+        Self::with_hasher(KeyHasher::seeded())
     }
 
     /// Creates an empty index with a deterministic notification order, for simulations.
     #[must_use]
     pub fn unseeded() -> Self {
-        Self::hashing(Hashing::unseeded())
+        Self::with_hasher(KeyHasher::unseeded())
     }
 
-    fn hashing(state: Hashing) -> Self {
+    fn with_hasher(hasher: KeyHasher) -> Self {
         let shards = (0..SHARDS).map(|_| Mutex::new(Shard::new())).collect();
-        Self { state, shards }
+        Self { hasher, shards }
     }
 
     /// Registers a waiter for a key, with the client's MD5 and a tag that is returned on wakeup.
@@ -149,23 +149,23 @@ impl WatchIndex {
         tag: u8,
         waiter: WaiterId,
     ) -> Option<ListenerId> {
-        let (hash, number) = self.place(&key);
+        let (hash, number) = self.locate(&key);
         let mut shard = self.shard(number).lock();
-        let id = shard.listen(&self.state, hash, key, (md5, tag), waiter)?;
+        let id = shard.listen(&self.hasher, hash, key, (md5, tag), waiter)?;
         Some(ListenerId((number << LISTENER_BITS) | id))
     }
 
     /// Updates a listener's MD5 and tag. Compare with the store after this call.
-    pub fn claim(&self, id: &ListenerId, md5: ClientMd5, tag: u8) {
+    pub fn update_md5(&self, id: &ListenerId, md5: ClientMd5, tag: u8) {
         let mut shard = self.shard(id.0 >> LISTENER_BITS).lock();
-        shard.claim(id.0 & ((1 << LISTENER_BITS) - 1), md5, tag);
+        shard.update_md5(id.0 & ((1 << LISTENER_BITS) - 1), md5, tag);
     }
 
     /// Removes a registration.
     #[expect(clippy::needless_pass_by_value, reason = "the ID must not be used again")]
     pub fn unlisten(&self, id: ListenerId) {
         let mut shard = self.shard(id.0 >> LISTENER_BITS).lock();
-        shard.unlisten(&self.state, id.0 & ((1 << LISTENER_BITS) - 1));
+        shard.unlisten(&self.hasher, id.0 & ((1 << LISTENER_BITS) - 1));
     }
 
     /// Returns the number of watched keys. Locks every shard, so use it only for metrics and tests.
@@ -183,7 +183,7 @@ impl WatchIndex {
     /// Calls `visit` with each listener of a key and its MD5, under the shard lock. `visit` may
     /// take a waiter's lock but no other.
     pub fn listeners_of(&self, key: &GroupKey, visit: &mut dyn FnMut(WaiterId, ClientMd5)) {
-        let (hash, number) = self.place(key);
+        let (hash, number) = self.locate(key);
         self.shard(number).lock().listeners_of(hash, key, visit);
     }
 
@@ -200,21 +200,21 @@ impl WatchIndex {
 
     /// Marks a watched key as dirty. Returns its shard number if it was not already dirty.
     fn mark_dirty(&self, key: &GroupKey, at: Instant) -> Option<u32> {
-        let (hash, number) = self.place(key);
+        let (hash, number) = self.locate(key);
         self.shard(number).lock().mark_dirty(hash, key, at).then_some(number)
     }
 
     /// Points the shard's fan-out cursor at the key's first listener. Only one fan-out may run at a
     /// time.
     fn start_fan_out(&self, key: &GroupKey) -> u32 {
-        let (hash, number) = self.place(key);
+        let (hash, number) = self.locate(key);
         self.shard(number).lock().start_fan_out(hash, key);
         number
     }
 
     /// Returns a key's hash and shard number.
-    fn place(&self, key: &GroupKey) -> (u64, u32) {
-        let hash = self.state.hash_one(key);
+    fn locate(&self, key: &GroupKey) -> (u64, u32) {
+        let hash = self.hasher.hash_one(key);
         let [number, ..] = hash.to_be_bytes();
         (hash, u32::from(number))
     }

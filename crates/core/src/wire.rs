@@ -36,7 +36,7 @@ pub(crate) fn md5_from_wire(bytes: &[u8]) -> Result<Md5, RecordError> {
 }
 
 /// Encodes a message into one exactly sized allocation.
-pub(crate) fn exact(message: &impl Message) -> Bytes {
+pub(crate) fn encode_exact(message: &impl Message) -> Bytes {
     let mut buffer = BytesMut::with_capacity(message.encoded_len());
     message.encode_raw(&mut buffer);
     buffer.freeze()

@@ -8,7 +8,7 @@ use crate::wire::{self, RecordError, md5_from_wire};
 
 /// The author of a write. Both fields may be empty.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Writer {
+pub struct WriteSource {
     /// `src_user`, or the authenticated identity.
     pub user: String,
     /// The client's IP address, as seen by the API layer.
@@ -31,16 +31,16 @@ pub enum Presence {
     #[default]
     Any,
     /// The config must not exist. Requires level 3.
-    New,
+    MustNotExist,
     /// The config must exist. Requires level 3.
-    Old,
+    MustExist,
 }
 
 impl Presence {
     pub(crate) const fn from_wire(only_new: bool, only_old: bool) -> Self {
         match (only_new, only_old) {
-            (true, _) => Self::New,
-            (false, true) => Self::Old,
+            (true, _) => Self::MustNotExist,
+            (false, true) => Self::MustExist,
             (false, false) => Self::Any,
         }
     }
@@ -59,7 +59,7 @@ pub enum Cause {
     /// A rollback to an earlier version.
     Rollback {
         /// The ID of the history entry that is rolled back.
-        of: u64,
+        history_id: u64,
     },
 }
 
@@ -69,16 +69,16 @@ impl Cause {
             Self::Publish => (0, 0),
             Self::Import => (1, 0),
             Self::Clone => (2, 0),
-            Self::Rollback { of } => (3, of),
+            Self::Rollback { history_id } => (3, history_id),
         }
     }
 
-    pub(crate) const fn from_code(code: u32, of: u64) -> Result<Self, RecordError> {
+    pub(crate) const fn from_code(code: u32, history_id: u64) -> Result<Self, RecordError> {
         match code {
             0 => Ok(Self::Publish),
             1 => Ok(Self::Import),
             2 => Ok(Self::Clone),
-            3 => Ok(Self::Rollback { of }),
+            3 => Ok(Self::Rollback { history_id }),
             _ => Err(RecordError::Field("cause")),
         }
     }
@@ -114,7 +114,7 @@ pub enum Outcome {
     /// The item to create already exists.
     Exists,
     /// The config already has the maximum number of gray releases.
-    TooManyReleases,
+    TooManyGrayReleases,
     /// The namespace contains configs, or the limit on namespaces or KV entries is reached.
     InUse,
 }
@@ -152,7 +152,7 @@ impl From<Reply> for wire::Reply {
             Outcome::Superseded => 2,
             Outcome::Absent => 3,
             Outcome::Exists => 4,
-            Outcome::TooManyReleases => 5,
+            Outcome::TooManyGrayReleases => 5,
             Outcome::InUse => 6,
         };
         Self { revision: reply.revision.0, version: reply.version, outcome }
@@ -169,7 +169,7 @@ impl TryFrom<wire::Reply> for Reply {
             2 => Outcome::Superseded,
             3 => Outcome::Absent,
             4 => Outcome::Exists,
-            5 => Outcome::TooManyReleases,
+            5 => Outcome::TooManyGrayReleases,
             6 => Outcome::InUse,
             _ => return Err(RecordError::Field("outcome")),
         };

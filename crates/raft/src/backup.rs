@@ -7,18 +7,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_core::files::read_part;
+use quorate_core::files::read_range;
 use quorate_core::removal;
 use tokio::time::Instant;
 
-use crate::inner::Inner;
+use crate::inner::NodeState;
 use crate::node::Node;
 
 /// Maximum number of retained backups. A new backup evicts the oldest.
-const KEPT: usize = 2;
+const MAX_BACKUPS: usize = 2;
 const SUFFIX: &str = "snap";
 /// Maximum size of one downloaded chunk.
-pub const MAX_PART_BYTES: usize = 8 << 20;
+pub const MAX_CHUNK_BYTES: usize = 8 << 20;
 
 /// A backup that is ready for download.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,11 +42,11 @@ pub enum BackupError {
     Io(#[from] io::Error),
     /// No backup has this name.
     #[error("backup {0} not found or expired: start a new backup")]
-    Gone(String),
+    NotFound(String),
 }
 
 /// Discards the backups that an earlier process retained.
-pub(crate) fn sweep(dir: &Path) -> io::Result<()> {
+pub(crate) fn discard_leftovers(dir: &Path) -> io::Result<()> {
     removal::discard(dir)
 }
 
@@ -60,11 +60,11 @@ impl Node {
         self.read_barrier(deadline).await?;
         self.inner.take_snapshot().await?;
         let inner = std::sync::Arc::clone(&self.inner);
-        let kept = tokio::task::spawn_blocking(move || inner.keep_backup()).await;
-        Ok(kept.map_err(io::Error::other)??)
+        let result = tokio::task::spawn_blocking(move || inner.link_backup()).await;
+        Ok(result.map_err(io::Error::other)??)
     }
 
-    /// Reads a chunk of a backup, at most [`MAX_PART_BYTES`] long. Within that limit, a short chunk
+    /// Reads a chunk of a backup, at most [`MAX_CHUNK_BYTES`] long. Within that limit, a short chunk
     /// marks the end of the file.
     ///
     /// # Errors
@@ -75,17 +75,17 @@ impl Node {
         offset: u64,
         length: usize,
     ) -> Result<Bytes, BackupError> {
-        let is_ours = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
+        let is_valid_name = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
         let path = self.inner.backups.join(format!("{name}.{SUFFIX}"));
-        if !is_ours || name.is_empty() {
-            return Err(BackupError::Gone(name.to_owned()));
+        if !is_valid_name || name.is_empty() {
+            return Err(BackupError::NotFound(name.to_owned()));
         }
-        let length = length.min(MAX_PART_BYTES);
-        let read = move || read_part(&removal::open(&path)?, offset, length);
+        let length = length.min(MAX_CHUNK_BYTES);
+        let read = move || read_range(&removal::open(&path)?, offset, length);
         let read = tokio::task::spawn_blocking(read).await;
         match read.map_err(io::Error::other)? {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                Err(BackupError::Gone(name.to_owned()))
+                Err(BackupError::NotFound(name.to_owned()))
             }
             read => Ok(read?),
         }
@@ -94,34 +94,34 @@ impl Node {
 
 /// Copies a file atomically.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let beside = to.with_extension("tmp");
+    let temp_path = to.with_extension("tmp");
     let copied = removal::open(from)
-        .and_then(|mut from| io::copy(&mut from, &mut File::create(&beside)?))
-        .and_then(|_| fs::rename(&beside, to));
+        .and_then(|mut from| io::copy(&mut from, &mut File::create(&temp_path)?))
+        .and_then(|_| fs::rename(&temp_path, to));
     copied.inspect_err(|_| {
         // The next start deletes any leftover.
-        drop(removal::discard(&beside));
+        drop(removal::discard(&temp_path));
     })
 }
 
-impl Inner {
+impl NodeState {
     /// Hard-links the current snapshot into the backup directory, so that it outlives newer
     /// snapshots.
-    fn keep_backup(&self) -> io::Result<Backup> {
-        let current = self.applied.snapshots.current();
+    fn link_backup(&self) -> io::Result<Backup> {
+        let current = self.replica.snapshots.current();
         let current = current.ok_or_else(|| io::Error::other("this node has no snapshot"))?;
         let path = current.snapshot.path();
         let name = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().to_owned();
         fs::create_dir_all(&self.backups)?;
-        let kept = self.backups.join(format!("{name}.{SUFFIX}"));
-        match fs::hard_link(path, &kept) {
+        let backup_path = self.backups.join(format!("{name}.{SUFFIX}"));
+        match fs::hard_link(path, &backup_path) {
             // An earlier backup has the same log position.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             // The snapshots are on another file system, or hard links are not supported.
-            Err(_) => copy(path, &kept)?,
+            Err(_) => copy(path, &backup_path)?,
             Ok(()) => {}
         }
-        self.prune_backups(&kept)?;
+        self.prune_backups(&backup_path)?;
         let index = current.meta.last_log_id.map_or(0, |id| id.index);
         Ok(Backup { name, size_bytes: current.snapshot.size_bytes(), index })
     }
@@ -133,7 +133,7 @@ impl Inner {
             .collect();
         // Names sort by term and index.
         others.sort();
-        let excess = others.len().saturating_sub(KEPT - 1);
+        let excess = others.len().saturating_sub(MAX_BACKUPS - 1);
         others.iter().take(excess).try_for_each(|path| removal::discard(path))
     }
 }

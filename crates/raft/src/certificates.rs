@@ -21,11 +21,11 @@ use rustls::{
 use tokio_rustls::TlsConnector;
 
 /// The DNS name that every node certificate must have.
-pub const NAME: &str = "quorate-peer";
+pub const PEER_DNS_NAME: &str = "quorate-peer";
 
 /// The TLS configurations for outgoing and incoming peer connections.
 #[derive(Clone)]
-struct Ends {
+struct TlsConfigs {
     connector: TlsConnector,
     server: Arc<ServerConfig>,
 }
@@ -33,7 +33,7 @@ struct Ends {
 /// This node's certificate and trusted CAs. A renewal applies to all clones.
 #[derive(Clone)]
 pub struct Certificates {
-    ends: Arc<RwLock<Ends>>,
+    configs: Arc<RwLock<TlsConfigs>>,
     /// Whether peers must present a certificate, so that the cluster secret alone is not enough.
     is_required: bool,
 }
@@ -54,12 +54,12 @@ impl Certificates {
     /// Fails if other nodes would reject the certificate. An expired or not yet valid certificate
     /// is accepted, because that is reported separately and the certificate can be renewed.
     pub fn new(
-        own: CertifiedKey,
-        authorities: &[CertificateDer<'static>],
+        certified_key: CertifiedKey,
+        ca_certificates: &[CertificateDer<'static>],
         is_required: bool,
     ) -> Result<Self, Error> {
-        let ends = Arc::new(RwLock::new(Ends::new(own, authorities)?));
-        Ok(Self { ends, is_required })
+        let configs = Arc::new(RwLock::new(TlsConfigs::new(certified_key, ca_certificates)?));
+        Ok(Self { configs, is_required })
     }
 
     /// Replaces the certificates for new connections.
@@ -68,11 +68,11 @@ impl Certificates {
     /// Fails like [`Self::new`]. The previous certificates then stay in use.
     pub fn renew(
         &self,
-        own: CertifiedKey,
-        authorities: &[CertificateDer<'static>],
+        certified_key: CertifiedKey,
+        ca_certificates: &[CertificateDer<'static>],
     ) -> Result<(), Error> {
-        let ends = Ends::new(own, authorities)?;
-        *self.ends.write() = ends;
+        let configs = TlsConfigs::new(certified_key, ca_certificates)?;
+        *self.configs.write() = configs;
         Ok(())
     }
 
@@ -81,38 +81,43 @@ impl Certificates {
     }
 
     pub(crate) fn connector(&self) -> TlsConnector {
-        self.ends.read().connector.clone()
+        self.configs.read().connector.clone()
     }
 
     pub(crate) fn server(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.ends.read().server)
+        Arc::clone(&self.configs.read().server)
     }
 }
 
-impl Ends {
-    fn new(own: CertifiedKey, authorities: &[CertificateDer<'static>]) -> Result<Self, Error> {
+impl TlsConfigs {
+    fn new(
+        certified_key: CertifiedKey,
+        ca_certificates: &[CertificateDer<'static>],
+    ) -> Result<Self, Error> {
         let general = |error: &dyn fmt::Display| Error::General(error.to_string());
         let provider = Arc::new(default_provider());
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(authorities.iter().cloned());
+        roots.add_parsable_certificates(ca_certificates.iter().cloned());
         let roots = Arc::new(roots);
-        let servers =
+        let server_verifier =
             WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
-        let servers = servers.build().map_err(|error| general(&error))?;
-        let clients = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider));
-        let clients = NodeVerifier(clients.build().map_err(|error| general(&error))?);
-        check(&own, &*servers, &clients)?;
-        let own = Arc::new(SingleCertAndKey::from(own));
+        let server_verifier = server_verifier.build().map_err(|error| general(&error))?;
+        let client_verifier =
+            WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider));
+        let client_verifier =
+            NodeVerifier(client_verifier.build().map_err(|error| general(&error))?);
+        verify_own_certificate(&certified_key, &*server_verifier, &client_verifier)?;
+        let certified_key = Arc::new(SingleCertAndKey::from(certified_key));
         let versions = &[&version::TLS13];
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(versions)?
-            .with_webpki_verifier(servers)
-            .with_client_cert_resolver(Arc::<SingleCertAndKey>::clone(&own));
+            .with_webpki_verifier(server_verifier)
+            .with_client_cert_resolver(Arc::<SingleCertAndKey>::clone(&certified_key));
         client.alpn_protocols = vec![b"h2".to_vec()];
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)?
-            .with_client_cert_verifier(Arc::new(clients))
-            .with_cert_resolver(own);
+            .with_client_cert_verifier(Arc::new(client_verifier))
+            .with_cert_resolver(certified_key);
         server.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Self { connector: Arc::new(client).into(), server: Arc::new(server) })
     }
@@ -120,28 +125,31 @@ impl Ends {
 
 /// Checks that nodes with the same CAs would accept this certificate, both as a server and as a
 /// client certificate.
-fn check(
-    own: &CertifiedKey,
-    servers: &dyn client::danger::ServerCertVerifier,
-    clients: &dyn ClientCertVerifier,
+fn verify_own_certificate(
+    certified_key: &CertifiedKey,
+    server_verifier: &dyn client::danger::ServerCertVerifier,
+    client_verifier: &dyn ClientCertVerifier,
 ) -> Result<(), Error> {
-    let (first, rest) = own.cert.split_first().ok_or(Error::NoCertificatesPresented)?;
+    let (first, rest) = certified_key.cert.split_first().ok_or(Error::NoCertificatesPresented)?;
     let now = UnixTime::now();
-    let as_server = servers.verify_server_cert(first, rest, &name()?, &[], now).map(drop);
-    let as_client = clients.verify_client_cert(first, rest, now).map(drop);
-    let is_of_time = |error: &Error| {
+    let as_server =
+        server_verifier.verify_server_cert(first, rest, &peer_server_name()?, &[], now).map(drop);
+    let as_client = client_verifier.verify_client_cert(first, rest, now).map(drop);
+    let is_validity_period_error = |error: &Error| {
         use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
         let Error::InvalidCertificate(error) = error else { return false };
         matches!(error, Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. })
     };
-    as_server.and(as_client).or_else(|error| if is_of_time(&error) { Ok(()) } else { Err(error) })
+    as_server
+        .and(as_client)
+        .or_else(|error| if is_validity_period_error(&error) { Ok(()) } else { Err(error) })
 }
 
-pub(crate) fn name() -> Result<ServerName<'static>, Error> {
-    ServerName::try_from(NAME).map_err(|error| Error::General(error.to_string()))
+pub(crate) fn peer_server_name() -> Result<ServerName<'static>, Error> {
+    ServerName::try_from(PEER_DNS_NAME).map_err(|error| Error::General(error.to_string()))
 }
 
-/// A verifier that accepts only client certificates signed by a trusted CA and issued to [`NAME`].
+/// A verifier that accepts only client certificates signed by a trusted CA and issued to [`PEER_DNS_NAME`].
 #[derive(Debug)]
 struct NodeVerifier(Arc<dyn ClientCertVerifier>);
 
@@ -152,31 +160,31 @@ impl ClientCertVerifier for NodeVerifier {
 
     fn verify_client_cert(
         &self,
-        shown: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verified = self.0.verify_client_cert(shown, others, now)?;
-        verify_server_name(&ParsedCertificate::try_from(shown)?, &name()?)?;
+        let verified = self.0.verify_client_cert(end_entity, intermediates, now)?;
+        verify_server_name(&ParsedCertificate::try_from(end_entity)?, &peer_server_name()?)?;
         Ok(verified)
     }
 
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<client::danger::HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, shown, signed)
+        self.0.verify_tls12_signature(message, end_entity, signed)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<client::danger::HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, shown, signed)
+        self.0.verify_tls13_signature(message, end_entity, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

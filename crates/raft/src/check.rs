@@ -10,15 +10,15 @@ use crate::error::ProposeError;
 use crate::machine::Replica;
 use crate::node::Node;
 use crate::peer::wire;
-use crate::peers::Peers;
+use crate::peers::PeerPool;
 use crate::types::{Member, NodeId};
 
 /// Time that a member has to apply the compared revision.
-const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One member's result for the compared revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Compared {
+pub enum MemberHash {
     /// The member's state hash.
     Hash([u8; 16]),
     /// The member did not apply the revision in time. Holds its applied revision.
@@ -27,16 +27,16 @@ pub enum Compared {
     /// restarted.
     Skipped,
     /// The request to the member failed with this error.
-    Silent(String),
+    Unreachable(String),
 }
 
 /// The results of all members at one revision.
 #[derive(Debug, Clone)]
-pub struct Comparison {
+pub struct HashComparison {
     /// The compared revision.
     pub revision: Revision,
     /// Each member with its result.
-    pub members: Vec<(NodeId, Member, Compared)>,
+    pub members: Vec<(NodeId, Member, MemberHash)>,
 }
 
 impl Node {
@@ -45,19 +45,19 @@ impl Node {
     ///
     /// # Errors
     /// [`ProposeError`] when the checkpoint was not written.
-    pub async fn compare(&self, deadline: Instant) -> Result<Comparison, ProposeError> {
+    pub async fn compare(&self, deadline: Instant) -> Result<HashComparison, ProposeError> {
         let inner = &self.inner;
         let revision = inner.propose(Command::Checkpoint, deadline).await?.revision;
-        let asked = inner.peers.members().into_iter().map(|(id, member, _)| async move {
+        let pending = inner.peers.members().into_iter().map(|(id, member, _)| async move {
             let reply = if id == inner.id {
-                Ok(inner.applied.fingerprint_at(revision).await)
+                Ok(inner.replica.fingerprint_at(revision).await)
             } else {
-                inner.peers.fingerprint_of(id, &member, revision).await
+                inner.peers.fetch_fingerprint(id, &member, revision).await
             };
-            (id, member, Compared::of(reply, revision))
+            (id, member, MemberHash::from_reply(reply, revision))
         });
-        let members = futures_util::future::join_all(asked).await;
-        Ok(Comparison { revision, members })
+        let members = futures_util::future::join_all(pending).await;
+        Ok(HashComparison { revision, members })
     }
 
     /// Returns whether all members support the comparison, which needs feature level 2.
@@ -67,10 +67,10 @@ impl Node {
     }
 }
 
-impl Compared {
-    fn of(reply: Result<wire::FingerprintReply, String>, revision: Revision) -> Self {
+impl MemberHash {
+    fn from_reply(reply: Result<wire::FingerprintReply, String>, revision: Revision) -> Self {
         match reply {
-            Err(why) => Self::Silent(why),
+            Err(error) => Self::Unreachable(error),
             Ok(reply) => match <[u8; 16]>::try_from(&*reply.hash) {
                 Ok(hash) => Self::Hash(hash),
                 Err(_) if reply.applied < revision.0 => Self::Behind(Revision(reply.applied)),
@@ -80,8 +80,8 @@ impl Compared {
     }
 }
 
-impl Peers {
-    async fn fingerprint_of(
+impl PeerPool {
+    async fn fetch_fingerprint(
         &self,
         id: NodeId,
         member: &Member,
@@ -89,8 +89,8 @@ impl Peers {
     ) -> Result<wire::FingerprintReply, String> {
         let address = self.address_of(id, &member.peer);
         let mut client = self.connect(&address, id)?;
-        let asked = client.fingerprint(wire::FingerprintRequest { revision: revision.0 });
-        match tokio::time::timeout(CATCH_UP_LIMIT * 2, asked).await {
+        let pending = client.fingerprint(wire::FingerprintRequest { revision: revision.0 });
+        match tokio::time::timeout(CATCH_UP_TIMEOUT * 2, pending).await {
             Ok(Ok(reply)) => Ok(reply.into_inner()),
             Ok(Err(status)) => Err(status.message().to_owned()),
             Err(_) => Err("request timed out".to_owned()),
@@ -102,7 +102,7 @@ impl Replica {
     /// Waits until this node has applied a checkpoint, and returns its state hash at that revision.
     pub(crate) async fn fingerprint_at(&self, revision: Revision) -> wire::FingerprintReply {
         let progress = &self.progress;
-        let reached = tokio::time::timeout(CATCH_UP_LIMIT, progress.reached(revision)).await;
+        let reached = tokio::time::timeout(CATCH_UP_TIMEOUT, progress.wait_for(revision)).await;
         let hash = reached.ok().and_then(|()| self.checkpoints.at(revision));
         wire::FingerprintReply {
             revision: revision.0,

@@ -13,77 +13,78 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_core::store::Header;
-use quorate_core::time::{self, LogTime, SKEW_MS, Stamp, SteadyTime, WallClock};
+use quorate_core::store::StateHeader;
+use quorate_core::time::{self, LogTime, MAX_SKEW_MS, MonotonicTime, Timestamp, WallClock};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use self::steady::SteadyClock;
-pub(crate) use self::steady::{Reading, StampedEntry};
+use self::steady::MonotonicClock;
+pub(crate) use self::steady::{ClockReading, StampedEntry};
 use crate::types::NodeId;
 
 /// 2025-01-01. A clock that shows an earlier date has never been set.
 const EARLIEST_MS: u64 = 1_735_689_600_000;
 /// Time for which a member's clock reading stays valid.
-const HEARD: Duration = Duration::from_secs(10);
+const READING_TTL: Duration = Duration::from_secs(10);
 
 /// This node's source of dates and monotonic cluster time.
 #[derive(Debug)]
-pub(crate) struct Clock {
+pub(crate) struct ClusterClock {
     wall: WallClock,
-    steady: Mutex<SteadyClock>,
+    monotonic: Mutex<MonotonicClock>,
     /// Notified when monotonic cluster time is set back.
     set_back: Notify,
     /// Whether the cluster's feature level stores monotonic cluster time separately from the date.
-    is_apart: AtomicBool,
-    dates: Mutex<Dates>,
+    has_monotonic_time: AtomicBool,
+    dates: Mutex<WallClocks>,
 }
 
 #[derive(Debug)]
-struct Dates {
+struct WallClocks {
     /// The date of the applied state, and the instant at which it was recorded.
     last: (LogTime, Instant),
     /// The last wall-clock reading of each other member, and the instant at which it arrived.
     others: BTreeMap<NodeId, (u64, Instant)>,
     /// Whether the majority has outvoted this node's wall clock.
-    is_wrong: bool,
+    is_skewed: bool,
 }
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-impl Clock {
+impl ClusterClock {
     /// Resumes at the timestamps of a stored state.
-    pub(crate) fn new(wall: WallClock, state: &Header) -> Self {
+    pub(crate) fn new(wall: WallClock, state: &StateHeader) -> Self {
         let last = (state.time, Instant::now());
         Self {
             wall,
-            steady: Mutex::new(SteadyClock::new(state)),
+            monotonic: Mutex::new(MonotonicClock::new(state)),
             set_back: Notify::new(),
-            is_apart: AtomicBool::new(state.cluster.feature_level >= time::LEVEL),
-            dates: Mutex::new(Dates { last, others: BTreeMap::new(), is_wrong: false }),
+            has_monotonic_time: AtomicBool::new(state.cluster.feature_level >= time::LEVEL),
+            dates: Mutex::new(WallClocks { last, others: BTreeMap::new(), is_skewed: false }),
         }
     }
 
     /// Follows applied entries, of which `stamped` is the last one with a timestamp.
-    pub(crate) fn applied(&self, state: &Header, stamped: Option<StampedEntry>) {
-        if self.steady.lock().applied(state, stamped) {
+    pub(crate) fn on_applied(&self, state: &StateHeader, stamped: Option<StampedEntry>) {
+        if self.monotonic.lock().applied(state, stamped) {
             self.set_back.notify_one();
         }
-        self.note_date(state);
+        self.record_wall_time(state);
     }
 
     /// Follows an installed snapshot.
-    pub(crate) fn installed(&self, state: &Header) {
-        if self.steady.lock().installed(state) {
+    pub(crate) fn on_snapshot_installed(&self, state: &StateHeader) {
+        if self.monotonic.lock().on_snapshot_installed(state) {
             self.set_back.notify_one();
         }
-        self.note_date(state);
+        self.record_wall_time(state);
     }
 
-    fn note_date(&self, state: &Header) {
-        self.is_apart.store(state.cluster.feature_level >= time::LEVEL, Ordering::Relaxed);
+    fn record_wall_time(&self, state: &StateHeader) {
+        self.has_monotonic_time
+            .store(state.cluster.feature_level >= time::LEVEL, Ordering::Relaxed);
         self.dates.lock().last = (state.time, Instant::now());
     }
 
@@ -94,47 +95,47 @@ impl Clock {
     }
 
     /// Records a peer's monotonic cluster time.
-    pub(crate) fn observe_steady(&self, member: NodeId, reading: Reading) {
-        self.steady.lock().observe(member, reading);
+    pub(crate) fn observe_monotonic(&self, member: NodeId, reading: ClockReading) {
+        self.monotonic.lock().observe(member, reading);
     }
 
     /// Records a peer's wall clock, and logs when this node's wall clock is outvoted.
-    pub(crate) fn observe_date(&self, member: NodeId, date_ms: u64) {
+    pub(crate) fn observe_wall_clock(&self, member: NodeId, date_ms: u64) {
         let now = Instant::now();
         let own = self.wall.read();
         let mut dates = self.dates.lock();
-        dates.others.retain(|_, (_, at)| at.elapsed() < HEARD);
+        dates.others.retain(|_, (_, at)| at.elapsed() < READING_TTL);
         dates.others.insert(member, (date_ms, now));
-        let agreed = dates.agreed(own);
-        let off_ms = own.abs_diff(agreed);
+        let majority_time = dates.majority_time(own);
+        let skew_ms = own.abs_diff(majority_time);
         // Hysteresis: recovery needs half the skew, so that the error is not logged repeatedly.
-        if !dates.is_wrong && off_ms > SKEW_MS {
-            dates.is_wrong = true;
-            let side = if own > agreed { "ahead of" } else { "behind" };
+        if !dates.is_skewed && skew_ms > MAX_SKEW_MS {
+            dates.is_skewed = true;
+            let side = if own > majority_time { "ahead of" } else { "behind" };
             tracing::error!(
                 "clock skew: this node's clock is {} s {side} the majority of the members. \
                  Changes get the majority's timestamp. Synchronize the clock with NTP",
-                off_ms / 1000
+                skew_ms / 1000
             );
-        } else if dates.is_wrong && off_ms <= SKEW_MS / 2 {
-            dates.is_wrong = false;
+        } else if dates.is_skewed && skew_ms <= MAX_SKEW_MS / 2 {
+            dates.is_skewed = false;
             tracing::info!("clock skew resolved");
         }
     }
 
     /// Returns this node's wall clock and monotonic cluster time, for its peers.
-    pub(crate) fn read(&self) -> (u64, Reading) {
-        (self.wall.read(), self.steady.lock().read())
+    pub(crate) fn read(&self) -> (u64, ClockReading) {
+        (self.wall.read(), self.monotonic.lock().read())
     }
 
     /// Returns the current monotonic cluster time.
-    pub(crate) fn steady(&self) -> SteadyTime {
-        self.steady.lock().now()
+    pub(crate) fn monotonic(&self) -> MonotonicTime {
+        self.monotonic.lock().now()
     }
 
     /// Returns the current date according to the majority of the members.
     pub(crate) fn date(&self) -> LogTime {
-        LogTime(self.dates.lock().agreed(self.wall.read()))
+        LogTime(self.dates.lock().majority_time(self.wall.read()))
     }
 
     /// Returns a [`WallClock`] that reports [`Self::date`].
@@ -145,33 +146,36 @@ impl Clock {
 
     /// Returns the timestamps for an entry of the leader of `term`, or `None` until this node has
     /// applied an entry of that term.
-    pub(crate) fn stamp(&self, term: u64) -> Option<Stamp> {
-        let steady = self.steady.lock().stamp(term)?;
+    pub(crate) fn timestamp(&self, term: u64) -> Option<Timestamp> {
+        let monotonic = self.monotonic.lock().timestamp(term)?;
         let date = self.date();
         // Below that feature level, one timestamp serves as both, so it must advance even when the
         // date is behind.
-        let is_apart = self.is_apart.load(Ordering::Relaxed);
-        Some(Stamp { date: if is_apart { date } else { date.max(LogTime(steady.0)) }, steady })
+        let has_monotonic_time = self.has_monotonic_time.load(Ordering::Relaxed);
+        Some(Timestamp {
+            wall: if has_monotonic_time { date } else { date.max(LogTime(monotonic.0)) },
+            monotonic,
+        })
     }
 }
 
-impl Dates {
+impl WallClocks {
     /// Returns the majority's date, given this node's wall-clock reading `own`.
-    fn agreed(&self, own: u64) -> u64 {
+    fn majority_time(&self, own: u64) -> u64 {
         let (last, at) = self.last;
         let expected = last.0.saturating_add(millis(at.elapsed()));
-        let others = self.others.values().filter(|(_, at)| at.elapsed() < HEARD);
+        let others = self.others.values().filter(|(_, at)| at.elapsed() < READING_TTL);
         let others = others.map(|(date, at)| date.saturating_add(millis(at.elapsed())));
-        let date = elect(own, others, expected);
+        let date = choose_majority_time(own, others, expected);
         if date < EARLIEST_MS { date.max(expected) } else { date }
     }
 }
 
 /// Returns `own` if a majority agrees with it, and otherwise the reading with the most agreement.
 /// Ties go to the reading closest to `expected`.
-fn elect(own: u64, others: impl Iterator<Item = u64> + Clone, expected: u64) -> u64 {
+fn choose_majority_time(own: u64, others: impl Iterator<Item = u64> + Clone, expected: u64) -> u64 {
     let all = once(own).chain(others);
-    let votes = |clock: u64| all.clone().filter(|it| it.abs_diff(clock) <= SKEW_MS).count();
+    let votes = |clock: u64| all.clone().filter(|it| it.abs_diff(clock) <= MAX_SKEW_MS).count();
     if votes(own) * 2 > all.clone().count() {
         return own;
     }
@@ -187,83 +191,91 @@ mod tests {
 
     use super::*;
 
-    const DAY: u64 = 1_750_000_000_000;
+    const BASE_TIME: u64 = 1_750_000_000_000;
     const HOUR: u64 = 3_600_000;
 
-    /// Returns an adjustable wall clock, and a [`Clock`] that resumes at this date and monotonic
+    /// Returns an adjustable wall clock, and a [`ClusterClock`] that resumes at this date and monotonic
     /// cluster time.
-    fn clock(date: u64, steady: u64, level: u32) -> (Arc<AtomicU64>, Clock) {
+    fn clock(date: u64, monotonic: u64, level: u32) -> (Arc<AtomicU64>, ClusterClock) {
         let wall = Arc::new(AtomicU64::new(date));
         let read = Arc::clone(&wall);
-        let mut state = Header { time: LogTime(date), ..Header::default() };
-        state.steady = SteadyTime(steady);
+        let mut state = StateHeader { time: LogTime(date), ..StateHeader::default() };
+        state.monotonic = MonotonicTime(monotonic);
         state.applied = Some((1, 0));
         state.cluster.feature_level = level;
-        (wall, Clock::new(WallClock::new(move || read.load(Ordering::Relaxed)), &state))
+        (wall, ClusterClock::new(WallClock::new(move || read.load(Ordering::Relaxed)), &state))
     }
 
     #[tokio::test(start_paused = true)]
-    async fn steady_time_goes_on_whatever_the_clock_is_set_to() {
-        let (wall, clock) = clock(DAY, 5000, time::LEVEL);
+    async fn monotonic_time_ignores_wall_clock_changes() {
+        let (wall, clock) = clock(BASE_TIME, 5000, time::LEVEL);
         advance(Duration::from_secs(1)).await;
-        for (set_to, steady) in [(DAY + HOUR, 6000), (DAY - HOUR, 6000), (DAY + 1000, 6000)] {
+        for (set_to, monotonic) in
+            [(BASE_TIME + HOUR, 6000), (BASE_TIME - HOUR, 6000), (BASE_TIME + 1000, 6000)]
+        {
             wall.store(set_to, Ordering::Relaxed);
             let date = LogTime(set_to);
             assert_eq!(
-                clock.stamp(1),
-                Some(Stamp { date, steady: SteadyTime(steady) }),
+                clock.timestamp(1),
+                Some(Timestamp { wall: date, monotonic: MonotonicTime(monotonic) }),
                 "{set_to}"
             );
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn steady_time_adopts_highest_reading_without_rounding() {
-        let (_, clock) = clock(DAY, 5000, time::LEVEL);
-        clock.observe_steady(2, Reading { steady_us: 9_000_900, applied: time::Revision(0) });
-        clock.observe_steady(3, Reading { steady_us: 8_000_000, applied: time::Revision(0) });
+    async fn monotonic_time_adopts_highest_reading_without_rounding() {
+        let (_, clock) = clock(BASE_TIME, 5000, time::LEVEL);
+        clock.observe_monotonic(
+            2,
+            ClockReading { monotonic_us: 9_000_900, applied: time::Revision(0) },
+        );
+        clock.observe_monotonic(
+            3,
+            ClockReading { monotonic_us: 8_000_000, applied: time::Revision(0) },
+        );
         advance(Duration::from_micros(100)).await;
-        assert_eq!(clock.steady(), SteadyTime(9001));
+        assert_eq!(clock.monotonic(), MonotonicTime(9001));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn below_its_level_one_time_goes_on_when_the_clock_is_behind() {
-        let (wall, clock) = clock(DAY, DAY, time::LEVEL - 1);
-        wall.store(DAY - HOUR, Ordering::Relaxed);
+    async fn timestamp_advances_below_feature_level_when_wall_clock_is_behind() {
+        let (wall, clock) = clock(BASE_TIME, BASE_TIME, time::LEVEL - 1);
+        wall.store(BASE_TIME - HOUR, Ordering::Relaxed);
         advance(Duration::from_secs(2)).await;
-        assert_eq!(clock.stamp(1), Some(Stamp::at(DAY + 2000)));
+        assert_eq!(clock.timestamp(1), Some(Timestamp::at(BASE_TIME + 2000)));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_clock_that_was_never_set_counts_for_nothing() {
-        let (wall, clock) = clock(DAY, 0, time::LEVEL);
+    async fn unset_wall_clock_is_ignored() {
+        let (wall, clock) = clock(BASE_TIME, 0, time::LEVEL);
         wall.store(17, Ordering::Relaxed);
         advance(Duration::from_secs(2)).await;
-        assert_eq!(clock.date(), LogTime(DAY + 2000));
+        assert_eq!(clock.date(), LogTime(BASE_TIME + 2000));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_wrong_clock_is_outvoted_until_the_others_are_silent() {
-        let (wall, clock) = clock(DAY, 0, time::LEVEL);
-        clock.observe_date(2, DAY + 40);
-        clock.observe_date(3, DAY + 50);
-        assert_eq!(clock.date(), LogTime(DAY), "the local clock agrees with the majority");
-        wall.store(DAY + HOUR, Ordering::Relaxed);
+    async fn skewed_clock_is_outvoted_until_peer_readings_expire() {
+        let (wall, clock) = clock(BASE_TIME, 0, time::LEVEL);
+        clock.observe_wall_clock(2, BASE_TIME + 40);
+        clock.observe_wall_clock(3, BASE_TIME + 50);
+        assert_eq!(clock.date(), LogTime(BASE_TIME), "the local clock agrees with the majority");
+        wall.store(BASE_TIME + HOUR, Ordering::Relaxed);
         advance(Duration::from_secs(1)).await;
-        assert_eq!(clock.date(), LogTime(DAY + 1040));
-        clock.observe_date(2, DAY + 1040);
-        assert!(clock.dates.lock().is_wrong);
-        wall.store(DAY + 1000, Ordering::Relaxed);
-        clock.observe_date(2, DAY + 1040);
-        assert!(!clock.dates.lock().is_wrong);
-        wall.store(DAY + HOUR, Ordering::Relaxed);
-        advance(HEARD).await;
-        assert_eq!(clock.date(), LogTime(DAY + HOUR), "the peer readings have expired");
+        assert_eq!(clock.date(), LogTime(BASE_TIME + 1040));
+        clock.observe_wall_clock(2, BASE_TIME + 1040);
+        assert!(clock.dates.lock().is_skewed);
+        wall.store(BASE_TIME + 1000, Ordering::Relaxed);
+        clock.observe_wall_clock(2, BASE_TIME + 1040);
+        assert!(!clock.dates.lock().is_skewed);
+        wall.store(BASE_TIME + HOUR, Ordering::Relaxed);
+        advance(READING_TTL).await;
+        assert_eq!(clock.date(), LogTime(BASE_TIME + HOUR), "the peer readings have expired");
     }
 
     #[test]
-    fn most_clocks_decide_and_the_expected_date_where_there_is_no_most() {
-        let far = 2 * SKEW_MS;
+    fn majority_time_wins_and_ties_use_expected_time() {
+        let far = 2 * MAX_SKEW_MS;
         for (own, others, expected, want) in [
             (100, vec![], 0, 100),
             (100, vec![100 + far], 100 + far, 100 + far),
@@ -274,7 +286,7 @@ mod tests {
             (100, vec![101, 102, 100 + far, 101 + far], 0, 100),
             (100, vec![101, 100 + far, 101 + far, 102 + far], 0, 100 + far),
         ] {
-            let got = elect(own, others.iter().copied(), expected);
+            let got = choose_majority_time(own, others.iter().copied(), expected);
             assert_eq!(got, want, "{own} {others:?} {expected}");
         }
     }

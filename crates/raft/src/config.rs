@@ -3,22 +3,22 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_core::poll::Capacity;
+use quorate_core::poll::PollLimits;
 use quorate_core::time::WallClock;
 
 use crate::certificates::Certificates;
 use crate::host::Host;
-use crate::trim::HistoryBounds;
+use crate::trim::HistoryRetention;
 use crate::types::Member;
 
 /// The startup settings of a node.
 #[derive(Debug, Clone)]
-pub struct NodeConfig {
+pub struct NodeSettings {
     /// The directory for all persistent data.
     pub data_dir: PathBuf,
     /// The addresses that this node advertises. If `peers` is not empty, it contains the peer
     /// address.
-    pub me: Member,
+    pub local_member: Member,
     /// The peer addresses of the initial members, including this node. Empty for a single node.
     pub peers: Vec<String>,
     /// Whether the node only joins an existing cluster and never bootstraps one.
@@ -31,7 +31,7 @@ pub struct NodeConfig {
     /// Time for which a voter must be unreachable before it is replaced automatically.
     pub auto_replace_after: Duration,
     /// History retention limits.
-    pub history: HistoryBounds,
+    pub history: HistoryRetention,
     /// The cluster secrets. Every peer call is checked against all of them, and this node presents
     /// the first.
     pub secrets: Vec<String>,
@@ -45,20 +45,20 @@ pub struct NodeConfig {
     /// Maximum election timeout.
     pub election_max: Duration,
     /// Log growth in bytes that triggers a snapshot.
-    pub snapshot_every_bytes: u64,
+    pub snapshot_threshold_bytes: u64,
     /// Time since the last snapshot that triggers a new one, if entries were applied.
-    pub snapshot_every: Duration,
+    pub snapshot_interval: Duration,
     /// Bytes of log retained after a snapshot, so that lagging followers can catch up without one.
     pub log_keep_bytes: u64,
     /// Size of one log segment.
     pub segment_bytes: u32,
     /// Limits on pending long polls and their keys.
-    pub capacity: Capacity,
+    pub poll_limits: PollLimits,
     /// The wall clock.
-    pub now_ms: WallClock,
+    pub wall_clock: WallClock,
     /// Threshold, in percent of a service's instances, above which the ephemeral instances of an
     /// unreachable node are retained longer.
-    pub held_back_percent: usize,
+    pub orphan_protect_percent: usize,
     /// The operating system, or a simulation of it.
     pub host: Host,
 }

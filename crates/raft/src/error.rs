@@ -28,7 +28,7 @@ pub enum ProposeError {
     DiskFull,
     /// Like [`ProposeError::DiskFull`], but file descriptors are exhausted.
     #[error("too many open files")]
-    NoFiles,
+    TooManyOpenFiles,
     /// A leader accepted the write, but no majority confirmed it before the deadline. It may still
     /// commit: read before retrying.
     #[error("no majority confirmed the write within {waited:?}")]
@@ -59,11 +59,11 @@ pub enum ReadError {
     },
     /// This node did not apply the requested revision before the deadline.
     #[error(
-        "revision {wanted} was not applied within {waited:?}; this node is at revision {applied}"
+        "revision {requested} was not applied within {waited:?}; this node is at revision {applied}"
     )]
     Behind {
         /// The requested revision.
-        wanted: u64,
+        requested: u64,
         /// The revision that this node has applied.
         applied: u64,
         /// The time that the caller waited.

@@ -20,136 +20,136 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::peer::promised_term;
-use crate::peers::Peers;
+use crate::peer::fetch_vote_term;
+use crate::peers::PeerPool;
 use crate::types::{Member, NodeId};
 
 /// Timeout of one response on a local network.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before retrying a peer that failed. A dead node refuses connections immediately, which
 /// would cause one attempt per read.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A peer's last response.
 #[derive(Debug, Clone, Copy)]
-struct Promise {
+struct TermAck {
     /// The number of reads that had arrived when the request was sent.
-    came: u64,
+    read_seq: u64,
     /// The term of the peer's vote, or `None` if the request failed.
     term: Option<u64>,
 }
 
-type Promises = BTreeMap<NodeId, Promise>;
+type TermAcks = BTreeMap<NodeId, TermAck>;
 
 /// The read counter and peer responses from which reads confirm leadership.
 #[derive(Debug)]
-pub(crate) struct Followed {
-    peers: Arc<Peers>,
+pub(crate) struct LeaderCheck {
+    peers: Arc<PeerPool>,
     tasks: TaskTracker,
     stop: CancellationToken,
     /// The number of reads that have arrived.
-    came: AtomicU64,
+    read_seq: AtomicU64,
     /// The peers with a request in flight.
-    asked: Mutex<BTreeSet<NodeId>>,
-    answers: watch::Sender<Promises>,
+    in_flight: Mutex<BTreeSet<NodeId>>,
+    acks: watch::Sender<TermAcks>,
 }
 
-/// Evaluates the responses that are valid for read number `came`. Returns the highest term that a
+/// Evaluates the responses that are valid for read number `read_seq`. Returns the highest term that a
 /// majority reported, `Some(None)` if no majority is possible, or `None` while responses are
 /// outstanding.
-fn judge(
+fn quorum_term(
     configs: &[BTreeSet<NodeId>],
-    answers: &Promises,
-    came: u64,
-    me: NodeId,
+    acks: &TermAcks,
+    read_seq: u64,
+    local_id: NodeId,
 ) -> Option<Option<u64>> {
-    let answer = |id: &NodeId| {
-        if *id == me {
+    let ack = |id: &NodeId| {
+        if *id == local_id {
             return Some(Some(0));
         }
-        answers.get(id).filter(|answer| answer.came >= came).map(|answer| answer.term)
+        acks.get(id).filter(|ack| ack.read_seq >= read_seq).map(|ack| ack.term)
     };
     let voters = || configs.iter().flatten();
     // A joint configuration needs a majority of each voter set.
     let is_majority = configs.iter().all(|voters| {
-        let promised = voters.iter().filter(|id| answer(id).flatten().is_some());
-        promised.count() * 2 > voters.len()
+        let acked = voters.iter().filter(|id| ack(id).flatten().is_some());
+        acked.count() * 2 > voters.len()
     });
     if is_majority {
-        return Some(voters().filter_map(|id| answer(id).flatten()).max());
+        return Some(voters().filter_map(|id| ack(id).flatten()).max());
     }
-    voters().all(|id| answer(id).is_some()).then_some(None)
+    voters().all(|id| ack(id).is_some()).then_some(None)
 }
 
-impl Followed {
-    pub(crate) fn new(peers: Arc<Peers>, tasks: TaskTracker, stop: CancellationToken) -> Self {
-        let (came, asked, answers) = Default::default();
-        Self { peers, tasks, stop, came, asked, answers }
+impl LeaderCheck {
+    pub(crate) fn new(peers: Arc<PeerPool>, tasks: TaskTracker, stop: CancellationToken) -> Self {
+        let (read_seq, in_flight, acks) = Default::default();
+        Self { peers, tasks, stop, read_seq, in_flight, acks }
     }
 
     /// Returns the highest term that a majority, including this node, reports after this call, or
     /// `None` if no majority responds. The result excludes this node's own term; the caller
     /// compares the two.
-    pub(crate) async fn term_of_majority(self: &Arc<Self>) -> Option<u64> {
-        let came = self.came.fetch_add(1, Ordering::SeqCst) + 1;
-        let (membership, me) = (self.peers.membership(), self.peers.id);
+    pub(crate) async fn confirm_term(self: &Arc<Self>) -> Option<u64> {
+        let read_seq = self.read_seq.fetch_add(1, Ordering::SeqCst) + 1;
+        let (membership, local_id) = (self.peers.membership(), self.peers.id);
         let configs = membership.get_joint_config();
-        for (id, member) in membership.nodes().filter(|(id, _)| **id != me) {
+        for (id, member) in membership.nodes().filter(|(id, _)| **id != local_id) {
             if configs.iter().any(|voters| voters.contains(id)) {
-                self.ask_term(*id, member);
+                self.request_term(*id, member);
             }
         }
-        let mut answers = self.answers.subscribe();
+        let mut acks = self.acks.subscribe();
         let mut found = None;
-        let judged = answers.wait_for(|answers| {
-            found = judge(configs, answers, came, me);
+        let decided = acks.wait_for(|acks| {
+            found = quorum_term(configs, acks, read_seq, local_id);
             found.is_some()
         });
         // An earlier request may have to finish first.
-        timeout(self.response_timeout() * 2, judged).await.ok()?.ok()?;
+        timeout(self.response_timeout() * 2, decided).await.ok()?.ok()?;
         found.flatten()
     }
 
     /// Allows for the handshakes of a new connection.
     fn response_timeout(&self) -> Duration {
-        self.peers.round_trips.extend(ANSWERED_WITHIN, 3)
+        self.peers.round_trips.extend(RESPONSE_TIMEOUT, 3)
     }
 
     /// Requests a peer's term, now or as soon as its request in flight finishes.
-    fn ask_term(self: &Arc<Self>, id: NodeId, member: &Member) {
-        if !self.asked.lock().insert(id) {
+    fn request_term(self: &Arc<Self>, id: NodeId, member: &Member) {
+        if !self.in_flight.lock().insert(id) {
             return;
         }
-        let (followed, member) = (Arc::clone(self), member.clone());
-        let ask = async move {
-            let Self { peers, stop, .. } = &*followed;
+        let (check, member) = (Arc::clone(self), member.clone());
+        let task = async move {
+            let Self { peers, stop, .. } = &*check;
             loop {
-                let came = followed.came.load(Ordering::SeqCst);
-                let answered = async {
-                    let client = peers.client_of(id, &member).ok()?;
-                    timeout(followed.response_timeout(), promised_term(client, peers.id))
+                let read_seq = check.read_seq.load(Ordering::SeqCst);
+                let response = async {
+                    let client = peers.client_for(id, &member).ok()?;
+                    timeout(check.response_timeout(), fetch_vote_term(client, peers.id))
                         .await
                         .ok()?
                 };
-                let term = stop.run_until_cancelled(answered).await.flatten();
-                followed.answers.send_modify(|answers| {
-                    answers.insert(id, Promise { came, term });
+                let term = stop.run_until_cancelled(response).await.flatten();
+                check.acks.send_modify(|acks| {
+                    acks.insert(id, TermAck { read_seq, term });
                 });
                 {
                     // Under this lock, a new read is either counted here or starts its own request.
-                    let mut asked = followed.asked.lock();
-                    if followed.came.load(Ordering::SeqCst) == came || stop.is_cancelled() {
-                        asked.remove(&id);
+                    let mut in_flight = check.in_flight.lock();
+                    if check.read_seq.load(Ordering::SeqCst) == read_seq || stop.is_cancelled() {
+                        in_flight.remove(&id);
                         return;
                     }
                 }
                 if term.is_none() {
-                    stop.run_until_cancelled(tokio::time::sleep(PAUSE)).await;
+                    stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
                 }
             }
         };
-        let host = &self.peers.myself.credentials.host;
-        host.spawn(&self.tasks, &tokio::runtime::Handle::current(), ask);
+        let host = &self.peers.local.credentials.host;
+        host.spawn(&self.tasks, &tokio::runtime::Handle::current(), task);
     }
 }
 
@@ -158,24 +158,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_counts_that_was_asked_since() {
+    fn quorum_counts_only_acks_requested_after_the_read() {
         let three = BTreeSet::from([1, 2, 3]);
-        let answers = |all: &[(u64, u64, Option<u64>)]| -> Promises {
-            all.iter().map(|&(id, came, term)| (id, Promise { came, term })).collect()
+        let acks = |all: &[(u64, u64, Option<u64>)]| -> TermAcks {
+            all.iter().map(|&(id, read_seq, term)| (id, TermAck { read_seq, term })).collect()
         };
         for (known, want) in [
-            (answers(&[]), None),
-            (answers(&[(2, 4, Some(7))]), None),
-            (answers(&[(2, 5, Some(7))]), Some(Some(7))),
-            (answers(&[(2, 5, None)]), None),
-            (answers(&[(2, 5, None), (3, 6, Some(8))]), Some(Some(8))),
-            (answers(&[(2, 5, None), (3, 6, None)]), Some(None)),
+            (acks(&[]), None),
+            (acks(&[(2, 4, Some(7))]), None),
+            (acks(&[(2, 5, Some(7))]), Some(Some(7))),
+            (acks(&[(2, 5, None)]), None),
+            (acks(&[(2, 5, None), (3, 6, Some(8))]), Some(Some(8))),
+            (acks(&[(2, 5, None), (3, 6, None)]), Some(None)),
         ] {
-            assert_eq!(judge(std::slice::from_ref(&three), &known, 5, 1), want, "{known:?}");
+            assert_eq!(quorum_term(std::slice::from_ref(&three), &known, 5, 1), want, "{known:?}");
         }
-        let known = answers(&[(2, 5, Some(7)), (4, 5, None)]);
+        let known = acks(&[(2, 5, Some(7)), (4, 5, None)]);
         let joint = [three, BTreeSet::from([1, 4, 5])];
-        assert_eq!(judge(&joint, &known, 5, 1), None);
-        assert_eq!(judge(&[BTreeSet::from([1])], &answers(&[]), 5, 1), Some(Some(0)));
+        assert_eq!(quorum_term(&joint, &known, 5, 1), None);
+        assert_eq!(quorum_term(&[BTreeSet::from([1])], &acks(&[]), 5, 1), Some(Some(0)));
     }
 }

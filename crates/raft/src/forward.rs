@@ -16,21 +16,21 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::leader::Leader;
-use crate::log::Lack;
+use crate::log::ExhaustedResource;
 use crate::machine::Replica;
 use crate::peer::{Credentials, client, wire};
-use crate::pending::{NotTaken, Way};
+use crate::pending::{AttemptError, AttemptId};
 use crate::types::NodeId;
 
 /// Capacity of a stream's queue, equal to the limit on proposals in flight.
-const QUEUED: usize = quorate_core::kind::origin::MAX_REPLIES;
+const QUEUE_CAPACITY: usize = quorate_core::kind::origin::MAX_REPLIES;
 /// Maximum number of proposals in one message.
-const BATCH: usize = 256;
+const MAX_BATCH_PROPOSALS: usize = 256;
 /// Size at which a message is sent without adding more commands.
-const BATCH_BYTES: usize = 1 << 20;
+const MAX_BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
-struct Item {
+struct ForwardedProposal {
     id: ProposalId,
     command: Bytes,
 }
@@ -39,63 +39,64 @@ struct Item {
 /// are idle.
 #[derive(Debug)]
 pub(crate) struct Forwarder {
-    applied: Arc<Replica>,
+    replica: Arc<Replica>,
     credentials: Credentials,
     cluster: Arc<std::sync::OnceLock<u64>>,
     runtime: tokio::runtime::Handle,
     tasks: TaskTracker,
     stop: CancellationToken,
-    lines: Mutex<BTreeMap<(NodeId, u64), Line>>,
+    streams: Mutex<BTreeMap<(NodeId, u64), LeaderStream>>,
 }
 
 /// A stream to one leader in one term.
 #[derive(Debug, Clone)]
-struct Line {
-    queue: mpsc::Sender<Item>,
-    way: Way,
+struct LeaderStream {
+    queue: mpsc::Sender<ForwardedProposal>,
+    attempt_id: AttemptId,
 }
 
 impl Forwarder {
     pub(crate) fn new(
-        applied: Arc<Replica>,
+        replica: Arc<Replica>,
         credentials: Credentials,
         cluster: Arc<std::sync::OnceLock<u64>>,
         runtime: tokio::runtime::Handle,
         tasks: TaskTracker,
         stop: CancellationToken,
     ) -> Self {
-        let lines = Mutex::new(BTreeMap::new());
-        Self { applied, credentials, cluster, runtime, tasks, stop, lines }
+        let streams = Mutex::new(BTreeMap::new());
+        Self { replica, credentials, cluster, runtime, tasks, stop, streams }
     }
 
     /// Queues a proposal for a leader. The outcome is signaled to its open proposal.
     pub(crate) fn send(&self, leader: &Leader, id: ProposalId, command: Bytes) {
-        let Line { queue, way } = self.line(leader);
-        self.applied.pending.goes(id.sequence, way);
-        if let Err(refused) = queue.try_send(Item { id, command }) {
-            let why = match refused {
-                mpsc::error::TrySendError::Full(_) => NotTaken::Overloaded,
-                mpsc::error::TrySendError::Closed(_) => NotTaken::NotLeader,
+        let LeaderStream { queue, attempt_id } = self.stream(leader);
+        self.replica.pending.set_attempt(id.sequence, attempt_id);
+        if let Err(rejected) = queue.try_send(ForwardedProposal { id, command }) {
+            let reason = match rejected {
+                mpsc::error::TrySendError::Full(_) => AttemptError::Overloaded,
+                mpsc::error::TrySendError::Closed(_) => AttemptError::NotLeader,
             };
-            self.applied.pending.not_taken(id.sequence, way, why);
+            self.replica.pending.attempt_failed(id.sequence, attempt_id, reason);
         }
     }
 
     /// Returns the stream to this leader in this term, opening one if necessary. Closes the streams
     /// of earlier terms.
-    fn line(&self, leader: &Leader) -> Line {
+    fn stream(&self, leader: &Leader) -> LeaderStream {
         let key = (leader.id, leader.term);
-        let mut lines = self.lines.lock();
-        if let Some(line) = lines.get(&key).filter(|line| !line.queue.is_closed()) {
-            return line.clone();
+        let mut streams = self.streams.lock();
+        if let Some(stream) = streams.get(&key).filter(|stream| !stream.queue.is_closed()) {
+            return stream.clone();
         }
-        lines.retain(|(_, term), _| *term >= leader.term);
-        let (items, queue) = mpsc::channel(QUEUED);
-        let line = Line { queue: items, way: self.applied.pending.new_way() };
-        lines.insert(key, line.clone());
-        let run = run_line(
-            Arc::clone(&self.applied),
-            line.way,
+        streams.retain(|(_, term), _| *term >= leader.term);
+        let (items, queue) = mpsc::channel(QUEUE_CAPACITY);
+        let stream =
+            LeaderStream { queue: items, attempt_id: self.replica.pending.new_attempt_id() };
+        streams.insert(key, stream.clone());
+        let run = run_stream(
+            Arc::clone(&self.replica),
+            stream.attempt_id,
             leader.clone(),
             self.credentials.clone(),
             self.cluster.get().copied(),
@@ -110,37 +111,41 @@ impl Forwarder {
             }
         };
         self.credentials.host.spawn(&self.tasks, &self.runtime, run);
-        line
+        stream
     }
 }
 
 /// Sends batches and receives rejections until either side closes the stream.
-async fn run_line(
-    applied: Arc<Replica>,
-    way: Way,
+async fn run_stream(
+    replica: Arc<Replica>,
+    attempt_id: AttemptId,
     leader: Leader,
     credentials: Credentials,
     cluster: Option<u64>,
-    queue: mpsc::Receiver<Item>,
+    queue: mpsc::Receiver<ForwardedProposal>,
 ) {
     let outcome = async {
         let mut client = client(&leader.member.peer, &credentials, cluster, Some(leader.id))
             .map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
-        let nonce = applied.pending.nonce();
+        let nonce = replica.pending.nonce();
         let (out, requests) = mpsc::channel(1);
-        let pump = pump(queue, out, nonce);
+        let send_batches = send_batches(queue, out, nonce);
         let replies = async {
             let mut replies = client.forward(ReceiverStream::new(requests)).await?.into_inner();
             while let Some(reply) = replies.next().await {
-                for refused in reply?.refused {
-                    applied.pending.not_taken(refused.sequence, way, why(refused.why()));
+                for rejected in reply?.refused {
+                    replica.pending.attempt_failed(
+                        rejected.sequence,
+                        attempt_id,
+                        to_attempt_error(rejected.why()),
+                    );
                 }
             }
             Ok::<(), tonic::Status>(())
         };
         tokio::select! {
             biased;
-            () = pump => Ok(()),
+            () = send_batches => Ok(()),
             ended = replies => ended,
         }
     }
@@ -151,32 +156,32 @@ async fn run_line(
     // The leader may or may not have accepted the proposals on this stream. They are resent with
     // the same ID, which apply deduplicates. Proposals that have since moved to another stream are
     // not affected.
-    applied.pending.lost(way);
+    replica.pending.lost(attempt_id);
 }
 
-const fn why(refusal: wire::Refusal) -> NotTaken {
-    match refusal {
-        wire::Refusal::Overloaded => NotTaken::Overloaded,
-        wire::Refusal::DiskFull => NotTaken::NoSpace(Lack::Room),
-        wire::Refusal::NoFiles => NotTaken::NoSpace(Lack::Files),
-        wire::Refusal::Discarded => NotTaken::LinkLost,
-        wire::Refusal::NotLeader | wire::Refusal::Malformed => NotTaken::NotLeader,
+const fn to_attempt_error(rejection: wire::Refusal) -> AttemptError {
+    match rejection {
+        wire::Refusal::Overloaded => AttemptError::Overloaded,
+        wire::Refusal::DiskFull => AttemptError::NoSpace(ExhaustedResource::DiskSpace),
+        wire::Refusal::NoFiles => AttemptError::NoSpace(ExhaustedResource::FileDescriptors),
+        wire::Refusal::Discarded => AttemptError::LinkLost,
+        wire::Refusal::NotLeader | wire::Refusal::Malformed => AttemptError::NotLeader,
     }
 }
 
 /// Batches queued proposals into messages.
-async fn pump(
-    mut queue: mpsc::Receiver<Item>,
+async fn send_batches(
+    mut queue: mpsc::Receiver<ForwardedProposal>,
     out: mpsc::Sender<wire::ForwardRequest>,
     nonce: u64,
 ) {
-    let mut items = Vec::with_capacity(BATCH);
-    while queue.recv_many(&mut items, BATCH).await > 0 {
+    let mut items = Vec::with_capacity(MAX_BATCH_PROPOSALS);
+    while queue.recv_many(&mut items, MAX_BATCH_PROPOSALS).await > 0 {
         let mut request = wire::ForwardRequest::default();
         let mut bytes = 0;
-        for Item { id, command } in items.drain(..) {
+        for ForwardedProposal { id, command } in items.drain(..) {
             // A command of the maximum size needs a message of its own.
-            if bytes > 0 && bytes + command.len() > BATCH_BYTES {
+            if bytes > 0 && bytes + command.len() > MAX_BATCH_BYTES {
                 bytes = 0;
                 if out.send(std::mem::take(&mut request)).await.is_err() {
                     return;

@@ -13,28 +13,30 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::inner::Inner;
+use crate::inner::NodeState;
 
 /// A voter counts as reached for this long after its last response to a ping, which is sent once a
 /// second. Shorter than the default grace period, so a cut link never starts a suspension.
-const REACHED_WITHIN: Duration = Duration::from_millis(1400);
+const REACHABLE_WINDOW: Duration = Duration::from_millis(1400);
 
 // The following are multiples of `raft_election_max`.
 
 /// Time without a quorum before the first suspension. By then, every follower that receives no
 /// heartbeats has started an election.
-const GRACE: u128 = 2;
+const GRACE_PERIODS: u128 = 2;
 /// Length of a suspension: a follower's lease, its election timeout, and the election.
-const SUSPENDED: u128 = 3;
+const SUSPENDED_PERIODS: u128 = 3;
 /// Time between two suspensions, in which the leader can regain its quorum.
-const RESUMED: u128 = 1;
+const RESUMED_PERIODS: u128 = 1;
 
 fn is_suspended(without_quorum: Duration, election_max: Duration) -> bool {
     let periods = without_quorum.as_millis() / election_max.as_millis().max(1);
-    periods.checked_sub(GRACE).is_some_and(|periods| periods % (SUSPENDED + RESUMED) < SUSPENDED)
+    periods
+        .checked_sub(GRACE_PERIODS)
+        .is_some_and(|periods| periods % (SUSPENDED_PERIODS + RESUMED_PERIODS) < SUSPENDED_PERIODS)
 }
 
-impl Inner {
+impl NodeState {
     /// Sends a heartbeat every `raft_heartbeat` while this node leads. Runs until the node stops.
     pub(crate) async fn send_heartbeats(self: Arc<Self>) {
         self.stop.run_until_cancelled(self.heartbeat_loop()).await;
@@ -65,7 +67,10 @@ impl Inner {
 
     fn reaches_any_voter(&self) -> bool {
         let Self { peers, .. } = self;
-        peers.membership().voter_ids().any(|id| peers.round_trips.has_responded(id, REACHED_WITHIN))
+        peers
+            .membership()
+            .voter_ids()
+            .any(|id| peers.round_trips.has_responded(id, REACHABLE_WINDOW))
     }
 }
 

@@ -19,24 +19,24 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorate_core::files::patiently;
+use quorate_core::files::retry_on_fd_exhaustion;
 use tokio::task::AbortHandle;
 use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, StdError, http};
 
-pub(crate) use bell::Bell;
-pub use runtime::{Chance, Runtime};
+pub(crate) use bell::HostCondvar;
+pub use runtime::{HostRng, Runtime};
 
 /// A replacement for the operating system under one node.
 pub trait Simulation: fmt::Debug + Send + Sync {
     /// Allocates the number of a task that the node is about to start.
-    fn number(&self) -> u64;
+    fn next_task_id(&self) -> u64;
     /// Registers a started task, so that a simulated crash can abort it.
-    fn started(&self, task: AbortHandle);
+    fn register_task(&self, task: AbortHandle);
     /// Returns whether the task may run now. If not, wakes `waker` when it may. The runtime's own
     /// scheduling order is not deterministic.
-    fn runs(&self, task: u64, waker: &Waker) -> bool;
+    fn may_run(&self, task: u64, waker: &Waker) -> bool;
     /// Returns a random number.
     fn random(&self) -> u64;
     /// Delivers a call to the node at a peer address and returns the response.
@@ -120,12 +120,12 @@ impl Host {
         }
     }
 
-    /// Starts a thread. Everything that `body` awaits must block (see [`Bell`]), so that a single
+    /// Starts a thread. Everything that `body` awaits must block (see [`HostCondvar`]), so that a single
     /// poll completes it. A simulation starts a task instead and returns no handle.
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
-    pub(crate) fn thread(
+    pub(crate) fn spawn_thread(
         &self,
         name: &str,
         body: impl Future<Output = ()> + Send + 'static,
@@ -149,7 +149,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the work panicked.
-    pub(crate) async fn blocking<T: Send + 'static>(
+    pub(crate) async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
@@ -205,7 +205,7 @@ impl Host {
     /// Returns the file system's error.
     pub(crate) fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         match &self.0 {
-            None => patiently(|| File::open(dir))?.sync_all(),
+            None => retry_on_fd_exhaustion(|| File::open(dir))?.sync_all(),
             Some(simulation) => simulation.sync_dir(dir),
         }
     }

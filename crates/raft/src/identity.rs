@@ -12,19 +12,19 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use quorate_core::files::patiently;
+use quorate_core::files::retry_on_fd_exhaustion;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 
 use crate::host::Host;
-use crate::layout::{self, GIVEN_UP, MoveError, SecretSource};
+use crate::layout::{self, MoveError, SET_ASIDE_PREFIX, SecretSource};
 use crate::release::FEATURE_LEVEL;
 use crate::types::NodeId;
 
 const FILE: &str = "node.json";
 /// The marker file of a restore in progress. It becomes `node.json` when all other files are in
 /// place.
-pub(crate) const RESTORING: &str = "restoring";
+pub(crate) const RESTORE_MARKER: &str = "restoring";
 const FORMAT: u32 = 1;
 
 /// A failure to read or write the identity.
@@ -42,22 +42,22 @@ pub enum IdentityError {
         source: io::Error,
     },
     /// The file is not a valid identity.
-    #[error("invalid node identity file {path}: {why}")]
+    #[error("invalid node identity file {path}: {reason}")]
     Malformed {
         /// The identity file.
         path: PathBuf,
         /// The parse error.
-        why: String,
+        reason: String,
     },
     /// The directory has a log or snapshots but no identity, so it was modified externally.
     #[error(
         "{0} contains Raft data but no node.json: move the directory aside and start the node \
          with an empty data directory"
     )]
-    Lost(PathBuf),
+    MissingIdentity(PathBuf),
     /// A restore into this directory was interrupted.
     #[error("{0} contains an interrupted restore: run `quorate restore` again")]
-    HalfRestored(PathBuf),
+    InterruptedRestore(PathBuf),
 }
 
 impl From<MoveError> for IdentityError {
@@ -77,7 +77,7 @@ struct NodeFile {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     past: Option<KnownPeers>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    joins: Option<TargetInFile>,
+    joins: Option<StoredJoinTarget>,
     /// Earlier releases drop this field too. 0 if an earlier release created the directory.
     #[serde(default, skip_serializing_if = "is_zero")]
     made_at_level: u32,
@@ -90,7 +90,7 @@ const fn is_zero(level: &u32) -> bool {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct TargetInFile {
+struct StoredJoinTarget {
     cluster_id: String,
     address: String,
 }
@@ -107,7 +107,7 @@ pub(crate) struct KnownPeers {
 
 /// The cluster that an operator told the node to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Target {
+pub(crate) struct JoinTarget {
     pub(crate) cluster: u64,
     /// The peer address of one of its members.
     pub(crate) address: String,
@@ -120,9 +120,9 @@ pub struct Identity {
     node_id: NodeId,
     cluster_id: Option<u64>,
     starts: u64,
-    past: Option<KnownPeers>,
-    target: Option<Target>,
-    made_at: u32,
+    known_peers: Option<KnownPeers>,
+    target: Option<JoinTarget>,
+    created_at_level: u32,
 }
 
 impl Identity {
@@ -150,8 +150,8 @@ impl Identity {
             move |source| IdentityError::Io { op, path, source }
         };
         fs::create_dir_all(data_dir).map_err(io("create the directory of"))?;
-        let known = Self::read(data_dir)?;
-        let mut identity = match known {
+        let existing = Self::read(data_dir)?;
+        let mut identity = match existing {
             Some(identity) if identity.cluster_id.is_none() || identity.target.is_none() => {
                 identity
             }
@@ -161,11 +161,11 @@ impl Identity {
                 Self { target: identity.target, ..Self::new(path.clone(), node_id) }
             }
             None => {
-                if is_half_restored(data_dir) {
-                    return Err(IdentityError::HalfRestored(data_dir.to_owned()));
+                if has_interrupted_restore(data_dir) {
+                    return Err(IdentityError::InterruptedRestore(data_dir.to_owned()));
                 }
                 if data_dir.join("raft").exists() || data_dir.join("snapshot").exists() {
-                    return Err(IdentityError::Lost(data_dir.to_owned()));
+                    return Err(IdentityError::MissingIdentity(data_dir.to_owned()));
                 }
                 Self::new(path.clone(), host.random().map_err(io("generate a node ID for"))?)
             }
@@ -178,27 +178,35 @@ impl Identity {
     fn new(path: PathBuf, node_id: NodeId) -> Self {
         // JSON and the peer protocol treat 0 as "none".
         let node_id = node_id.max(1);
-        let past = Some(KnownPeers::default());
-        let made_at = FEATURE_LEVEL;
-        Self { path, node_id, cluster_id: None, starts: 0, past, target: None, made_at }
+        let known_peers = Some(KnownPeers::default());
+        let created_at_level = FEATURE_LEVEL;
+        Self {
+            path,
+            node_id,
+            cluster_id: None,
+            starts: 0,
+            known_peers,
+            target: None,
+            created_at_level,
+        }
     }
 
     /// Moves the node's data into a data directory of its own. A crash leaves the old identity in
     /// place, so the next start resumes the move.
     fn set_aside(&self, data_dir: &Path, secret: SecretSource) -> Result<(), IdentityError> {
-        let aside = self.aside();
-        layout::set_aside(data_dir, &aside, secret)?;
+        let set_aside_dir = self.set_aside_dir();
+        layout::set_aside(data_dir, &set_aside_dir, secret)?;
         // This write also syncs the directory, which makes the moved names durable.
-        Self { path: aside.join(FILE), target: None, ..self.clone() }.write()?;
+        Self { path: set_aside_dir.join(FILE), target: None, ..self.clone() }.write()?;
         let synced = File::open(data_dir).and_then(|dir| dir.sync_all());
         synced.map_err(|source| MoveError { path: data_dir.to_owned(), source })?;
-        tracing::info!(dir = %aside.display(), "moved the previous cluster's data aside; delete it when you no longer need it");
+        tracing::info!(dir = %set_aside_dir.display(), "moved the previous cluster's data aside; delete it when you no longer need it");
         Ok(())
     }
 
     /// Returns the directory into which this node's data is set aside.
-    pub(crate) fn aside(&self) -> PathBuf {
-        self.path.with_file_name(format!("{GIVEN_UP}{:016x}", self.node_id))
+    pub(crate) fn set_aside_dir(&self) -> PathBuf {
+        self.path.with_file_name(format!("{SET_ASIDE_PREFIX}{:016x}", self.node_id))
     }
 
     /// Reads the identity of a data directory, if any, without incrementing the start counter.
@@ -216,13 +224,13 @@ impl Identity {
     }
 
     fn parse(path: &Path, bytes: &[u8]) -> Result<Self, IdentityError> {
-        let malformed = |why: String| IdentityError::Malformed { path: path.to_owned(), why };
-        let written: NodeFile =
+        let malformed = |reason: String| IdentityError::Malformed { path: path.to_owned(), reason };
+        let node_file: NodeFile =
             serde_json::from_slice(bytes).map_err(|error| malformed(error.to_string()))?;
-        if written.format != FORMAT {
+        if node_file.format != FORMAT {
             return Err(malformed(format!(
                 "unsupported format version {} (expected {FORMAT})",
-                written.format
+                node_file.format
             )));
         }
         let id = |text: &str| {
@@ -231,17 +239,17 @@ impl Identity {
         };
         Ok(Self {
             path: path.to_owned(),
-            node_id: id(&written.node_id)?,
-            cluster_id: written.cluster_id.as_deref().map(id).transpose()?,
-            starts: written.starts,
-            past: written.past,
-            target: match written.joins {
-                Some(TargetInFile { cluster_id, address }) => {
-                    Some(Target { cluster: id(&cluster_id)?, address })
+            node_id: id(&node_file.node_id)?,
+            cluster_id: node_file.cluster_id.as_deref().map(id).transpose()?,
+            starts: node_file.starts,
+            known_peers: node_file.past,
+            target: match node_file.joins {
+                Some(StoredJoinTarget { cluster_id, address }) => {
+                    Some(JoinTarget { cluster: id(&cluster_id)?, address })
                 }
                 None => None,
             },
-            made_at: written.made_at_level,
+            created_at_level: node_file.made_at_level,
         })
     }
 
@@ -251,7 +259,7 @@ impl Identity {
     /// # Errors
     /// [`IdentityError::Io`] if a file operation fails.
     pub(crate) fn begin_restoring(data_dir: &Path) -> Result<(), IdentityError> {
-        let path = data_dir.join(RESTORING);
+        let path = data_dir.join(RESTORE_MARKER);
         let marked = File::create(&path).and_then(|_| File::open(data_dir)?.sync_all());
         marked.map_err(|source| IdentityError::Io { op: "write", path, source })
     }
@@ -269,36 +277,36 @@ impl Identity {
         let path = data_dir.join(FILE);
         let new = Self::new(path, node_id);
         let identity = Self { cluster_id: Some(cluster_id), starts: 1, ..new };
-        let mark = data_dir.join(RESTORING);
-        identity.write_by(|path, text| {
-            write_over(&mark, text)?;
-            fs::rename(&mark, path)?;
+        let marker = data_dir.join(RESTORE_MARKER);
+        identity.write_with(|path, text| {
+            overwrite_in_place(&marker, text)?;
+            fs::rename(&marker, path)?;
             sync_directory_of(path)
         })
     }
 
     fn write(&self) -> Result<(), IdentityError> {
-        self.write_by(write_durably)
+        self.write_with(write_durably)
     }
 
-    fn write_by(
+    fn write_with(
         &self,
         write: impl FnOnce(&Path, &[u8]) -> io::Result<()>,
     ) -> Result<(), IdentityError> {
-        let written = NodeFile {
+        let node_file = NodeFile {
             format: FORMAT,
             node_id: format!("{:016x}", self.node_id),
             cluster_id: self.cluster_id.map(|id| format!("{id:016x}")),
             starts: self.starts,
-            past: self.past.clone(),
-            joins: self.target.as_ref().map(|target| TargetInFile {
+            past: self.known_peers.clone(),
+            joins: self.target.as_ref().map(|target| StoredJoinTarget {
                 cluster_id: format!("{:016x}", target.cluster),
                 address: target.address.clone(),
             }),
-            made_at_level: self.made_at,
+            made_at_level: self.created_at_level,
         };
-        let text = serde_json::to_vec_pretty(&written).map_err(|error| {
-            IdentityError::Malformed { path: self.path.clone(), why: error.to_string() }
+        let text = serde_json::to_vec_pretty(&node_file).map_err(|error| {
+            IdentityError::Malformed { path: self.path.clone(), reason: error.to_string() }
         })?;
         write(&self.path, &text).map_err(|source| IdentityError::Io {
             op: "write",
@@ -327,8 +335,8 @@ impl Identity {
 
     /// Returns the feature level of the release that created the data directory, or 0 if it was not
     /// recorded.
-    pub(crate) const fn made_at(&self) -> u32 {
-        self.made_at
+    pub(crate) const fn created_at_level(&self) -> u32 {
+        self.created_at_level
     }
 
     /// Persists the cluster ID. Called once, when the node bootstraps or joins a cluster.
@@ -342,24 +350,27 @@ impl Identity {
     }
 
     /// Returns the history of the `peers` setting, or `None` if an earlier release ran here last.
-    pub(crate) const fn past(&self) -> Option<&KnownPeers> {
-        self.past.as_ref()
+    pub(crate) const fn known_peers(&self) -> Option<&KnownPeers> {
+        self.known_peers.as_ref()
     }
 
     /// Persists the history of the `peers` setting.
-    pub(crate) fn remember(&mut self, past: KnownPeers) -> Result<(), IdentityError> {
-        self.past = Some(past);
+    pub(crate) fn save_known_peers(
+        &mut self,
+        known_peers: KnownPeers,
+    ) -> Result<(), IdentityError> {
+        self.known_peers = Some(known_peers);
         self.write()
     }
 
     /// Returns the cluster that the node was told to join and has not joined yet.
-    pub(crate) const fn target(&self) -> Option<&Target> {
+    pub(crate) const fn target(&self) -> Option<&JoinTarget> {
         self.target.as_ref()
     }
 
     /// Persists the cluster to join. A node without a cluster joins immediately. Otherwise, its
     /// next start sets the data aside and then joins.
-    pub(crate) fn seek(&mut self, target: Target) -> Result<(), IdentityError> {
+    pub(crate) fn set_join_target(&mut self, target: JoinTarget) -> Result<(), IdentityError> {
         if self.cluster_id.is_some()
             && let Some(data_dir) = self.path.parent()
         {
@@ -372,8 +383,8 @@ impl Identity {
 }
 
 /// Returns whether a directory without an identity holds an interrupted restore.
-pub(crate) fn is_half_restored(data_dir: &Path) -> bool {
-    data_dir.join(RESTORING).exists()
+pub(crate) fn has_interrupted_restore(data_dir: &Path) -> bool {
+    data_dir.join(RESTORE_MARKER).exists()
 }
 
 /// Files up to this size keep a spare file of the same size, to reserve disk space.
@@ -388,28 +399,28 @@ const SMALL_BYTES: usize = 4096;
 /// # Errors
 /// Returns the file system's error.
 pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let beside = path.with_extension("tmp");
-    write_over(&beside, bytes)?;
+    let temp_path = path.with_extension("tmp");
+    overwrite_in_place(&temp_path, bytes)?;
     let is_small = bytes.len() <= SMALL_BYTES;
     let is_exchanged =
-        is_small && renameat_with(CWD, &beside, CWD, path, RenameFlags::EXCHANGE).is_ok();
+        is_small && renameat_with(CWD, &temp_path, CWD, path, RenameFlags::EXCHANGE).is_ok();
     if !is_exchanged {
-        fs::rename(&beside, path)?;
+        fs::rename(&temp_path, path)?;
     }
     sync_directory_of(path)?;
     if is_small && !is_exchanged {
         // This is the first write, or the file system cannot exchange files. Without the spare,
         // only a start on a full disk fails.
-        drop(fs::write(beside, bytes));
+        drop(fs::write(temp_path, bytes));
     }
     Ok(())
 }
 
 /// Overwrites a file in place, reusing its blocks.
-fn write_over(path: &Path, bytes: &[u8]) -> io::Result<()> {
+fn overwrite_in_place(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut options = File::options();
     options.create(true).write(true).truncate(false);
-    let mut file = patiently(|| options.open(path))?;
+    let mut file = retry_on_fd_exhaustion(|| options.open(path))?;
     file.write_all(bytes)?;
     file.set_len(bytes.len() as u64)?;
     file.sync_all()
@@ -417,7 +428,7 @@ fn write_over(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 fn sync_directory_of(path: &Path) -> io::Result<()> {
     let Some(directory) = path.parent() else { return Ok(()) };
-    patiently(|| File::open(directory))?.sync_all()
+    retry_on_fd_exhaustion(|| File::open(directory))?.sync_all()
 }
 
 #[cfg(test)]
@@ -425,7 +436,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_is_made_once_and_counts_starts() {
+    fn identity_is_created_once_and_counts_starts() {
         let dir = tempfile::tempdir().unwrap();
         let first = Identity::open(dir.path()).unwrap();
         let mut second = Identity::open(dir.path()).unwrap();
@@ -436,28 +447,28 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_up_is_kept_as_a_data_directory() {
+    fn set_aside_data_remains_a_valid_data_directory() {
         let dir = tempfile::tempdir().unwrap();
         let mut old = Identity::open(dir.path()).unwrap();
         old.set_cluster(7).unwrap();
         fs::create_dir(dir.path().join("raft")).unwrap();
         fs::write(dir.path().join("raft/segment"), b"entries").unwrap();
         fs::write(dir.path().join("LOCK"), b"").unwrap();
-        let target = Target { cluster: 9, address: "b:1".to_owned() };
-        old.seek(target.clone()).unwrap();
+        let target = JoinTarget { cluster: 9, address: "b:1".to_owned() };
+        old.set_join_target(target.clone()).unwrap();
         // Simulate a crash in the middle of the move.
-        fs::create_dir(old.aside()).unwrap();
-        fs::write(old.aside().join("sled"), b"moved already").unwrap();
+        fs::create_dir(old.set_aside_dir()).unwrap();
+        fs::write(old.set_aside_dir().join("sled"), b"moved already").unwrap();
 
         let mut new = Identity::open(dir.path()).unwrap();
         assert_ne!(new.node_id(), old.node_id());
         assert_eq!((new.cluster_id(), new.starts(), new.target()), (None, 1, Some(&target)));
         assert!(!dir.path().join("raft").exists() && dir.path().join("LOCK").exists());
-        assert_eq!(fs::read(old.aside().join("raft/segment")).unwrap(), b"entries");
-        assert!(old.aside().join("sled").exists());
+        assert_eq!(fs::read(old.set_aside_dir().join("raft/segment")).unwrap(), b"entries");
+        assert!(old.set_aside_dir().join("sled").exists());
         // A node can start on the data that was set aside.
-        let kept = Identity::open(&old.aside()).unwrap();
-        assert_eq!((kept.node_id(), kept.cluster_id()), (old.node_id(), Some(7)));
+        let reopened = Identity::open(&old.set_aside_dir()).unwrap();
+        assert_eq!((reopened.node_id(), reopened.cluster_id()), (old.node_id(), Some(7)));
 
         // Becoming a member clears the join target.
         new.set_cluster(9).unwrap();
@@ -466,24 +477,24 @@ mod tests {
     }
 
     #[test]
-    fn earlier_releases_remember_nothing_of_their_peers() {
+    fn identity_of_earlier_release_has_no_known_peers() {
         let dir = tempfile::tempdir().unwrap();
         let text = "{\"format\":1,\"nodeId\":\"0a\",\"clusterId\":\"0b\",\"starts\":3}";
         fs::write(dir.path().join(FILE), text).unwrap();
         let mut identity = Identity::open(dir.path()).unwrap();
-        assert_eq!((identity.node_id(), identity.past()), (10, None));
+        assert_eq!((identity.node_id(), identity.known_peers()), (10, None));
         let past = KnownPeers { served: vec!["a:1".to_owned()], ..KnownPeers::default() };
-        identity.remember(past.clone()).unwrap();
-        assert_eq!(Identity::open(dir.path()).unwrap().past(), Some(&past));
+        identity.save_known_peers(past.clone()).unwrap();
+        assert_eq!(Identity::open(dir.path()).unwrap().known_peers(), Some(&past));
     }
 
     #[test]
-    fn what_is_no_identity_is_refused() {
+    fn open_rejects_malformed_or_missing_identity() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(FILE), b"{").unwrap();
         assert!(matches!(Identity::open(dir.path()), Err(IdentityError::Malformed { .. })));
         fs::remove_file(dir.path().join(FILE)).unwrap();
         fs::create_dir(dir.path().join("raft")).unwrap();
-        assert!(matches!(Identity::open(dir.path()), Err(IdentityError::Lost(_))));
+        assert!(matches!(Identity::open(dir.path()), Err(IdentityError::MissingIdentity(_))));
     }
 }

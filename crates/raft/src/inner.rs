@@ -19,23 +19,23 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::ask::Answers;
+use crate::ask::QueryHandlerSlot;
 use crate::forward::Forwarder;
 use crate::host::Host;
 use crate::identity::Identity;
-use crate::instances::Instances;
-use crate::leader::{Called, Leader};
-use crate::log::{LogHandle, Space};
+use crate::instances::InstanceSync;
+use crate::leader::{Leader, LeaderContact};
+use crate::log::{LogHandle, SpaceLevel};
 use crate::machine::{Raft, Replica};
-use crate::membership::{Decision, Hearing, Introductions, Myself};
-use crate::offer::Offers;
-use crate::peer::control::Control;
-use crate::peer::snapshot::receiver::Receiver;
-use crate::peer::snapshot::underway::Underway;
-use crate::peers::Peers;
-use crate::problem::Problems;
+use crate::membership::{ConflictState, Handshakes, LocalNode, PeerStatuses};
+use crate::offer::ProposalQueue;
+use crate::peer::control::ControlConnections;
+use crate::peer::snapshot::receiver::SnapshotReceiver;
+use crate::peer::snapshot::underway::SnapshotTransfers;
+use crate::peers::PeerPool;
+use crate::problem::Alarms;
 use crate::read_index::ReadIndex;
-use crate::spaces::Spaces;
+use crate::spaces::PeerDiskSpace;
 use crate::timing::Timing;
 use crate::types::{LogIndex, NodeId};
 
@@ -44,46 +44,46 @@ const READY_LAG_ENTRIES: u64 = 1000;
 /// A leader that has had no response from a majority for this long is not ready.
 const LEASE: Duration = Duration::from_secs(3);
 /// Timeout of a leadership transfer.
-const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The components of a node, shared by the node's handle and the peer service.
-pub(crate) struct Inner {
+pub(crate) struct NodeState {
     pub(crate) id: NodeId,
-    pub(crate) myself: Arc<Myself>,
-    pub(crate) peers: Arc<Peers>,
+    pub(crate) local: Arc<LocalNode>,
+    pub(crate) peers: Arc<PeerPool>,
     pub(crate) identity: tokio::sync::Mutex<Identity>,
     pub(crate) raft: Raft,
     pub(crate) log: LogHandle,
-    pub(crate) applied: Arc<Replica>,
+    pub(crate) replica: Arc<Replica>,
     pub(crate) polls: Arc<PollService>,
     pub(crate) subscribers: Subscribers,
     pub(crate) index: Arc<WatchIndex>,
     pub(crate) leader: watch::Sender<Option<Leader>>,
-    pub(crate) called: Arc<Called>,
-    pub(crate) spaces: Arc<Spaces>,
-    pub(crate) control: Arc<Control>,
+    pub(crate) leader_contact: Arc<LeaderContact>,
+    pub(crate) peer_space: Arc<PeerDiskSpace>,
+    pub(crate) control: Arc<ControlConnections>,
     pub(crate) forwarder: Forwarder,
     /// Proposals for this node's Raft.
-    pub(crate) offers: Offers,
+    pub(crate) proposal_queue: ProposalQueue,
     pub(crate) read_index: ReadIndex,
-    pub(crate) answers: Answers,
-    pub(crate) instances: Arc<Instances>,
-    pub(crate) hearing: Hearing,
-    pub(crate) problems: Problems,
-    pub(crate) decision: Decision,
+    pub(crate) query_handler: QueryHandlerSlot,
+    pub(crate) instances: Arc<InstanceSync>,
+    pub(crate) peer_statuses: PeerStatuses,
+    pub(crate) alarms: Alarms,
+    pub(crate) conflict: ConflictState,
     pub(crate) started: Instant,
     pub(crate) was_ready: AtomicBool,
     /// The number of entries that this node must apply before its state is valid. 0 if it started
     /// with a state, and `u64::MAX` until a leader reports its commit index.
-    pub(crate) missing: AtomicU64,
-    pub(crate) introductions: Introductions,
+    pub(crate) entries_needed: AtomicU64,
+    pub(crate) handshakes: Handshakes,
     /// Held during a membership change.
-    pub(crate) changing: tokio::sync::Mutex<()>,
+    pub(crate) membership_lock: tokio::sync::Mutex<()>,
     /// Held while a snapshot is built.
-    pub(crate) snapshotting: tokio::sync::Mutex<()>,
-    /// The outgoing snapshot transfers. `receiver` handles the incoming one.
-    pub(crate) underway: Arc<Underway>,
-    pub(crate) receiver: Arc<Receiver>,
+    pub(crate) snapshot_lock: tokio::sync::Mutex<()>,
+    /// The outgoing snapshot transfers. `snapshot_receiver` handles the incoming one.
+    pub(crate) snapshot_transfers: Arc<SnapshotTransfers>,
+    pub(crate) snapshot_receiver: Arc<SnapshotReceiver>,
     pub(crate) tasks: TaskTracker,
     pub(crate) stop: CancellationToken,
     /// The directory of backups that await download.
@@ -93,23 +93,23 @@ pub(crate) struct Inner {
     pub(crate) _lock: std::fs::File,
 }
 
-impl fmt::Debug for Inner {
+impl fmt::Debug for NodeState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node")
             .field("id", &self.id)
-            .field("me", &self.myself.me)
+            .field("me", &self.local.member)
             .finish_non_exhaustive()
     }
 }
 
-impl Inner {
+impl NodeState {
     /// Returns the operating system or simulation that this node runs on.
     pub(crate) fn host(&self) -> &Host {
-        &self.myself.credentials.host
+        &self.local.credentials.host
     }
 
     pub(crate) fn timing(&self) -> Timing {
-        self.myself.credentials.timing
+        self.local.credentials.timing
     }
 
     /// Returns the term in which Raft considers this node the leader, with or without a quorum.
@@ -123,38 +123,39 @@ impl Inner {
     fn progress(&self) -> (u64, u64) {
         let metrics = self.raft.data_metrics().borrow_watched().clone();
         let next = |index: Option<LogIndex>| index.map_or(0, |index| index + 1);
-        let committed = metrics.local_committed.map(|id| id.index).max(self.called.committed());
+        let committed =
+            metrics.local_committed.map(|id| id.index).max(self.leader_contact.committed());
         (next(metrics.last_applied.map(|id| id.index)), next(committed))
     }
 
     /// Returns whether the local state was the cluster's state at some point. False while a node
     /// that started empty catches up.
     pub(crate) fn has_state(&self) -> bool {
-        let mut missing = self.missing.load(Ordering::Relaxed);
-        if missing == 0 {
+        let mut entries_needed = self.entries_needed.load(Ordering::Relaxed);
+        if entries_needed == 0 {
             return true;
         }
-        let (applied, committed) = self.progress();
-        if missing == u64::MAX && committed > 0 && self.leader.borrow().is_some() {
-            missing = committed;
-            self.missing.store(missing, Ordering::Relaxed);
+        let (applied_count, committed) = self.progress();
+        if entries_needed == u64::MAX && committed > 0 && self.leader.borrow().is_some() {
+            entries_needed = committed;
+            self.entries_needed.store(entries_needed, Ordering::Relaxed);
         }
-        if applied < missing {
+        if applied_count < entries_needed {
             return false;
         }
-        self.missing.store(0, Ordering::Relaxed);
+        self.entries_needed.store(0, Ordering::Relaxed);
         true
     }
 
     pub(crate) fn is_ready(&self) -> bool {
-        let (applied, committed) = self.progress();
-        let lag = committed.saturating_sub(applied);
+        let (applied_count, committed) = self.progress();
+        let lag = committed.saturating_sub(applied_count);
         // With a full or stalled disk, the lag only grows, so none is tolerated.
-        let is_stuck = self.log.space() == Space::Spent || self.log.busy_for() >= LEASE;
-        let most = if is_stuck { 0 } else { READY_LAG_ENTRIES };
+        let is_stuck = self.log.space() == SpaceLevel::Exhausted || self.log.busy_for() >= LEASE;
+        let max_lag = if is_stuck { 0 } else { READY_LAG_ENTRIES };
         let has_leader = self.leader.borrow().is_some();
-        let may_serve = self.decision.may_serve() && !self.stop.is_cancelled();
-        self.has_state() && lag <= most && has_leader && self.has_majority() && may_serve
+        let may_serve = self.conflict.may_serve() && !self.stop.is_cancelled();
+        self.has_state() && lag <= max_lag && has_leader && self.has_majority() && may_serve
     }
 
     /// Returns whether a majority has recently acknowledged this leader. Always true on a
@@ -169,8 +170,8 @@ impl Inner {
 
     /// Transfers leadership to the given voter, or to the best available one, and waits for a new
     /// leader. Does nothing if this node does not lead.
-    pub(crate) async fn hand_over_leadership(&self, to: Option<NodeId>) {
-        let limit = self.peers.round_trips.extend(HAND_OVER_LIMIT, 4);
+    pub(crate) async fn transfer_leadership(&self, to: Option<NodeId>) {
+        let limit = self.peers.round_trips.extend(TRANSFER_TIMEOUT, 4);
         let target = tokio::time::timeout(limit, self.transfer_target(to)).await;
         let Ok(Some(target)) = target else { return };
         if self.raft.trigger().transfer_leader(target).await.is_err() {
@@ -184,7 +185,7 @@ impl Inner {
         let mut leaders = self.leader.subscribe();
         let moved = leaders.wait_for(|leader| leader.as_ref().is_some_and(|l| l.id != self.id));
         // The transfer request, the vote, and the new leader's connection and first entry.
-        let limit = self.peers.round_trips.extend(HAND_OVER_LIMIT, 4);
+        let limit = self.peers.round_trips.extend(TRANSFER_TIMEOUT, 4);
         if tokio::time::timeout(limit, moved).await.is_err() {
             tracing::warn!("leadership transfer timed out");
         }

@@ -16,64 +16,64 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_core::naming::Registry;
-use quorate_core::naming::registry::Written;
+use quorate_core::naming::registry::RecordVersion;
 use quorate_core::naming::registry::set::{Delta, SetId};
-use quorate_core::naming::registry::silent::Patience;
+use quorate_core::naming::registry::silent::OrphanPolicy;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::clock::Clock;
+use crate::clock::ClusterClock;
 use crate::host::Host;
 use crate::machine::Replica;
-use crate::peers::Peers;
+use crate::peers::PeerPool;
 use crate::types::{Member, NodeId};
 
 /// Interval at which the member list and instance expiry are checked.
-const EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The shorter check interval until this node has synced the other nodes' instances.
-const AT_FIRST: Duration = Duration::from_millis(50);
+const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Time for which a node without changes holds a sync request. It also bounds the delay of a
 /// forwarded heartbeat.
-const HELD: Duration = Duration::from_secs(1);
+const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Additional time allowed for a response.
-const SLACK: Duration = Duration::from_secs(2);
+const RESPONSE_SLACK: Duration = Duration::from_secs(2);
 /// Minimum interval between requests to a peer that changes constantly. One request costs both
 /// nodes as much as several registrations, and subscribers of such services are notified every 100
 /// ms.
-const PACE: Duration = Duration::from_millis(50);
+const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(50);
 /// Retry delay for a peer that does not respond.
-const AGAIN: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Time without a response after which a peer is marked unreachable.
-const SILENT: Duration = Duration::from_secs(1);
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(1);
 /// Timeout for fetching the peers' latest changes on demand.
-const CATCH_UP: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// A check that is overdue by this much means that the process was paused.
-const STOPPED: Duration = Duration::from_secs(2);
+const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
 /// Time after a pause within which clients abandon the requests that stalled during it.
-const LATE: Duration = Duration::from_secs(5);
+const POST_PAUSE_WINDOW: Duration = Duration::from_secs(5);
 /// Time for which a node with a leader waits for its peers' instances at startup.
-const SETTLE: Duration = Duration::from_secs(3);
+const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time after which a node without a leader falls back to its cached instances.
-const ALONE: Duration = Duration::from_secs(10);
+const CACHE_FALLBACK_DELAY: Duration = Duration::from_secs(10);
 /// Time after which an unreachable node's instances are removed, unless their clients appear on
 /// another node. nacos-sdk-python registers again only every 30 s, and skips a turn if it has not
 /// reconnected by then.
-const GRACE: Duration = Duration::from_secs(45);
+const ORPHAN_GRACE: Duration = Duration::from_secs(45);
 /// Time after which retained orphan instances are removed too. Nacos removes all instances after
 /// this time.
-const LONGEST: Duration = Duration::from_secs(180);
+const MAX_ORPHAN_RETENTION: Duration = Duration::from_secs(180);
 
 /// A sync request to the node that owns an instance set or has a copy of it.
 #[derive(Debug, Serialize, Deserialize)]
-enum Question {
+enum SyncRequest {
     /// Waits for changes to the node's own set after `known`, and returns a [`Delta`]. `beats`
     /// lists the record versions of the node's clients whose heartbeats the sender received.
-    News { known: Written, beats: Vec<u64> },
+    News { known: RecordVersion, beats: Vec<u64> },
     /// Like `News`, but returns immediately even without changes.
-    Now { known: Written },
+    Now { known: RecordVersion },
     /// Lists the sets that have lost their owner, as [`Silent`]. These include the sender's sets
     /// from before its restart, even if its absence went unnoticed.
     Silent { own: SetId },
@@ -93,275 +93,286 @@ struct Silent {
 }
 
 /// The replicator of ephemeral instances, and its sync status.
-pub(crate) struct Instances {
-    peers: Arc<Peers>,
+pub(crate) struct InstanceSync {
+    peers: Arc<PeerPool>,
     registry: Arc<Registry>,
-    clock: Arc<Clock>,
+    clock: Arc<ClusterClock>,
     tasks: TaskTracker,
     stop: CancellationToken,
     /// The directory of the instance cache file.
     directory: PathBuf,
-    held_back_percent: usize,
+    orphan_protect_percent: usize,
     /// Whether the initial sync has finished or timed out.
-    settled: watch::Sender<bool>,
-    /// Whether this node has synced with all peers, or has been ready for `SETTLE`.
-    is_informed: AtomicBool,
+    initial_sync: watch::Sender<bool>,
+    /// Whether this node has synced with all peers, or has been ready for `INITIAL_SYNC_TIMEOUT`.
+    is_synced: AtomicBool,
     /// Whether this node has received the sets of a peer that kept running.
-    has_learnt: AtomicBool,
-    held_back: AtomicUsize,
+    has_peer_orphans: AtomicBool,
+    retained_orphans: AtomicUsize,
     /// The time of the last check at which this node was up to date with its peers.
-    looked: watch::Sender<Instant>,
+    last_check: watch::Sender<Instant>,
     /// The last pause of this process.
-    stopped: Mutex<Option<Stop>>,
+    last_pause: Mutex<Option<ProcessPause>>,
 }
 
 /// A period during which this process was paused.
 #[derive(Debug, Clone, Copy)]
-struct Stop {
+struct ProcessPause {
     /// The last time that the process was seen running.
-    began: Instant,
+    paused_at: Instant,
     /// The time at which the process was found running again.
     ended: Instant,
 }
 
-impl Instances {
+impl InstanceSync {
     pub(crate) fn new(
-        peers: Arc<Peers>,
-        applied: &Replica,
+        peers: Arc<PeerPool>,
+        replica: &Replica,
         (tasks, stop): (&TaskTracker, &CancellationToken),
-        (directory, held_back_percent): (PathBuf, usize),
+        (directory, orphan_protect_percent): (PathBuf, usize),
     ) -> Self {
         Self {
             peers,
-            registry: Arc::clone(&applied.naming),
-            clock: Arc::clone(&applied.clock),
+            registry: Arc::clone(&replica.naming),
+            clock: Arc::clone(&replica.clock),
             tasks: tasks.clone(),
             stop: stop.clone(),
             directory,
-            held_back_percent,
-            settled: watch::Sender::new(false),
-            is_informed: AtomicBool::new(false),
-            has_learnt: AtomicBool::new(false),
-            held_back: AtomicUsize::new(0),
-            looked: watch::Sender::new(Instant::now()),
-            stopped: Mutex::new(None),
+            orphan_protect_percent,
+            initial_sync: watch::Sender::new(false),
+            is_synced: AtomicBool::new(false),
+            has_peer_orphans: AtomicBool::new(false),
+            retained_orphans: AtomicUsize::new(0),
+            last_check: watch::Sender::new(Instant::now()),
+            last_pause: Mutex::new(None),
         }
     }
 
     fn host(&self) -> &Host {
-        &self.peers.myself.credentials.host
+        &self.peers.local.credentials.host
     }
 
     /// Returns whether the initial sync has finished or timed out.
     pub(crate) fn is_settled(&self) -> bool {
-        *self.settled.borrow()
+        *self.initial_sync.borrow()
     }
 
     /// Returns whether this node is in sync with its peers, rather than relying on its cache for
     /// lack of peers.
-    pub(crate) fn is_informed(&self) -> bool {
-        self.is_informed.load(Ordering::Relaxed) && self.is_current()
+    pub(crate) fn is_synced(&self) -> bool {
+        self.is_synced.load(Ordering::Relaxed) && self.is_current()
     }
 
-    /// Returns the grace period of disconnected clients. See [`crate::node::Node::grace`].
+    /// Returns the grace period of disconnected clients. See [`crate::node::Node::disconnect_grace`].
     pub(crate) fn grace(&self) -> Duration {
-        let since = self.stopped_since();
-        since.map_or(Duration::ZERO, |since| GRACE.saturating_sub(since.elapsed()))
+        let since = self.paused_since();
+        since.map_or(Duration::ZERO, |since| ORPHAN_GRACE.saturating_sub(since.elapsed()))
     }
 
     /// Waits until the initial sync, and the catch-up after a pause, have finished, or until the
     /// deadline.
-    pub(crate) async fn settled(&self, deadline: Instant) {
-        let mut settled = self.settled.subscribe();
-        drop(timeout_at(deadline, settled.wait_for(|settled| *settled)).await);
-        let mut looked = self.looked.subscribe();
-        drop(timeout_at(deadline, looked.wait_for(is_recent)).await);
+    pub(crate) async fn initial_sync(&self, deadline: Instant) {
+        let mut initial_sync = self.initial_sync.subscribe();
+        drop(timeout_at(deadline, initial_sync.wait_for(|initial_sync| *initial_sync)).await);
+        let mut last_check = self.last_check.subscribe();
+        drop(timeout_at(deadline, last_check.wait_for(is_recent)).await);
     }
 
     /// Returns the number of instances that outlive their unreachable node because they are too
     /// large a share of their service.
-    pub(crate) fn held_back(&self) -> usize {
-        self.held_back.load(Ordering::Relaxed)
+    pub(crate) fn retained_orphans(&self) -> usize {
+        self.retained_orphans.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn duties(&self) -> Duties {
-        Duties::new(self.peers.id, self.live())
+    pub(crate) fn work_assignment(&self) -> WorkAssignment {
+        WorkAssignment::new(self.peers.id, self.live_nodes())
     }
 
     /// Returns whether this process has run without a pause, or has caught up since the last one.
     pub(crate) fn is_current(&self) -> bool {
-        is_recent(&self.looked.borrow())
+        is_recent(&self.last_check.borrow())
     }
 
     /// Returns the start of the last pause, if the process has only just resumed.
-    fn stopped_since(&self) -> Option<Instant> {
-        let looked = *self.looked.borrow();
-        if !is_recent(&looked) {
-            return Some(looked);
+    fn paused_since(&self) -> Option<Instant> {
+        let last_check = *self.last_check.borrow();
+        if !is_recent(&last_check) {
+            return Some(last_check);
         }
-        let stopped = *self.stopped.lock();
-        stopped.filter(|stop| stop.ended.elapsed() < LATE).map(|stop| stop.began)
+        let last_pause = *self.last_pause.lock();
+        last_pause
+            .filter(|stop| stop.ended.elapsed() < POST_PAUSE_WINDOW)
+            .map(|stop| stop.paused_at)
     }
 }
 
-/// Returns whether the check after the one at `looked` is not yet overdue.
-fn is_recent(looked: &Instant) -> bool {
-    looked.elapsed() <= EVERY + STOPPED
+/// Returns whether the check after the one at `last_check` is not yet overdue.
+fn is_recent(last_check: &Instant) -> bool {
+    last_check.elapsed() <= CHECK_INTERVAL + PAUSE_THRESHOLD
 }
 
-impl Instances {
-    fn live(&self) -> Vec<NodeId> {
+impl InstanceSync {
+    fn live_nodes(&self) -> Vec<NodeId> {
         let members = self.peers.members().into_iter().map(|(id, ..)| id);
-        members.filter(|id| self.registry.is_kept(*id)).collect()
+        members.filter(|id| self.registry.is_reachable(*id)).collect()
     }
 
     /// Runs a sync task for each peer and expires instances, until the node stops.
-    pub(crate) async fn keep(
+    pub(crate) async fn run(
         self: Arc<Self>,
         runtime: tokio::runtime::Handle,
         is_ready: impl Fn() -> bool,
     ) {
         let (started, mut ready_since) = (Instant::now(), None);
-        let mut asked: BTreeMap<NodeId, CancellationToken> = BTreeMap::new();
+        let mut sync_tasks: BTreeMap<NodeId, CancellationToken> = BTreeMap::new();
         loop {
-            let is_informed = self.is_informed.load(Ordering::Relaxed);
-            let pause = if is_informed { EVERY } else { AT_FIRST };
+            let is_synced = self.is_synced.load(Ordering::Relaxed);
+            let pause = if is_synced { CHECK_INTERVAL } else { STARTUP_CHECK_INTERVAL };
             if self.stop.run_until_cancelled(sleep(pause)).await.is_none() {
                 return;
             }
             let (now, registry) = (Instant::now(), &self.registry);
             let members: BTreeMap<NodeId, Member> =
                 self.peers.members().into_iter().map(|(id, member, _)| (id, member)).collect();
-            asked.retain(|id, asking| {
+            sync_tasks.retain(|id, cancel| {
                 let is_member = members.contains_key(id);
                 if !is_member {
-                    asking.cancel();
-                    registry.fell_silent(*id, now);
+                    cancel.cancel();
+                    registry.mark_unreachable(*id, now);
                 }
                 is_member
             });
             for id in members.keys().copied().filter(|id| *id != self.peers.id) {
-                asked.entry(id).or_insert_with(|| {
+                sync_tasks.entry(id).or_insert_with(|| {
                     let stop = self.stop.child_token();
-                    let follow = Arc::clone(&self).follow(id);
+                    let sync_with_peer = Arc::clone(&self).sync_with_peer(id);
                     let until = stop.clone();
                     self.host().spawn(&self.tasks, &runtime, async move {
-                        until.run_until_cancelled_owned(follow).await;
+                        until.run_until_cancelled_owned(sync_with_peer).await;
                     });
                     stop
                 });
             }
             let all: Vec<NodeId> = members.keys().copied().collect();
-            registry.keep_only(&all, now);
+            registry.retain_members(&all, now);
             if !self.is_current() {
                 // During the pause, heartbeats and clients went to other nodes.
-                let began = *self.looked.borrow();
-                self.stopped.lock().replace(Stop { began, ended: now });
-                self.catch_up_after_stop(&all).await;
-                let stopped = self.looked.borrow().elapsed();
-                registry.excuse(stopped, Instant::now());
+                let paused_at = *self.last_check.borrow();
+                self.last_pause.lock().replace(ProcessPause { paused_at, ended: now });
+                self.catch_up_after_pause(&all).await;
+                let paused_for = self.last_check.borrow().elapsed();
+                registry.compensate_pause(paused_for, Instant::now());
             }
-            self.tend(now);
-            self.looked.send_replace(Instant::now());
-            if self.is_informed.load(Ordering::Relaxed) {
+            self.expire(now);
+            self.last_check.send_replace(Instant::now());
+            if self.is_synced.load(Ordering::Relaxed) {
                 continue;
             }
             ready_since = if is_ready() { ready_since.or(Some(now)) } else { None };
             // A node that has just started does not know the members yet.
-            let has_all = all.contains(&self.peers.id) && registry.has_all(&all);
-            let is_informed = has_all || ready_since.is_some_and(|since| now >= since + SETTLE);
-            if is_informed || now >= started + ALONE {
+            let has_all = all.contains(&self.peers.id) && registry.is_synced_with(&all);
+            let is_synced =
+                has_all || ready_since.is_some_and(|since| now >= since + INITIAL_SYNC_TIMEOUT);
+            if is_synced || now >= started + CACHE_FALLBACK_DELAY {
                 self.settle().await;
             }
-            self.is_informed.store(is_informed, Ordering::Relaxed);
+            self.is_synced.store(is_synced, Ordering::Relaxed);
         }
     }
 
     async fn settle(&self) {
-        if *self.settled.borrow() {
+        if *self.initial_sync.borrow() {
             return;
         }
         // If peers kept running, the age of the cache file counts toward expiry.
-        let has_learnt = self.has_learnt.load(Ordering::SeqCst);
-        self.load(has_learnt.then_some(LONGEST)).await;
-        self.settled.send_replace(true);
+        let has_peer_orphans = self.has_peer_orphans.load(Ordering::SeqCst);
+        self.load(has_peer_orphans.then_some(MAX_ORPHAN_RETENTION)).await;
+        self.initial_sync.send_replace(true);
     }
 
     /// Expires instances, including those of unreachable nodes.
-    fn tend(&self, now: Instant) {
+    fn expire(&self, now: Instant) {
         let registry = &self.registry;
-        registry.look(now);
-        let patience =
-            Patience { grace: GRACE, held_back_percent: self.held_back_percent, longest: LONGEST };
-        let held_back = registry.tend_silent(now, &patience);
-        self.held_back.store(held_back, Ordering::Relaxed);
+        registry.expire_instances(now);
+        let policy = OrphanPolicy {
+            grace: ORPHAN_GRACE,
+            protect_percent: self.orphan_protect_percent,
+            max_retention: MAX_ORPHAN_RETENTION,
+        };
+        let retained_orphans = registry.sweep_orphans(now, &policy);
+        self.retained_orphans.store(retained_orphans, Ordering::Relaxed);
     }
 
     /// Fetches the peers' latest changes. Skips peers that do not respond.
     pub(crate) async fn catch_up(&self) {
-        let others = self.live().into_iter().filter(|id| *id != self.peers.id);
+        let others = self.live_nodes().into_iter().filter(|id| *id != self.peers.id);
         let all = join_all(others.map(|id| self.catch_up_with(id)));
-        drop(timeout(CATCH_UP, all).await);
+        drop(timeout(CATCH_UP_TIMEOUT, all).await);
     }
 
     /// Catches up after a pause. Retries failed peers, because the pause may have broken the
     /// connections.
-    async fn catch_up_after_stop(&self, nodes: &[NodeId]) {
+    async fn catch_up_after_pause(&self, nodes: &[NodeId]) {
         let others = nodes.iter().copied().filter(|id| *id != self.peers.id);
         let all = join_all(others.map(async |id| {
             while !self.catch_up_with(id).await {
-                sleep(AT_FIRST).await;
+                sleep(STARTUP_CHECK_INTERVAL).await;
             }
         }));
-        drop(timeout(CATCH_UP, all).await);
+        drop(timeout(CATCH_UP_TIMEOUT, all).await);
     }
 
     /// Fetches a peer's latest changes. Returns whether the local copy is now complete.
     async fn catch_up_with(&self, id: NodeId) -> bool {
         let registry = &self.registry;
-        let question = Question::Now { known: registry.known_of(id) };
-        let part = self.ask(id, &question).await.ok();
-        let part = part.and_then(|part| Delta::decode(&part).ok());
-        part.is_some_and(|part| registry.take(part, Instant::now()))
+        let request = SyncRequest::Now { known: registry.synced_version(id) };
+        let payload = self.send_request(id, &request).await.ok();
+        let payload = payload.and_then(|payload| Delta::decode(&payload).ok());
+        payload.is_some_and(|payload| registry.apply_delta(payload, Instant::now()))
     }
 
     /// Syncs with one peer for as long as it is a member.
-    async fn follow(self: Arc<Self>, id: NodeId) {
+    async fn sync_with_peer(self: Arc<Self>, id: NodeId) {
         let registry = &self.registry;
-        let mut heard = Instant::now();
-        let mut learnt = None;
+        let mut last_response = Instant::now();
+        let mut fetched_from = None;
         loop {
-            let known = registry.known_of(id);
+            let known = registry.synced_version(id);
             // A restarted peer may have sets in its cache file that this node missed.
-            if learnt.is_none_or(|learnt| learnt < known.set) {
-                learnt = self.learn(id).await.ok().flatten();
+            if fetched_from.is_none_or(|fetched_from| fetched_from < known.set) {
+                fetched_from = self.fetch_orphaned_sets(id).await.ok().flatten();
             }
-            let question = Question::News { known, beats: registry.beats_for(known.set) };
-            let asked = Instant::now();
-            let news = self.ask(id, &question).await;
-            match news.and_then(|news| Delta::decode(&news).map_err(|error| error.to_string())) {
+            let request =
+                SyncRequest::News { known, beats: registry.take_pending_heartbeats(known.set) };
+            let sent_at = Instant::now();
+            let response = self.send_request(id, &request).await;
+            match response
+                .and_then(|response| Delta::decode(&response).map_err(|error| error.to_string()))
+            {
                 Ok(delta) => {
-                    heard = Instant::now();
-                    let is_complete = registry.take(delta, heard);
+                    last_response = Instant::now();
+                    let is_complete = registry.apply_delta(delta, last_response);
                     if is_complete {
                         // If the peer had no changes, it has already held the request for longer.
-                        sleep_until(asked + PACE).await;
+                        sleep_until(sent_at + MIN_SYNC_INTERVAL).await;
                     }
                 }
-                Err(why) => {
-                    if heard.elapsed() > SILENT {
+                Err(reason) => {
+                    if last_response.elapsed() > UNREACHABLE_AFTER {
                         tracing::debug!(
                             node = format!("{id:016x}"),
-                            why,
+                            why = reason,
                             "cannot sync ephemeral instances from peer"
                         );
                         // This process may have been paused itself, so limit how far the outage is
                         // backdated.
                         let now = Instant::now();
-                        let least = now.checked_sub(HELD + SLACK + SILENT).unwrap_or(now);
-                        registry.fell_silent(id, heard.max(least));
+                        let earliest = now
+                            .checked_sub(LONG_POLL_TIMEOUT + RESPONSE_SLACK + UNREACHABLE_AFTER)
+                            .unwrap_or(now);
+                        registry.mark_unreachable(id, last_response.max(earliest));
                     }
-                    sleep(AGAIN).await;
+                    sleep(RETRY_DELAY).await;
                 }
             }
         }
@@ -369,61 +380,61 @@ impl Instances {
 
     /// Fetches a peer's orphaned sets, such as this node's own from before its restart. Returns the
     /// peer's own set once the peer has finished its initial sync.
-    async fn learn(&self, id: NodeId) -> Result<Option<SetId>, String> {
-        let question = Question::Silent { own: self.registry.me() };
-        let silent = self.ask(id, &question).await?;
-        let silent = serde_json::from_slice(&silent).map_err(|error| error.to_string())?;
-        let Silent { own, is_settled, sets } = silent;
-        for (set, silent_ms) in sets {
-            let since = Instant::now().checked_sub(Duration::from_millis(silent_ms));
+    async fn fetch_orphaned_sets(&self, id: NodeId) -> Result<Option<SetId>, String> {
+        let request = SyncRequest::Silent { own: self.registry.local_set() };
+        let orphaned = self.send_request(id, &request).await?;
+        let orphaned = serde_json::from_slice(&orphaned).map_err(|error| error.to_string())?;
+        let Silent { own, is_settled, sets } = orphaned;
+        for (set, orphaned_ms) in sets {
+            let since = Instant::now().checked_sub(Duration::from_millis(orphaned_ms));
             let mut from = Some(0);
             while let Some(since_version) = from {
-                let question = Question::Part { set, since: since_version };
-                let part = self.ask(id, &question).await?;
-                if part.is_empty() {
+                let request = SyncRequest::Part { set, since: since_version };
+                let payload = self.send_request(id, &request).await?;
+                if payload.is_empty() {
                     break;
                 }
-                let part = Delta::decode(&part).map_err(|error| error.to_string())?;
-                from = part.upto();
-                self.registry.remember(part, since.unwrap_or_else(Instant::now));
+                let payload = Delta::decode(&payload).map_err(|error| error.to_string())?;
+                from = payload.upto();
+                self.registry.restore_orphaned(payload, since.unwrap_or_else(Instant::now));
             }
         }
         if is_settled {
-            self.has_learnt.store(true, Ordering::SeqCst);
+            self.has_peer_orphans.store(true, Ordering::SeqCst);
         }
         Ok(is_settled.then_some(own))
     }
 
-    async fn ask(&self, id: NodeId, question: &Question) -> Result<Bytes, String> {
-        let question =
-            serde_json::to_vec(question).map(Bytes::from).map_err(|it| it.to_string())?;
-        let deadline = Instant::now() + HELD + SLACK;
-        let answer =
-            timeout_at(deadline, self.peers.ask_member(id, question, true, deadline)).await;
-        answer.map_err(|_| "request timed out".to_owned())?
+    async fn send_request(&self, id: NodeId, request: &SyncRequest) -> Result<Bytes, String> {
+        let request = serde_json::to_vec(request).map(Bytes::from).map_err(|it| it.to_string())?;
+        let deadline = Instant::now() + LONG_POLL_TIMEOUT + RESPONSE_SLACK;
+        let response =
+            timeout_at(deadline, self.peers.query_member(id, request, true, deadline)).await;
+        response.map_err(|_| "request timed out".to_owned())?
     }
 
     /// Handles a peer's sync request.
-    pub(crate) async fn answer(&self, question: &[u8]) -> Result<Bytes, String> {
-        let question = serde_json::from_slice(question).map_err(|error| error.to_string())?;
+    pub(crate) async fn handle_request(&self, request: &[u8]) -> Result<Bytes, String> {
+        let request = serde_json::from_slice(request).map_err(|error| error.to_string())?;
         let registry = &self.registry;
-        let delta = match question {
-            Question::News { known, beats } => {
-                registry.take_beats(known.set, &beats, Instant::now());
-                registry.news_for(known, HELD).await
+        let delta = match request {
+            SyncRequest::News { known, beats } => {
+                registry.apply_forwarded_heartbeats(known.set, &beats, Instant::now());
+                registry.wait_for_delta(known, LONG_POLL_TIMEOUT).await
             }
-            Question::Now { known } => registry.news_for(known, Duration::ZERO).await,
-            Question::Silent { own } => {
-                registry.meet(own, Instant::now());
+            SyncRequest::Now { known } => registry.wait_for_delta(known, Duration::ZERO).await,
+            SyncRequest::Silent { own } => {
+                registry.observe_peer_set(own, Instant::now());
                 let ago = |since: Instant| since.elapsed().as_millis();
                 let ago = |since| u64::try_from(ago(since)).unwrap_or(u64::MAX);
-                let known = registry.known_sets().into_iter();
+                let known = registry.peer_sets().into_iter();
                 let sets = known.filter_map(|(set, since)| Some((set, ago(since?)))).collect();
-                let is_settled = *self.settled.borrow();
-                let silent = serde_json::to_vec(&Silent { own: registry.me(), is_settled, sets });
-                return silent.map(Bytes::from).map_err(|error| error.to_string());
+                let is_settled = *self.initial_sync.borrow();
+                let orphaned =
+                    serde_json::to_vec(&Silent { own: registry.local_set(), is_settled, sets });
+                return orphaned.map(Bytes::from).map_err(|error| error.to_string());
             }
-            Question::Part { set, since } => registry.part_of(set, since),
+            SyncRequest::Part { set, since } => registry.delta_since(set, since),
         };
         Ok(delta.map(|delta| delta.encode().into()).unwrap_or_default())
     }
@@ -432,22 +443,22 @@ impl Instances {
 /// This node's share of the work that the live nodes divide among themselves. Equal values describe
 /// the same share.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Duties {
+pub struct WorkAssignment {
     nodes: Vec<NodeId>,
-    this: NodeId,
+    local_id: NodeId,
 }
 
-impl Duties {
-    /// Creates the share of node `this`, given the live `nodes`.
+impl WorkAssignment {
+    /// Creates the share of node `local_id`, given the live `nodes`.
     #[must_use]
-    pub const fn new(this: NodeId, nodes: Vec<NodeId>) -> Self {
-        Self { nodes, this }
+    pub const fn new(local_id: NodeId, nodes: Vec<NodeId>) -> Self {
+        Self { nodes, local_id }
     }
 
     /// Returns whether the work item with this name is assigned to this node.
     #[must_use]
-    pub fn include(&self, name: &str) -> bool {
-        owner(name, &self.nodes) == Some(self.this)
+    pub fn contains(&self, name: &str) -> bool {
+        owner(name, &self.nodes) == Some(self.local_id)
     }
 }
 
@@ -470,7 +481,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_was_a_lost_nodes_changes_hands() {
+    fn owner_changes_only_for_items_of_removed_node() {
         let mut counts = BTreeMap::new();
         for number in 0..3000 {
             let name = format!("10.0.{}.{}:80#true", number / 250, number % 250);

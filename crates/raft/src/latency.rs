@@ -9,9 +9,9 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::inner::Inner;
+use crate::inner::NodeState;
 use crate::peer::wire;
-use crate::problem::{Problem, listed};
+use crate::problem::{Alarm, join_names};
 use crate::timing::Timing;
 use crate::types::NodeId;
 
@@ -27,7 +27,7 @@ struct MeasuredVoter {
 
 /// Returns an alarm if a quorum of `voters` responds, but only when counting voters that are too far
 /// away. This node is one of the voters.
-fn diagnose(measured: &[MeasuredVoter], voters: usize, timing: Timing) -> Option<Problem> {
+fn diagnose(measured: &[MeasuredVoter], voters: usize, timing: Timing) -> Option<Alarm> {
     let limit = timing.max_round_trip();
     let far: Vec<_> = measured.iter().filter(|voter| voter.round_trip > limit).collect();
     let (responding, quorum) = (measured.len() + 1, voters / 2 + 1);
@@ -40,11 +40,11 @@ fn diagnose(measured: &[MeasuredVoter], voters: usize, timing: Timing) -> Option
         .iter()
         .map(|it| format!("{} ms to {}", it.round_trip.as_millis(), it.address))
         .collect();
-    Some(Problem::new(
+    Some(Alarm::new(
         format!(
             "network latency is too high for this node to be the leader, and writes fail if that \
              applies to every voter (the round trip is {}; the election timeouts allow {} ms)",
-            listed(&far),
+            join_names(&far),
             limit.as_millis()
         ),
         format!(
@@ -55,7 +55,7 @@ fn diagnose(measured: &[MeasuredVoter], voters: usize, timing: Timing) -> Option
     ))
 }
 
-impl Inner {
+impl NodeState {
     /// Runs one ping task for each other member, until the node stops.
     pub(crate) async fn measure_round_trips(self: Arc<Self>) {
         let mut metrics = self.raft.server_metrics();
@@ -108,7 +108,7 @@ impl Inner {
     }
 
     /// Returns an alarm if network latency keeps this voter from leading.
-    pub(crate) fn latency_problem(&self) -> Option<Problem> {
+    pub(crate) fn latency_alarm(&self) -> Option<Alarm> {
         let mut voters = self.peers.members();
         voters.retain(|(.., is_voter)| *is_voter);
         voters.iter().find(|(id, ..)| *id == self.id)?;

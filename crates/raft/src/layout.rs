@@ -6,11 +6,11 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_core::store::disk::Disk;
+use quorate_core::store::disk::DiskStore;
 use rustix::fs::{Access, access};
 
 /// Name prefix of a directory with set-aside data. The former node ID follows it.
-pub(crate) const GIVEN_UP: &str = "given-up.";
+pub(crate) const SET_ASIDE_PREFIX: &str = "given-up.";
 /// The store's directory. Its content can be rebuilt from the snapshots and the log.
 const STORE: &str = "sled";
 /// The token signing secret that a node without a cluster secret generates.
@@ -35,11 +35,11 @@ pub(crate) enum SecretSource {
 #[must_use]
 pub fn is_node_entry(name: &OsStr) -> bool {
     let mut names = CLUSTER_DATA.iter().chain(&PROCESS_FILES).chain(&[SECRET]);
-    names.any(|own| name == *own) || is_given_up(name)
+    names.any(|own| name == *own) || is_set_aside_dir(name)
 }
 
-fn is_given_up(name: &OsStr) -> bool {
-    name.as_encoded_bytes().starts_with(GIVEN_UP.as_bytes())
+fn is_set_aside_dir(name: &OsStr) -> bool {
+    name.as_encoded_bytes().starts_with(SET_ASIDE_PREFIX.as_bytes())
 }
 
 /// A failure to set one entry aside.
@@ -69,7 +69,7 @@ pub(crate) fn set_aside(
     for name in CLUSTER_DATA.into_iter().chain(secret) {
         let path = data_dir.join(name);
         let moved = match path.try_exists() {
-            Ok(true) if name == STORE => Disk::move_away(&path, &aside.join(name)),
+            Ok(true) if name == STORE => DiskStore::move_away(&path, &aside.join(name)),
             Ok(true) => move_entry(&path, aside, name),
             absent_or_error => absent_or_error.map(drop),
         };
@@ -134,8 +134,8 @@ mod tests {
 
     #[test]
     fn set_aside_resumes_on_mount_point_and_leaves_operator_files() {
-        let home = tempfile::tempdir().unwrap();
-        let (audit, aside) = (home.path().join("audit"), home.path().join("given-up.1"));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (audit, aside) = (temp_dir.path().join("audit"), temp_dir.path().join("given-up.1"));
         fs::create_dir_all(audit.join("given-up.1")).unwrap();
         fs::create_dir(&aside).unwrap();
         std::os::unix::fs::symlink("../audit/given-up.1", aside.join("audit")).unwrap();
@@ -145,7 +145,7 @@ mod tests {
         for name in own.iter().chain(&foreign) {
             fs::write(audit.join(name), "").unwrap();
         }
-        set_aside(home.path(), &aside, SecretSource::Generated).unwrap();
+        set_aside(temp_dir.path(), &aside, SecretSource::Generated).unwrap();
         assert!(own.iter().all(|name| aside.join("audit").join(name).exists()));
         assert!(foreign.iter().all(|name| audit.join(name).exists()));
     }
@@ -154,19 +154,19 @@ mod tests {
     fn set_aside_moves_secret_only_when_generated() {
         for (source, stays) in [(SecretSource::Generated, false), (SecretSource::Configured, true)]
         {
-            let home = tempfile::tempdir().unwrap();
-            let aside = home.path().join("given-up.1");
-            fs::write(home.path().join(SECRET), "secret").unwrap();
-            set_aside(home.path(), &aside, source).unwrap();
-            let found = (home.path().join(SECRET).exists(), aside.join(SECRET).exists());
+            let temp_dir = tempfile::tempdir().unwrap();
+            let aside = temp_dir.path().join("given-up.1");
+            fs::write(temp_dir.path().join(SECRET), "secret").unwrap();
+            set_aside(temp_dir.path(), &aside, source).unwrap();
+            let found = (temp_dir.path().join(SECRET).exists(), aside.join(SECRET).exists());
             assert_eq!(found, (stays, !stays), "{source:?}");
         }
     }
 
     #[test]
     fn set_aside_keeps_linked_directory_when_repeated() {
-        let home = tempfile::tempdir().unwrap();
-        let (data, disk) = (home.path().join("data"), home.path().join("disk"));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (data, disk) = (temp_dir.path().join("data"), temp_dir.path().join("disk"));
         fs::create_dir(&data).unwrap();
         fs::create_dir_all(disk.join(LOST_AND_FOUND)).unwrap();
         std::os::unix::fs::symlink("../disk", data.join("raft")).unwrap();

@@ -15,16 +15,16 @@ use tokio_util::sync::CancellationToken;
 
 use crate::log::LogStore;
 use crate::machine::Raft;
-use crate::met::Met;
+use crate::met::Incarnations;
 use crate::types::{LogIndex, Member, NodeId, Vote};
 
 /// Poll interval of a leader that no majority has acknowledged yet. The passing of time raises no
 /// event.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const ACK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A leader counts as lost after this many maximum election timeouts without contact. Without a
 /// quorum no election starts, so no event reports the loss.
-const SILENT_FOR: u32 = 4;
+const LEADER_LOSS_TIMEOUTS: u32 = 4;
 
 /// A leader and the term it leads.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,36 +36,36 @@ pub(crate) struct Leader {
 
 /// The record of leader contact, updated whether or not the request is accepted.
 #[derive(Debug)]
-pub(crate) struct Called {
+pub(crate) struct LeaderContact {
     /// The highest term of any leader that has contacted this process.
     term: watch::Sender<u64>,
     /// The time of the last contact, and the commit index reported so far.
     last: Mutex<(Instant, Option<LogIndex>)>,
     /// Notified on each contact, because the same leader may return in the same term after a
     /// silence.
-    again: Notify,
+    contacted: Notify,
 }
 
-impl Default for Called {
+impl Default for LeaderContact {
     fn default() -> Self {
         Self {
             term: watch::Sender::new(0),
             last: Mutex::new((Instant::now(), None)),
-            again: Notify::new(),
+            contacted: Notify::new(),
         }
     }
 }
 
-impl Called {
-    pub(crate) fn note(&self, term: u64, committed: Option<LogIndex>) {
-        self.term.send_if_modified(|heard| {
-            let is_new = *heard < term;
-            *heard = term.max(*heard);
+impl LeaderContact {
+    pub(crate) fn record(&self, term: u64, committed: Option<LogIndex>) {
+        self.term.send_if_modified(|highest_term| {
+            let is_new = *highest_term < term;
+            *highest_term = term.max(*highest_term);
             is_new
         });
         let mut last = self.last.lock();
         *last = (Instant::now(), last.1.max(committed));
-        self.again.notify_one();
+        self.contacted.notify_one();
     }
 
     /// Returns the last index known to be committed, even if that entry has not arrived here.
@@ -73,7 +73,7 @@ impl Called {
         self.last.lock().1
     }
 
-    pub(crate) fn ago(&self) -> Duration {
+    pub(crate) fn elapsed(&self) -> Duration {
         self.last.lock().0.elapsed()
     }
 }
@@ -81,45 +81,48 @@ impl Called {
 /// Follows openraft's metrics and publishes each change of leader. Ends with `stop`.
 ///
 /// A stored vote only identifies the leader from before a restart. A leader is published only after
-/// it has contacted this process, as recorded in `called`.
-pub(crate) async fn follow(
+/// it has contacted this process, as recorded in `contact`.
+pub(crate) async fn track_leader(
     raft: Raft,
     id: NodeId,
     leader: watch::Sender<Option<Leader>>,
-    called: Arc<Called>,
-    met: Arc<Met>,
+    contact: Arc<LeaderContact>,
+    incarnations: Arc<Incarnations>,
     stop: CancellationToken,
 ) {
-    let mut heard = called.term.subscribe();
+    let mut highest_term = contact.term.subscribe();
     let mut metrics = raft.server_metrics();
     let acknowledged = raft.data_metrics();
-    let patience = Duration::from_millis(raft.config().election_timeout_max) * SILENT_FOR;
+    let loss_timeout =
+        Duration::from_millis(raft.config().election_timeout_max) * LEADER_LOSS_TIMEOUTS;
     loop {
         // A restarted leader keeps its Raft state until it learns of another. It counts as leader
         // only after a majority has acknowledged this process.
         let is_acknowledged = acknowledged.borrow_watched().last_quorum_acked.is_some();
-        let heard_term = *heard.borrow_and_update();
-        let (mut looks_again, mut is_silent) = (None, false);
+        let contact_term = *highest_term.borrow_and_update();
+        let (mut recheck_after, mut is_lost) = (None, false);
         let now = {
             let metrics = metrics.borrow_and_update();
             if metrics.state == ServerState::Leader && !is_acknowledged {
-                looks_again = Some(LOOK_EVERY);
+                recheck_after = Some(ACK_POLL_INTERVAL);
             }
             let term = metrics.vote.leader_id.term;
             // A candidate votes for itself, so its vote does not identify the leader.
-            let is_sure = match metrics.state {
+            let is_confirmed = match metrics.state {
                 ServerState::Leader => is_acknowledged,
                 ServerState::Follower | ServerState::Learner => {
-                    let left = patience.checked_sub(called.ago()).filter(|left| !left.is_zero());
-                    (looks_again, is_silent) = (left, left.is_none());
-                    heard_term == term && !is_silent
+                    let remaining = loss_timeout
+                        .checked_sub(contact.elapsed())
+                        .filter(|remaining| !remaining.is_zero());
+                    (recheck_after, is_lost) = (remaining, remaining.is_none());
+                    contact_term == term && !is_lost
                 }
                 ServerState::Candidate | ServerState::Shutdown => false,
             };
-            metrics.current_leader.filter(|_| is_sure).and_then(|id| {
+            metrics.current_leader.filter(|_| is_confirmed).and_then(|id| {
                 let members = metrics.membership_config.membership();
                 let mut member = members.get_node(&id)?.clone();
-                if let Some(peer) = met.address_of(id) {
+                if let Some(peer) = incarnations.address_of(id) {
                     member.peer = peer;
                 }
                 Some(Leader { id, term, member })
@@ -128,7 +131,7 @@ pub(crate) async fn follow(
         leader.send_if_modified(|before| {
             let changed = *before != now;
             if changed {
-                tell(before.as_ref(), now.as_ref(), id);
+                log_leader_change(before.as_ref(), now.as_ref(), id);
                 *before = now;
             }
             changed
@@ -137,19 +140,19 @@ pub(crate) async fn follow(
             biased;
             () = stop.cancelled() => return,
             changed = metrics.changed() => if changed.is_err() { return },
-            changed = heard.changed() => if changed.is_err() { return },
-            () = called.again.notified(), if is_silent => {}
-            () = tokio::time::sleep(looks_again.unwrap_or(patience)) => {}
+            changed = highest_term.changed() => if changed.is_err() { return },
+            () = contact.contacted.notified(), if is_lost => {}
+            () = tokio::time::sleep(recheck_after.unwrap_or(loss_timeout)) => {}
         }
     }
 }
 
-fn tell(before: Option<&Leader>, now: Option<&Leader>, me: NodeId) {
+fn log_leader_change(before: Option<&Leader>, now: Option<&Leader>, local_id: NodeId) {
     match now {
         // Only the leader's address changed.
         Some(Leader { id, term, .. })
             if before.is_some_and(|before| (before.id, before.term) == (*id, *term)) => {}
-        Some(Leader { id, term, .. }) if *id == me => tracing::info!(term, "became leader"),
+        Some(Leader { id, term, .. }) if *id == local_id => tracing::info!(term, "became leader"),
         Some(Leader { id, term, member }) => {
             tracing::info!(
                 leader = format!("{id:016x}"),
@@ -168,7 +171,7 @@ fn tell(before: Option<&Leader>, now: Option<&Leader>, me: NodeId) {
 /// they are durable on its own disk. An entry lost here may survive on a follower, and a new entry
 /// with the same term and index would make the logs diverge permanently. The node therefore votes
 /// for itself in the next term, which ends the old one, and takes part in a normal election.
-pub(crate) async fn resign(log: &mut LogStore, id: NodeId) -> io::Result<()> {
+pub(crate) async fn step_down_after_restart(log: &mut LogStore, id: NodeId) -> io::Result<()> {
     let Some(vote) = log.get_log_reader().await.read_vote().await? else { return Ok(()) };
     if !vote.committed || vote.leader_id.voted_for != id {
         return Ok(());
@@ -188,7 +191,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_restarted_leader_resigns_and_a_follower_does_not() {
+    async fn only_restarted_leader_steps_down() {
         for (stored, want) in [
             (vote(4, 1, true), vote(5, 1, false)),
             (vote(4, 1, false), vote(4, 1, false)),
@@ -197,7 +200,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let (mut log, handle) = LogStore::open(dir.path(), LogOptions::default()).unwrap();
             log.save_vote(&stored).await.unwrap();
-            resign(&mut log, 1).await.unwrap();
+            step_down_after_restart(&mut log, 1).await.unwrap();
             assert_eq!(log.get_log_reader().await.read_vote().await.unwrap(), Some(want));
             handle.shutdown();
         }

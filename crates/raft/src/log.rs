@@ -34,7 +34,7 @@ mod tests;
 pub use metrics::LogMetrics;
 pub use reader::LogReader;
 pub use recovery::verify;
-pub use space::{Lack, Space};
+pub use space::{ExhaustedResource, SpaceLevel};
 pub use store::LogStore;
 
 use crate::host::Host;
@@ -42,11 +42,11 @@ use crate::types::{LogId, LogIndex, Vote};
 use disk::LogDisk;
 use queue::LogQueue;
 use recovery::{Replay, Tail};
-use segment::Blank;
-use space::Gauges;
-use spare::Spares;
-use state::LogMap;
-use writer::{Facts, Found, LogWriter, Unfinished};
+use segment::PreallocatedFile;
+use space::SpaceTracker;
+use spare::Preallocator;
+use state::LogIndexState;
+use writer::{LogWriter, PreparedSegment, SegmentState, WriteBatch};
 
 /// The file that a process locks while it has the log open.
 pub(crate) const LOCK_FILE: &str = "LOCK";
@@ -70,14 +70,14 @@ pub enum LogError {
     },
     /// Durable data is corrupt. The node must move its data directory aside and rejoin with a new
     /// ID.
-    #[error("corrupt Raft log: {} at offset {offset}: {what}", path.display())]
+    #[error("corrupt Raft log: {} at offset {offset}: {reason}", path.display())]
     Corrupt {
         /// The corrupt file.
         path: PathBuf,
         /// The byte offset in the file.
         offset: u64,
         /// A description of the corruption.
-        what: &'static str,
+        reason: &'static str,
     },
     /// A segment has the format of a newer release.
     #[error("{} has format version {version}, which is newer than this release supports: run a newer \
@@ -115,8 +115,8 @@ impl LogError {
         Self::Io { path: path.to_owned(), op, source }
     }
 
-    fn corrupt(path: &Path, offset: u64, what: &'static str) -> Self {
-        Self::Corrupt { path: path.to_owned(), offset, what }
+    fn corrupt(path: &Path, offset: u64, reason: &'static str) -> Self {
+        Self::Corrupt { path: path.to_owned(), offset, reason }
     }
 
     /// Wraps one shared failure for one of its many waiters.
@@ -192,17 +192,17 @@ pub struct LogSummary {
 /// The state shared by the writer, the readers and the handles.
 #[derive(Debug)]
 struct SharedLog {
-    state: Mutex<LogMap>,
+    state: Mutex<LogIndexState>,
     queue: LogQueue,
     options: LogOptions,
     host: Host,
     metrics: LogMetrics,
-    gauges: Arc<Gauges>,
+    gauges: Arc<SpaceTracker>,
 }
 
 impl SharedLog {
     /// Locks the state. Fails if the log has failed, because its contents may then not be durable.
-    fn state(&self) -> io::Result<MutexGuard<'_, LogMap>> {
+    fn state(&self) -> io::Result<MutexGuard<'_, LogIndexState>> {
         let state = self.state.lock();
         state.failed.as_ref().map_or(Ok(()), |error| Err(LogError::shared(error)))?;
         Ok(state)
@@ -211,12 +211,12 @@ impl SharedLog {
 
 /// The writer thread, joined when its last user is dropped.
 #[derive(Debug)]
-struct Running {
+struct WriterThread {
     shared: Arc<SharedLog>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-impl Running {
+impl WriterThread {
     fn stop(&self) {
         self.shared.queue.stop();
         let thread = self.thread.lock().take();
@@ -228,7 +228,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for WriterThread {
     fn drop(&mut self) {
         self.stop();
     }
@@ -238,7 +238,7 @@ impl Drop for Running {
 #[derive(Debug, Clone)]
 pub struct LogHandle {
     shared: Arc<SharedLog>,
-    running: Arc<Running>,
+    running: Arc<WriterThread>,
 }
 
 impl LogHandle {
@@ -256,31 +256,31 @@ impl LogHandle {
 
     /// Returns the level of free space.
     #[must_use]
-    pub fn space(&self) -> Space {
+    pub fn space(&self) -> SpaceLevel {
         self.shared.gauges.space()
     }
 
     /// Returns the resource that is exhausted, or that was exhausted last.
     #[must_use]
-    pub fn lack(&self) -> Lack {
-        self.shared.gauges.lack()
+    pub fn exhausted_resource(&self) -> ExhaustedResource {
+        self.shared.gauges.exhausted_resource()
     }
 
     /// Returns whether the log has space for `bytes` of entries.
     #[must_use]
-    pub fn takes(&self, bytes: usize) -> bool {
-        self.shared.gauges.takes(bytes as u64)
+    pub fn has_space_for(&self, bytes: usize) -> bool {
+        self.shared.gauges.has_space_for(bytes as u64)
     }
 
-    /// Like [`LogHandle::takes`], for replicated entries, which must stay in order. After one
+    /// Like [`LogHandle::has_space_for`], for replicated entries, which must stay in order. After one
     /// rejection, all entries are rejected until space is available again.
     #[must_use]
-    pub fn admits(&self, bytes: usize) -> bool {
-        let is_taken = self.takes(bytes);
-        if !is_taken {
+    pub fn admit_replicated(&self, bytes: usize) -> bool {
+        let has_space = self.has_space_for(bytes);
+        if !has_space {
             self.shared.gauges.close();
         }
-        is_taken
+        has_space
     }
 
     /// Returns the time that the writer has spent on its current batch, or zero if it is idle.
@@ -310,8 +310,8 @@ impl LogHandle {
     /// Returns the lowest index from which the entries take at most `bytes` on disk. Purging below
     /// it retains that much log.
     #[must_use]
-    pub fn index_keeping(&self, bytes: u64) -> LogIndex {
-        self.shared.state.lock().index_keeping(bytes)
+    pub fn first_index_within(&self, bytes: u64) -> LogIndex {
+        self.shared.state.lock().first_index_within(bytes)
     }
 
     /// Returns the log's metrics.
@@ -351,7 +351,7 @@ impl LogStore {
 }
 
 /// Cache size during recovery. It is small because few recovered entries are read again.
-const RECOVERED_BYTES: usize = 128 << 10;
+const RECOVERY_CACHE_BYTES: usize = 128 << 10;
 
 fn open_on(
     disk: LogDisk,
@@ -360,20 +360,21 @@ fn open_on(
 ) -> Result<(LogStore, LogHandle), LogError> {
     create_dir(&disk, dir)?;
     let lock = lock(dir)?;
-    let disk = disk.holding(dir).map_err(|e| LogError::io(dir, "open", e))?;
-    segment::remove_blanks(&disk, dir)?;
+    let disk = disk.with_open_dir(dir).map_err(|e| LogError::io(dir, "open", e))?;
+    segment::remove_preallocated(&disk, dir)?;
     // A killed process may have left file names that are not durable. All future acknowledgments
     // depend on them.
     disk.host.sync_dir(dir).map_err(|e| LogError::io(dir, "fsync", e))?;
     let Replay { state, tail, summary } =
-        recovery::replay(dir, options.cache_bytes.min(RECOVERED_BYTES), true)?;
+        recovery::replay(dir, options.cache_bytes.min(RECOVERY_CACHE_BYTES), true)?;
     if let Some((path, offset)) = &summary.torn_at {
         tracing::warn!(path = %path.display(), offset, "truncated an incomplete record at the end of the Raft log");
     }
-    let head = Facts { vote: state.vote, committed: state.committed, purged: state.purged };
+    let segment_state =
+        SegmentState { vote: state.vote, committed: state.committed, purged: state.purged };
     let metrics = LogMetrics::default();
-    let gauges = Arc::new(Gauges::new(metrics.full.clone()));
-    let spares = Spares::start(
+    let gauges = Arc::new(SpaceTracker::new(metrics.full.clone()));
+    let preallocator = Preallocator::start(
         dir,
         options.segment_bytes.into(),
         disk.clone(),
@@ -406,20 +407,21 @@ fn open_on(
         shared: Arc::clone(&shared),
         disk,
         dir: dir.to_owned(),
-        spares,
+        preallocator,
         _lock: lock,
         segment,
         capacity: metadata.len(),
         offset,
         synced: offset,
-        head,
+        segment_state,
         next_index,
-        batch: Unfinished::default(),
+        batch: WriteBatch::default(),
     };
     let thread = host
-        .thread("raft-log", writer.run(is_sealed))
+        .spawn_thread("raft-log", writer.run(is_sealed))
         .map_err(|e| LogError::io(dir, "start a thread for", e))?;
-    let running = Arc::new(Running { shared: Arc::clone(&shared), thread: Mutex::new(thread) });
+    let running =
+        Arc::new(WriterThread { shared: Arc::clone(&shared), thread: Mutex::new(thread) });
     let store = LogStore { shared: Arc::clone(&shared), _running: Arc::clone(&running) };
     Ok((store, LogHandle { shared, running }))
 }
@@ -430,10 +432,10 @@ fn first_segment(
     shared: &SharedLog,
 ) -> Result<(Arc<segment::Segment>, u64, bool), LogError> {
     let bytes = shared.options.segment_bytes.min(FIRST_SEGMENT_BYTES);
-    let blank = Blank::create(disk, dir, 1, bytes.into(), || true)
+    let preallocated = PreallocatedFile::create(disk, dir, 1, bytes.into(), || true)
         .map_err(|e| LogError::io(dir, "create a segment in", e))?;
-    let found = Found::new(disk, dir, &blank, 0, &Facts::default())?;
-    let (segment, offset) = found.name(disk, dir, &blank)?;
+    let prepared = PreparedSegment::new(disk, dir, &preallocated, 0, &SegmentState::default())?;
+    let (segment, offset) = prepared.publish(disk, dir, &preallocated)?;
     shared.state.lock().add_segment(Arc::clone(&segment));
     Ok((segment, offset, false))
 }

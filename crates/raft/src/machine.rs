@@ -18,24 +18,24 @@ use quorate_core::command::{ChangeEvent, Command, ProposalId, Reply};
 use quorate_core::crash;
 use quorate_core::naming::Registry;
 use quorate_core::record::decode_proposal;
-use quorate_core::store::disk::{Batch, Disk};
-use quorate_core::store::{Apply, Drafted, RowChange, State, Store};
+use quorate_core::store::disk::{Batch, DiskStore};
+use quorate_core::store::{Apply, PreparedProposal, RowChange, State, Store};
 use quorate_core::time::Revision;
-use quorate_core::watch::AnnounceQueue;
+use quorate_core::watch::NotifyQueue;
 use tokio::time::Instant;
 
-use crate::clock::{Clock, StampedEntry};
+use crate::clock::{ClusterClock, StampedEntry};
 use crate::host::Host;
 use crate::members;
-use crate::pending::OpenProposals;
-use crate::progress::Progress;
+use crate::pending::PendingProposals;
+use crate::progress::AppliedIndex;
 use crate::snapshot::{RaftSnapshot, SnapshotDir, SnapshotFile};
 use crate::types::{
     Entry, LogId, Record, SnapshotMeta, StoredMembership, TypeConfig, log_id, revision_of, term_of,
 };
 
 /// The openraft node, with this crate's types.
-pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// Maximum number of entries applied under one lock acquisition.
 const CHUNK_ENTRIES: usize = 256;
@@ -44,15 +44,15 @@ const CHUNK_ENTRIES: usize = 256;
 #[derive(Debug)]
 pub(crate) struct Replica {
     pub(crate) store: Arc<Store>,
-    pub(crate) announce: Arc<AnnounceQueue>,
-    pub(crate) pending: OpenProposals,
-    pub(crate) progress: Progress,
+    pub(crate) notify_queue: Arc<NotifyQueue>,
+    pub(crate) pending: PendingProposals,
+    pub(crate) progress: AppliedIndex,
     pub(crate) snapshots: Arc<SnapshotDir>,
-    pub(crate) disk: Disk,
+    pub(crate) disk: DiskStore,
     pub(crate) host: Host,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) naming: Arc<Registry>,
-    pub(crate) clock: Arc<Clock>,
+    pub(crate) clock: Arc<ClusterClock>,
 }
 
 /// The newest checkpoints of this replica: revision and state hash.
@@ -60,14 +60,14 @@ pub(crate) struct Replica {
 pub(crate) struct Checkpoints(Mutex<VecDeque<(Revision, [u8; 16])>>);
 
 impl Checkpoints {
-    const KEPT: usize = 8;
+    const MAX_CHECKPOINTS: usize = 8;
 
-    fn keep(&self, state: &State) {
-        let mut kept = self.0.lock();
-        if kept.len() == Self::KEPT {
-            kept.pop_front();
+    fn record(&self, state: &State) {
+        let mut checkpoints = self.0.lock();
+        if checkpoints.len() == Self::MAX_CHECKPOINTS {
+            checkpoints.pop_front();
         }
-        kept.push_back((state.header().revision, state.hash()));
+        checkpoints.push_back((state.header().revision, state.hash()));
     }
 
     pub(crate) fn at(&self, revision: Revision) -> Option<[u8; 16]> {
@@ -77,26 +77,26 @@ impl Checkpoints {
 
 /// openraft's state machine.
 #[derive(Debug)]
-pub(crate) struct Machine(pub(crate) Arc<Replica>);
+pub(crate) struct StateMachine(pub(crate) Arc<Replica>);
 
 /// A log entry that was decoded before taking the store's lock.
-enum Prepared {
+enum PreparedEntry {
     Nothing,
     Members(Bytes),
-    Apply(Box<Drafted>),
+    Apply(Box<PreparedProposal>),
 }
 
-fn prepare(store: &Store, entry: Entry) -> io::Result<(LogId, Prepared)> {
+fn prepare(store: &Store, entry: Entry) -> io::Result<(LogId, PreparedEntry)> {
     let prepared = match entry.payload {
-        EntryPayload::Blank => Prepared::Nothing,
+        EntryPayload::Blank => PreparedEntry::Nothing,
         EntryPayload::Normal(Record(bytes)) => {
             let proposal = decode_proposal(bytes)
                 .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-            Prepared::Apply(Box::new(store.draft(proposal)))
+            PreparedEntry::Apply(Box::new(store.prepare(proposal)))
         }
         EntryPayload::Membership(membership) => {
             let stored = StoredMembership::new(Some(entry.log_id), membership);
-            Prepared::Members(members::encode_stored(&stored).into())
+            PreparedEntry::Members(members::encode_stored(&stored).into())
         }
     };
     Ok((entry.log_id, prepared))
@@ -104,7 +104,10 @@ fn prepare(store: &Store, entry: Entry) -> io::Result<(LogId, Prepared)> {
 
 /// Checks that the entries follow the applied state without a gap. A skipped entry would make this
 /// replica diverge permanently.
-fn in_order(applied: Option<(u64, u64)>, prepared: &[(LogId, Prepared)]) -> io::Result<()> {
+fn check_contiguous(
+    applied: Option<(u64, u64)>,
+    prepared: &[(LogId, PreparedEntry)],
+) -> io::Result<()> {
     let next = applied.map_or(0, |(_, index)| index + 1);
     match (next..).zip(prepared).find(|(want, (id, _))| *want != id.index) {
         None => Ok(()),
@@ -117,7 +120,7 @@ fn in_order(applied: Option<(u64, u64)>, prepared: &[(LogId, Prepared)]) -> io::
 
 /// The results of applying one chunk.
 #[derive(Default)]
-struct Done {
+struct ChunkResult {
     replies: Vec<(Option<ProposalId>, Reply)>,
     events: Vec<ChangeEvent>,
     changes: Vec<RowChange>,
@@ -125,94 +128,94 @@ struct Done {
     last_stamped: Option<StampedEntry>,
 }
 
-impl Done {
-    fn take(&mut self, store: &mut Apply<'_>, id: &LogId, prepared: Prepared) {
+impl ChunkResult {
+    fn apply_entry(&mut self, store: &mut Apply<'_>, id: &LogId, prepared: PreparedEntry) {
         let revision = revision_of(id.index);
         let mut reply = (None, Reply { revision, ..Reply::default() });
         let mut is_checkpoint = false;
         match prepared {
-            Prepared::Nothing => {}
-            Prepared::Members(members) => store.set_membership(members),
-            Prepared::Apply(drafted) => {
+            PreparedEntry::Nothing => {}
+            PreparedEntry::Members(members) => store.set_membership(members),
+            PreparedEntry::Apply(prepared_proposal) => {
                 self.last_stamped = Some(StampedEntry { term: term_of(id), revision });
-                let proposal = drafted.proposal();
+                let proposal = prepared_proposal.proposal();
                 is_checkpoint = proposal.command == Command::Checkpoint;
                 let id = proposal.id;
-                let applied = store.drafted(revision, *drafted);
+                let applied = store.prepared_proposal(revision, *prepared_proposal);
                 reply = (Some(id), applied.reply);
                 self.events.extend(applied.events);
                 self.changes.extend(applied.changes);
             }
         }
-        store.mark(term_of(id), id.index, revision);
+        store.set_applied(term_of(id), id.index, revision);
         if is_checkpoint {
-            self.checkpoints.push(store.freeze());
+            self.checkpoints.push(store.snapshot());
         }
         self.replies.push(reply);
     }
 }
 
-impl Machine {
+impl StateMachine {
     async fn apply_chunk(
         &self,
         chunk: Vec<io::Result<EntryResponder<TypeConfig>>>,
     ) -> io::Result<()> {
-        let applied = &*self.0;
+        let replica = &*self.0;
         let mut prepared = Vec::with_capacity(chunk.len());
         let mut responders = Vec::with_capacity(chunk.len());
         for item in chunk {
             let (entry, responder) = item?;
-            prepared.push(prepare(&applied.store, entry)?);
+            prepared.push(prepare(&replica.store, entry)?);
             responders.push(responder);
         }
-        let mut done = Done::default();
+        let mut result = ChunkResult::default();
         let (header, revision) = {
-            let mut store = applied.store.apply();
-            in_order(store.header().applied, &prepared)?;
+            let mut store = replica.store.apply();
+            check_contiguous(store.header().applied, &prepared)?;
             for (id, prepared) in prepared {
-                done.take(&mut store, &id, prepared);
+                result.apply_entry(&mut store, &id, prepared);
             }
-            applied.clock.applied(store.header(), done.last_stamped);
-            done.changes.extend(store.origin_changes());
+            replica.clock.on_applied(store.header(), result.last_stamped);
+            result.changes.extend(store.origin_changes());
             (store.header_record(), store.header().revision)
         };
         let now = Instant::now();
-        for event in &done.events {
-            applied.announce.queue(&event.key, now);
+        for event in &result.events {
+            replica.notify_queue.queue(&event.key, now);
         }
-        for change in &done.changes {
-            if let RowChange::Cell(key, _) = change
+        for change in &result.changes {
+            if let RowChange::Kv(key, _) = change
                 && let Some(service) = key.service()
             {
-                applied.naming.touch(&service);
-                if let Some((ip, port)) = key.overlaid() {
-                    applied.naming.reconsider(&service, ip, port);
+                replica.naming.touch(&service);
+                if let Some((ip, port)) = key.override_address() {
+                    replica.naming.reschedule_expiry(&service, ip, port);
                 }
             }
         }
-        for state in done.checkpoints {
-            applied.checkpoints.keep(&state);
+        for state in result.checkpoints {
+            replica.checkpoints.record(&state);
         }
-        applied.progress.advance(revision);
-        for ((id, reply), responder) in done.replies.into_iter().zip(responders) {
+        replica.progress.advance(revision);
+        for ((id, reply), responder) in result.replies.into_iter().zip(responders) {
             if let Some(id) = id {
-                applied.pending.applied(id, reply);
+                replica.pending.applied(id, reply);
             }
             if let Some(responder) = responder {
                 responder.send(reply);
             }
         }
-        applied.disk.submit(Batch { changes: done.changes, header }).await;
+        replica.disk.submit(Batch { changes: result.changes, header }).await;
         Ok(())
     }
 }
 
-impl RaftStateMachine<TypeConfig> for Machine {
+impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotFile;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotFileBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        position(&self.0.store.freeze())
+        position(&self.0.store.snapshot())
     }
 
     async fn apply<S>(&mut self, entries: S) -> Result<(), io::Error>
@@ -228,12 +231,12 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
     /// [`crate::maintain`] builds the snapshots, so that a full disk is not fatal. Unless forced,
     /// this builder only hands openraft an existing snapshot.
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotFileBuilder> {
         let is_built = self.0.snapshots.current().is_some();
         (force || is_built).then(|| self.builder(force))
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotFileBuilder {
         self.builder(true)
     }
 
@@ -242,10 +245,11 @@ impl RaftStateMachine<TypeConfig> for Machine {
         meta: &SnapshotMeta,
         snapshot: SnapshotFile,
     ) -> Result<(), io::Error> {
-        let applied = Arc::clone(&self.0);
+        let replica = Arc::clone(&self.0);
         let meta = meta.clone();
-        let host = applied.host.clone();
-        let state = host.blocking(move || applied.snapshots.install(&meta, &snapshot)).await??;
+        let host = replica.host.clone();
+        let state =
+            host.run_blocking(move || replica.snapshots.install(&meta, &snapshot)).await??;
         self.install(state).await;
         Ok(())
     }
@@ -255,41 +259,43 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-impl Machine {
-    fn builder(&self, force: bool) -> Builder {
-        let state = force.then(|| self.0.store.freeze());
+impl StateMachine {
+    fn builder(&self, force: bool) -> SnapshotFileBuilder {
+        let state = force.then(|| self.0.store.snapshot());
         let host = self.0.host.clone();
-        Builder { state, snapshots: Arc::clone(&self.0.snapshots), host }
+        SnapshotFileBuilder { state, snapshots: Arc::clone(&self.0.snapshots), host }
     }
 
     /// Replaces the state with a verified snapshot, and notifies all affected listeners and
     /// proposers.
     async fn install(&self, state: State) {
-        let applied = &*self.0;
-        let fresh = state.clone();
-        let old = applied.store.replace(state);
-        applied.clock.installed(fresh.header());
+        let replica = &*self.0;
+        let installed = state.clone();
+        let old = replica.store.replace(state);
+        replica.clock.on_snapshot_installed(installed.header());
         // Comparing the watched keys and freeing the old state can be slow, so neither runs on
         // Raft's thread.
-        let (announce, new) = (Arc::clone(&applied.announce), fresh.clone());
-        let compared = applied.host.blocking(move || {
-            announce.queue_watched(Instant::now(), |key| old.standing(key) != new.standing(key));
+        let (notify_queue, new) = (Arc::clone(&replica.notify_queue), installed.clone());
+        let compared = replica.host.run_blocking(move || {
+            notify_queue.queue_watched(Instant::now(), |key| {
+                old.published_versions(key) != new.published_versions(key)
+            });
             drop(old);
         });
         if let Err(error) = compared.await {
             tracing::error!(%error, "failed to notify listeners after installing a snapshot");
         }
-        applied.naming.touch_all();
-        applied.progress.advance(fresh.header().revision);
-        let (origin, nonce) = (applied.pending.origin(), applied.pending.nonce());
-        for sequence in applied.pending.sequences() {
-            if let Some(reply) = fresh.kept_reply(origin, nonce, sequence) {
+        replica.naming.touch_all();
+        replica.progress.advance(installed.header().revision);
+        let (origin, nonce) = (replica.pending.origin(), replica.pending.nonce());
+        for sequence in replica.pending.sequences() {
+            if let Some(reply) = installed.cached_reply(origin, nonce, sequence) {
                 let id = ProposalId { origin, nonce, sequence, floor: 0 };
-                applied.pending.applied(id, reply);
+                replica.pending.applied(id, reply);
             }
         }
         crash::point("install-replaced");
-        applied.disk.rebuild(&applied.store).await;
+        replica.disk.rebuild(&replica.store).await;
     }
 }
 
@@ -306,13 +312,13 @@ pub(crate) fn position(state: &State) -> io::Result<(Option<LogId>, StoredMember
 
 /// A snapshot builder that returns the current snapshot, or writes one from a point-in-time state.
 #[derive(Debug)]
-pub(crate) struct Builder {
+pub(crate) struct SnapshotFileBuilder {
     state: Option<State>,
     snapshots: Arc<SnapshotDir>,
     host: Host,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotFileBuilder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> Result<RaftSnapshot, io::Error> {
@@ -330,7 +336,7 @@ pub(crate) async fn build(
     state: State,
 ) -> Result<RaftSnapshot, io::Error> {
     let inner = host.clone();
-    host.blocking(move || {
+    host.run_blocking(move || {
         let (last_log_id, last_membership) = position(&state)?;
         snapshots.build(&inner, &state, SnapshotMeta { last_log_id, last_membership })
     })

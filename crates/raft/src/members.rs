@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_written_as_earlier_releases_write_and_read_them() {
+    fn membership_encoding_matches_earlier_releases() {
         assert_eq!(String::from_utf8(encode(&members())).unwrap(), WRITTEN);
         assert_eq!(decode(WRITTEN.as_bytes()).unwrap(), members());
 
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_are_no_members_is_refused() {
+    fn decode_rejects_invalid_membership() {
         for text in [
             "",
             "[]",
@@ -143,8 +143,8 @@ mod tests {
             r#"{"configs":[[1]],"nodes":{}}"#,
             r#"{"configs":[[]],"nodes":{}}"#,
         ] {
-            let refused = decode(text.as_bytes()).unwrap_err();
-            assert_eq!(refused.kind(), io::ErrorKind::InvalidData, "{text}");
+            let error = decode(text.as_bytes()).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{text}");
         }
     }
 }

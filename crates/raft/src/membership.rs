@@ -15,9 +15,9 @@ mod join;
 mod tend;
 mod watch;
 
-pub use self::change::{Change, MembershipError};
-pub(crate) use self::decision::Decision;
-pub(crate) use self::heard::Hearing;
-pub(crate) use self::introductions::{Introductions, Myself};
-pub(crate) use self::tend::Tending;
+pub use self::change::{MembershipChange, MembershipError};
+pub(crate) use self::decision::ConflictState;
+pub(crate) use self::heard::PeerStatuses;
+pub(crate) use self::introductions::{Handshakes, LocalNode};
+pub(crate) use self::tend::ReconcileSettings;
 pub use crate::release::{FEATURE_LEVEL, RELEASE};

@@ -15,14 +15,14 @@ use crate::types::{LogId, Member, NodeId};
 
 /// An incarnation: one process running on a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Run {
+pub(crate) struct Incarnation {
     /// The number of starts of the data directory, including this one.
     pub(crate) starts: u64,
     /// A random number that identifies the process.
     pub(crate) nonce: u64,
 }
 
-impl Run {
+impl Incarnation {
     /// Parses the form used in gRPC metadata.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (starts, nonce) = text.split_once('.')?;
@@ -31,7 +31,7 @@ impl Run {
     }
 }
 
-impl fmt::Display for Run {
+impl fmt::Display for Incarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}.{:x}", self.starts, self.nonce)
     }
@@ -39,10 +39,10 @@ impl fmt::Display for Run {
 
 /// The identity that a node presents in a handshake.
 #[derive(Debug, Clone)]
-pub(crate) struct Introduction {
+pub(crate) struct PeerHello {
     pub(crate) id: NodeId,
     /// `None` for release 0.1, which does not report it.
-    pub(crate) run: Option<Run>,
+    pub(crate) incarnation: Option<Incarnation>,
     /// The node's last log entry when it started.
     pub(crate) last: Option<LogId>,
     pub(crate) member: Member,
@@ -52,8 +52,8 @@ pub(crate) struct Introduction {
 }
 
 #[derive(Debug, Clone)]
-struct Known {
-    run: Option<Run>,
+struct KnownIncarnation {
+    incarnation: Option<Incarnation>,
     member: Option<Member>,
     release: String,
     feature_level: u32,
@@ -61,60 +61,64 @@ struct Known {
 
 /// The admission decision for a handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Judgement {
+pub(crate) enum Admission {
     /// The incarnation is known, or is the first with its node ID.
-    Welcome,
+    Admitted,
     /// A later incarnation, admitted if its predecessor has stopped. Holds the predecessor and its
     /// address.
-    After(Run, Option<String>),
+    Successor(Incarnation, Option<String>),
     /// The node must not participate, for this reason.
-    Refused(String),
+    Rejected(String),
 }
 
 /// The last known incarnation of each node ID.
 #[derive(Debug, Default)]
-pub(crate) struct Met(Mutex<BTreeMap<NodeId, Known>>);
+pub(crate) struct Incarnations(Mutex<BTreeMap<NodeId, KnownIncarnation>>);
 
-impl Met {
-    /// Decides whether to admit a node, and records it if the result is `Welcome`.
-    pub(crate) fn judge(&self, who: &Introduction) -> Judgement {
-        let mut met = self.0.lock();
-        if let (Some(known), Some(run)) = (met.get(&who.id), who.run)
-            && let Some(before) = known.run
-            && before != run
+impl Incarnations {
+    /// Decides whether to admit a node, and records it if the result is `Admitted`.
+    pub(crate) fn admit(&self, hello: &PeerHello) -> Admission {
+        let mut incarnations = self.0.lock();
+        if let (Some(known), Some(incarnation)) = (incarnations.get(&hello.id), hello.incarnation)
+            && let Some(before) = known.incarnation
+            && before != incarnation
         {
-            return match run.starts.cmp(&before.starts) {
-                std::cmp::Ordering::Less => Judgement::Refused(format!(
+            return match incarnation.starts.cmp(&before.starts) {
+                std::cmp::Ordering::Less => Admission::Rejected(format!(
                     "the data directory of node {:016x} is an outdated copy: its start count is \
                      {}, but the cluster has already seen {}; move the directory aside and start \
                      the node with an empty one",
-                    who.id, run.starts, before.starts
+                    hello.id, incarnation.starts, before.starts
                 )),
-                std::cmp::Ordering::Equal => Judgement::Refused(copied(who.id)),
-                std::cmp::Ordering::Greater => Judgement::After(
+                std::cmp::Ordering::Equal => Admission::Rejected(duplicate_id_message(hello.id)),
+                std::cmp::Ordering::Greater => Admission::Successor(
                     before,
                     known.member.as_ref().map(|member| member.peer.clone()),
                 ),
             };
         }
-        met.insert(who.id, Known::from(who));
-        Judgement::Welcome
+        incarnations.insert(hello.id, KnownIncarnation::from(hello));
+        Admission::Admitted
     }
 
     /// Records a later incarnation whose predecessor has stopped.
-    pub(crate) fn succeed(&self, who: &Introduction) {
-        self.0.lock().insert(who.id, Known::from(who));
+    pub(crate) fn record_successor(&self, hello: &PeerHello) {
+        self.0.lock().insert(hello.id, KnownIncarnation::from(hello));
     }
 
     /// Returns whether to accept calls from this incarnation: it must be the known one, or the
     /// first with its node ID.
-    pub(crate) fn admits(&self, id: NodeId, run: Option<Run>) -> bool {
-        let Some(run) = run else { return true };
-        let mut met = self.0.lock();
-        let unheard =
-            || Known { run: None, member: None, release: String::new(), feature_level: 0 };
-        let known = met.entry(id).or_insert_with(unheard);
-        *known.run.get_or_insert(run) == run
+    pub(crate) fn accepts_call(&self, id: NodeId, incarnation: Option<Incarnation>) -> bool {
+        let Some(incarnation) = incarnation else { return true };
+        let mut incarnations = self.0.lock();
+        let empty = || KnownIncarnation {
+            incarnation: None,
+            member: None,
+            release: String::new(),
+            feature_level: 0,
+        };
+        let known = incarnations.entry(id).or_insert_with(empty);
+        *known.incarnation.get_or_insert(incarnation) == incarnation
     }
 
     /// Returns the peer address that a node last reported.
@@ -124,15 +128,15 @@ impl Met {
 
     /// Returns the addresses and feature level that a node last reported.
     pub(crate) fn member(&self, id: NodeId) -> Option<(Member, u32)> {
-        let met = self.0.lock();
-        let known = met.get(&id)?;
+        let incarnations = self.0.lock();
+        let known = incarnations.get(&id)?;
         Some((known.member.clone()?, known.feature_level))
     }
 
     /// Returns a node's release and feature level, if it has reported them.
     pub(crate) fn release(&self, id: NodeId) -> (Option<String>, Option<u32>) {
-        let met = self.0.lock();
-        let Some(known) = met.get(&id) else { return (None, None) };
+        let incarnations = self.0.lock();
+        let Some(known) = incarnations.get(&id) else { return (None, None) };
         let release = Some(known.release.clone()).filter(|release| !release.is_empty());
         (release, Some(known.feature_level).filter(|level| *level > 0))
     }
@@ -143,7 +147,7 @@ impl Met {
     }
 }
 
-pub(crate) fn copied(id: NodeId) -> String {
+pub(crate) fn duplicate_id_message(id: NodeId) -> String {
     format!(
         "another process has the same node ID {id:016x}: its data directory was copied, or \
          restored from an outdated copy; stop the node that uses the copy and start it with an \
@@ -151,10 +155,10 @@ pub(crate) fn copied(id: NodeId) -> String {
     )
 }
 
-impl From<&Introduction> for Known {
-    fn from(who: &Introduction) -> Self {
-        let Introduction { run, member, release, feature_level, .. } = who.clone();
-        Self { run, member: Some(member), release, feature_level }
+impl From<&PeerHello> for KnownIncarnation {
+    fn from(hello: &PeerHello) -> Self {
+        let PeerHello { incarnation, member, release, feature_level, .. } = hello.clone();
+        Self { incarnation, member: Some(member), release, feature_level }
     }
 }
 
@@ -162,46 +166,62 @@ impl From<&Introduction> for Known {
 mod tests {
     use super::*;
 
-    fn who(starts: u64, nonce: u64) -> Introduction {
+    fn hello(starts: u64, nonce: u64) -> PeerHello {
         let member = Member { peer: "a:1".to_owned(), ..Member::default() };
-        let run = Some(Run { starts, nonce });
-        Introduction { id: 7, run, last: None, member, release: "1.2".to_owned(), feature_level: 2 }
+        let incarnation = Some(Incarnation { starts, nonce });
+        PeerHello {
+            id: 7,
+            incarnation,
+            last: None,
+            member,
+            release: "1.2".to_owned(),
+            feature_level: 2,
+        }
     }
 
     #[tokio::test]
-    async fn runs_succeed_each_other_and_copies_are_refused() {
-        let met = Met::default();
-        assert_eq!(met.judge(&who(3, 1)), Judgement::Welcome);
-        assert_eq!(met.judge(&who(3, 1)), Judgement::Welcome);
-        let Judgement::Refused(copy) = met.judge(&who(3, 2)) else {
+    async fn later_incarnation_is_admitted_and_copies_are_rejected() {
+        let incarnations = Incarnations::default();
+        assert_eq!(incarnations.admit(&hello(3, 1)), Admission::Admitted);
+        assert_eq!(incarnations.admit(&hello(3, 1)), Admission::Admitted);
+        let Admission::Rejected(copy) = incarnations.admit(&hello(3, 2)) else {
             panic!("a copy must be rejected")
         };
         assert!(copy.contains("copied"), "{copy}");
-        let Judgement::Refused(old) = met.judge(&who(2, 3)) else {
+        let Admission::Rejected(old) = incarnations.admit(&hello(2, 3)) else {
             panic!("an outdated copy must be rejected")
         };
         assert!(old.contains("is an outdated copy"), "{old}");
-        let before = Run { starts: 3, nonce: 1 };
-        let later = who(4, 4);
-        assert_eq!(met.judge(&later), Judgement::After(before, Some("a:1".to_owned())));
-        assert!(met.admits(7, Some(before)) && !met.admits(7, later.run));
-        met.succeed(&later);
-        assert_eq!(met.release(7), (Some("1.2".to_owned()), Some(2)));
-        assert!(!met.admits(7, Some(before)) && met.admits(7, later.run));
+        let before = Incarnation { starts: 3, nonce: 1 };
+        let later = hello(4, 4);
+        assert_eq!(
+            incarnations.admit(&later),
+            Admission::Successor(before, Some("a:1".to_owned()))
+        );
+        assert!(
+            incarnations.accepts_call(7, Some(before))
+                && !incarnations.accepts_call(7, later.incarnation)
+        );
+        incarnations.record_successor(&later);
+        assert_eq!(incarnations.release(7), (Some("1.2".to_owned()), Some(2)));
+        assert!(
+            !incarnations.accepts_call(7, Some(before))
+                && incarnations.accepts_call(7, later.incarnation)
+        );
     }
 
     #[tokio::test]
-    async fn the_first_call_of_an_unknown_id_is_taken() {
-        let met = Met::default();
-        assert!(met.admits(7, Some(Run { starts: 3, nonce: 1 })));
-        assert!(!met.admits(7, Some(Run { starts: 4, nonce: 1 })));
-        assert!(met.admits(7, None), "release 0.1 sends no incarnation");
+    async fn first_call_of_unknown_node_is_accepted() {
+        let incarnations = Incarnations::default();
+        assert!(incarnations.accepts_call(7, Some(Incarnation { starts: 3, nonce: 1 })));
+        assert!(!incarnations.accepts_call(7, Some(Incarnation { starts: 4, nonce: 1 })));
+        assert!(incarnations.accepts_call(7, None), "release 0.1 sends no incarnation");
     }
 
     #[test]
-    fn a_run_is_read_back() {
-        let run = Run { starts: 17, nonce: u64::MAX };
-        assert_eq!(Run::parse(&run.to_string()), Some(run));
-        assert_eq!((Run::parse("1"), Run::parse("x.1")), (None, None));
+    fn incarnation_round_trips() {
+        let incarnation = Incarnation { starts: 17, nonce: u64::MAX };
+        assert_eq!(Incarnation::parse(&incarnation.to_string()), Some(incarnation));
+        assert_eq!((Incarnation::parse("1"), Incarnation::parse("x.1")), (None, None));
     }
 }

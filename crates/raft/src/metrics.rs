@@ -10,21 +10,21 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
-use crate::inner::Inner;
+use crate::inner::NodeState;
 
 /// A collector that reads a node's state on each scrape.
 #[derive(Debug)]
-pub(crate) struct NodeMetrics(Weak<Inner>);
+pub(crate) struct NodeMetrics(Weak<NodeState>);
 
 impl NodeMetrics {
     /// Registers the metrics of the node, its log and its rejected peer calls.
-    pub(crate) fn register(inner: &Arc<Inner>, registry: &mut Registry) {
+    pub(crate) fn register(inner: &Arc<NodeState>, registry: &mut Registry) {
         inner.log.metrics().register(registry);
         registry.register(
             "quorate_peer_calls_refused",
             "Peer connections and requests rejected for a wrong cluster secret or a missing \
              certificate",
-            inner.hearing.refused.clone(),
+            inner.peer_statuses.rejected_calls.clone(),
         );
         registry.register_collector(Box::new(Self(Arc::downgrade(inner))));
     }
@@ -33,7 +33,7 @@ impl NodeMetrics {
 impl Collector for NodeMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {
         let Some(inner) = self.0.upgrade() else { return Ok(()) };
-        for (name, help, value) in figures(&inner) {
+        for (name, help, value) in gauge_values(&inner) {
             let gauge = ConstGauge::new(value);
             let metric = encoder.encode_descriptor(name, help, None, gauge.metric_type())?;
             gauge.encode(metric)?;
@@ -54,14 +54,14 @@ impl Collector for NodeMetrics {
     }
 }
 
-fn figures(inner: &Inner) -> Vec<(&'static str, &'static str, i64)> {
+fn gauge_values(inner: &NodeState) -> Vec<(&'static str, &'static str, i64)> {
     let metrics = inner.raft.metrics().borrow_watched().clone();
     let int = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
     let index = |id: &Option<crate::types::LogId>| id.as_ref().map_or(-1, |id| int(id.index));
     let commit = index(&metrics.local_committed);
     let applied = index(&metrics.last_applied);
     let last = metrics.last_log_index.map_or(-1, int);
-    let lag = inner.applied.disk.lag();
+    let lag = inner.replica.disk.backlog();
     let members = inner.peers.members();
     // Release this borrow before building the list, which borrows the leader again.
     let leader = inner.leader.borrow().as_ref().map(|leader| leader.id);
@@ -105,24 +105,24 @@ fn figures(inner: &Inner) -> Vec<(&'static str, &'static str, i64)> {
         (
             "quorate_raft_voters",
             "Number of voting members",
-            int(members.iter().filter(|(_, _, votes)| *votes).count() as u64),
+            int(members.iter().filter(|(_, _, is_voter)| *is_voter).count() as u64),
         ),
         (
             "quorate_proposals_open",
             "Write proposals in flight on this node",
-            int(inner.applied.pending.len() as u64),
+            int(inner.replica.pending.len() as u64),
         ),
         (
             "quorate_store_configs",
             "Number of stored configurations",
-            int(inner.applied.store.freeze().config_count() as u64),
+            int(inner.replica.store.snapshot().config_count() as u64),
         ),
         (
             "quorate_history_bytes",
             "Size of the configuration history in bytes",
-            int(inner.applied.store.freeze().history_bytes()),
+            int(inner.replica.store.snapshot().history_bytes()),
         ),
-        ("quorate_store_revision", "Last applied revision", int(inner.applied.store.revision().0)),
+        ("quorate_store_revision", "Last applied revision", int(inner.replica.store.revision().0)),
         (
             "quorate_disk_lag_entries",
             "Applied changes not yet written to the on-disk store",
@@ -136,13 +136,13 @@ fn figures(inner: &Inner) -> Vec<(&'static str, &'static str, i64)> {
         (
             "quorate_disk_suspended",
             "1 if the on-disk store has failed and is waiting to be rebuilt, otherwise 0",
-            i64::from(inner.applied.disk.is_suspended()),
+            i64::from(inner.replica.disk.is_suspended()),
         ),
         (
             "quorate_ready",
             "1 if this node is ready to serve requests, otherwise 0",
             i64::from(inner.is_ready()),
         ),
-        ("quorate_problems", "Number of active alarms", int(inner.problems.all().len() as u64)),
+        ("quorate_problems", "Number of active alarms", int(inner.alarms.active().len() as u64)),
     ]
 }

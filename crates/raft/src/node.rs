@@ -12,14 +12,14 @@ use quorate_core::naming::Registry;
 use quorate_core::poll::PollService;
 use quorate_core::store::Store;
 use quorate_core::subscribe::Subscribers;
-use quorate_core::time::SteadyTime;
-use quorate_core::watch::{AnnounceQueue, WatchIndex};
+use quorate_core::time::MonotonicTime;
+use quorate_core::watch::{NotifyQueue, WatchIndex};
 use tokio::time::Instant;
 
-use crate::ask::Answerer;
-use crate::inner::Inner;
-use crate::instances::Duties;
-use crate::problem::{About, Problem};
+use crate::ask::PeerQueryHandler;
+use crate::inner::NodeState;
+use crate::instances::WorkAssignment;
+use crate::problem::{Alarm, AlarmKind};
 use crate::release::{FEATURE_LEVEL, RELEASE};
 use crate::status::{MemberStatus, Role, Status};
 use crate::types::{Member, NodeId};
@@ -27,21 +27,21 @@ use crate::types::{Member, NodeId};
 pub use crate::peer::MAX_COMMAND_BYTES;
 
 /// Time for which the client connection limit must be exhausted before it raises an alarm.
-const FULL_FOR: Duration = Duration::from_secs(5);
+const CONNECTION_ALARM_DELAY: Duration = Duration::from_secs(5);
 /// Timeout for Raft's graceful shutdown.
-const RAFT_STOP_LIMIT: Duration = Duration::from_secs(2);
+const RAFT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A handle to this node. Clones are cheap and refer to the same node.
 #[derive(Debug, Clone)]
 pub struct Node {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) inner: Arc<NodeState>,
 }
 
 impl Node {
     /// Returns this node's replica of the state.
     #[must_use]
     pub fn store(&self) -> &Arc<Store> {
-        &self.inner.applied.store
+        &self.inner.replica.store
     }
 
     /// Returns the service that holds this node's long polls.
@@ -64,20 +64,20 @@ impl Node {
 
     /// Returns the queue of changed keys whose listeners are being notified.
     #[must_use]
-    pub fn announce_queue(&self) -> &Arc<AnnounceQueue> {
-        &self.inner.applied.announce
+    pub fn notify_queue(&self) -> &Arc<NotifyQueue> {
+        &self.inner.replica.notify_queue
     }
 
     /// Returns this node's registry of ephemeral instances.
     #[must_use]
     pub fn naming(&self) -> &Arc<Registry> {
-        &self.inner.applied.naming
+        &self.inner.replica.naming
     }
 
     /// Returns the current monotonic cluster time, which a leader would put in a new entry.
     #[must_use]
-    pub fn steady_time(&self) -> SteadyTime {
-        self.inner.applied.clock.steady()
+    pub fn monotonic_time(&self) -> MonotonicTime {
+        self.inner.replica.clock.monotonic()
     }
 
     /// Returns this node's ID.
@@ -94,7 +94,7 @@ impl Node {
 
     /// Waits until Raft has loaded or bootstrapped the membership, and returns it. Returns an empty
     /// list if Raft stops first.
-    pub async fn first_members(&self) -> Vec<(NodeId, Member)> {
+    pub async fn wait_for_members(&self) -> Vec<(NodeId, Member)> {
         let mut metrics = self.inner.raft.server_metrics();
         loop {
             let members = self.members();
@@ -108,7 +108,7 @@ impl Node {
     /// the ephemeral instances. Cheap enough for readiness probes.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        let is_ready = self.inner.is_ready() && self.inner.instances.is_informed();
+        let is_ready = self.inner.is_ready() && self.inner.instances.is_synced();
         if is_ready {
             self.inner.was_ready.store(true, Ordering::Relaxed);
         }
@@ -126,21 +126,21 @@ impl Node {
     /// without a leader.
     #[must_use]
     pub fn has_started(&self) -> bool {
-        (self.inner.was_ready.load(Ordering::Relaxed) && self.inner.decision.may_serve())
+        (self.inner.was_ready.load(Ordering::Relaxed) && self.inner.conflict.may_serve())
             || self.is_ready()
     }
 
     /// Returns this node's active alarms.
     #[must_use]
-    pub fn problems(&self) -> Vec<Problem> {
-        self.inner.problems.all()
+    pub fn alarms(&self) -> Vec<Alarm> {
+        self.inner.alarms.active()
     }
 
-    /// Updates the connection limit alarm. `taken` is the number of client connections if the limit
+    /// Updates the connection limit alarm. `in_use` is the number of client connections if the limit
     /// is reached, and otherwise `None`.
-    pub fn note_connections(&self, taken: Option<usize>) {
-        let problem = taken.map(|count| {
-            Problem::new(
+    pub fn set_connection_alarm(&self, in_use: Option<usize>) {
+        let alarm = in_use.map(|count| {
+            Alarm::new(
                 format!(
                     "connection limit reached: all {count} client connections are in use, so new \
                      connections are rejected"
@@ -148,7 +148,7 @@ impl Node {
                 "raise the open file limit (ulimit -n), or add a node",
             )
         });
-        self.inner.problems.set(About::Connections, problem, FULL_FOR);
+        self.inner.alarms.set(AlarmKind::Connections, alarm, CONNECTION_ALARM_DELAY);
     }
 
     /// Resolves with the reason when this node fails permanently: its log or store failed, or the
@@ -157,18 +157,18 @@ impl Node {
         // The server metrics close when Raft stops and rarely change. The other metrics change with
         // every write.
         let mut metrics = self.inner.raft.server_metrics();
-        let mut refused = self.inner.introductions.refused();
+        let mut rejection = self.inner.handshakes.rejection();
         loop {
-            if let Some(why) = refused.borrow_and_update().clone() {
-                return why;
+            if let Some(reason) = rejection.borrow_and_update().clone() {
+                return reason;
             }
             tokio::select! {
                 biased;
                 changed = metrics.changed() => if changed.is_err() {
                     let ended = self.inner.raft.metrics().borrow_watched().running_state.clone();
-                    return ended.err().map_or("Raft stopped".to_owned(), |why| why.to_string());
+                    return ended.err().map_or("Raft stopped".to_owned(), |reason| reason.to_string());
                 },
-                changed = refused.changed() => if changed.is_err() {
+                changed = rejection.changed() => if changed.is_err() {
                     return "the node stopped".to_owned();
                 },
             }
@@ -184,7 +184,7 @@ impl Node {
         // Clone instead of borrowing. `is_ready` below borrows the leader again, and a second
         // borrow on one thread deadlocks if a leader change is waiting between the two.
         let leader = inner.leader.borrow().clone();
-        let reachable = inner.introductions.reachable();
+        let reachable = inner.handshakes.reachable();
         let voters: BTreeSet<_> = metrics.membership_config.membership().voter_ids().collect();
         let has_majority = inner.has_majority();
         let leader = leader.filter(|leader| leader.id != inner.id || has_majority);
@@ -206,7 +206,7 @@ impl Node {
             let (release, feature_level) = if id == inner.id {
                 (Some(RELEASE.to_owned()), Some(FEATURE_LEVEL))
             } else {
-                inner.peers.met.release(id)
+                inner.peers.incarnations.release(id)
             };
             MemberStatus {
                 id,
@@ -214,7 +214,11 @@ impl Node {
                 is_reachable: id == inner.id || reachable.contains(&id),
                 round_trip: inner.peers.round_trips.get(id),
                 matching_index: matching(id),
-                waits: if is_voter { None } else { Some(waits(id, &member, &all)) },
+                learner_reason: if is_voter {
+                    None
+                } else {
+                    Some(learner_reason(id, &member, &all))
+                },
                 release,
                 feature_level,
                 member,
@@ -222,7 +226,7 @@ impl Node {
         });
         Status {
             id: inner.id,
-            me: inner.myself.me.clone(),
+            local_member: inner.local.member.clone(),
             cluster_id: inner.peers.cluster.get().copied(),
             role,
             term: metrics.current_term,
@@ -237,11 +241,11 @@ impl Node {
             applied_index: metrics.last_applied.map(|id| id.index),
             snapshot_index: metrics.snapshot.map(|id| id.index),
             purged_index: metrics.purged.map(|id| id.index),
-            fingerprint: inner.applied.store.fingerprint(),
+            fingerprint: inner.replica.store.fingerprint(),
             feature_level: inner.feature_level(),
             is_ready: self.is_ready(),
-            waits_for: inner.waits_for(),
-            problems: inner.problems.all(),
+            awaited_peers: inner.awaited_peers(),
+            alarms: inner.alarms.active(),
         }
     }
 
@@ -253,19 +257,19 @@ impl Node {
 
     /// Returns whether a release with access control created this data directory. If not, the
     /// cluster is not new.
-    pub async fn is_made_lately(&self) -> bool {
-        self.inner.is_made_lately().await
+    pub async fn was_created_with_auth(&self) -> bool {
+        self.inner.was_created_with_auth().await
     }
 
     /// Waits until the cluster reaches a feature level, and returns whether it did by the deadline.
     /// Returns early if a member is known not to support the level.
-    pub async fn reach_level(&self, wanted: u32, deadline: Instant) -> bool {
-        self.inner.reach_level(wanted, deadline).await
+    pub async fn wait_for_level(&self, required: u32, deadline: Instant) -> bool {
+        self.inner.wait_for_level(required, deadline).await
     }
 
     /// Returns whether the initial sync of ephemeral instances has finished or timed out.
     #[must_use]
-    pub fn is_settled(&self) -> bool {
+    pub fn is_initial_sync_done(&self) -> bool {
         self.inner.instances.is_settled()
     }
 
@@ -281,13 +285,13 @@ impl Node {
     /// this process may have caused the disconnect, the client gets as long to register again as
     /// the clients of a lost node, counted from the start of the pause.
     #[must_use]
-    pub fn grace(&self) -> Duration {
+    pub fn disconnect_grace(&self) -> Duration {
         self.inner.instances.grace()
     }
 
     /// Waits until this node has synced the other nodes' instances, or until the deadline.
-    pub async fn settled(&self, deadline: Instant) {
-        self.inner.instances.settled(deadline).await;
+    pub async fn wait_for_instance_sync(&self, deadline: Instant) {
+        self.inner.instances.initial_sync(deadline).await;
     }
 
     /// Writes the ephemeral instance cache file. Called at shutdown, before the clients disconnect.
@@ -304,36 +308,36 @@ impl Node {
     /// Returns the number of instances that outlive their unreachable node because they are too
     /// large a share of their service.
     #[must_use]
-    pub fn held_back(&self) -> usize {
-        self.inner.instances.held_back()
+    pub fn retained_orphans(&self) -> usize {
+        self.inner.instances.retained_orphans()
     }
 
     /// Returns this node's current share of the work that the live nodes divide.
     #[must_use]
-    pub fn duties(&self) -> Duties {
-        self.inner.instances.duties()
+    pub fn work_assignment(&self) -> WorkAssignment {
+        self.inner.instances.work_assignment()
     }
 
     /// Registers the handler for queries from other nodes. Later calls have no effect.
-    pub fn answer_with(&self, answerer: Arc<dyn Answerer>) {
-        self.inner.answers.come_from(answerer);
+    pub fn set_query_handler(&self, handler: Arc<dyn PeerQueryHandler>) {
+        self.inner.query_handler.set_handler(handler);
     }
 
     /// Runs a peer query on this node.
     ///
     /// # Errors
     /// Returns the handler's error, or an error if no handler is registered.
-    pub async fn ask_here(&self, question: Bytes) -> Result<Bytes, String> {
-        self.inner.answers.to(question).await
+    pub async fn query_local(&self, query: Bytes) -> Result<Bytes, String> {
+        self.inner.query_handler.handle_query(query).await
     }
 
     /// Sends a query to every other member and waits for each response until the deadline.
-    pub async fn ask_others(
+    pub async fn query_peers(
         &self,
-        question: &Bytes,
+        query: &Bytes,
         deadline: Instant,
     ) -> Vec<(NodeId, Result<Bytes, String>)> {
-        self.inner.peers.ask_all(question, deadline).await
+        self.inner.peers.query_all(query, deadline).await
     }
 
     /// Builds a snapshot of the applied state, and returns the index of its last entry.
@@ -346,8 +350,8 @@ impl Node {
 
     /// Transfers leadership to another voter, if this node leads and one is available. This node
     /// keeps serving reads, and forwards writes.
-    pub async fn hand_over(&self) {
-        self.inner.hand_over_leadership(None).await;
+    pub async fn transfer_leadership(&self) {
+        self.inner.transfer_leadership(None).await;
     }
 
     /// Stops the node within a few seconds: ends pending long polls, stops Raft and its runtime,
@@ -355,20 +359,20 @@ impl Node {
     pub async fn stop(&self) {
         let inner = &*self.inner;
         inner.polls.close();
-        inner.applied.announce.close();
+        inner.replica.notify_queue.close();
         inner.stop.cancel();
-        inner.applied.snapshots.stop();
+        inner.replica.snapshots.stop();
         let log = inner.log.clone();
-        let ended = tokio::time::timeout(RAFT_STOP_LIMIT, inner.raft.shutdown()).await;
+        let ended = tokio::time::timeout(RAFT_SHUTDOWN_TIMEOUT, inner.raft.shutdown()).await;
         if !matches!(ended, Ok(Ok(()))) {
             // Raft may be waiting for a full disk. Closing the log ends that wait.
             tracing::warn!("Raft did not shut down cleanly; closing the log");
         }
         inner.tasks.close();
         inner.tasks.wait().await;
-        inner.applied.disk.close().await;
+        inner.replica.disk.close().await;
         // An error means that the thread panicked, so it has stopped either way.
-        drop(inner.host().blocking(move || log.shutdown()).await);
+        drop(inner.host().run_blocking(move || log.shutdown()).await);
         if let Some(runtime) = inner.runtime.lock().take() {
             runtime.shutdown_background();
         }
@@ -376,9 +380,10 @@ impl Node {
 }
 
 /// Describes why a learner is not a voter.
-fn waits(id: NodeId, learner: &Member, members: &[(NodeId, Member, bool)]) -> String {
-    let place = members.iter().find(|(_, held, votes)| *votes && held.peer == learner.peer);
-    match place {
+fn learner_reason(id: NodeId, learner: &Member, members: &[(NodeId, Member, bool)]) -> String {
+    let same_address =
+        members.iter().find(|(_, voter, is_voter)| *is_voter && voter.peer == learner.peer);
+    match same_address {
         Some((old, ..)) => format!(
             "has the address of voter {old:016x}; if that node lost its disk, run: quorate \
              cluster replace {old:016x} {id:016x}"

@@ -15,34 +15,34 @@ use crate::error::ProposeError;
 use crate::host::Host;
 use crate::machine::Raft;
 use crate::peer::MAX_COMMAND_BYTES;
-use crate::types::{Outlet, Record, TypeConfig};
+use crate::types::{Record, TypeConfig, WriteResponder};
 
 /// Maximum number of proposals in a batch, and in the queue.
-const MOST: usize = 1024;
+const MAX_BATCH_PROPOSALS: usize = 1024;
 /// Bytes of proposals that Raft may hold without an outcome. openraft limits its queue by count
 /// only, and does not drain it while it waits for the disk.
 const MAX_PENDING_BYTES: usize = 2 * MAX_COMMAND_BYTES;
 /// Maximum time that a batch delays the next one. With a slow disk or a distant quorum, several
 /// batches are in flight.
-const LONGEST: Duration = Duration::from_millis(4);
+const MAX_BATCH_WAIT: Duration = Duration::from_millis(4);
 /// Maximum time that a batch waits for the clients of the previous batch to write again. Timers
 /// have millisecond resolution.
-const GATHERING: Duration = Duration::from_millis(1);
+const LINGER: Duration = Duration::from_millis(1);
 
 /// A proposal, and the callback that receives its result.
-pub(crate) struct Offer {
+pub(crate) struct QueuedProposal {
     pub(crate) record: Record,
-    pub(crate) tell: Box<dyn FnOnce(ClientWriteResult<TypeConfig>) + Send>,
+    pub(crate) on_result: Box<dyn FnOnce(ClientWriteResult<TypeConfig>) + Send>,
 }
 
 /// The queue of proposals for this node's Raft.
-pub(crate) struct Offers {
-    queue: mpsc::Sender<Offer>,
+pub(crate) struct ProposalQueue {
+    queue: mpsc::Sender<QueuedProposal>,
     bytes: Arc<Semaphore>,
 }
 
-impl Offers {
-    fn new(queue: mpsc::Sender<Offer>) -> Self {
+impl ProposalQueue {
+    fn new(queue: mpsc::Sender<QueuedProposal>) -> Self {
         Self { queue, bytes: Arc::new(Semaphore::new(MAX_PENDING_BYTES)) }
     }
 
@@ -51,13 +51,13 @@ impl Offers {
         Arc::clone(&self.bytes).try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()
     }
 
-    pub(crate) async fn send(&self, offer: Offer) -> Result<(), ProposeError> {
-        self.queue.send(offer).await.map_err(|_| ProposeError::Stopped)
+    pub(crate) async fn send(&self, proposal: QueuedProposal) -> Result<(), ProposeError> {
+        self.queue.send(proposal).await.map_err(|_| ProposeError::Stopped)
     }
 }
 
 /// A guard that each proposal of a batch holds until it completes.
-type RoundHold = Arc<oneshot::Sender<()>>;
+type BatchGuard = Arc<oneshot::Sender<()>>;
 
 /// Starts the task that submits proposals to Raft until the node stops, and returns its queue.
 pub(crate) fn start(
@@ -66,61 +66,61 @@ pub(crate) fn start(
     runtime: &tokio::runtime::Handle,
     raft: Raft,
     stop: CancellationToken,
-) -> Offers {
-    let (offers, queue) = mpsc::channel(MOST);
+) -> ProposalQueue {
+    let (proposals, queue) = mpsc::channel(MAX_BATCH_PROPOSALS);
     host.spawn(tasks, runtime, async move {
-        stop.run_until_cancelled(offer_in_rounds(raft, queue)).await;
+        stop.run_until_cancelled(submit_batches(raft, queue)).await;
     });
-    Offers::new(offers)
+    ProposalQueue::new(proposals)
 }
 
-async fn offer_in_rounds(raft: Raft, queue: mpsc::Receiver<Offer>) {
-    let mut rounds = Rounds { queue, under_way: None, before: 0 };
-    while let Some((offers, round)) = rounds.next().await {
-        for Offer { record, tell } in offers {
-            let round = Arc::clone(&round);
-            let outlet = Outlet::new(move |told| {
-                tell(told);
-                drop(round);
+async fn submit_batches(raft: Raft, queue: mpsc::Receiver<QueuedProposal>) {
+    let mut batcher = Batcher { queue, in_flight: None, previous_len: 0 };
+    while let Some((proposals, guard)) = batcher.next().await {
+        for QueuedProposal { record, on_result } in proposals {
+            let guard = Arc::clone(&guard);
+            let responder = WriteResponder::new(move |result| {
+                on_result(result);
+                drop(guard);
             });
-            if raft.client_write_ff(record, Some(outlet)).await.is_err() {
+            if raft.client_write_ff(record, Some(responder)).await.is_err() {
                 return;
             }
         }
     }
 }
 
-struct Rounds {
-    queue: mpsc::Receiver<Offer>,
+struct Batcher {
+    queue: mpsc::Receiver<QueuedProposal>,
     /// Resolves when the batch in flight completes.
-    under_way: Option<oneshot::Receiver<()>>,
+    in_flight: Option<oneshot::Receiver<()>>,
     /// The number of proposals in the previous batch.
-    before: usize,
+    previous_len: usize,
 }
 
-impl Rounds {
-    async fn next(&mut self) -> Option<(Vec<Offer>, RoundHold)> {
-        if let Some(ended) = self.under_way.take() {
+impl Batcher {
+    async fn next(&mut self) -> Option<(Vec<QueuedProposal>, BatchGuard)> {
+        if let Some(ended) = self.in_flight.take() {
             // The receiver fails when the batch's last guard is dropped, which signals completion.
-            drop(timeout(LONGEST, ended).await);
+            drop(timeout(MAX_BATCH_WAIT, ended).await);
         }
-        let mut offers = Vec::new();
-        if self.queue.recv_many(&mut offers, MOST).await == 0 {
+        let mut proposals = Vec::new();
+        if self.queue.recv_many(&mut proposals, MAX_BATCH_PROPOSALS).await == 0 {
             return None;
         }
         let gathered = async {
-            while offers.len() < self.before {
-                let room = MOST - offers.len();
-                if self.queue.recv_many(&mut offers, room).await == 0 {
+            while proposals.len() < self.previous_len {
+                let remaining = MAX_BATCH_PROPOSALS - proposals.len();
+                if self.queue.recv_many(&mut proposals, remaining).await == 0 {
                     break;
                 }
             }
         };
-        drop(timeout(GATHERING, gathered).await);
-        self.before = offers.len();
-        let (round, ended) = oneshot::channel();
-        self.under_way = Some(ended);
-        Some((offers, Arc::new(round)))
+        drop(timeout(LINGER, gathered).await);
+        self.previous_len = proposals.len();
+        let (guard, ended) = oneshot::channel();
+        self.in_flight = Some(ended);
+        Some((proposals, Arc::new(guard)))
     }
 }
 
@@ -132,52 +132,53 @@ mod tests {
 
     use super::*;
 
-    async fn give(sender: &mpsc::Sender<Offer>, count: usize) {
+    async fn enqueue(sender: &mpsc::Sender<QueuedProposal>, count: usize) {
         for _ in 0..count {
-            let offer = Offer { record: Record(Bytes::new()), tell: Box::new(drop) };
-            assert!(sender.send(offer).await.is_ok());
+            let proposal =
+                QueuedProposal { record: Record(Bytes::new()), on_result: Box::new(drop) };
+            assert!(sender.send(proposal).await.is_ok());
         }
     }
 
     #[test]
     fn pending_proposals_are_limited_by_bytes() {
-        let offers = Offers::new(mpsc::channel(MOST).0);
-        let first = offers.reserve(MAX_COMMAND_BYTES).unwrap();
-        let _second = offers.reserve(MAX_COMMAND_BYTES).unwrap();
-        assert!(offers.reserve(1).is_none());
+        let proposals = ProposalQueue::new(mpsc::channel(MAX_BATCH_PROPOSALS).0);
+        let first = proposals.reserve(MAX_COMMAND_BYTES).unwrap();
+        let _second = proposals.reserve(MAX_COMMAND_BYTES).unwrap();
+        assert!(proposals.reserve(1).is_none());
         drop(first);
-        assert!(offers.reserve(MAX_COMMAND_BYTES).is_some());
+        assert!(proposals.reserve(MAX_COMMAND_BYTES).is_some());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_comes_during_a_round_goes_together() {
-        let (sender, queue) = mpsc::channel(MOST);
-        let mut rounds = Rounds { queue, under_way: None, before: 0 };
+    async fn proposals_arriving_during_batch_form_next_batch() {
+        let (sender, queue) = mpsc::channel(MAX_BATCH_PROPOSALS);
+        let mut batcher = Batcher { queue, in_flight: None, previous_len: 0 };
         let begin = Instant::now();
-        give(&sender, 1).await;
-        let (first, round) = rounds.next().await.unwrap();
+        enqueue(&sender, 1).await;
+        let (first, guard) = batcher.next().await.unwrap();
         {
-            let next = rounds.next();
+            let next = batcher.next();
             tokio::pin!(next);
-            give(&sender, 2).await;
+            enqueue(&sender, 2).await;
             assert!(poll!(next.as_mut()).is_pending(), "the first batch is in flight");
-            drop(round);
+            drop(guard);
             let (second, _) = next.await.unwrap();
             assert_eq!((first.len(), second.len()), (1, 2));
         }
         assert_eq!(begin.elapsed(), Duration::ZERO, "no timer was needed");
 
-        give(&sender, 1).await;
-        let (third, slow) = rounds.next().await.unwrap();
-        assert_eq!((third.len(), begin.elapsed()), (1, GATHERING), "lingers for the second client");
-        give(&sender, 1).await;
-        let (fourth, _) = rounds.next().await.unwrap();
+        enqueue(&sender, 1).await;
+        let (third, slow) = batcher.next().await.unwrap();
+        assert_eq!((third.len(), begin.elapsed()), (1, LINGER), "lingers for the second client");
+        enqueue(&sender, 1).await;
+        let (fourth, _) = batcher.next().await.unwrap();
         assert_eq!(
             (fourth.len(), begin.elapsed()),
-            (1, GATHERING + LONGEST),
+            (1, LINGER + MAX_BATCH_WAIT),
             "the wait for a slow batch is bounded"
         );
         drop((slow, sender));
-        assert!(rounds.next().await.is_none());
+        assert!(batcher.next().await.is_none());
     }
 }

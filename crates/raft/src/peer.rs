@@ -37,39 +37,42 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Endpoint;
 
 use crate::host::Host;
-use crate::log::{Lack, Space};
-use crate::met::{Met, Run};
+use crate::log::{ExhaustedResource, SpaceLevel};
+use crate::met::{Incarnation, Incarnations};
 use crate::snapshot::{RaftSnapshot, SnapshotFile};
-use crate::spaces::Spaces;
+use crate::spaces::PeerDiskSpace;
 use crate::timing::Timing;
 use crate::types::{Member, NodeId, TypeConfig, Vote};
-use codec::{Garbled, append_out, append_reply_in, transfer_out, vote_reply_in, vote_request_out};
-use control::Control;
-use patience::{ANSWERED_WITHIN, Unanswered};
-use progress::Ended;
-use route::Route;
-use secure::Secure;
-use snapshot::underway::Underway;
+use codec::{
+    MalformedMessage, append_reply_from_wire, append_to_wire, transfer_to_wire,
+    vote_reply_from_wire, vote_request_to_wire,
+};
+use control::ControlConnections;
+use patience::{InflightAppends, RESPONSE_TIMEOUT};
+use progress::StallGuard;
+use route::PeerTransport;
+use secure::PeerSecurity;
+use snapshot::underway::SnapshotTransfers;
 use wire::peer_client::PeerClient;
 
 /// Metadata key of the cluster's secret.
-pub(crate) const SECRET: &str = "quorate-secret";
+pub(crate) const SECRET_KEY: &str = "quorate-secret";
 /// Metadata key of the sender's node ID, hexadecimal.
-pub(crate) const FROM: &str = "quorate-from";
+pub(crate) const FROM_KEY: &str = "quorate-from";
 /// Metadata key of the recipient's node ID, hexadecimal; absent on hello.
-pub(crate) const TO: &str = "quorate-to";
+pub(crate) const TO_KEY: &str = "quorate-to";
 /// Metadata key of the sender's peer address, for a node that knows no members yet.
-pub(crate) const ADDRESS: &str = "quorate-address";
-/// Metadata key of the sender's incarnation ([`Run`]). Release 0.1 omits it.
-pub(crate) const RUN: &str = "quorate-run";
+pub(crate) const ADDRESS_KEY: &str = "quorate-address";
+/// Metadata key of the sender's incarnation ([`Incarnation`]). Release 0.1 omits it.
+pub(crate) const INCARNATION_KEY: &str = "quorate-run";
 /// Metadata key of the cluster ID, hexadecimal; absent on hello.
-pub(crate) const CLUSTER: &str = "quorate-cluster";
+pub(crate) const CLUSTER_KEY: &str = "quorate-cluster";
 
 /// The status message for a caller with a different secret or none.
 pub(crate) const WRONG_SECRET: &str = "wrong cluster secret";
 /// The status message for an incarnation that has not completed a handshake. Peers of all releases
 /// match on this text.
-pub(crate) const STRANGER: &str = "say hello first";
+pub(crate) const HANDSHAKE_REQUIRED: &str = "say hello first";
 
 /// Maximum message size. It fits an entry with the largest content (30 MiB of UTF-8) and its
 /// header.
@@ -90,13 +93,13 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone)]
 pub(crate) struct Credentials {
     pub(crate) node_id: NodeId,
-    pub(crate) run: Run,
+    pub(crate) incarnation: Incarnation,
     /// This node's advertised peer address.
     pub(crate) address: Arc<str>,
     /// The cluster secrets. This node presents the first and accepts all.
     pub(crate) secrets: Arc<[String]>,
     /// The TLS configuration, or `None` without a cluster secret.
-    pub(crate) secure: Option<Secure>,
+    pub(crate) security: Option<PeerSecurity>,
     pub(crate) host: Host,
     pub(crate) timing: Timing,
 }
@@ -104,15 +107,15 @@ pub(crate) struct Credentials {
 impl Credentials {
     /// Returns whether node certificates are configured.
     pub(crate) fn has_certificates(&self) -> bool {
-        self.secure.as_ref().is_some_and(Secure::has_certificates)
+        self.security.as_ref().is_some_and(PeerSecurity::has_certificates)
     }
 }
 
 /// An interceptor that adds this node's metadata to each call.
 #[derive(Debug, Clone)]
-pub(crate) struct Tag(Vec<(&'static str, MetadataValue<Ascii>)>);
+pub(crate) struct MetadataInterceptor(Vec<(&'static str, MetadataValue<Ascii>)>);
 
-impl Tag {
+impl MetadataInterceptor {
     fn new(credentials: &Credentials, cluster: Option<u64>, to: Option<NodeId>) -> Self {
         let mut pairs = Vec::with_capacity(6);
         let hex = |pairs: &mut Vec<_>, key, number: u64| {
@@ -120,30 +123,30 @@ impl Tag {
                 pairs.push((key, value));
             }
         };
-        hex(&mut pairs, FROM, credentials.node_id);
-        if let Ok(run) = credentials.run.to_string().parse() {
-            pairs.push((RUN, run));
+        hex(&mut pairs, FROM_KEY, credentials.node_id);
+        if let Ok(incarnation) = credentials.incarnation.to_string().parse() {
+            pairs.push((INCARNATION_KEY, incarnation));
         }
         if let Ok(address) = credentials.address.parse() {
-            pairs.push((ADDRESS, address));
+            pairs.push((ADDRESS_KEY, address));
         }
         if let Some(cluster) = cluster {
-            hex(&mut pairs, CLUSTER, cluster);
+            hex(&mut pairs, CLUSTER_KEY, cluster);
         }
         if let Some(to) = to {
-            hex(&mut pairs, TO, to);
+            hex(&mut pairs, TO_KEY, to);
         }
         if let Some(Ok(mut secret)) =
             credentials.secrets.first().map(|secret| secret.parse::<MetadataValue<Ascii>>())
         {
             secret.set_sensitive(true);
-            pairs.push((SECRET, secret));
+            pairs.push((SECRET_KEY, secret));
         }
         Self(pairs)
     }
 }
 
-impl Interceptor for Tag {
+impl Interceptor for MetadataInterceptor {
     fn call(
         &mut self,
         mut request: tonic::Request<()>,
@@ -156,7 +159,7 @@ impl Interceptor for Tag {
 }
 
 /// A client of one peer.
-pub(crate) type Client = PeerClient<InterceptedService<Route, Tag>>;
+pub(crate) type Client = PeerClient<InterceptedService<PeerTransport, MetadataInterceptor>>;
 
 /// Returns a client that connects on first use and reconnects after a failure. Each connection
 /// resolves the host name again.
@@ -167,17 +170,18 @@ pub(crate) fn client(
     to: Option<NodeId>,
 ) -> Result<Client, tonic::transport::Error> {
     let route = match credentials.host.simulation() {
-        Some(network) => Route::Simulated(Arc::clone(network), Arc::from(address)),
+        Some(network) => PeerTransport::Simulated(Arc::clone(network), Arc::from(address)),
         None => {
             let endpoint = endpoint(address, credentials.timing)?;
-            Route::Connection(match &credentials.secure {
-                Some(secure) => endpoint.connect_with_connector_lazy(secure.to(address)),
+            PeerTransport::Connection(match &credentials.security {
+                Some(security) => endpoint.connect_with_connector_lazy(security.dialer(address)),
                 None => endpoint.connect_lazy(),
             })
         }
     };
-    let tagged = PeerClient::with_interceptor(route, Tag::new(credentials, cluster, to));
-    Ok(tagged
+    let peer_client =
+        PeerClient::with_interceptor(route, MetadataInterceptor::new(credentials, cluster, to));
+    Ok(peer_client
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES))
 }
@@ -198,23 +202,23 @@ fn endpoint(address: &str, timing: Timing) -> Result<Endpoint, tonic::transport:
 pub(crate) struct Network {
     pub(crate) credentials: Credentials,
     pub(crate) cluster: Arc<std::sync::OnceLock<u64>>,
-    pub(crate) met: Arc<Met>,
-    pub(crate) control: Arc<Control>,
+    pub(crate) incarnations: Arc<Incarnations>,
+    pub(crate) control: Arc<ControlConnections>,
     /// Wakes the task that sends hellos.
-    pub(crate) introduce: Arc<Notify>,
-    pub(crate) spaces: Arc<Spaces>,
-    pub(crate) underway: Arc<Underway>,
+    pub(crate) hello_needed: Arc<Notify>,
+    pub(crate) peer_space: Arc<PeerDiskSpace>,
+    pub(crate) snapshot_transfers: Arc<SnapshotTransfers>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
-    type Network = Link;
+    type Network = PeerConnection;
 
-    async fn new_client(&mut self, target: NodeId, node: &Member) -> Link {
-        self.link(target, node, Purpose::Entries)
+    async fn new_client(&mut self, target: NodeId, node: &Member) -> PeerConnection {
+        self.connection(target, node, ConnectionPurpose::Entries)
     }
 
-    async fn new_heartbeat_client(&mut self, target: NodeId, node: &Member) -> Link {
-        self.link(target, node, Purpose::Heartbeats)
+    async fn new_heartbeat_client(&mut self, target: NodeId, node: &Member) -> PeerConnection {
+        self.connection(target, node, ConnectionPurpose::Heartbeats)
     }
 }
 
@@ -223,19 +227,24 @@ impl Network {
         Self {
             credentials: credentials.clone(),
             cluster: Arc::clone(cluster),
-            met: Arc::default(),
-            control: Arc::new(Control::new(credentials.clone(), Arc::clone(cluster))),
-            introduce: Arc::default(),
-            spaces: Arc::default(),
-            underway: Arc::default(),
+            incarnations: Arc::default(),
+            control: Arc::new(ControlConnections::new(credentials.clone(), Arc::clone(cluster))),
+            hello_needed: Arc::default(),
+            peer_space: Arc::default(),
+            snapshot_transfers: Arc::default(),
         }
     }
 
-    fn link(&self, target: NodeId, node: &Member, purpose: Purpose) -> Link {
-        Link {
+    fn connection(
+        &self,
+        target: NodeId,
+        node: &Member,
+        purpose: ConnectionPurpose,
+    ) -> PeerConnection {
+        PeerConnection {
             network: self.clone(),
             target,
-            known: node.peer.clone(),
+            member_address: node.peer.clone(),
             client: None,
             purpose,
             failures: 0,
@@ -245,7 +254,7 @@ impl Network {
 
 /// The traffic that a connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+enum ConnectionPurpose {
     /// Entries and snapshots. openraft retries immediately, so the link backs off after a failure.
     Entries,
     /// Heartbeats, which have their own interval and which openraft times out.
@@ -254,38 +263,38 @@ enum Purpose {
 
 /// One connection of openraft to one peer.
 #[derive(Debug)]
-pub(crate) struct Link {
+pub(crate) struct PeerConnection {
     network: Network,
     target: NodeId,
     /// The peer's address in the membership.
-    known: String,
+    member_address: String,
     /// The cached client, with the address that it connects to.
     client: Option<(String, Client)>,
-    purpose: Purpose,
+    purpose: ConnectionPurpose,
     /// The number of consecutive failed append streams or snapshot transfers.
     failures: u32,
 }
 
 /// Returns the term of a peer's vote. Obtains it with a pre-vote request, which has no side
 /// effects.
-pub(crate) async fn promised_term(mut client: Client, asker: NodeId) -> Option<u64> {
-    let question = VoteRequest::new(Vote::new_committed(0, asker), None);
-    let reply = client.vote(vote_request_out(&question, true)).await.ok()?;
-    Some(vote_reply_in(reply.into_inner()).ok()?.vote.leader_id.term)
+pub(crate) async fn fetch_vote_term(mut client: Client, local_id: NodeId) -> Option<u64> {
+    let request = VoteRequest::new(Vote::new_committed(0, local_id), None);
+    let reply = client.vote(vote_request_to_wire(&request, true)).await.ok()?;
+    Some(vote_reply_from_wire(reply.into_inner()).ok()?.vote.leader_id.term)
 }
 
 /// Initial backoff before reopening an append stream. It doubles with each consecutive failure, up
-/// to `LONGEST_PAUSE`. openraft's own backoff does not cover a call that is rejected before it
+/// to `MAX_BACKOFF`. openraft's own backoff does not cover a call that is rejected before it
 /// reads any input.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// Maximum multiplier of the backoff between snapshot attempts.
-const MOST_PAUSES: u32 = 4;
+const MAX_BACKOFF_FACTOR: u32 = 4;
 
-fn pause_after(failures: u32) -> Duration {
+fn backoff(failures: u32) -> Duration {
     match failures {
         0 => Duration::ZERO,
-        _ => (FIRST_PAUSE * 2_u32.saturating_pow(failures - 1).min(1000)).min(LONGEST_PAUSE),
+        _ => (INITIAL_BACKOFF * 2_u32.saturating_pow(failures - 1).min(1000)).min(MAX_BACKOFF),
     }
 }
 
@@ -299,13 +308,16 @@ fn rpc_error(status: &tonic::Status) -> RpcError {
     }
 }
 
-fn garbled(error: Garbled) -> RpcError {
+fn malformed(error: MalformedMessage) -> RpcError {
     RPCError::Network(NetworkError::from_string(error))
 }
 
-impl Link {
+impl PeerConnection {
     fn address(&self) -> String {
-        self.network.met.address_of(self.target).unwrap_or_else(|| self.known.clone())
+        self.network
+            .incarnations
+            .address_of(self.target)
+            .unwrap_or_else(|| self.member_address.clone())
     }
 
     /// Returns a client on the peer's shared control connection.
@@ -317,7 +329,7 @@ impl Link {
     /// Returns a client for the peer's current address. Replication has a connection of its own, so
     /// that large entries do not delay heartbeats.
     fn client(&mut self) -> Result<Client, Unreachable<TypeConfig>> {
-        if self.purpose == Purpose::Heartbeats {
+        if self.purpose == ConnectionPurpose::Heartbeats {
             if self.network.control.are_heartbeats_suspended() {
                 return Err(Unreachable::from_string("heartbeats are suspended: no quorum"));
             }
@@ -325,43 +337,45 @@ impl Link {
         }
         let Network { credentials, cluster, .. } = &self.network;
         let address = self.address();
-        if let Some((held, client)) = &self.client
-            && *held == address
+        if let Some((cached_address, client)) = &self.client
+            && *cached_address == address
         {
             return Ok(client.clone());
         }
         let cluster = cluster.get().copied();
         // With an unparsable address, every use of the link fails.
-        let made = client(&address, credentials, cluster, Some(self.target))
+        let new_client = client(&address, credentials, cluster, Some(self.target))
             .map_err(|error| Unreachable::from_string(&error))?;
-        self.client = Some((address, made.clone()));
-        Ok(made)
+        self.client = Some((address, new_client.clone()));
+        Ok(new_client)
     }
 
     fn error(&self, status: &tonic::Status) -> RpcError {
-        if status.code() == tonic::Code::FailedPrecondition && status.message() == STRANGER {
-            self.network.introduce.notify_one();
+        if status.code() == tonic::Code::FailedPrecondition
+            && status.message() == HANDSHAKE_REQUIRED
+        {
+            self.network.hello_needed.notify_one();
         }
         rpc_error(status)
     }
 
-    async fn ask_vote(
+    async fn request_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
         is_pre_vote: bool,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let mut request = tonic::Request::new(vote_request_out(&rpc, is_pre_vote));
+        let mut request = tonic::Request::new(vote_request_to_wire(&rpc, is_pre_vote));
         request.set_timeout(option.hard_ttl());
         let reply =
             self.control_client()?.vote(request).await.map_err(|status| self.error(&status))?;
-        vote_reply_in(reply.into_inner()).map_err(garbled)
+        vote_reply_from_wire(reply.into_inner()).map_err(malformed)
     }
 }
 
 type AppendStream<'a> = BoxStream<'a, Result<StreamAppendResult<TypeConfig>, RpcError>>;
 
-impl RaftNetworkV2<TypeConfig> for Link {
+impl RaftNetworkV2<TypeConfig> for PeerConnection {
     type SnapshotData = SnapshotFile;
 
     async fn append_entries(
@@ -370,9 +384,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
         let input = futures_util::stream::iter([rpc]);
-        let mut answers = RaftNetworkV2::stream_append(self, input, option).await?;
-        match answers.next().await {
-            Some(answer) => answer.map(AppendEntriesResponse::from),
+        let mut responses = RaftNetworkV2::stream_append(self, input, option).await?;
+        match responses.next().await {
+            Some(response) => response.map(AppendEntriesResponse::from),
             None => Err(RPCError::Network(NetworkError::from_string("append stream ended"))),
         }
     }
@@ -386,41 +400,45 @@ impl RaftNetworkV2<TypeConfig> for Link {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
-            if self.purpose == Purpose::Entries {
+            if self.purpose == ConnectionPurpose::Entries {
                 // Heartbeat responses report when the peer has space again.
-                let is_full = self.network.spaces.of(self.target) == Space::Spent;
-                let pause = if is_full { LONGEST_PAUSE } else { pause_after(self.failures) };
+                let is_full = self.network.peer_space.get(self.target) == SpaceLevel::Exhausted;
+                let pause = if is_full { MAX_BACKOFF } else { backoff(self.failures) };
                 tokio::time::sleep(pause).await;
                 // Counts as a failure until the peer responds.
                 self.failures = self.failures.saturating_add(1);
             }
-            let (ended, unanswered) = (Ended::default(), Unanswered::default());
-            let (spaces, target) = (Arc::clone(&self.network.spaces), self.target);
-            let has_space = move || spaces.of(target) != Space::Spent;
-            let requests = unanswered.count(ended.watch(input, has_space)).map(append_out);
-            let answers = timeout(ANSWERED_WITHIN, self.client()?.append(requests))
+            let (stall_guard, inflight) = (StallGuard::default(), InflightAppends::default());
+            let (peer_space, target) = (Arc::clone(&self.network.peer_space), self.target);
+            let has_space = move || peer_space.get(target) != SpaceLevel::Exhausted;
+            let requests = inflight.track(stall_guard.watch(input, has_space)).map(append_to_wire);
+            let responses = timeout(RESPONSE_TIMEOUT, self.client()?.append(requests))
                 .await
                 .unwrap_or_else(|_| Err(tonic::Status::unavailable("request timed out")))
                 .map_err(|status| self.error(&status))?
                 .into_inner();
-            let (spaces, target) = (Arc::clone(&self.network.spaces), self.target);
+            let (peer_space, target) = (Arc::clone(&self.network.peer_space), self.target);
             let failures = &mut self.failures;
-            let decoded = unanswered.limit(answers).map(move |answer| match answer {
-                Ok(answer) => {
+            let decoded = inflight.with_timeout(responses).map(move |response| match response {
+                Ok(response) => {
                     *failures = 0;
-                    let lack = if answer.lacks_files { Lack::Files } else { Lack::Room };
-                    spaces.note(target, answer.space().into(), lack);
-                    append_reply_in(answer).map_err(garbled)
+                    let resource = if response.lacks_files {
+                        ExhaustedResource::FileDescriptors
+                    } else {
+                        ExhaustedResource::DiskSpace
+                    };
+                    peer_space.record(target, response.space().into(), resource);
+                    append_reply_from_wire(response).map_err(malformed)
                 }
                 Err(status) => {
                     if status.code() == tonic::Code::ResourceExhausted {
-                        spaces.spent(target);
+                        peer_space.mark_exhausted(target);
                     }
                     Err(rpc_error(&status))
                 }
             });
             // Evaluated after the last response.
-            let stuck = stream::once(async move { ended.error().map(Err) });
+            let stuck = stream::once(async move { stall_guard.error().map(Err) });
             let decoded: AppendStream<'s> = Box::pin(decoded.chain(stuck.filter_map(ready)));
             Ok(decoded)
         })
@@ -431,7 +449,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.ask_vote(rpc, option, false).await
+        self.request_vote(rpc, option, false).await
     }
 
     async fn pre_vote(
@@ -439,7 +457,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.ask_vote(rpc, option, true).await
+        self.request_vote(rpc, option, true).await
     }
 
     async fn full_snapshot(
@@ -452,7 +470,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let mut cancel = Box::pin(cancel);
         // openraft retries ten times without delay, which would resend the same chunks to a full
         // disk.
-        let pause = pause_after(self.failures).saturating_mul(self.failures.min(MOST_PAUSES));
+        let pause = backoff(self.failures).saturating_mul(self.failures.min(MAX_BACKOFF_FACTOR));
         tokio::select! {
             biased;
             closed = &mut cancel => return Err(StreamingError::Closed(closed)),
@@ -468,7 +486,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
-        let mut message = tonic::Request::new(transfer_out(&request));
+        let mut message = tonic::Request::new(transfer_to_wire(&request));
         message.set_timeout(option.hard_ttl());
         let reply = self
             .control_client()?

@@ -9,43 +9,43 @@ use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 
 use crate::machine::Raft;
-use crate::membership::Myself;
-use crate::met::Met;
+use crate::membership::LocalNode;
+use crate::met::Incarnations;
 use crate::peer::{Client, client};
 use crate::round_trips::RoundTrips;
 use crate::types::{Member, Membership, NodeId};
 
 /// This node's view of its peers, and its connections to them.
-pub(crate) struct Peers {
+pub(crate) struct PeerPool {
     /// This node's ID.
     pub(crate) id: NodeId,
-    pub(crate) myself: Arc<Myself>,
+    pub(crate) local: Arc<LocalNode>,
     /// The cluster ID, set when the node bootstraps or joins a cluster.
     pub(crate) cluster: Arc<OnceLock<u64>>,
-    pub(crate) met: Arc<Met>,
+    pub(crate) incarnations: Arc<Incarnations>,
     pub(crate) round_trips: RoundTrips,
     raft: Raft,
     /// The cached client of each peer, with the address that it connects to.
     clients: Mutex<BTreeMap<NodeId, (String, Client)>>,
 }
 
-impl fmt::Debug for Peers {
+impl fmt::Debug for PeerPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Peers").field("id", &self.id).finish_non_exhaustive()
     }
 }
 
-impl Peers {
+impl PeerPool {
     /// Creates an empty pool.
     pub(crate) fn new(
-        myself: Arc<Myself>,
+        local: Arc<LocalNode>,
         cluster: Arc<OnceLock<u64>>,
-        met: Arc<Met>,
+        incarnations: Arc<Incarnations>,
         raft: Raft,
     ) -> Self {
-        let id = myself.credentials.node_id;
+        let id = local.credentials.node_id;
         let (round_trips, clients) = Default::default();
-        Self { id, myself, cluster, met, round_trips, raft, clients }
+        Self { id, local, cluster, incarnations, round_trips, raft, clients }
     }
 
     /// Returns Raft's effective membership.
@@ -70,33 +70,33 @@ impl Peers {
         others
     }
 
-    /// Returns the address that a member last reported, or else `known`, its address in the
+    /// Returns the address that a member last reported, or else `member_address`, its address in the
     /// membership.
-    pub(crate) fn address_of(&self, id: NodeId, known: &str) -> String {
-        self.met.address_of(id).unwrap_or_else(|| known.to_owned())
+    pub(crate) fn address_of(&self, id: NodeId, member_address: &str) -> String {
+        self.incarnations.address_of(id).unwrap_or_else(|| member_address.to_owned())
     }
 
     /// Returns a client with a new, uncached connection to a node.
     pub(crate) fn connect(&self, address: &str, id: NodeId) -> Result<Client, String> {
         let cluster = self.cluster.get().copied();
-        client(address, &self.myself.credentials, cluster, Some(id))
+        client(address, &self.local.credentials, cluster, Some(id))
             .map_err(|error| error.to_string())
     }
 
     /// Returns the cached client of a member, replacing it if the address has changed.
-    pub(crate) fn client_of(&self, id: NodeId, member: &Member) -> Result<Client, String> {
+    pub(crate) fn client_for(&self, id: NodeId, member: &Member) -> Result<Client, String> {
         let address = self.address_of(id, &member.peer);
-        let held = self.clients.lock().get(&id).cloned();
-        if let Some((_, client)) = held.filter(|(held, _)| *held == address) {
+        let cached = self.clients.lock().get(&id).cloned();
+        if let Some((_, client)) = cached.filter(|(cached, _)| *cached == address) {
             return Ok(client);
         }
-        let made = self.connect(&address, id)?;
-        self.clients.lock().insert(id, (address, made.clone()));
-        Ok(made)
+        let new_client = self.connect(&address, id)?;
+        self.clients.lock().insert(id, (address, new_client.clone()));
+        Ok(new_client)
     }
 
     /// Drops the cached clients of all nodes except `members`.
-    pub(crate) fn keep_only(&self, members: &[(NodeId, Member, bool)]) {
+    pub(crate) fn retain_clients(&self, members: &[(NodeId, Member, bool)]) {
         self.clients.lock().retain(|id, _| members.iter().any(|(member, ..)| member == id));
     }
 }

@@ -12,12 +12,12 @@ use quorate_core::kind::origin::MAX_REPLIES;
 use tokio::sync::mpsc;
 
 use crate::error::ProposeError;
-use crate::log::Lack;
+use crate::log::ExhaustedResource;
 use crate::types::NodeId;
 
 /// Maximum number of proposals in flight per node, and maximum distance from the lowest open
 /// sequence number. It equals the size of apply's deduplication window.
-pub(crate) const MAX_OPEN: u64 = MAX_REPLIES as u64;
+pub(crate) const MAX_IN_FLIGHT: u64 = MAX_REPLIES as u64;
 
 /// An event for a waiting proposer.
 #[derive(Debug, Clone, Copy)]
@@ -25,79 +25,86 @@ pub(crate) enum Signal {
     /// This node has applied the proposal. No further signal follows.
     Applied(Reply),
     /// The current attempt failed.
-    NotTaken(NotTaken),
+    AttemptFailed(AttemptError),
 }
 
 /// The reason why an attempt failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NotTaken {
+pub(crate) enum AttemptError {
     /// The target is not the leader, or has lost its majority.
     NotLeader,
     /// The leader's queue is full.
     Overloaded,
     /// Too few nodes have space in their logs. Holds the exhausted resource.
-    NoSpace(Lack),
+    NoSpace(ExhaustedResource),
     /// The connection broke, so the leader may or may not have accepted the proposal.
     LinkLost,
 }
 
 /// The ID of a route to a leader: a forwarding stream, or a single attempt on the local Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Way(u64);
+pub(crate) struct AttemptId(u64);
 
 #[derive(Debug)]
 struct Proposer {
     signals: mpsc::Sender<Signal>,
     /// The route of the latest attempt, cleared when that attempt fails. Failures of earlier
     /// attempts are ignored.
-    way: Way,
+    attempt_id: AttemptId,
 }
 
 #[derive(Debug, Default)]
-struct Open {
+struct PendingTable {
     next: u64,
-    ways: u64,
+    last_attempt_id: u64,
     waiting: BTreeMap<u64, Proposer>,
 }
 
 /// The proposals in flight of this incarnation.
 #[derive(Debug)]
-pub(crate) struct OpenProposals {
+pub(crate) struct PendingProposals {
     origin: NodeId,
     nonce: u64,
-    open: Mutex<Open>,
+    open: Mutex<PendingTable>,
 }
 
 impl Proposer {
     /// Signals a failed attempt. Called under the lock, so that two concurrent rejections cannot
     /// take the channel slot reserved for the reply.
-    fn refuse(&mut self, why: NotTaken) {
-        self.way = Way::default();
-        if self.signals.capacity() > 1 && self.signals.try_send(Signal::NotTaken(why)).is_err() {
+    fn fail_attempt(&mut self, error: AttemptError) {
+        self.attempt_id = AttemptId::default();
+        if self.signals.capacity() > 1
+            && self.signals.try_send(Signal::AttemptFailed(error)).is_err()
+        {
             tracing::trace!("dropping a rejection: the proposer is no longer waiting");
         }
     }
 }
 
-impl OpenProposals {
+impl PendingProposals {
     pub(crate) fn new(origin: NodeId, nonce: u64) -> Self {
-        Self { origin, nonce, open: Mutex::new(Open { next: 1, ..Open::default() }) }
+        Self {
+            origin,
+            nonce,
+            open: Mutex::new(PendingTable { next: 1, ..PendingTable::default() }),
+        }
     }
 
     /// Registers a proposal with the next sequence number.
-    pub(crate) fn open(&self) -> Result<OpenProposal<'_>, ProposeError> {
+    pub(crate) fn open(&self) -> Result<PendingProposal<'_>, ProposeError> {
         // The channel holds two signals: one unread rejection, and the reply.
         let (sender, signals) = mpsc::channel(2);
         let mut open = self.open.lock();
         let sequence = open.next;
         let floor = open.waiting.first_key_value().map_or(sequence, |(lowest, _)| *lowest);
-        if sequence - floor >= MAX_OPEN {
+        if sequence - floor >= MAX_IN_FLIGHT {
             return Err(ProposeError::Overloaded { limit: MAX_REPLIES });
         }
         open.next += 1;
-        open.waiting.insert(sequence, Proposer { signals: sender, way: Way::default() });
+        open.waiting
+            .insert(sequence, Proposer { signals: sender, attempt_id: AttemptId::default() });
         drop(open);
-        Ok(OpenProposal { pending: self, sequence, signals })
+        Ok(PendingProposal { pending: self, sequence, signals })
     }
 
     /// Returns the lowest open sequence number. Apply may forget the replies below it.
@@ -117,40 +124,40 @@ impl OpenProposals {
     }
 
     /// Allocates a new route ID.
-    pub(crate) fn new_way(&self) -> Way {
+    pub(crate) fn new_attempt_id(&self) -> AttemptId {
         let mut open = self.open.lock();
-        open.ways += 1;
-        Way(open.ways)
+        open.last_attempt_id += 1;
+        AttemptId(open.last_attempt_id)
     }
 
     /// Records the route of a proposal's next attempt.
-    pub(crate) fn goes(&self, sequence: u64, way: Way) {
+    pub(crate) fn set_attempt(&self, sequence: u64, attempt_id: AttemptId) {
         if let Some(waiting) = self.open.lock().waiting.get_mut(&sequence) {
-            waiting.way = way;
+            waiting.attempt_id = attempt_id;
         }
     }
 
     /// Allocates a route for a single attempt of a proposal, and records it.
-    pub(crate) fn goes_alone(&self, sequence: u64) -> Way {
-        let way = self.new_way();
-        self.goes(sequence, way);
-        way
+    pub(crate) fn start_local_attempt(&self, sequence: u64) -> AttemptId {
+        let attempt_id = self.new_attempt_id();
+        self.set_attempt(sequence, attempt_id);
+        attempt_id
     }
 
     /// Signals that an attempt failed, unless a later attempt has superseded it.
-    pub(crate) fn not_taken(&self, sequence: u64, way: Way, why: NotTaken) {
+    pub(crate) fn attempt_failed(&self, sequence: u64, attempt_id: AttemptId, error: AttemptError) {
         let mut open = self.open.lock();
         let waiting = open.waiting.get_mut(&sequence);
-        if let Some(waiting) = waiting.filter(|waiting| waiting.way == way) {
-            waiting.refuse(why);
+        if let Some(waiting) = waiting.filter(|waiting| waiting.attempt_id == attempt_id) {
+            waiting.fail_attempt(error);
         }
     }
 
     /// Signals that a route has closed. The proposals last sent on it may or may not have arrived.
-    pub(crate) fn lost(&self, way: Way) {
+    pub(crate) fn lost(&self, attempt_id: AttemptId) {
         let mut open = self.open.lock();
-        let lost = open.waiting.values_mut().filter(|waiting| waiting.way == way);
-        lost.for_each(|waiting| waiting.refuse(NotTaken::LinkLost));
+        let lost = open.waiting.values_mut().filter(|waiting| waiting.attempt_id == attempt_id);
+        lost.for_each(|waiting| waiting.fail_attempt(AttemptError::LinkLost));
     }
 
     /// Returns the open sequence numbers, for a snapshot install that skipped their entries.
@@ -174,13 +181,13 @@ impl OpenProposals {
 
 /// A proposal in flight. Dropping it releases its sequence number.
 #[derive(Debug)]
-pub(crate) struct OpenProposal<'a> {
-    pending: &'a OpenProposals,
+pub(crate) struct PendingProposal<'a> {
+    pending: &'a PendingProposals,
     sequence: u64,
     signals: mpsc::Receiver<Signal>,
 }
 
-impl OpenProposal<'_> {
+impl PendingProposal<'_> {
     /// Returns the proposal's ID, with the current floor.
     pub(crate) fn id(&self) -> ProposalId {
         ProposalId {
@@ -197,7 +204,7 @@ impl OpenProposal<'_> {
     }
 }
 
-impl Drop for OpenProposal<'_> {
+impl Drop for PendingProposal<'_> {
     fn drop(&mut self) {
         self.pending.open.lock().waiting.remove(&self.sequence);
     }
@@ -209,16 +216,19 @@ mod tests {
 
     #[tokio::test]
     async fn apply_completes_and_the_floor_rises() {
-        let pending = OpenProposals::new(7, 3);
+        let pending = PendingProposals::new(7, 3);
         let mut first = pending.open().unwrap();
         let second = pending.open().unwrap();
         assert_eq!((first.id().sequence, second.id().sequence, second.id().floor), (1, 2, 1));
         for _ in 0..9 {
-            pending.not_taken(1, Way::default(), NotTaken::NotLeader);
+            pending.attempt_failed(1, AttemptId::default(), AttemptError::NotLeader);
         }
         pending.applied(ProposalId { nonce: 2, ..first.id() }, Reply::default());
         pending.applied(first.id(), Reply { version: 4, ..Reply::default() });
-        assert!(matches!(first.signal().await, Some(Signal::NotTaken(NotTaken::NotLeader))));
+        assert!(matches!(
+            first.signal().await,
+            Some(Signal::AttemptFailed(AttemptError::NotLeader))
+        ));
         assert!(matches!(first.signal().await, Some(Signal::Applied(Reply { version: 4, .. }))));
         assert_eq!(second.id().floor, 2);
         drop(second);
@@ -226,25 +236,31 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_last_way_of_a_proposal_counts() {
-        let pending = OpenProposals::new(7, 3);
+    async fn only_latest_attempt_can_fail_proposal() {
+        let pending = PendingProposals::new(7, 3);
         let (mut moved, mut stays) = (pending.open().unwrap(), pending.open().unwrap());
-        let (old, new) = (pending.new_way(), pending.new_way());
-        pending.goes(1, old);
-        pending.goes(2, old);
-        pending.goes(1, new);
-        pending.not_taken(1, old, NotTaken::NotLeader);
+        let (old, new) = (pending.new_attempt_id(), pending.new_attempt_id());
+        pending.set_attempt(1, old);
+        pending.set_attempt(2, old);
+        pending.set_attempt(1, new);
+        pending.attempt_failed(1, old, AttemptError::NotLeader);
         pending.lost(old);
-        pending.not_taken(1, new, NotTaken::Overloaded);
-        assert!(matches!(moved.signal().await, Some(Signal::NotTaken(NotTaken::Overloaded))));
-        assert!(matches!(stays.signal().await, Some(Signal::NotTaken(NotTaken::LinkLost))));
+        pending.attempt_failed(1, new, AttemptError::Overloaded);
+        assert!(matches!(
+            moved.signal().await,
+            Some(Signal::AttemptFailed(AttemptError::Overloaded))
+        ));
+        assert!(matches!(
+            stays.signal().await,
+            Some(Signal::AttemptFailed(AttemptError::LinkLost))
+        ));
     }
 
     #[test]
-    fn the_window_is_bounded() {
-        let pending = OpenProposals::new(1, 1);
+    fn in_flight_window_is_bounded() {
+        let pending = PendingProposals::new(1, 1);
         let oldest = pending.open().unwrap();
-        let mut others: Vec<_> = (1..MAX_OPEN).map(|_| pending.open().unwrap()).collect();
+        let mut others: Vec<_> = (1..MAX_IN_FLIGHT).map(|_| pending.open().unwrap()).collect();
         assert!(matches!(pending.open(), Err(ProposeError::Overloaded { .. })));
         others.truncate(10);
         assert!(matches!(pending.open(), Err(ProposeError::Overloaded { .. })));

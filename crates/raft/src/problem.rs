@@ -13,29 +13,29 @@ use crate::types::NodeId;
 
 /// An alarm with its remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Problem {
+pub struct Alarm {
     /// The condition and its effect.
-    pub what: String,
+    pub condition: String,
     /// The action that an operator should take.
-    pub todo: String,
+    pub remedy: String,
 }
 
-impl Problem {
+impl Alarm {
     /// Creates an alarm. Neither text ends with a period.
-    pub(crate) fn new(what: impl Into<String>, todo: impl Into<String>) -> Self {
-        Self { what: what.into(), todo: todo.into() }
+    pub(crate) fn new(condition: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { condition: condition.into(), remedy: remedy.into() }
     }
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for Alarm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.what, self.todo)
+        write!(f, "{}: {}", self.condition, self.remedy)
     }
 }
 
 /// The subject of an alarm. Each subject has at most one alarm at a time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum About {
+pub(crate) enum AlarmKind {
     /// The log's disk is full or stalled, or file descriptors are exhausted.
     Disk,
     /// The on-disk store cannot be written.
@@ -47,100 +47,103 @@ pub(crate) enum About {
     /// The round trip to a quorum is too long for the election timeouts.
     Latency,
     /// This node cannot bootstrap or join a cluster.
-    Founding,
+    Bootstrap,
     /// `peers` lists nodes of other clusters, and this node rejects clients until an operator
     /// decides.
-    Decision,
+    UnresolvedConflict,
     /// `peers` or the membership lists nodes of other clusters, and this node keeps serving.
-    Peers,
+    ClusterConflict,
     /// The node at this address has a different cluster secret.
-    Secret(String),
+    SecretMismatch(String),
     /// A member is unreachable.
-    Silence(NodeId),
+    MemberUnreachable(NodeId),
     /// A member's process was rejected in the handshake.
-    Refusal(NodeId),
+    MemberRejected(NodeId),
     /// A learner needs an operator to replace a voter with it.
     Learner(NodeId),
     /// An automatic membership change keeps failing.
-    Change,
+    MembershipChange,
     /// The client connection limit is reached.
     Connections,
 }
 
 #[derive(Debug)]
-struct Lasting {
-    problem: Problem,
+struct AlarmState {
+    alarm: Alarm,
     since: Instant,
     /// The text with which the alarm was raised, repeated when it clears. `None` until it is
     /// raised.
-    told: Option<String>,
+    raised_as: Option<String>,
 }
 
 /// An alarm transition to log.
 #[derive(Debug, PartialEq, Eq)]
-enum News {
-    Begins(Problem),
-    Over(String),
+enum AlarmTransition {
+    Raised(Alarm),
+    Cleared(String),
 }
 
 /// The alarms of a node. Their number is bounded by the members, `peers` and the alarm kinds.
 #[derive(Debug, Default)]
-pub(crate) struct Problems(Mutex<BTreeMap<About, Lasting>>);
+pub(crate) struct Alarms(Mutex<BTreeMap<AlarmKind, AlarmState>>);
 
-impl Problems {
+impl Alarms {
     /// Sets or clears the alarm for one subject. The alarm is raised and logged once its condition
-    /// has lasted for `patience`.
-    pub(crate) fn set(&self, about: About, problem: Option<Problem>, patience: Duration) {
-        let mut lasting = self.0.lock();
-        match note(&mut lasting, about, problem, patience) {
-            Some(News::Begins(problem)) => tracing::error!("{problem}"),
-            Some(News::Over(what)) => tracing::info!("alarm cleared: {what}"),
+    /// has lasted for `delay`.
+    pub(crate) fn set(&self, kind: AlarmKind, alarm: Option<Alarm>, delay: Duration) {
+        let mut states = self.0.lock();
+        match update(&mut states, kind, alarm, delay) {
+            Some(AlarmTransition::Raised(alarm)) => tracing::error!("{alarm}"),
+            Some(AlarmTransition::Cleared(condition)) => {
+                tracing::info!("alarm cleared: {condition}")
+            }
             None => {}
         }
     }
 
-    /// Clears the alarms whose subject matches `ends`.
-    pub(crate) fn end(&self, ends: impl Fn(&About) -> bool) {
-        let over: Vec<_> = self.0.lock().keys().filter(|about| ends(about)).cloned().collect();
-        for about in over {
-            self.set(about, None, Duration::ZERO);
+    /// Clears the alarms whose subject matches `predicate`.
+    pub(crate) fn clear_matching(&self, predicate: impl Fn(&AlarmKind) -> bool) {
+        let cleared: Vec<_> =
+            self.0.lock().keys().filter(|kind| predicate(kind)).cloned().collect();
+        for kind in cleared {
+            self.set(kind, None, Duration::ZERO);
         }
     }
 
     /// Drops the matching alarms without logging, because another node now reports them.
-    pub(crate) fn leave(&self, leaves: impl Fn(&About) -> bool) {
-        self.0.lock().retain(|about, _| !leaves(about));
+    pub(crate) fn drop_matching(&self, predicate: impl Fn(&AlarmKind) -> bool) {
+        self.0.lock().retain(|kind, _| !predicate(kind));
     }
 
     /// Returns the active alarms.
-    pub(crate) fn all(&self) -> Vec<Problem> {
-        let lasting = self.0.lock();
-        lasting.values().filter(|it| it.told.is_some()).map(|it| it.problem.clone()).collect()
+    pub(crate) fn active(&self) -> Vec<Alarm> {
+        let states = self.0.lock();
+        states.values().filter(|it| it.raised_as.is_some()).map(|it| it.alarm.clone()).collect()
     }
 }
 
-fn note(
-    lasting: &mut BTreeMap<About, Lasting>,
-    about: About,
-    problem: Option<Problem>,
-    patience: Duration,
-) -> Option<News> {
-    let Some(problem) = problem else {
-        return lasting.remove(&about)?.told.map(News::Over);
+fn update(
+    states: &mut BTreeMap<AlarmKind, AlarmState>,
+    kind: AlarmKind,
+    alarm: Option<Alarm>,
+    delay: Duration,
+) -> Option<AlarmTransition> {
+    let Some(alarm) = alarm else {
+        return states.remove(&kind)?.raised_as.map(AlarmTransition::Cleared);
     };
     let since = Instant::now();
     let it =
-        lasting.entry(about).or_insert(Lasting { problem: problem.clone(), since, told: None });
-    it.problem = problem;
-    if it.told.is_some() || it.since.elapsed() < patience {
+        states.entry(kind).or_insert(AlarmState { alarm: alarm.clone(), since, raised_as: None });
+    it.alarm = alarm;
+    if it.raised_as.is_some() || it.since.elapsed() < delay {
         return None;
     }
-    it.told = Some(it.problem.what.clone());
-    Some(News::Begins(it.problem.clone()))
+    it.raised_as = Some(it.alarm.condition.clone());
+    Some(AlarmTransition::Raised(it.alarm.clone()))
 }
 
 /// Joins names for a sentence: `a`, `a and b`, `a, b and c`.
-pub(crate) fn listed<T: AsRef<str>>(names: &[T]) -> String {
+pub(crate) fn join_names<T: AsRef<str>>(names: &[T]) -> String {
     match names {
         [] => "none".to_owned(),
         [one] => one.as_ref().to_owned(),
@@ -155,49 +158,49 @@ pub(crate) fn listed<T: AsRef<str>>(names: &[T]) -> String {
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(5);
+    const DELAY: Duration = Duration::from_secs(5);
 
-    fn silent(text: &str) -> Option<Problem> {
-        Some(Problem::new(format!("{text} is unreachable"), "start it"))
+    fn unreachable(text: &str) -> Option<Alarm> {
+        Some(Alarm::new(format!("{text} is unreachable"), "start it"))
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_problem_counts_once_it_has_lasted() {
-        let problems = Problems::default();
-        problems.set(About::Silence(1), silent("a"), PATIENCE);
-        assert_eq!(problems.all(), []);
+    async fn alarm_is_raised_after_delay() {
+        let alarms = Alarms::default();
+        alarms.set(AlarmKind::MemberUnreachable(1), unreachable("a"), DELAY);
+        assert_eq!(alarms.active(), []);
         // A condition that ends early raises no alarm.
-        problems.set(About::Silence(1), None, PATIENCE);
-        tokio::time::advance(PATIENCE).await;
-        problems.set(About::Silence(1), silent("a"), PATIENCE);
-        assert_eq!(problems.all(), []);
-        tokio::time::advance(PATIENCE).await;
-        problems.set(About::Silence(1), silent("a"), PATIENCE);
+        alarms.set(AlarmKind::MemberUnreachable(1), None, DELAY);
+        tokio::time::advance(DELAY).await;
+        alarms.set(AlarmKind::MemberUnreachable(1), unreachable("a"), DELAY);
+        assert_eq!(alarms.active(), []);
+        tokio::time::advance(DELAY).await;
+        alarms.set(AlarmKind::MemberUnreachable(1), unreachable("a"), DELAY);
         assert_eq!(
-            problems.all().first().map(ToString::to_string).as_deref(),
+            alarms.active().first().map(ToString::to_string).as_deref(),
             Some("a is unreachable: start it")
         );
         // A change of text does not raise a second alarm.
-        problems.set(About::Silence(1), silent("b"), PATIENCE);
-        assert_eq!(problems.all().len(), 1);
-        problems.end(|about| matches!(about, About::Silence(_)));
-        assert_eq!(problems.all(), []);
+        alarms.set(AlarmKind::MemberUnreachable(1), unreachable("b"), DELAY);
+        assert_eq!(alarms.active().len(), 1);
+        alarms.clear_matching(|kind| matches!(kind, AlarmKind::MemberUnreachable(_)));
+        assert_eq!(alarms.active(), []);
     }
 
     #[test]
-    fn the_end_is_told_in_the_words_of_the_beginning() {
-        let mut lasting = BTreeMap::new();
-        let mut says = |problem| note(&mut lasting, About::Leader, problem, Duration::ZERO);
-        assert_eq!(says(silent("a")), silent("a").map(News::Begins));
-        assert_eq!(says(silent("b")), None);
-        assert_eq!(says(None), Some(News::Over("a is unreachable".to_owned())));
-        assert_eq!(says(None), None);
+    fn cleared_alarm_repeats_original_text() {
+        let mut states = BTreeMap::new();
+        let mut transition = |alarm| update(&mut states, AlarmKind::Leader, alarm, Duration::ZERO);
+        assert_eq!(transition(unreachable("a")), unreachable("a").map(AlarmTransition::Raised));
+        assert_eq!(transition(unreachable("b")), None);
+        assert_eq!(transition(None), Some(AlarmTransition::Cleared("a is unreachable".to_owned())));
+        assert_eq!(transition(None), None);
     }
 
     #[test]
-    fn names_make_a_sentence() {
-        assert_eq!(listed(&["a"]), "a");
-        assert_eq!(listed(&["a", "b", "c"]), "a, b and c");
-        assert_eq!(listed::<String>(&[]), "none");
+    fn join_names_formats_a_list() {
+        assert_eq!(join_names(&["a"]), "a");
+        assert_eq!(join_names(&["a", "b", "c"]), "a, b and c");
+        assert_eq!(join_names::<String>(&[]), "none");
     }
 }

@@ -7,7 +7,7 @@ use quorate_core::time::Revision;
 use tokio::sync::oneshot;
 
 #[derive(Debug, Default)]
-struct Awaited {
+struct RevisionWaiters {
     applied: Revision,
     next: u64,
     waiting: BTreeMap<(Revision, u64), oneshot::Sender<()>>,
@@ -15,20 +15,20 @@ struct Awaited {
 
 /// The applied revision, and the tasks that wait for later ones.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
-    waiters: Mutex<Awaited>,
+pub(crate) struct AppliedIndex {
+    waiters: Mutex<RevisionWaiters>,
 }
 
 /// A guard that removes a canceled waiter.
-struct Leave<'a>(&'a Progress, (Revision, u64));
+struct WaiterGuard<'a>(&'a AppliedIndex, (Revision, u64));
 
-impl Drop for Leave<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         self.0.waiters.lock().waiting.remove(&self.1);
     }
 }
 
-impl Progress {
+impl AppliedIndex {
     /// Records that everything up to `revision` is applied, and wakes the waiters.
     pub(crate) fn advance(&self, revision: Revision) {
         let mut waiters = self.waiters.lock();
@@ -50,8 +50,8 @@ impl Progress {
     }
 
     /// Resolves once `revision` is applied.
-    pub(crate) async fn reached(&self, revision: Revision) {
-        let (sender, reached) = oneshot::channel();
+    pub(crate) async fn wait_for(&self, revision: Revision) {
+        let (sender, wait_for) = oneshot::channel();
         let key = {
             let mut waiters = self.waiters.lock();
             if waiters.applied >= revision {
@@ -62,9 +62,9 @@ impl Progress {
             waiters.waiting.insert(key, sender);
             key
         };
-        let leave = Leave(self, key);
-        drop(reached.await);
-        drop(leave);
+        let guard = WaiterGuard(self, key);
+        drop(wait_for.await);
+        drop(guard);
     }
 }
 
@@ -73,12 +73,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn waiters_wake_in_order_and_leave() {
-        let progress = Progress::default();
+    async fn waiters_wake_in_revision_order() {
+        let progress = AppliedIndex::default();
         progress.advance(Revision(3));
-        progress.reached(Revision(3)).await;
-        let five = progress.reached(Revision(5));
-        let nine = progress.reached(Revision(9));
+        progress.wait_for(Revision(3)).await;
+        let five = progress.wait_for(Revision(5));
+        let nine = progress.wait_for(Revision(9));
         tokio::pin!(five, nine);
         assert!(futures_util::poll!(&mut five).is_pending());
         assert!(futures_util::poll!(&mut nine).is_pending());

@@ -11,23 +11,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::errors::ClientWriteError;
 use quorate_core::command::{Command, Outcome, ProposalId, Reply};
-use quorate_core::record::{encode_command, seal};
+use quorate_core::record::{encode_command, encode_proposal};
 use quorate_core::time::Revision;
 use tokio::time::Instant;
 
 use crate::error::ProposeError;
-use crate::fitness::SpaceAt;
-use crate::inner::Inner;
+use crate::fitness::WriteCapacity;
+use crate::inner::NodeState;
 use crate::leader::Leader;
-use crate::log::Lack;
+use crate::log::ExhaustedResource;
 use crate::node::Node;
-use crate::offer::Offer;
+use crate::offer::QueuedProposal;
 use crate::peer::MAX_COMMAND_BYTES;
-use crate::pending::{NotTaken, OpenProposal, Signal};
+use crate::pending::{AttemptError, PendingProposal, Signal};
 use crate::types::Record;
 
 /// Delay before retrying a rejected attempt.
-const RETRY_PAUSE: Duration = Duration::from_millis(30);
+const RETRY_DELAY: Duration = Duration::from_millis(30);
 
 /// The state of a proposal's attempts.
 #[derive(Debug, Default)]
@@ -37,9 +37,9 @@ struct Attempts {
     /// The leader of the last attempt.
     last: Option<Leader>,
     /// Whether the last attempt is still in flight.
-    is_under_way: bool,
+    is_in_flight: bool,
     /// The reason for the last rejection.
-    refused: Option<NotTaken>,
+    last_error: Option<AttemptError>,
 }
 
 impl Node {
@@ -56,7 +56,7 @@ impl Node {
     }
 }
 
-impl Inner {
+impl NodeState {
     pub(crate) async fn propose(
         &self,
         command: Command,
@@ -71,50 +71,52 @@ impl Inner {
         if bytes.len() > MAX_COMMAND_BYTES {
             return Err(ProposeError::TooLarge { bytes: bytes.len(), limit: MAX_COMMAND_BYTES });
         }
-        if !self.log.takes(bytes.len()) {
+        if !self.log.has_space_for(bytes.len()) {
             // Other nodes might commit the write, but this node could not apply it.
-            return Err(self.log.lack().into());
+            return Err(self.log.exhausted_resource().into());
         }
-        let mut ticket = self.applied.pending.open()?;
+        let mut proposal = self.replica.pending.open()?;
         let mut attempts = Attempts::default();
         let waited =
-            tokio::time::timeout_at(deadline, self.attempt(&bytes, &mut ticket, &mut attempts));
+            tokio::time::timeout_at(deadline, self.attempt(&bytes, &mut proposal, &mut attempts));
         match waited.await {
             Ok(ended) => ended,
-            Err(_) => Err(attempts.verdict(self.leader.borrow().as_ref(), started.elapsed())),
+            Err(_) => Err(attempts.to_error(self.leader.borrow().as_ref(), started.elapsed())),
         }
     }
 
     async fn attempt(
         &self,
         bytes: &Bytes,
-        ticket: &mut OpenProposal<'_>,
+        proposal: &mut PendingProposal<'_>,
         attempts: &mut Attempts,
     ) -> Result<Reply, ProposeError> {
         let mut leaders = self.leader.subscribe();
         loop {
             let leader = leaders.borrow_and_update().clone();
-            let leader = leader.filter(|leader| !attempts.is_with(leader));
-            let early = leader.as_ref().and_then(|leader| self.too_early(ticket, attempts, leader));
+            let leader = leader.filter(|leader| !attempts.is_in_flight_to(leader));
+            let early = leader
+                .as_ref()
+                .and_then(|leader| self.revision_to_await(proposal, attempts, leader));
             if let Some(leader) = leader.filter(|_| early.is_none()) {
                 attempts.in_doubt += 1;
-                attempts.is_under_way = true;
-                self.hand_over(&leader, ticket.id(), bytes).await?;
+                attempts.is_in_flight = true;
+                self.send_to_leader(&leader, proposal.id(), bytes).await?;
                 attempts.last = Some(leader);
             }
             tokio::select! {
                 biased;
-                signal = ticket.signal() => match signal {
-                    Some(Signal::Applied(reply)) => return settled(reply, attempts),
-                    Some(Signal::NotTaken(why)) => {
-                        attempts.note(why);
-                        if let NotTaken::NoSpace(lack) = why
+                signal = proposal.signal() => match signal {
+                    Some(Signal::Applied(reply)) => return reply_to_result(reply, attempts),
+                    Some(Signal::AttemptFailed(error)) => {
+                        attempts.record_failure(error);
+                        if let AttemptError::NoSpace(resource) = error
                             && attempts.in_doubt == 0
                         {
-                            return Err(lack.into());
+                            return Err(resource.into());
                         }
                         if attempts.is_last(leaders.borrow().as_ref()) {
-                            tokio::time::sleep(RETRY_PAUSE).await;
+                            tokio::time::sleep(RETRY_DELAY).await;
                         }
                     }
                     None => return Err(ProposeError::Stopped),
@@ -122,7 +124,7 @@ impl Inner {
                 changed = leaders.changed() => if changed.is_err() {
                     return Err(ProposeError::Stopped);
                 },
-                () = self.applied.progress.reached(early.unwrap_or_default()), if early.is_some() => {}
+                () = self.replica.progress.wait_for(early.unwrap_or_default()), if early.is_some() => {}
                 () = self.stop.cancelled() => return Err(ProposeError::Stopped),
             }
         }
@@ -133,9 +135,9 @@ impl Inner {
     /// If an earlier leader may have accepted the proposal, resending it immediately could put it
     /// in the log twice. Once this node has applied an entry of the new term, every surviving entry
     /// of earlier terms is applied, and no other will ever be.
-    fn too_early(
+    fn revision_to_await(
         &self,
-        ticket: &OpenProposal<'_>,
+        proposal: &PendingProposal<'_>,
         attempts: &Attempts,
         leader: &Leader,
     ) -> Option<Revision> {
@@ -144,35 +146,36 @@ impl Inner {
             return None;
         }
         // Read this before the state, so that an entry applied in between still ends the wait.
-        let next = Revision(self.applied.progress.applied().0 + 1);
-        let ProposalId { origin, nonce, sequence, .. } = ticket.id();
-        let may_go = self.applied.store.look(|state| {
-            let has_begun = state.header().applied.is_some_and(|(term, _)| term >= leader.term);
-            has_begun && state.kept_reply(origin, nonce, sequence).is_none()
+        let next = Revision(self.replica.progress.applied().0 + 1);
+        let ProposalId { origin, nonce, sequence, .. } = proposal.id();
+        let may_send = self.replica.store.with_state(|state| {
+            let has_applied_term =
+                state.header().applied.is_some_and(|(term, _)| term >= leader.term);
+            has_applied_term && state.cached_reply(origin, nonce, sequence).is_none()
         });
-        (!may_go).then_some(next)
+        (!may_send).then_some(next)
     }
 }
 
 /// Converts a reply to a result. A proposal in flight is never superseded; if it were, its outcome
 /// would be unknown.
-fn settled(reply: Reply, attempts: &Attempts) -> Result<Reply, ProposeError> {
+fn reply_to_result(reply: Reply, attempts: &Attempts) -> Result<Reply, ProposeError> {
     match reply.outcome {
-        Outcome::Superseded => Err(attempts.verdict(None, Duration::ZERO)),
+        Outcome::Superseded => Err(attempts.to_error(None, Duration::ZERO)),
         Outcome::Done
         | Outcome::CasMismatch
         | Outcome::Absent
         | Outcome::Exists
-        | Outcome::TooManyReleases
+        | Outcome::TooManyGrayReleases
         | Outcome::InUse => Ok(reply),
     }
 }
 
-impl From<Lack> for ProposeError {
-    fn from(lack: Lack) -> Self {
-        match lack {
-            Lack::Room => Self::DiskFull,
-            Lack::Files => Self::NoFiles,
+impl From<ExhaustedResource> for ProposeError {
+    fn from(resource: ExhaustedResource) -> Self {
+        match resource {
+            ExhaustedResource::DiskSpace => Self::DiskFull,
+            ExhaustedResource::FileDescriptors => Self::TooManyOpenFiles,
         }
     }
 }
@@ -180,24 +183,24 @@ impl From<Lack> for ProposeError {
 impl Attempts {
     /// Returns whether the last attempt went to this leader in this term.
     fn is_last(&self, leader: Option<&Leader>) -> bool {
-        let who = |leader: &Leader| (leader.id, leader.term);
-        self.last.is_some() && self.last.as_ref().map(who) == leader.map(who)
+        let identity = |leader: &Leader| (leader.id, leader.term);
+        self.last.is_some() && self.last.as_ref().map(identity) == leader.map(identity)
     }
 
     /// Returns whether an attempt is in flight to this leader.
-    fn is_with(&self, leader: &Leader) -> bool {
-        self.is_under_way && self.is_last(Some(leader))
+    fn is_in_flight_to(&self, leader: &Leader) -> bool {
+        self.is_in_flight && self.is_last(Some(leader))
     }
 
-    fn note(&mut self, why: NotTaken) {
-        self.is_under_way = false;
-        if why != NotTaken::LinkLost {
+    fn record_failure(&mut self, error: AttemptError) {
+        self.is_in_flight = false;
+        if error != AttemptError::LinkLost {
             self.in_doubt = self.in_doubt.saturating_sub(1);
         }
-        self.refused = Some(why);
+        self.last_error = Some(error);
     }
 
-    fn verdict(&self, leader: Option<&Leader>, waited: Duration) -> ProposeError {
+    fn to_error(&self, leader: Option<&Leader>, waited: Duration) -> ProposeError {
         if self.in_doubt > 0 {
             let same = |now: &Leader| self.last.as_ref().is_some_and(|last| last.term == now.term);
             return if leader.is_some_and(same) {
@@ -206,18 +209,18 @@ impl Attempts {
                 ProposeError::OutcomeUnknown { waited }
             };
         }
-        match self.refused {
-            Some(NotTaken::NoSpace(lack)) => lack.into(),
-            Some(NotTaken::Overloaded) => {
+        match self.last_error {
+            Some(AttemptError::NoSpace(resource)) => resource.into(),
+            Some(AttemptError::Overloaded) => {
                 ProposeError::Overloaded { limit: quorate_core::kind::origin::MAX_REPLIES }
             }
-            Some(NotTaken::NotLeader | NotTaken::LinkLost) | None => ProposeError::NoLeader,
+            Some(AttemptError::NotLeader | AttemptError::LinkLost) | None => ProposeError::NoLeader,
         }
     }
 }
 
-impl Inner {
-    async fn hand_over(
+impl NodeState {
+    async fn send_to_leader(
         &self,
         leader: &Leader,
         id: ProposalId,
@@ -227,57 +230,57 @@ impl Inner {
             self.forwarder.send(leader, id, command.clone());
             return Ok(());
         }
-        let applied = Arc::clone(&self.applied);
-        let way = applied.pending.goes_alone(id.sequence);
-        let refuse = move |why| applied.pending.not_taken(id.sequence, way, why);
-        self.lead(id, command, refuse).await
+        let replica = Arc::clone(&self.replica);
+        let attempt_id = replica.pending.start_local_attempt(id.sequence);
+        let reject = move |error| replica.pending.attempt_failed(id.sequence, attempt_id, error);
+        self.propose_as_leader(id, command, reject).await
     }
 
-    /// Timestamps a proposal and submits it to this node's Raft. Calls `refuse` if it is rejected.
-    pub(crate) async fn lead(
+    /// Timestamps a proposal and submits it to this node's Raft. Calls `reject` if it is rejected.
+    pub(crate) async fn propose_as_leader(
         &self,
         id: ProposalId,
         command: &[u8],
-        refuse: impl FnOnce(NotTaken) + Send + 'static,
+        reject: impl FnOnce(AttemptError) + Send + 'static,
     ) -> Result<(), ProposeError> {
-        match self.place_for(command.len()) {
-            SpaceAt::Here => {}
+        match self.write_capacity(command.len()) {
+            WriteCapacity::Here => {}
             // Another node is about to take over as leader.
-            SpaceAt::Elsewhere => {
-                refuse(NotTaken::NotLeader);
+            WriteCapacity::Elsewhere => {
+                reject(AttemptError::NotLeader);
                 return Ok(());
             }
-            SpaceAt::Nowhere(lack) => {
-                refuse(NotTaken::NoSpace(lack));
+            WriteCapacity::Nowhere(resource) => {
+                reject(AttemptError::NoSpace(resource));
                 return Ok(());
             }
         }
         if command.len() > MAX_COMMAND_BYTES {
             // The proposal comes from an earlier release, which does not check the size.
-            refuse(NotTaken::Overloaded);
+            reject(AttemptError::Overloaded);
             return Ok(());
         }
         // A leader whose Raft core is blocked on the disk keeps its state, but loses its majority.
         let term = self.leader_term().filter(|_| self.has_majority());
-        let Some(stamp) = term.and_then(|term| self.applied.clock.stamp(term)) else {
-            refuse(NotTaken::NotLeader);
+        let Some(timestamp) = term.and_then(|term| self.replica.clock.timestamp(term)) else {
+            reject(AttemptError::NotLeader);
             return Ok(());
         };
-        let Some(reserved) = self.offers.reserve(command.len()) else {
-            refuse(NotTaken::Overloaded);
+        let Some(reserved) = self.proposal_queue.reserve(command.len()) else {
+            reject(AttemptError::Overloaded);
             return Ok(());
         };
-        let record = Record(seal(id, stamp, command));
-        let tell = Box::new(move |told| {
+        let record = Record(encode_proposal(id, timestamp, command));
+        let on_result = Box::new(move |result| {
             drop(reserved);
-            match told {
+            match result {
                 Ok(_) => {}
-                Err(ClientWriteError::ForwardToLeader(_)) => refuse(NotTaken::NotLeader),
+                Err(ClientWriteError::ForwardToLeader(_)) => reject(AttemptError::NotLeader),
                 // A new leader truncated the entry, or this node is stopping. The entry may still
                 // commit from another node's log.
-                Err(_) => refuse(NotTaken::LinkLost),
+                Err(_) => reject(AttemptError::LinkLost),
             }
         });
-        self.offers.send(Offer { record, tell }).await
+        self.proposal_queue.send(QueuedProposal { record, on_result }).await
     }
 }

@@ -20,8 +20,8 @@ impl Node {
         let index = tokio::select! {
             biased;
             () = inner.stop.cancelled() => return Err(ReadError::Stopped),
-            asked = tokio::time::timeout_at(deadline, inner.read_index.ask()) => {
-                asked.map_err(|_| ReadError::NoLeader { waited: started.elapsed() })?
+            result = tokio::time::timeout_at(deadline, inner.read_index.get()) => {
+                result.map_err(|_| ReadError::NoLeader { waited: started.elapsed() })?
             }
         };
         self.wait_revision(revision_of(index), deadline).await
@@ -37,12 +37,12 @@ impl Node {
         deadline: Instant,
     ) -> Result<(), ReadError> {
         let started = Instant::now();
-        let progress = &self.inner.applied.progress;
+        let progress = &self.inner.replica.progress;
         tokio::select! {
             biased;
-            reached = tokio::time::timeout_at(deadline, progress.reached(revision)) => {
+            reached = tokio::time::timeout_at(deadline, progress.wait_for(revision)) => {
                 reached.map_err(|_| ReadError::Behind {
-                    wanted: revision.0,
+                    requested: revision.0,
                     applied: progress.applied().0,
                     waited: started.elapsed(),
                 })

@@ -17,12 +17,12 @@ use std::time::SystemTime;
 use openraft::storage::RaftLogStorage;
 use openraft::vote::RaftLeaderId;
 use quorate_core::crash;
-use quorate_core::files::{LOST_AND_FOUND, is_bare};
-use quorate_core::store::dump::{self, DumpError};
+use quorate_core::files::{LOST_AND_FOUND, is_empty_dir};
+use quorate_core::store::dump::{self, SnapshotFileError};
 use quorate_core::store::{State, Store};
 
 use crate::host::Host;
-use crate::identity::{Identity, IdentityError, RESTORING, is_half_restored};
+use crate::identity::{Identity, IdentityError, RESTORE_MARKER, has_interrupted_restore};
 use crate::log::{LogError, LogOptions, LogStore};
 use crate::members;
 use crate::snapshot::file_name;
@@ -88,7 +88,7 @@ pub struct Restored {
 pub enum RestoreError {
     /// The backup cannot be read or is corrupt.
     #[error(transparent)]
-    Backup(#[from] DumpError),
+    Backup(#[from] SnapshotFileError),
     /// The data directory is not empty.
     #[error("{} is not empty (it contains {found:?}): restore into an empty data directory",
         data_dir.display())]
@@ -100,7 +100,7 @@ pub enum RestoreError {
     },
     /// The backup contains no applied entry.
     #[error("the backup is empty: its node had not applied any log entry")]
-    Nothing,
+    EmptyBackup,
     /// The raised revision would be too high.
     #[error(
         "cannot raise revision {revision} by {amount}: the limit is {MAX_RAISED_REVISION}, so that \
@@ -122,18 +122,18 @@ pub enum RestoreError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// Another file system operation failed.
-    #[error("cannot {what}")]
+    #[error("cannot {operation}")]
     Io {
         /// The failed operation.
-        what: &'static str,
+        operation: &'static str,
         /// The underlying error.
         #[source]
         source: io::Error,
     },
 }
 
-fn failed(what: &'static str) -> impl FnOnce(io::Error) -> RestoreError {
-    move |source| RestoreError::Io { what, source }
+fn failed(operation: &'static str) -> impl FnOnce(io::Error) -> RestoreError {
+    move |source| RestoreError::Io { operation, source }
 }
 
 /// Reads and verifies a complete backup. Blocking.
@@ -146,9 +146,9 @@ pub fn read(backup: &Path) -> Result<State, RestoreError> {
 
 /// Entries allowed in an empty data directory: the file system's `lost+found`, and the lock file of
 /// an earlier node or restore.
-const NO_DATA: [&str; 2] = [LOST_AND_FOUND, "LOCK"];
+const IGNORED_ENTRIES: [&str; 2] = [LOST_AND_FOUND, "LOCK"];
 /// The directories that a restore creates before the identity.
-const PARTS: [&str; 2] = ["raft", "snapshot"];
+const RESTORED_DIRS: [&str; 2] = ["raft", "snapshot"];
 
 /// Creates a data directory from a backup. A node can start on it only if the restore completed.
 ///
@@ -159,9 +159,9 @@ pub async fn restore(
     data_dir: &Path,
     bump: RevisionBump,
 ) -> Result<Restored, RestoreError> {
-    refuse_data(data_dir)?;
+    check_empty(data_dir)?;
     let state = read(backup)?;
-    let (term, index) = state.header().applied.ok_or(RestoreError::Nothing)?;
+    let (term, index) = state.header().applied.ok_or(RestoreError::EmptyBackup)?;
     let revision = state.header().revision.0;
     let requested = bump.amount(revision);
     let amount = requested.unwrap_or(FALLBACK_BUMP);
@@ -171,10 +171,10 @@ pub async fn restore(
     let is_new = !data_dir.exists();
     let _lock = start::lock(data_dir)?;
     // A node may have been started there while the backup was read.
-    refuse_data(data_dir)?;
+    check_empty(data_dir)?;
     // A revision is a log index, so the new log starts that much later.
     let restored = build(&state, log_id(term, index + amount), data_dir).await;
-    if restored.is_err() && is_half_restored(data_dir) {
+    if restored.is_err() && has_interrupted_restore(data_dir) {
         // If the cleanup fails, the marker still identifies the leftovers as an interrupted
         // restore.
         let cleared = clear(data_dir);
@@ -195,22 +195,24 @@ pub async fn restore(
 }
 
 /// Rejects a directory that contains anything not known to be disposable.
-fn refuse_data(data_dir: &Path) -> Result<(), RestoreError> {
+fn check_empty(data_dir: &Path) -> Result<(), RestoreError> {
     let entries = match fs::read_dir(data_dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(source) => return Err(RestoreError::Io { what: "read the data directory", source }),
+        Err(source) => {
+            return Err(RestoreError::Io { operation: "read the data directory", source });
+        }
     };
-    let mut worthless = NO_DATA.to_vec();
-    if is_half_restored(data_dir) {
-        worthless.extend(PARTS.iter().chain([&RESTORING]));
+    let mut disposable = IGNORED_ENTRIES.to_vec();
+    if has_interrupted_restore(data_dir) {
+        disposable.extend(RESTORED_DIRS.iter().chain([&RESTORE_MARKER]));
     }
     for entry in entries {
         let entry = entry.map_err(failed("read the data directory"))?;
         let found = entry.file_name();
         // `sled/` may be the mount point of a separate, empty volume.
-        let is_bare_store = || found == "sled" && is_bare(&entry.path()).unwrap_or(false);
-        if !worthless.iter().any(|name| found == **name) && !is_bare_store() {
+        let is_empty_store = || found == "sled" && is_empty_dir(&entry.path()).unwrap_or(false);
+        if !disposable.iter().any(|name| found == **name) && !is_empty_store() {
             return Err(RestoreError::NotEmpty { data_dir: data_dir.to_owned(), found });
         }
     }
@@ -219,12 +221,12 @@ fn refuse_data(data_dir: &Path) -> Result<(), RestoreError> {
 
 /// Deletes the files of an incomplete restore, and then its marker.
 fn clear(data_dir: &Path) -> io::Result<()> {
-    clear_parts(data_dir)?;
-    fs::remove_file(data_dir.join(RESTORING))
+    remove_restored_dirs(data_dir)?;
+    fs::remove_file(data_dir.join(RESTORE_MARKER))
 }
 
-fn clear_parts(data_dir: &Path) -> io::Result<()> {
-    PARTS.iter().try_for_each(|part| match fs::remove_dir_all(data_dir.join(part)) {
+fn remove_restored_dirs(data_dir: &Path) -> io::Result<()> {
+    RESTORED_DIRS.iter().try_for_each(|part| match fs::remove_dir_all(data_dir.join(part)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
     })
@@ -235,19 +237,19 @@ fn clear_parts(data_dir: &Path) -> io::Result<()> {
 async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), RestoreError> {
     Identity::begin_restoring(dir)?;
     crash::point("restore-begun");
-    clear_parts(dir).map_err(failed("delete the files of an interrupted restore"))?;
+    remove_restored_dirs(dir).map_err(failed("delete the files of an interrupted restore"))?;
     // JSON and the peer protocol treat 0 as "none".
-    let draw =
+    let random_id =
         || Host::default().random().map(|id| id.max(1)).map_err(failed("generate a random ID"));
-    let (node_id, cluster_id) = (draw()?, draw()?);
+    let (node_id, cluster_id) = (random_id()?, random_id()?);
     // The node gets its addresses from its settings at startup.
     let nodes = BTreeMap::from([(node_id, Member::default())]);
     let membership = Membership::new(vec![BTreeSet::from([node_id])], nodes)
         .map_err(|error| failed("create the single-node membership")(io::Error::other(error)))?;
     let stored = StoredMembership::new(Some(last), membership);
     let store = Store::new(state.clone().with_membership(members::encode_stored(&stored).into()));
-    store.apply().mark(last.leader_id.term, last.index, revision_of(last.index));
-    let state = store.freeze();
+    store.apply().set_applied(last.leader_id.term, last.index, revision_of(last.index));
+    let state = store.snapshot();
 
     let snapshots = dir.join("snapshot");
     fs::create_dir_all(&snapshots).map_err(failed("create the snapshot directory"))?;
@@ -291,11 +293,11 @@ mod tests {
 
     use super::*;
 
-    fn backup(home: &Path) -> PathBuf {
+    fn backup(temp_dir: &Path) -> PathBuf {
         let store = Store::default();
-        store.apply().mark(3, 7, Revision(8));
-        let path = home.join("backup");
-        dump::write(&store.freeze(), 1, &path, |_| Ok(())).unwrap();
+        store.apply().set_applied(3, 7, Revision(8));
+        let path = temp_dir.join("backup");
+        dump::write(&store.snapshot(), 1, &path, |_| Ok(())).unwrap();
         path
     }
 
@@ -304,10 +306,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_backup_goes_where_nobody_has_data() {
-        let home = tempfile::tempdir().unwrap();
-        let backup = backup(home.path());
-        for (number, (there, is_taken)) in [
+    async fn restore_requires_directory_without_data() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let backup = backup(temp_dir.path());
+        for (number, (existing, is_accepted)) in [
             (&[][..], true),
             (&["lost+found/", "LOCK"], true),
             (&["restoring", "raft/", "snapshot/"], true),
@@ -321,19 +323,19 @@ mod tests {
         .into_iter()
         .enumerate()
         {
-            let dir = home.path().join(number.to_string());
+            let dir = temp_dir.path().join(number.to_string());
             fs::create_dir(&dir).unwrap();
-            for name in there {
-                let made = match name.strip_suffix('/') {
+            for name in existing {
+                let created = match name.strip_suffix('/') {
                     Some(name) => fs::create_dir(dir.join(name)),
                     None => fs::write(dir.join(name), ""),
                 };
-                made.unwrap();
+                created.unwrap();
             }
             let before = names(&dir);
             let restored = restore(&backup, &dir, RevisionBump::By(0)).await;
-            assert_eq!(restored.is_ok(), is_taken, "{there:?}: {restored:?}");
-            if is_taken {
+            assert_eq!(restored.is_ok(), is_accepted, "{existing:?}: {restored:?}");
+            if is_accepted {
                 let identity = Identity::read(&dir).unwrap().unwrap();
                 let Restored { cluster_id, node_id, revision, .. } = restored.unwrap();
                 assert_eq!(
@@ -341,7 +343,7 @@ mod tests {
                     (node_id, Some(cluster_id))
                 );
                 assert_eq!((identity.starts(), revision), (1, 8));
-                assert!(!names(&dir).contains(OsStr::new(RESTORING)));
+                assert!(!names(&dir).contains(OsStr::new(RESTORE_MARKER)));
             } else {
                 assert_eq!(names(&dir), before);
             }
@@ -350,8 +352,8 @@ mod tests {
 
     #[tokio::test]
     async fn restore_raises_revision_by_clock_amount_or_fallback() {
-        let home = tempfile::tempdir().unwrap();
-        let backup = backup(home.path());
+        let temp_dir = tempfile::tempdir().unwrap();
+        let backup = backup(temp_dir.path());
         let at =
             |micros| RevisionBump::ToTime(SystemTime::UNIX_EPOCH + Duration::from_micros(micros));
         let now = 1_800_000_000_000_000;
@@ -375,8 +377,8 @@ mod tests {
 
     #[tokio::test]
     async fn restore_rejects_bump_beyond_exact_json_integers() {
-        let home = tempfile::tempdir().unwrap();
-        let (backup, dir) = (backup(home.path()), home.path().join("data"));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (backup, dir) = (backup(temp_dir.path()), temp_dir.path().join("data"));
         for amount in [MAX_RAISED_REVISION - 7, u64::MAX] {
             let rejected = restore(&backup, &dir, RevisionBump::By(amount)).await;
             assert!(matches!(rejected, Err(RestoreError::RevisionTooHigh { .. })), "{rejected:?}");
@@ -385,13 +387,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_restore_left_half_done_is_no_node() {
-        let home = tempfile::tempdir().unwrap();
-        let (backup, dir) = (backup(home.path()), home.path().join("data"));
+    async fn interrupted_restore_blocks_start_until_repeated() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (backup, dir) = (backup(temp_dir.path()), temp_dir.path().join("data"));
         fs::create_dir(&dir).unwrap();
         Identity::begin_restoring(&dir).unwrap();
-        let refused = Identity::open(&dir);
-        assert!(matches!(refused, Err(IdentityError::HalfRestored(_))), "{refused:?}");
+        let result = Identity::open(&dir);
+        assert!(matches!(result, Err(IdentityError::InterruptedRestore(_))), "{result:?}");
         restore(&backup, &dir, RevisionBump::By(0)).await.unwrap();
         assert_eq!(Identity::open(&dir).unwrap().starts(), 2);
     }

@@ -11,15 +11,15 @@ use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-/// One overflow connection is allowed per this many regular ones, up to `MOST_GUESTS`.
-const PLACES_PER_GUEST: usize = 8;
-const MOST_GUESTS: usize = 16;
+/// One overflow connection is allowed per this many regular ones, up to `MAX_OVERFLOW`.
+const CONNECTIONS_PER_OVERFLOW: usize = 8;
+const MAX_OVERFLOW: usize = 16;
 /// Delay after a failed accept.
-const PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The class of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Who {
+pub enum ConnectionClass {
     /// An HTTP, gRPC or DNS client.
     Client,
     /// Another node.
@@ -27,85 +27,87 @@ pub enum Who {
     /// An HTTP overflow connection, accepted when the client limit is reached. It may be a liveness
     /// probe: if a full node ignored it, the node would be restarted and its clients would fill the
     /// next one.
-    Guest,
+    Overflow,
 }
 
 /// The connection limiter. Clones share the counts.
 #[derive(Debug, Clone)]
-pub struct Room(Arc<Places>);
+pub struct ConnectionLimiter(Arc<LimiterState>);
 
 #[derive(Debug)]
-struct Places {
-    places: usize,
-    for_peers: usize,
-    taken: Mutex<Taken>,
+struct LimiterState {
+    limit: usize,
+    peer_reserve: usize,
+    counts: Mutex<ConnectionCounts>,
 }
 
 #[derive(Debug, Default)]
-struct Taken {
+struct ConnectionCounts {
     clients: usize,
     peers: usize,
-    guests: usize,
+    overflow: usize,
 }
 
-impl Taken {
-    const fn of(&mut self, who: Who) -> &mut usize {
-        match who {
-            Who::Client => &mut self.clients,
-            Who::Peer => &mut self.peers,
-            Who::Guest => &mut self.guests,
+impl ConnectionCounts {
+    const fn count_mut(&mut self, class: ConnectionClass) -> &mut usize {
+        match class {
+            ConnectionClass::Client => &mut self.clients,
+            ConnectionClass::Peer => &mut self.peers,
+            ConnectionClass::Overflow => &mut self.overflow,
         }
     }
 }
 
-impl Room {
-    /// Creates a limiter for `places` connections, of which `for_peers` are reserved for peers.
+impl ConnectionLimiter {
+    /// Creates a limiter for `limit` connections, of which `peer_reserve` are reserved for peers.
     #[must_use]
-    pub fn new(places: usize, for_peers: usize) -> Self {
-        Self(Arc::new(Places { places, for_peers, taken: Mutex::default() }))
+    pub fn new(limit: usize, peer_reserve: usize) -> Self {
+        Self(Arc::new(LimiterState { limit, peer_reserve, counts: Mutex::default() }))
     }
 
     /// Returns the maximum number of client connections.
     #[must_use]
-    pub fn for_clients(&self) -> usize {
-        self.0.places.saturating_sub(self.0.for_peers)
+    pub fn client_limit(&self) -> usize {
+        self.0.limit.saturating_sub(self.0.peer_reserve)
     }
 
     /// Acquires a permit for one connection, or returns `None` at the limit.
     #[must_use]
-    pub fn place(&self, who: Who) -> Option<Seat> {
-        let Places { places, for_peers, taken } = &*self.0;
-        let mut taken = taken.lock();
-        let is_free = match who {
-            Who::Client => taken.clients + taken.peers.max(*for_peers) < *places,
-            Who::Peer => taken.clients + taken.peers < *places,
-            Who::Guest => taken.guests < (places / PLACES_PER_GUEST).clamp(1, MOST_GUESTS),
+    pub fn try_acquire(&self, class: ConnectionClass) -> Option<ConnectionPermit> {
+        let LimiterState { limit, peer_reserve, counts } = &*self.0;
+        let mut counts = counts.lock();
+        let is_free = match class {
+            ConnectionClass::Client => counts.clients + counts.peers.max(*peer_reserve) < *limit,
+            ConnectionClass::Peer => counts.clients + counts.peers < *limit,
+            ConnectionClass::Overflow => {
+                counts.overflow < (limit / CONNECTIONS_PER_OVERFLOW).clamp(1, MAX_OVERFLOW)
+            }
         };
         is_free.then(|| {
-            *taken.of(who) += 1;
-            Seat { room: self.clone(), who }
+            *counts.count_mut(class) += 1;
+            ConnectionPermit { limiter: self.clone(), class }
         })
     }
 }
 
 /// The permit of one connection, released on drop.
 #[derive(Debug)]
-pub struct Seat {
-    room: Room,
-    who: Who,
+pub struct ConnectionPermit {
+    limiter: ConnectionLimiter,
+    class: ConnectionClass,
 }
 
-impl Seat {
+impl ConnectionPermit {
     /// Returns the class of the connection.
     #[must_use]
-    pub const fn who(&self) -> Who {
-        self.who
+    pub const fn class(&self) -> ConnectionClass {
+        self.class
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        *self.room.0.taken.lock().of(self.who) -= 1;
+        *self.limiter.0.counts.lock().count_mut(self.class) -= 1;
     }
 }
 
@@ -121,19 +123,19 @@ pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
                 }
                 return accepted;
             }
-            Err(error) if is_of_the_peer(&error) => {}
+            Err(error) if is_connection_error(&error) => {}
             Err(error) => {
                 if !std::mem::replace(&mut is_waiting, true) {
                     tracing::warn!(%error, "failed to accept a connection; retrying");
                 }
                 // Without a pause, the loop would spin until a descriptor is closed.
-                sleep(PAUSE).await;
+                sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
 }
 
-fn is_of_the_peer(error: &io::Error) -> bool {
+fn is_connection_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ConnectionRefused
@@ -147,19 +149,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_leave_places_to_other_nodes() {
-        let room = Room::new(5, 2);
-        assert_eq!(room.for_clients(), 3);
-        let take = |who, count| (0..count).map_while(|_| room.place(who)).collect::<Vec<_>>();
-        let mut clients = take(Who::Client, 9);
-        let peers = take(Who::Peer, 9);
+    fn limiter_reserves_connections_for_peers() {
+        let limiter = ConnectionLimiter::new(5, 2);
+        assert_eq!(limiter.client_limit(), 3);
+        let take =
+            |class, count| (0..count).map_while(|_| limiter.try_acquire(class)).collect::<Vec<_>>();
+        let mut clients = take(ConnectionClass::Client, 9);
+        let peers = take(ConnectionClass::Peer, 9);
         assert_eq!((clients.len(), peers.len()), (3, 2));
         clients.pop();
         // Peers may exceed their reservation while permits are free.
-        let more = take(Who::Peer, 9);
-        assert_eq!((more.len(), take(Who::Client, 9).len()), (1, 0));
-        assert_eq!(take(Who::Guest, 9).len(), 1);
+        let more = take(ConnectionClass::Peer, 9);
+        assert_eq!((more.len(), take(ConnectionClass::Client, 9).len()), (1, 0));
+        assert_eq!(take(ConnectionClass::Overflow, 9).len(), 1);
         drop((peers, more));
-        assert_eq!(take(Who::Client, 9).len(), 1);
+        assert_eq!(take(ConnectionClass::Client, 9).len(), 1);
     }
 }

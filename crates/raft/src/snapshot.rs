@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use quorate_core::crash;
 use quorate_core::removal::{discard, is_discarded};
 use quorate_core::store::State;
-use quorate_core::store::dump::{self, DumpError};
+use quorate_core::store::dump::{self, SnapshotFileError};
 
 use crate::host::Host;
 use crate::members;
@@ -25,7 +25,7 @@ use crate::types::{LogId, SnapshotMeta, TypeConfig, log_id, term_of};
 pub type RaftSnapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
 /// Number of snapshots retained.
-const KEPT: usize = 2;
+const RETAINED_SNAPSHOTS: usize = 2;
 const SUFFIX: &str = "snap";
 /// The file name of a partially received snapshot.
 const PARTIAL: &str = "incoming.part";
@@ -105,19 +105,22 @@ impl SnapshotDir {
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
             let path = entry.path();
-            let is_kept = path.extension().is_some_and(|suffix| suffix == SUFFIX)
+            let should_keep = path.extension().is_some_and(|suffix| suffix == SUFFIX)
                 || path.file_name().is_some_and(|name| name == PARTIAL)
                 || is_discarded(&path);
             // Leave directories alone: a separate file system has `lost+found` here.
-            if !is_kept && !entry.file_type()?.is_dir() {
+            if !should_keep && !entry.file_type()?.is_dir() {
                 discard(&path)?;
             }
         }
-        Self::look(dir, cluster_id)
+        Self::open_read_only(dir, cluster_id)
     }
 
     /// Opens the directory for reading, without modifying it.
-    pub(crate) fn look(dir: &Path, cluster_id: Arc<std::sync::OnceLock<u64>>) -> io::Result<Self> {
+    pub(crate) fn open_read_only(
+        dir: &Path,
+        cluster_id: Arc<std::sync::OnceLock<u64>>,
+    ) -> io::Result<Self> {
         let dir = dir.to_owned();
         Ok(Self {
             dir,
@@ -160,8 +163,8 @@ impl SnapshotDir {
     /// Fails if the directory cannot be read.
     pub(crate) fn newest_level(&self) -> io::Result<u32> {
         let newest = self.files()?.into_iter().next();
-        let head = newest.and_then(|(_, path)| dump::head(&path).ok());
-        Ok(head.map_or(0, |head| head.feature_level))
+        let header = newest.and_then(|(_, path)| dump::read_header(&path).ok());
+        Ok(header.map_or(0, |header| header.feature_level))
     }
 
     /// Loads the newest valid snapshot. Corrupt files are logged and left in place. Blocking.
@@ -175,7 +178,7 @@ impl SnapshotDir {
                     *self.verified.lock() = Some(id);
                     return Ok(Some(state));
                 }
-                Err(error) => report(&id, &path, &error),
+                Err(error) => log_verification_error(&id, &path, &error),
             }
         }
         Ok(None)
@@ -197,14 +200,14 @@ impl SnapshotDir {
                 // Loading the state already found this file corrupt.
                 continue;
             }
-            match dump::head(&path) {
-                Ok(head) => {
-                    let last_membership = members::decode_stored(&head.membership)?;
+            match dump::read_header(&path) {
+                Ok(header) => {
+                    let last_membership = members::decode_stored(&header.membership)?;
                     let meta = SnapshotMeta { last_log_id: Some(id), last_membership };
                     self.set_newest(meta, &path)?;
                     return Ok(());
                 }
-                Err(error) => report(&id, &path, &error),
+                Err(error) => log_verification_error(&id, &path, &error),
             }
         }
         Ok(())
@@ -217,15 +220,15 @@ impl SnapshotDir {
         let Some(id) = meta.last_log_id.filter(|id| Some(*id) > self.verified()) else {
             return true;
         };
-        match dump::verify(snapshot.path(), |bytes| self.pace(host, bytes)) {
+        match dump::verify(snapshot.path(), |bytes| self.throttle(host, bytes)) {
             Ok(_) => {
-                self.is_verified(id);
+                self.mark_verified(id);
                 true
             }
             // The node is stopping, or a newer snapshot has replaced this one.
             Err(_) if self.stopping.load(Ordering::Relaxed) || self.verified() > Some(id) => true,
             Err(error) => {
-                report(&id, snapshot.path(), &error);
+                log_verification_error(&id, snapshot.path(), &error);
                 false
             }
         }
@@ -241,14 +244,14 @@ impl SnapshotDir {
         self.failures.lock().clone()
     }
 
-    fn is_verified(&self, id: LogId) {
+    fn mark_verified(&self, id: LogId) {
         let mut verified = self.verified.lock();
         *verified = verified.max(Some(id));
     }
 
     /// Sleeps to enforce the rate limit for `bytes`. Fails if the node is stopping, which aborts
     /// the work.
-    fn pace(&self, host: &Host, bytes: usize) -> io::Result<()> {
+    fn throttle(&self, host: &Host, bytes: usize) -> io::Result<()> {
         let nanos = bytes as u64 * 1_000_000_000 / BYTES_PER_SECOND;
         host.pause(Duration::from_nanos(nanos));
         if self.stopping.load(Ordering::Relaxed) {
@@ -263,7 +266,9 @@ impl SnapshotDir {
         let file = SnapshotFile { path: Arc::new(owned), size_bytes, state: None };
         let mut newest = self.newest.lock();
         // A build that finishes after a newer snapshot was installed must not replace it.
-        let is_newer = newest.as_ref().is_none_or(|(held, _)| held.last_log_id <= meta.last_log_id);
+        let is_newer = newest
+            .as_ref()
+            .is_none_or(|(current_meta, _)| current_meta.last_log_id <= meta.last_log_id);
         if is_newer {
             *newest = Some((meta, file.clone()));
             *self.failures.lock() = BuildFailures::default();
@@ -302,15 +307,15 @@ impl SnapshotDir {
             ));
         };
         let path = self.dir.join(file_name(id));
-        let beside = path.with_extension("tmp");
+        let temp_path = path.with_extension("tmp");
         let cluster = self.cluster_id.get().copied().unwrap_or_default();
-        let pace = |bytes| self.pace(host, bytes);
-        let written = dump::write(state, cluster, &beside, pace).and_then(|_| {
+        let throttle = |bytes| self.throttle(host, bytes);
+        let written = dump::write(state, cluster, &temp_path, throttle).and_then(|_| {
             crash::point("snapshot-written");
-            dump::finish_rename(&beside, &path)
+            dump::finish_rename(&temp_path, &path)
         });
         if let Err(error) = written {
-            drop(discard(&beside));
+            drop(discard(&temp_path));
             let error = into_io(error);
             let mut failures = self.failures.lock();
             failures.count = failures.count.saturating_add(1);
@@ -318,7 +323,7 @@ impl SnapshotDir {
             return Err(error);
         }
         let file = self.set_newest(meta.clone(), &path)?;
-        self.is_verified(*id);
+        self.mark_verified(*id);
         self.prune();
         crash::point("snapshot-pruned");
         Ok(RaftSnapshot { meta, snapshot: file })
@@ -345,7 +350,7 @@ impl SnapshotDir {
             let path = self.dir.join(file_name(id));
             dump::finish_rename(file.path(), &path).map_err(into_io)?;
             self.set_newest(meta.clone(), &path)?;
-            self.is_verified(*id);
+            self.mark_verified(*id);
             self.prune();
             crash::point("install-named");
         }
@@ -363,7 +368,7 @@ impl SnapshotDir {
     /// `InvalidData` if the file is corrupt or not at `position`. The file is then discarded.
     pub(crate) fn received(&self, position: Option<LogId>) -> io::Result<SnapshotFile> {
         let partial = self.partial();
-        let state = read_whole(&partial, position).inspect_err(|error| {
+        let state = read_verified(&partial, position).inspect_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {
                 // If this fails, the next sender restarts the file.
                 drop(discard(&partial));
@@ -384,7 +389,7 @@ impl SnapshotDir {
 
     /// Discards all but the newest snapshots. The next call retries failures.
     fn prune(&self) {
-        let old = self.files().map(|files| files.into_iter().skip(KEPT));
+        let old = self.files().map(|files| files.into_iter().skip(RETAINED_SNAPSHOTS));
         let removed = old.and_then(|mut old| old.try_for_each(|(_, path)| discard(&path)));
         if let Err(error) = removed {
             tracing::warn!(%error, "failed to delete old snapshots");
@@ -392,27 +397,27 @@ impl SnapshotDir {
     }
 }
 
-fn report(id: &LogId, path: &Path, error: &DumpError) {
+fn log_verification_error(id: &LogId, path: &Path, error: &SnapshotFileError) {
     tracing::error!(index = id.index, path = %path.display(), %error, "snapshot verification failed");
 }
 
 /// Reads the state in a received file, and checks that it is intact and at `position`.
-fn read_whole(path: &Path, position: Option<LogId>) -> io::Result<State> {
+fn read_verified(path: &Path, position: Option<LogId>) -> io::Result<State> {
     let (state, _) = dump::read(path).map_err(into_io)?;
     if state.header().applied.map(|(term, index)| log_id(term, index)) == position {
         Ok(state)
     } else {
-        let why = "the snapshot's last log ID does not match the one sent by the leader";
-        Err(io::Error::new(io::ErrorKind::InvalidData, why))
+        let message = "the snapshot's last log ID does not match the one sent by the leader";
+        Err(io::Error::new(io::ErrorKind::InvalidData, message))
     }
 }
 
-fn into_io(error: DumpError) -> io::Error {
+fn into_io(error: SnapshotFileError) -> io::Error {
     match error {
-        DumpError::Io { source, .. } => source,
-        DumpError::Corrupt { .. } | DumpError::NewerFormat { .. } | DumpError::NewerRow { .. } => {
-            invalid(error)
-        }
+        SnapshotFileError::Io { source, .. } => source,
+        SnapshotFileError::Corrupt { .. }
+        | SnapshotFileError::NewerFormat { .. }
+        | SnapshotFileError::NewerRow { .. } => invalid(error),
     }
 }
 
@@ -427,13 +432,13 @@ fn parse_name(stem: &str) -> Option<LogId> {
 
 /// A snapshot that is being received.
 #[derive(Debug)]
-pub struct Incoming {
+pub struct IncomingSnapshot {
     file: File,
     owned: OwnedPath,
     size_bytes: u64,
 }
 
-impl Incoming {
+impl IncomingSnapshot {
     /// Creates a temporary file for the snapshot. Blocking.
     ///
     /// # Errors
@@ -470,7 +475,7 @@ impl Incoming {
     /// Fails on an I/O error, or with `InvalidData` if the file is corrupt or not at `position`.
     pub fn finish(self, position: Option<LogId>) -> io::Result<SnapshotFile> {
         self.file.sync_all()?;
-        let state = read_whole(&self.owned.path, position)?;
+        let state = read_verified(&self.owned.path, position)?;
         let (path, size_bytes) = (Arc::new(self.owned), self.size_bytes);
         Ok(SnapshotFile { path, size_bytes, state: Some(state) })
     }

@@ -5,44 +5,55 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-use crate::log::{Lack, Space};
+use crate::log::{ExhaustedResource, SpaceLevel};
 use crate::types::NodeId;
 
 /// The members that are short of space, with the exhausted resource.
 #[derive(Debug, Default)]
-pub(crate) struct Spaces {
-    scarce: Mutex<BTreeMap<NodeId, (Space, Lack)>>,
+pub(crate) struct PeerDiskSpace {
+    low: Mutex<BTreeMap<NodeId, (SpaceLevel, ExhaustedResource)>>,
 }
 
-impl Spaces {
-    pub(crate) fn note(&self, id: NodeId, space: Space, lack: Lack) {
-        let mut scarce = self.scarce.lock();
-        if space == Space::Enough {
-            scarce.remove(&id);
+impl PeerDiskSpace {
+    pub(crate) fn record(
+        &self,
+        id: NodeId,
+        space: SpaceLevel,
+        exhausted_resource: ExhaustedResource,
+    ) {
+        let mut low = self.low.lock();
+        if space == SpaceLevel::Enough {
+            low.remove(&id);
         } else {
-            scarce.insert(id, (space, lack));
+            low.insert(id, (space, exhausted_resource));
         }
     }
 
     /// Records that a member rejected entries without naming the exhausted resource.
-    pub(crate) fn spent(&self, id: NodeId) {
-        self.scarce.lock().entry(id).or_default().0 = Space::Spent;
+    pub(crate) fn mark_exhausted(&self, id: NodeId) {
+        self.low.lock().entry(id).or_default().0 = SpaceLevel::Exhausted;
     }
 
-    pub(crate) fn of(&self, id: NodeId) -> Space {
-        self.scarce.lock().get(&id).map_or(Space::Enough, |(space, _)| *space)
+    pub(crate) fn get(&self, id: NodeId) -> SpaceLevel {
+        self.low.lock().get(&id).map_or(SpaceLevel::Enough, |(space, _)| *space)
     }
 
-    pub(crate) fn is_any_spent(&self) -> bool {
-        self.scarce.lock().values().any(|(space, _)| *space == Space::Spent)
+    pub(crate) fn is_any_exhausted(&self) -> bool {
+        self.low.lock().values().any(|(space, _)| *space == SpaceLevel::Exhausted)
     }
 
-    /// Returns the resource that the members without space lack. It is `Files` only if that applies
+    /// Returns the resource that the members without space lack. It is `FileDescriptors` only if that applies
     /// to all of them.
-    pub(crate) fn lack(&self) -> Lack {
-        let scarce = self.scarce.lock();
-        let mut spent = scarce.values().filter(|(space, _)| *space == Space::Spent);
-        if spent.all(|(_, lack)| *lack == Lack::Files) { Lack::Files } else { Lack::Room }
+    pub(crate) fn exhausted_resource(&self) -> ExhaustedResource {
+        let low = self.low.lock();
+        let mut mark_exhausted = low.values().filter(|(space, _)| *space == SpaceLevel::Exhausted);
+        if mark_exhausted.all(|(_, exhausted_resource)| {
+            *exhausted_resource == ExhaustedResource::FileDescriptors
+        }) {
+            ExhaustedResource::FileDescriptors
+        } else {
+            ExhaustedResource::DiskSpace
+        }
     }
 }
 
@@ -51,16 +62,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_what_is_missing_if_nobody_lacks_room() {
-        let spaces = Spaces::default();
-        spaces.note(1, Space::Spent, Lack::Files);
+    fn file_descriptors_are_reported_only_if_no_peer_lacks_disk_space() {
+        let peer_space = PeerDiskSpace::default();
+        peer_space.record(1, SpaceLevel::Exhausted, ExhaustedResource::FileDescriptors);
         // Rejected entries do not overwrite the reported resource.
-        spaces.spent(1);
-        spaces.note(2, Space::Little, Lack::Room);
-        assert_eq!(spaces.lack(), Lack::Files);
-        spaces.spent(2);
-        assert_eq!(spaces.lack(), Lack::Room);
-        spaces.note(2, Space::Enough, Lack::Room);
-        assert_eq!((spaces.lack(), spaces.of(2)), (Lack::Files, Space::Enough));
+        peer_space.mark_exhausted(1);
+        peer_space.record(2, SpaceLevel::Low, ExhaustedResource::DiskSpace);
+        assert_eq!(peer_space.exhausted_resource(), ExhaustedResource::FileDescriptors);
+        peer_space.mark_exhausted(2);
+        assert_eq!(peer_space.exhausted_resource(), ExhaustedResource::DiskSpace);
+        peer_space.record(2, SpaceLevel::Enough, ExhaustedResource::DiskSpace);
+        assert_eq!(
+            (peer_space.exhausted_resource(), peer_space.get(2)),
+            (ExhaustedResource::FileDescriptors, SpaceLevel::Enough)
+        );
     }
 }

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
-use quorate_core::kind::cell::ACCESS_LEVEL;
+use quorate_core::kind::cell::AUTH_LEVEL;
 use quorate_core::naming;
 use quorate_core::poll::PollService;
 use quorate_core::store::Store;
 use quorate_core::subscribe::{AllWaiters, Subscribers};
 use quorate_core::time::Revision;
-use quorate_core::watch::{AnnounceQueue, WatchIndex};
+use quorate_core::watch::{NotifyQueue, WatchIndex};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -27,38 +27,38 @@ use tonic::codegen::{Service as _, http};
 pub use self::open::StartError;
 pub(crate) use self::open::lock;
 use self::open::{Opened, io_error, open};
-use crate::ask::Answers;
-use crate::clock::Clock;
-use crate::config::NodeConfig;
-use crate::followed::Followed;
+use crate::ask::QueryHandlerSlot;
+use crate::clock::ClusterClock;
+use crate::config::NodeSettings;
+use crate::followed::LeaderCheck;
 use crate::forward::Forwarder;
 use crate::host::Host;
 use crate::identity::Identity;
-use crate::inner::Inner;
-use crate::instances::Instances;
+use crate::inner::NodeState;
+use crate::instances::InstanceSync;
 use crate::leader;
 use crate::log::LogStore;
-use crate::machine::{Checkpoints, Machine, Raft, Replica};
+use crate::machine::{Checkpoints, Raft, Replica, StateMachine};
 use crate::maintain::Maintenance;
-use crate::membership::{Decision, Hearing, Introductions, Myself, Tending};
-use crate::met::Run;
+use crate::membership::{ConflictState, Handshakes, LocalNode, PeerStatuses, ReconcileSettings};
+use crate::met::Incarnation;
 use crate::metrics::NodeMetrics;
 use crate::node::Node;
 use crate::offer;
 use crate::peer::listen::incoming;
-use crate::peer::secure::Secure;
+use crate::peer::secure::PeerSecurity;
 use crate::peer::service::PeerService;
-use crate::peer::snapshot::receiver::Receiver;
+use crate::peer::snapshot::receiver::SnapshotReceiver;
 use crate::peer::wire::peer_server::PeerServer;
 use crate::peer::{
     CONNECTION_WINDOW_BYTES, Credentials, MAX_MESSAGE_BYTES, Network, STREAM_WINDOW_BYTES,
 };
-use crate::peers::Peers;
-use crate::pending::OpenProposals;
-use crate::problem::Problems;
-use crate::progress::Progress;
+use crate::peers::PeerPool;
+use crate::pending::PendingProposals;
+use crate::problem::Alarms;
+use crate::progress::AppliedIndex;
 use crate::read_index::ReadIndex;
-use crate::room::Room;
+use crate::room::ConnectionLimiter;
 use crate::timing::Timing;
 use crate::types::{LogId, NodeId, log_id};
 
@@ -90,18 +90,18 @@ fn raft_config(timing: Timing) -> Result<openraft::Config, StartError> {
 impl Node {
     /// Opens the data directory and starts the node. Raft and all peer calls run on a dedicated
     /// thread. Change notifications and long-poll deadlines run on the caller's runtime. Peer
-    /// connections take their permits from `room`.
+    /// connections take their permits from `limiter`.
     ///
     /// # Errors
     /// [`StartError`] describes the cause and the remedy.
     pub async fn start(
-        config: NodeConfig,
+        settings: NodeSettings,
         peer_listener: TcpListener,
-        room: Room,
+        limiter: ConnectionLimiter,
         registry: &mut Registry,
     ) -> Result<Self, StartError> {
-        let open_config = config.clone();
-        let opened = tokio::task::spawn_blocking(move || open(&open_config))
+        let open_settings = settings.clone();
+        let opened = tokio::task::spawn_blocking(move || open(&open_settings))
             .await
             .map_err(|error| io_error("open the data directory")(io::Error::other(error)))??;
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -111,8 +111,8 @@ impl Node {
             .build()
             .map_err(io_error("start the Raft runtime"))?;
         let handle = runtime.handle().clone();
-        let here = tokio::runtime::Handle::current();
-        let build = assemble(config, opened, handle.clone(), here);
+        let caller_runtime = tokio::runtime::Handle::current();
+        let build = assemble(settings, opened, handle.clone(), caller_runtime);
         let built = handle.spawn(build).await;
         let built = built.map_err(|error| io_error("start Raft")(io::Error::other(error)));
         let inner = match built.flatten() {
@@ -124,21 +124,22 @@ impl Node {
         };
         *inner.runtime.lock() = Some(runtime);
         NodeMetrics::register(&inner, registry);
-        inner.serve_peers(peer_listener, room, &handle)?;
+        inner.serve_peers(peer_listener, limiter, &handle)?;
         inner.spawn_tasks(&handle);
         Ok(Self { inner })
     }
 
-    /// Starts a node under simulation ([`NodeConfig::host`]): on the caller's runtime, without a
+    /// Starts a node under simulation ([`NodeSettings::host`]): on the caller's runtime, without a
     /// listener. Peers' calls come through [`Node::peer_calls`].
     ///
     /// # Errors
     /// Fails like [`Node::start`].
-    pub async fn start_simulated(config: NodeConfig) -> Result<Self, StartError> {
-        let opened = open(&config)?;
-        let here = tokio::runtime::Handle::current();
-        let inner = assemble(config, opened, here.clone(), here.clone()).await?;
-        inner.spawn_tasks(&here);
+    pub async fn start_simulated(settings: NodeSettings) -> Result<Self, StartError> {
+        let opened = open(&settings)?;
+        let caller_runtime = tokio::runtime::Handle::current();
+        let inner =
+            assemble(settings, opened, caller_runtime.clone(), caller_runtime.clone()).await?;
+        inner.spawn_tasks(&caller_runtime);
         Ok(Self { inner })
     }
 
@@ -164,61 +165,62 @@ impl PeerCalls {
 }
 
 /// Returns the credentials that this process presents to its peers.
-fn credentials(config: &NodeConfig, identity: &Identity) -> Result<Credentials, StartError> {
-    let nonce = config.host.random().map_err(StartError::Random)?;
-    let is_old = identity.made_at() < ACCESS_LEVEL;
-    let of_secrets = || Secure::new(&config.secrets, config.certificates.clone(), is_old);
-    let secure = (!config.secrets.is_empty()).then(of_secrets);
-    let NodeConfig { heartbeat, election_min, election_max, .. } = *config;
+fn credentials(settings: &NodeSettings, identity: &Identity) -> Result<Credentials, StartError> {
+    let nonce = settings.host.random().map_err(StartError::Random)?;
+    let predates_tls = identity.created_at_level() < AUTH_LEVEL;
+    let from_secrets =
+        || PeerSecurity::new(&settings.secrets, settings.certificates.clone(), predates_tls);
+    let security = (!settings.secrets.is_empty()).then(from_secrets);
+    let NodeSettings { heartbeat, election_min, election_max, .. } = *settings;
     Ok(Credentials {
         node_id: identity.node_id(),
-        run: Run { starts: identity.starts(), nonce },
-        address: config.me.peer.as_str().into(),
-        secrets: config.secrets.clone().into(),
-        secure: secure.transpose().map_err(StartError::Secret)?,
-        host: config.host.clone(),
+        incarnation: Incarnation { starts: identity.starts(), nonce },
+        address: settings.local_member.peer.as_str().into(),
+        secrets: settings.secrets.clone().into(),
+        security: security.transpose().map_err(StartError::Secret)?,
+        host: settings.host.clone(),
         timing: Timing { heartbeat, election_min, election_max },
     })
 }
 
 /// Steps down from any earlier leadership, and truncates entries that conflict with the applied
 /// state.
-async fn settle(log: &mut LogStore, id: NodeId, applied: Option<LogId>) -> io::Result<()> {
-    leader::resign(log, id).await?;
-    log.cut_contradicted(applied).await
+async fn prepare_log(log: &mut LogStore, id: NodeId, applied: Option<LogId>) -> io::Result<()> {
+    leader::step_down_after_restart(log, id).await?;
+    log.truncate_conflicting(applied).await
 }
 
 async fn assemble(
-    config: NodeConfig,
+    settings: NodeSettings,
     opened: Opened,
     runtime: tokio::runtime::Handle,
-    here: tokio::runtime::Handle,
-) -> Result<Arc<Inner>, StartError> {
+    caller_runtime: tokio::runtime::Handle,
+) -> Result<Arc<NodeState>, StartError> {
     let Opened { lock, identity, cluster, mut log, handle, snapshots, state, disk, rebuild } =
         opened;
     let id = identity.node_id();
-    let host = config.host.clone();
-    let credentials = credentials(&config, &identity)?;
+    let host = settings.host.clone();
+    let credentials = credentials(&settings, &identity)?;
     // An installed snapshot may be ahead of the log.
     let applied = state.header().applied.map(|(term, index)| log_id(term, index));
-    settle(&mut log, id, applied).await.map_err(io_error("recover the Raft log"))?;
-    let myself = Arc::new(Myself {
-        me: config.me.clone(),
-        peers: sorted(&config.peers),
-        join_only: config.join_only,
-        command: config.command.clone(),
+    prepare_log(&mut log, id, applied).await.map_err(io_error("recover the Raft log"))?;
+    let local = Arc::new(LocalNode {
+        member: settings.local_member.clone(),
+        peers: sorted(&settings.peers),
+        join_only: settings.join_only,
+        command: settings.command.clone(),
         credentials: credentials.clone(),
         last: handle.last_log_id().max(handle.purged()).max(applied),
     });
     let index = Arc::new(watch_index(&host));
-    let progress = Progress::default();
+    let progress = AppliedIndex::default();
     progress.advance(state.header().revision);
-    let clock = Arc::new(Clock::new(config.now_ms.clone(), state.header()));
+    let clock = Arc::new(ClusterClock::new(settings.wall_clock.clone(), state.header()));
     let applied = Arc::new(Replica {
         clock: Arc::clone(&clock),
         store: Arc::new(Store::new(state)),
-        announce: Arc::new(AnnounceQueue::new(Arc::clone(&index))),
-        pending: OpenProposals::new(id, identity.starts()),
+        notify_queue: Arc::new(NotifyQueue::new(Arc::clone(&index))),
+        pending: PendingProposals::new(id, identity.starts()),
         progress,
         snapshots,
         disk,
@@ -229,10 +231,10 @@ async fn assemble(
     if rebuild {
         applied.disk.rebuild(&applied.store).await;
     }
-    credentials.secure.iter().for_each(|secure| secure.started(&applied.store));
+    credentials.security.iter().for_each(|security| security.set_store(&applied.store));
     let network = Network::new(&credentials, &cluster);
     let raft_config = Arc::new(raft_config(credentials.timing)?);
-    let raft = Raft::new(id, raft_config, network.clone(), log, Machine(Arc::clone(&applied)))
+    let raft = Raft::new(id, raft_config, network.clone(), log, StateMachine(Arc::clone(&applied)))
         .await
         .map_err(|error| StartError::Raft(error.to_string()))?;
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
@@ -244,54 +246,59 @@ async fn assemble(
         tasks.clone(),
         stop.clone(),
     );
-    let peers =
-        Arc::new(Peers::new(Arc::clone(&myself), cluster, Arc::clone(&network.met), raft.clone()));
+    let peers = Arc::new(PeerPool::new(
+        Arc::clone(&local),
+        cluster,
+        Arc::clone(&network.incarnations),
+        raft.clone(),
+    ));
     let leader = watch::Sender::new(None);
-    let followed = Followed::new(Arc::clone(&peers), tasks.clone(), stop.clone());
-    let read_index = ReadIndex::new(Arc::clone(&peers), raft.clone(), followed, leader.subscribe());
-    let kept = (config.data_dir.clone(), config.held_back_percent);
-    let instances = Instances::new(Arc::clone(&peers), &applied, (&tasks, &stop), kept);
-    let revision = applied.store.look(|state| state.header().revision);
-    let inner = Arc::new(Inner {
+    let leader_check = LeaderCheck::new(Arc::clone(&peers), tasks.clone(), stop.clone());
+    let read_index =
+        ReadIndex::new(Arc::clone(&peers), raft.clone(), leader_check, leader.subscribe());
+    let sync_settings = (settings.data_dir.clone(), settings.orphan_protect_percent);
+    let instances = InstanceSync::new(Arc::clone(&peers), &applied, (&tasks, &stop), sync_settings);
+    let revision = applied.store.with_state(|state| state.header().revision);
+    let inner = Arc::new(NodeState {
         id,
-        myself,
+        local,
         peers,
         identity: tokio::sync::Mutex::new(identity),
-        offers: offer::start(&host, &tasks, &runtime, raft.clone(), stop.clone()),
+        proposal_queue: offer::start(&host, &tasks, &runtime, raft.clone(), stop.clone()),
         raft,
         log: handle,
-        underway: network.underway,
-        receiver: Arc::new(Receiver::new(&applied.snapshots)),
-        applied,
-        polls: PollService::new(Arc::clone(&index), config.capacity, Instant::now()),
+        snapshot_transfers: network.snapshot_transfers,
+        snapshot_receiver: Arc::new(SnapshotReceiver::new(&applied.snapshots)),
+        replica: applied,
+        polls: PollService::new(Arc::clone(&index), settings.poll_limits, Instant::now()),
         subscribers: Subscribers::default(),
         index,
         leader,
-        called: Arc::default(),
-        spaces: network.spaces,
+        leader_contact: Arc::default(),
+        peer_space: network.peer_space,
         control: network.control,
         forwarder,
         read_index,
-        answers: Answers::default(),
+        query_handler: QueryHandlerSlot::default(),
         instances: Arc::new(instances),
-        hearing: Hearing::default(),
-        problems: Problems::default(),
-        decision: Decision::default(),
+        peer_statuses: PeerStatuses::default(),
+        alarms: Alarms::default(),
+        conflict: ConflictState::default(),
         started: Instant::now(),
         was_ready: AtomicBool::new(false),
-        missing: AtomicU64::new(if revision == Revision::default() { u64::MAX } else { 0 }),
-        introductions: Introductions::new(network.introduce),
-        changing: tokio::sync::Mutex::new(()),
-        snapshotting: tokio::sync::Mutex::new(()),
+        entries_needed: AtomicU64::new(if revision == Revision::default() { u64::MAX } else { 0 }),
+        handshakes: Handshakes::new(network.hello_needed),
+        membership_lock: tokio::sync::Mutex::new(()),
+        snapshot_lock: tokio::sync::Mutex::new(()),
         tasks,
         stop,
-        backups: config.data_dir.join("backup"),
+        backups: settings.data_dir.join("backup"),
         runtime: Mutex::new(None),
         _lock: lock,
     });
     inner.await_peers().await;
-    inner.maintain_on(&runtime, &config);
-    inner.announce_on(&here);
+    inner.spawn_maintenance(&runtime, &settings);
+    inner.spawn_notifications(&caller_runtime);
     Ok(inner)
 }
 
@@ -306,10 +313,10 @@ fn sorted(peers: &[String]) -> Vec<String> {
     peers
 }
 
-impl Inner {
+impl NodeState {
     /// Starts an election immediately if this node is the only voter.
-    async fn stand_if_alone(self: Arc<Self>) {
-        let mut voters = self.peers.members().into_iter().filter(|(_, _, votes)| *votes);
+    async fn elect_if_only_voter(self: Arc<Self>) {
+        let mut voters = self.peers.members().into_iter().filter(|(_, _, is_voter)| *is_voter);
         let is_alone =
             voters.next().is_some_and(|(id, _, _)| id == self.id) && voters.next().is_none();
         if is_alone && self.raft.trigger().elect(false).await.is_err() {
@@ -317,33 +324,41 @@ impl Inner {
         }
     }
 
-    fn maintain_on(self: &Arc<Self>, runtime: &tokio::runtime::Handle, config: &NodeConfig) {
-        self.spawn_on(runtime, Maintenance::new(Arc::clone(self), config).run());
-        let (auto_replace, replace_after) = (config.auto_replace, config.auto_replace_after);
-        self.spawn_on(runtime, Arc::clone(self).tend(Tending { auto_replace, replace_after }));
-        self.spawn_on(runtime, Arc::clone(self).trim(config.history));
+    fn spawn_maintenance(
+        self: &Arc<Self>,
+        runtime: &tokio::runtime::Handle,
+        settings: &NodeSettings,
+    ) {
+        self.spawn_on(runtime, Maintenance::new(Arc::clone(self), settings).run());
+        let (auto_replace, replace_after) = (settings.auto_replace, settings.auto_replace_after);
+        self.spawn_on(
+            runtime,
+            Arc::clone(self)
+                .reconcile_membership(ReconcileSettings { auto_replace, replace_after }),
+        );
+        self.spawn_on(runtime, Arc::clone(self).trim(settings.history));
         self.spawn_on(runtime, Arc::clone(self).verify_snapshot());
-        let folders = ["", "snapshot", "backup", "sled"].map(|name| config.data_dir.join(name));
-        self.spawn_on(runtime, Arc::clone(self).clear(folders.into()));
+        let dirs = ["", "snapshot", "backup", "sled"].map(|name| settings.data_dir.join(name));
+        self.spawn_on(runtime, Arc::clone(self).delete_discarded_files(dirs.into()));
     }
 
     /// Runs change notifications, long-poll deadlines and instance sync on the runtime of the API
     /// handlers, whose tasks they wake.
-    fn announce_on(self: &Arc<Self>, runtime: &tokio::runtime::Handle) {
+    fn spawn_notifications(self: &Arc<Self>, runtime: &tokio::runtime::Handle) {
         let inner = Arc::clone(self);
-        let announce = async move {
-            let store = Arc::clone(&inner.applied.store);
-            let lookup = move |key: &_| store.standing(key);
+        let dispatch = async move {
+            let store = Arc::clone(&inner.replica.store);
+            let lookup = move |key: &_| store.published_versions(key);
             let waiters = AllWaiters { polls: &inner.polls, subscribers: &inner.subscribers };
-            inner.applied.announce.run(lookup, &waiters).await;
+            inner.replica.notify_queue.run(lookup, &waiters).await;
         };
-        self.spawn_on(runtime, announce);
+        self.spawn_on(runtime, dispatch);
         let polls = Arc::clone(&self.polls);
         self.spawn_on(runtime, async move { polls.run_deadlines().await });
         let (inner, instances) = (Arc::clone(self), &self.instances);
         let is_ready = move || inner.is_ready();
-        self.spawn_on(runtime, Arc::clone(instances).keep(runtime.clone(), is_ready));
-        self.spawn_on(runtime, Arc::clone(instances).note());
+        self.spawn_on(runtime, Arc::clone(instances).run(runtime.clone(), is_ready));
+        self.spawn_on(runtime, Arc::clone(instances).save_periodically());
     }
 
     fn spawn_on(
@@ -355,22 +370,22 @@ impl Inner {
     }
 
     fn spawn_tasks(self: &Arc<Self>, runtime: &tokio::runtime::Handle) {
-        let follow = leader::follow(
+        let follow = leader::track_leader(
             self.raft.clone(),
             self.id,
             self.leader.clone(),
-            Arc::clone(&self.called),
-            Arc::clone(&self.peers.met),
+            Arc::clone(&self.leader_contact),
+            Arc::clone(&self.peers.incarnations),
             self.stop.clone(),
         );
         self.spawn_on(runtime, follow);
         self.spawn_on(runtime, Arc::clone(self).send_heartbeats());
         self.spawn_on(runtime, Arc::clone(self).measure_round_trips());
-        self.spawn_on(runtime, Arc::clone(self).stand_if_alone());
-        self.spawn_on(runtime, Arc::clone(self).leave_leading_to_the_fit());
-        self.spawn_on(runtime, Arc::clone(self).found_or_wait());
+        self.spawn_on(runtime, Arc::clone(self).elect_if_only_voter());
+        self.spawn_on(runtime, Arc::clone(self).enforce_leader_eligibility());
+        self.spawn_on(runtime, Arc::clone(self).bootstrap_or_join());
         self.spawn_on(runtime, Arc::clone(self).probe_members());
-        self.spawn_on(runtime, Arc::clone(self).watch_members());
+        self.spawn_on(runtime, Arc::clone(self).monitor_members());
     }
 
     fn peer_server(self: &Arc<Self>) -> PeerServer<PeerService> {
@@ -382,7 +397,7 @@ impl Inner {
     fn serve_peers(
         self: &Arc<Self>,
         listener: TcpListener,
-        room: Room,
+        limiter: ConnectionLimiter,
         runtime: &tokio::runtime::Handle,
     ) -> Result<(), StartError> {
         let failed = "listen for peers";
@@ -400,7 +415,7 @@ impl Inner {
             .http2_keepalive_interval(Some(PEER_KEEP_ALIVE))
             .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE))
             .add_service(service)
-            .serve_with_incoming(incoming(listener, room, Arc::clone(self)));
+            .serve_with_incoming(incoming(listener, limiter, Arc::clone(self)));
         self.tasks.spawn_on(
             async move {
                 tokio::select! {

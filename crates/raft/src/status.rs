@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_core::store::Fingerprint;
 
-use crate::problem::Problem;
+use crate::problem::Alarm;
 use crate::types::{LogIndex, Member, NodeId};
 
 /// A node's Raft role.
@@ -36,7 +36,7 @@ pub struct MemberStatus {
     /// The last index known to be in the member's log. Only the leader knows it for other members.
     pub matching_index: Option<LogIndex>,
     /// Why a learner does not vote yet, and what an operator can do about it.
-    pub waits: Option<String>,
+    pub learner_reason: Option<String>,
     /// The member's release, if it has reported one.
     pub release: Option<String>,
     /// The highest feature level that the member supports, if known.
@@ -49,7 +49,7 @@ pub struct Status {
     /// This node's ID.
     pub id: NodeId,
     /// This node's addresses.
-    pub me: Member,
+    pub local_member: Member,
     /// The cluster ID, or `None` before bootstrapping or joining.
     pub cluster_id: Option<u64>,
     /// This node's role.
@@ -79,9 +79,9 @@ pub struct Status {
     /// Whether this node knows a leader and has applied nearly all committed entries.
     pub is_ready: bool,
     /// The peer addresses that must respond before the cluster can bootstrap.
-    pub waits_for: Vec<String>,
+    pub awaited_peers: Vec<String>,
     /// The active alarms.
-    pub problems: Vec<Problem>,
+    pub alarms: Vec<Alarm>,
 }
 
 #[cfg(test)]
@@ -91,54 +91,54 @@ mod tests {
     use std::time::Duration;
 
     use prometheus_client::registry::Registry;
-    use quorate_core::poll::Capacity;
+    use quorate_core::poll::PollLimits;
 
     use crate::host::Host;
     use crate::node::Node;
-    use crate::room::Room;
+    use crate::room::ConnectionLimiter;
     use quorate_core::time::WallClock;
 
-    use crate::config::NodeConfig;
-    use crate::trim::HistoryBounds;
+    use crate::config::NodeSettings;
+    use crate::trim::HistoryRetention;
     use crate::types::Member;
 
     /// Regression test: `status` deadlocked when it borrowed the leader twice with a leader change
     /// waiting in between.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_status_is_answered_while_the_leader_changes() {
-        let home = tempfile::tempdir().unwrap();
+    async fn status_does_not_deadlock_during_leader_change() {
+        let temp_dir = tempfile::tempdir().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let peer = listener.local_addr().unwrap().to_string();
-        let config = NodeConfig {
-            data_dir: home.path().to_owned(),
-            me: Member { peer, ..Member::default() },
+        let config = NodeSettings {
+            data_dir: temp_dir.path().to_owned(),
+            local_member: Member { peer, ..Member::default() },
             peers: Vec::new(),
             join_only: false,
             command: "quorate cluster".to_owned(),
             auto_replace: false,
             auto_replace_after: Duration::from_secs(30),
-            history: HistoryBounds::default(),
+            history: HistoryRetention::default(),
             secrets: Vec::new(),
             certificates: None,
             heartbeat: Duration::from_millis(100),
             election_min: Duration::from_millis(500),
             election_max: Duration::from_millis(1000),
-            snapshot_every_bytes: u64::MAX,
-            snapshot_every: Duration::from_hours(1),
+            snapshot_threshold_bytes: u64::MAX,
+            snapshot_interval: Duration::from_hours(1),
             log_keep_bytes: 0,
             segment_bytes: 65_536,
-            capacity: Capacity { polls: 1, keys: 1 },
-            now_ms: WallClock::new(|| 1),
-            held_back_percent: 50,
+            poll_limits: PollLimits { polls: 1, keys: 1 },
+            wall_clock: WallClock::new(|| 1),
+            orphan_protect_percent: 50,
             host: Host::default(),
         };
-        let room = Room::new(16, 16);
-        let node = Node::start(config, listener, room, &mut Registry::default()).await.unwrap();
+        let limiter = ConnectionLimiter::new(16, 16);
+        let node = Node::start(config, listener, limiter, &mut Registry::default()).await.unwrap();
         let (done, ended) = channel();
-        let (looking, changing) = (node.clone(), node.clone());
+        let (reader, changing) = (node.clone(), node.clone());
         std::thread::spawn(move || {
             for _ in 0..20_000 {
-                drop(looking.status());
+                drop(reader.status());
             }
             done.send(()).unwrap();
         });

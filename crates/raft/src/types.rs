@@ -29,7 +29,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
     >;
     type AsyncRuntime = crate::host::Runtime;
     type Responder<T>
-        = Outlet<T>
+        = WriteResponder<T>
     where
         T: openraft::OptionalSend + 'static;
     type Batch<T>
@@ -40,16 +40,16 @@ impl openraft::RaftTypeConfig for TypeConfig {
 }
 
 /// A callback that receives the result of one write. It is called once, on openraft's thread.
-pub struct Outlet<T>(Box<dyn FnOnce(T) + Send>);
+pub struct WriteResponder<T>(Box<dyn FnOnce(T) + Send>);
 
-impl<T> Outlet<T> {
+impl<T> WriteResponder<T> {
     /// Wraps a callback, which must be fast and must not block.
-    pub fn new(take: impl FnOnce(T) + Send + 'static) -> Self {
-        Self(Box::new(take))
+    pub fn new(callback: impl FnOnce(T) + Send + 'static) -> Self {
+        Self(Box::new(callback))
     }
 }
 
-impl<T: openraft::OptionalSend + 'static> Responder<TypeConfig, T> for Outlet<T> {
+impl<T: openraft::OptionalSend + 'static> Responder<TypeConfig, T> for WriteResponder<T> {
     fn on_complete(self, result: T) {
         (self.0)(result);
     }
@@ -81,7 +81,7 @@ pub type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 /// The last log ID and membership of a snapshot.
 pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 
-/// An encoded proposal (`quorate_core::record::seal`). The bytes have their own allocation, shared
+/// An encoded proposal (`quorate_core::record::encode_proposal`). The bytes have their own allocation, shared
 /// by the log, replication and apply.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Record(pub Bytes);

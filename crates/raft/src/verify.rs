@@ -6,10 +6,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use quorate_core::store::disk::{Disk, DiskOptions, Loaded};
+use quorate_core::store::disk::{DiskOptions, DiskStore, LoadResult};
 use quorate_core::store::dump;
 
-use crate::identity::{Identity, IdentityError, is_half_restored};
+use crate::identity::{Identity, IdentityError, has_interrupted_restore};
 use crate::log::{self, LogError};
 use crate::snapshot::SnapshotDir;
 use crate::types::{LogId, log_id, term_of};
@@ -18,11 +18,11 @@ use crate::types::{LogId, log_id, term_of};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
     /// The parts that are intact.
-    pub good: Vec<String>,
+    pub intact: Vec<String>,
     /// Problems that the next start repairs automatically.
-    pub heals: Vec<String>,
+    pub repairable: Vec<String>,
     /// Problems that prevent the node from starting, or that lose acknowledged writes.
-    pub wrong: Vec<String>,
+    pub errors: Vec<String>,
 }
 
 /// A failure to run the check.
@@ -58,7 +58,7 @@ pub fn verify(data_dir: &Path) -> Result<Findings, VerifyError> {
     identity(data_dir, &mut findings);
     let newest = snapshots(&data_dir.join("snapshot"), &mut findings);
     let last = raft_log(&data_dir.join("raft"), newest, &mut findings);
-    store(&Disk::place(&data_dir.join("sled")), newest.max(last), &mut findings);
+    store(&DiskStore::store_dir(&data_dir.join("sled")), newest.max(last), &mut findings);
     Ok(findings)
 }
 
@@ -86,26 +86,28 @@ fn identity(data_dir: &Path, findings: &mut Findings) {
             let cluster = identity.cluster_id();
             let cluster = cluster.map_or("none".to_owned(), |id| format!("{id:016x}"));
             let (node, starts) = (identity.node_id(), identity.starts());
-            findings.good.push(format!(
+            findings.intact.push(format!(
                 "identity: node {node:016x} of cluster {cluster}, started {starts} times"
             ));
         }
-        Ok(None) if is_half_restored(data_dir) => {
-            let error = IdentityError::HalfRestored(data_dir.to_owned());
-            findings.wrong.push(format!("identity: {error}"));
+        Ok(None) if has_interrupted_restore(data_dir) => {
+            let error = IdentityError::InterruptedRestore(data_dir.to_owned());
+            findings.errors.push(format!("identity: {error}"));
         }
-        Ok(None) => findings.wrong.push("identity: node.json is missing".to_owned()),
-        Err(error) => findings.wrong.push(format!("identity: {error}")),
+        Ok(None) => findings.errors.push("identity: node.json is missing".to_owned()),
+        Err(error) => findings.errors.push(format!("identity: {error}")),
     }
 }
 
 /// Verifies each snapshot, and returns the log ID of the newest valid one.
 fn snapshots(dir: &Path, findings: &mut Findings) -> Option<LogId> {
-    let files = match SnapshotDir::look(dir, Arc::new(OnceLock::new())).and_then(|it| it.files()) {
+    let files = match SnapshotDir::open_read_only(dir, Arc::new(OnceLock::new()))
+        .and_then(|it| it.files())
+    {
         Ok(files) => files,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
         Err(error) => {
-            findings.wrong.push(format!("snapshots: {error}"));
+            findings.errors.push(format!("snapshots: {error}"));
             return None;
         }
     };
@@ -114,7 +116,7 @@ fn snapshots(dir: &Path, findings: &mut Findings) -> Option<LogId> {
         match dump::read(&path) {
             Ok((state, info)) => {
                 newest = newest.max(Some(id));
-                findings.good.push(format!(
+                findings.intact.push(format!(
                     "snapshot {}: {}, {} configurations, {} bytes",
                     path.display(),
                     position(Some(id)),
@@ -122,7 +124,7 @@ fn snapshots(dir: &Path, findings: &mut Findings) -> Option<LogId> {
                     info.bytes
                 ));
             }
-            Err(error) => findings.wrong.push(format!("snapshot: {error}")),
+            Err(error) => findings.errors.push(format!("snapshot: {error}")),
         }
     }
     newest
@@ -131,7 +133,7 @@ fn snapshots(dir: &Path, findings: &mut Findings) -> Option<LogId> {
 fn raft_log(dir: &Path, snapshot: Option<LogId>, findings: &mut Findings) -> Option<LogId> {
     match log::verify(dir) {
         Ok(summary) => {
-            findings.good.push(format!(
+            findings.intact.push(format!(
                 "log: {} entries in {} segments, last entry: {}, last purged entry: {}",
                 summary.entries,
                 summary.segments,
@@ -139,14 +141,14 @@ fn raft_log(dir: &Path, snapshot: Option<LogId>, findings: &mut Findings) -> Opt
                 position(summary.purged)
             ));
             if let Some((path, offset)) = &summary.torn_at {
-                findings.heals.push(format!(
+                findings.repairable.push(format!(
                     "log: {} ends with an incomplete record at byte {offset}; that write was \
                      never acknowledged",
                     path.display()
                 ));
             }
             if summary.purged > snapshot {
-                findings.wrong.push(format!(
+                findings.errors.push(format!(
                     "log: starts after {}, and no valid snapshot covers the earlier entries; the \
                      node can start only if the on-disk store covers them",
                     position(summary.purged)
@@ -155,11 +157,11 @@ fn raft_log(dir: &Path, snapshot: Option<LogId>, findings: &mut Findings) -> Opt
             summary.last_log_id.max(summary.purged)
         }
         Err(LogError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
-            findings.wrong.push(format!("log: not found in {}", dir.display()));
+            findings.errors.push(format!("log: not found in {}", dir.display()));
             None
         }
         Err(error) => {
-            findings.wrong.push(format!("log: {error}"));
+            findings.errors.push(format!("log: {error}"));
             None
         }
     }
@@ -169,19 +171,23 @@ fn raft_log(dir: &Path, snapshot: Option<LogId>, findings: &mut Findings) -> Opt
 /// since the node rebuilds it.
 fn store(dir: &Path, last: Option<LogId>, findings: &mut Findings) {
     if !dir.exists() {
-        findings.heals.push("store: missing; it will be rebuilt".to_owned());
+        findings.repairable.push("store: missing; it will be rebuilt".to_owned());
         return;
     }
     match load_copy(dir, findings) {
-        Err(error) => findings.heals.push(format!(
+        Err(error) => findings.repairable.push(format!(
             "store: not checked, because it cannot be copied ({error}); it will be rebuilt if it \
              is corrupt"
         )),
-        Ok(Loaded::Empty) => findings.heals.push("store: empty; it will be rebuilt".to_owned()),
-        Ok(Loaded::Unusable { why, .. }) => {
-            findings.heals.push(format!("store {}: {why}; it will be rebuilt", dir.display()));
+        Ok(LoadResult::Empty) => {
+            findings.repairable.push("store: empty; it will be rebuilt".to_owned())
         }
-        Ok(Loaded::Good(state)) => {
+        Ok(LoadResult::Unusable { reason, .. }) => {
+            findings
+                .repairable
+                .push(format!("store {}: {reason}; it will be rebuilt", dir.display()));
+        }
+        Ok(LoadResult::Valid(state)) => {
             let applied = state.header().applied.map(|(term, index)| log_id(term, index));
             let text = format!(
                 "store: {}, {} configurations, revision {}",
@@ -189,30 +195,33 @@ fn store(dir: &Path, last: Option<LogId>, findings: &mut Findings) {
                 state.config_count(),
                 state.header().revision.0
             );
-            findings.good.push(text);
+            findings.intact.push(text);
             if applied > last {
-                findings.heals.push("store: ahead of the Raft log; it will be rebuilt".to_owned());
+                findings
+                    .repairable
+                    .push("store: ahead of the Raft log; it will be rebuilt".to_owned());
             }
         }
     }
 }
 
-fn load_copy(dir: &Path, findings: &mut Findings) -> io::Result<Loaded> {
+fn load_copy(dir: &Path, findings: &mut Findings) -> io::Result<LoadResult> {
     // The volume may be full or read-only, so fall back to the temporary directory.
-    let elsewhere = format!("quorate-{}.checking", std::process::id());
-    let beside = dir.with_extension("checking");
-    let loaded = load_copy_at(&beside, dir, findings);
-    loaded.or_else(|_| load_copy_at(&std::env::temp_dir().join(elsewhere), dir, findings))
+    let temp_name = format!("quorate-{}.checking", std::process::id());
+    let copy_dir = dir.with_extension("checking");
+    let loaded = load_copy_at(&copy_dir, dir, findings);
+    loaded.or_else(|_| load_copy_at(&std::env::temp_dir().join(temp_name), dir, findings))
 }
 
-fn load_copy_at(beside: &Path, dir: &Path, findings: &mut Findings) -> io::Result<Loaded> {
-    let loaded = copy(dir, beside).map(|()| Disk::load(beside, &DiskOptions::default()));
-    if beside.exists()
-        && let Err(error) = fs::remove_dir_all(beside)
+fn load_copy_at(copy_dir: &Path, dir: &Path, findings: &mut Findings) -> io::Result<LoadResult> {
+    let loaded = copy(dir, copy_dir).map(|()| DiskStore::load(copy_dir, &DiskOptions::default()));
+    if copy_dir.exists()
+        && let Err(error) = fs::remove_dir_all(copy_dir)
     {
-        findings
-            .heals
-            .push(format!("store: cannot delete the temporary copy {}: {error}", beside.display()));
+        findings.repairable.push(format!(
+            "store: cannot delete the temporary copy {}: {error}",
+            copy_dir.display()
+        ));
     }
     loaded
 }

@@ -1,5 +1,5 @@
 //! Authentication and authorization. A protocol handler authenticates a request
-//! ([`Access::caller`]) and asks the resulting [`Caller`] to authorize each key that it has parsed.
+//! ([`Auth::authenticate`]) and asks the resulting [`Caller`] to authorize each key that it has parsed.
 //! Operations accept only the result ([`Allowed`]), so the check cannot be bypassed. The check
 //! applies to the key that is read or written, never to the raw request.
 //!
@@ -38,49 +38,51 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use subtle::ConstantTimeEq;
 
-pub(crate) use self::caller::{Caller, Denied, LONGEST_WRITER, Need, Origin, Session};
-pub(crate) use self::directory::{BindAccount, DirectorySettings};
-pub(crate) use self::issuers::browser::{IssuerLogin, NoLogin, Returned};
+pub(crate) use self::caller::{
+    Caller, Denied, MAX_AUTHOR_UNITS, RequestOrigin, RequiredAccess, Session,
+};
+pub(crate) use self::directory::{BindAccount, LdapSettings};
+pub(crate) use self::issuers::browser::{AuthorizationResponse, OidcLogin, OidcLoginError};
 pub(crate) use self::issuers::files::{ClientSecrets, IssuerFiles};
-pub(crate) use self::issuers::refresh::{Later, Silences};
+pub(crate) use self::issuers::refresh::{RefreshFailures, RefreshOutcome};
 pub(crate) use self::last::LastCaller;
 pub(crate) use self::login::{Credentials, LoggedIn};
-pub(crate) use self::passwords::{Busy, LONGEST_BYTES, is_hash};
-pub(crate) use self::proof::{Allowed, Doing, Read, Resource, Write};
-pub(crate) use self::refusals::{LATELY_MS, RefusalSummary, Refusals};
-pub(crate) use self::rules::{Action, Area, Kind, Place};
-pub(crate) use self::token_key::TokenKey;
+pub(crate) use self::passwords::{AuthUnavailable, MAX_PASSWORD_BYTES, is_hash};
+pub(crate) use self::proof::{ActionMarker, Allowed, Read, Resource, Write};
+pub(crate) use self::refusals::{DenialSummary, Denials, RECENT_MS};
+pub(crate) use self::rules::{Action, Area, ResourceKind, ResourcePath};
+pub(crate) use self::token_key::NacosTokenKey;
 
-use self::directory::Directory;
-use self::issuers::{Issuers, NO_KEY};
+use self::directory::LdapClient;
+use self::issuers::{KEY_NOT_FOUND, OidcKeyCache};
 use self::known::SessionCache;
 use self::passwords::Passwords;
-use self::records::{Chosen, Mode, Role, User};
-use self::rules::Rights;
-use self::signature::Signed;
-use self::uses::Uses;
-use crate::audit::Audit;
+use self::records::{AuthMode, ModeRecord, Role, User};
+use self::rules::PermissionSet;
+use self::signature::NonceCache;
+use self::uses::LastUsed;
+use crate::audit::AuditLog;
 use crate::clock;
 
 /// Nacos's error text for an unknown user or a wrong password.
-const NOBODY: &str = "User not found! Please check user exist or password is right!";
+const USER_NOT_FOUND: &str = "User not found! Please check user exist or password is right!";
 /// The placeholder token that is issued while authentication is off.
-pub(crate) const NO_TOKEN: &str = "AUTH_DISABLED";
+pub(crate) const PLACEHOLDER_TOKEN: &str = "AUTH_DISABLED";
 /// The role whose permissions apply to requests without credentials.
-pub(crate) const ANONYMOUS: &str = "anonymous";
+pub(crate) const ANONYMOUS_ROLE: &str = "anonymous";
 /// The role whose permissions apply to DNS queries.
-pub(crate) const DNS: &str = "dns";
+pub(crate) const DNS_ROLE: &str = "dns";
 /// Maximum length of a token in bytes.
-const LONGEST_TOKEN: usize = 16 * 1024;
+const MAX_TOKEN_BYTES: usize = 16 * 1024;
 
 /// Node-local auth settings. They are not replicated.
-pub(crate) struct AccessSettings {
+pub(crate) struct AuthSettings {
     /// Whether the node accepts clients on a non-loopback address.
-    pub(crate) is_reachable: bool,
+    pub(crate) is_exposed: bool,
     /// Whether a new cluster rejects requests until its auth mode is set.
-    pub(crate) waits: bool,
+    pub(crate) waits_for_mode: bool,
     /// Whether the data directory was created by a release that supports access control.
-    pub(crate) is_made_lately: bool,
+    pub(crate) was_created_with_auth: bool,
     /// The cluster secrets, or the node's own secret if none is configured. The first signs tokens.
     pub(crate) secrets: Vec<String>,
     pub(crate) is_secret_shared: bool,
@@ -88,13 +90,13 @@ pub(crate) struct AccessSettings {
     pub(crate) operator_key: String,
     pub(crate) token_ttl: Duration,
     /// The signing key of a Nacos cluster whose tokens are also accepted.
-    pub(crate) token_key: Option<TokenKey>,
+    pub(crate) token_key: Option<NacosTokenKey>,
     /// CA certificates and client secrets for OIDC providers.
     pub(crate) issuer_files: Arc<IssuerFiles>,
     /// Interval between revalidations of OIDC logins.
-    pub(crate) issuer_ask_every: Duration,
+    pub(crate) oidc_revalidation_interval: Duration,
     /// The LDAP server that authenticates names without a local user.
-    pub(crate) directory: Option<DirectorySettings>,
+    pub(crate) ldap: Option<LdapSettings>,
     /// Counts failed fetches of OIDC signing keys.
     pub(crate) issuer_failures: Counter,
     /// Counts password hash verifications.
@@ -103,191 +105,213 @@ pub(crate) struct AccessSettings {
 
 /// The effective auth mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stance {
+pub(crate) enum AuthState {
     /// All requests are allowed.
-    Open,
+    Off,
     /// The mode is not set yet. Clients are told to retry.
-    Starting,
+    Pending,
     /// All requests are allowed, and those that `Enforcing` would deny are recorded.
     Observing,
     Enforcing,
 }
 
-/// A state snapshot, and the [`SessionCache::at`] value for sessions derived from it. The counter
+/// A state snapshot, and the [`SessionCache::version`] value for sessions derived from it. The counter
 /// is read before the state, so a session derived from a newer state is merely computed again.
-struct View {
-    at: u64,
+struct AuthSnapshot {
+    version: u64,
     state: State,
 }
 
 /// The node's authenticator and its caches.
-pub(crate) struct Access {
+pub(crate) struct Auth {
     node: Node,
-    settings: AccessSettings,
-    /// The cached [`Stance`] in the low two bits, and above them the change count that it is valid
+    settings: AuthSettings,
+    /// The cached [`AuthState`] in the low two bits, and above them the change count that it is valid
     /// for.
-    held: AtomicU64,
-    known: RwLock<SessionCache>,
+    cached_state: AtomicU64,
+    cache: RwLock<SessionCache>,
     passwords: Passwords,
-    signed: Signed,
-    issuers: Issuers,
-    directory: Option<Directory>,
-    uses: Uses,
-    pub(crate) refusals: Arc<Refusals>,
+    nonces: NonceCache,
+    oidc_keys: OidcKeyCache,
+    ldap: Option<LdapClient>,
+    last_used: LastUsed,
+    pub(crate) denials: Arc<Denials>,
 }
 
 /// The caller's credential is no longer valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Gone;
+pub(crate) struct CredentialInvalid;
 
-type Judgement = Result<Arc<Session>, &'static str>;
+type SessionResult = Result<Arc<Session>, &'static str>;
 
-impl Access {
-    pub(crate) fn new(node: Node, mut settings: AccessSettings, audit: Arc<Audit>) -> Self {
-        let directory = settings.directory.take().map(Directory::new);
-        let issuers =
-            Issuers::new(Arc::clone(&settings.issuer_files), settings.issuer_failures.clone());
+impl Auth {
+    pub(crate) fn new(node: Node, mut settings: AuthSettings, audit: Arc<AuditLog>) -> Self {
+        let ldap = settings.ldap.take().map(LdapClient::new);
+        let oidc_keys =
+            OidcKeyCache::new(Arc::clone(&settings.issuer_files), settings.issuer_failures.clone());
         let passwords = Passwords::new(settings.password_checks.clone());
         Self {
             node,
             settings,
-            held: AtomicU64::new(u64::MAX),
-            known: RwLock::default(),
+            cached_state: AtomicU64::new(u64::MAX),
+            cache: RwLock::default(),
             passwords,
-            signed: Signed::default(),
-            issuers,
-            directory,
-            uses: Uses::default(),
-            refusals: Arc::new(Refusals::new(audit)),
+            nonces: NonceCache::default(),
+            oidc_keys,
+            ldap,
+            last_used: LastUsed::default(),
+            denials: Arc::new(Denials::new(audit)),
         }
     }
 
     /// Returns the effective auth mode. It is cached until the access records change.
-    pub(crate) fn stance(&self) -> Stance {
-        let changes = self.node.store().access_changes();
-        let held = self.held.load(Ordering::Relaxed);
-        let all = [Stance::Open, Stance::Starting, Stance::Observing, Stance::Enforcing];
-        let number = if held >> 2 == changes {
-            held & 3
+    pub(crate) fn auth_state(&self) -> AuthState {
+        let version = self.node.store().auth_generation();
+        let cached = self.cached_state.load(Ordering::Relaxed);
+        let all = [AuthState::Off, AuthState::Pending, AuthState::Observing, AuthState::Enforcing];
+        let number = if cached >> 2 == version {
+            cached & 3
         } else {
-            let stance = self.look();
+            let auth_state = self.read_auth_state();
             // Not cached: on a node that joins a cluster of an older release, any log entry can end
             // this state.
-            if stance == Stance::Starting {
-                return stance;
+            if auth_state == AuthState::Pending {
+                return auth_state;
             }
-            let number = all.iter().position(|it| *it == stance).unwrap_or_default() as u64;
-            self.held.store(changes << 2 | number, Ordering::Relaxed);
+            let number = all.iter().position(|it| *it == auth_state).unwrap_or_default() as u64;
+            self.cached_state.store(version << 2 | number, Ordering::Relaxed);
             number
         };
-        all.into_iter().nth(usize::try_from(number).unwrap_or_default()).unwrap_or(Stance::Starting)
+        all.into_iter()
+            .nth(usize::try_from(number).unwrap_or_default())
+            .unwrap_or(AuthState::Pending)
     }
 
-    fn look(&self) -> Stance {
-        let mode = records::mode_cell();
-        let (is_there, chosen): (bool, Option<Chosen>) = self
+    fn read_auth_state(&self) -> AuthState {
+        let mode = records::mode_key();
+        let (exists, record): (bool, Option<ModeRecord>) = self
             .node
             .store()
-            .look(|state| (state.cell(&mode).is_some(), records::read(state, &mode)));
-        let AccessSettings { waits, is_made_lately, .. } = self.settings;
-        let is_new = is_made_lately && self.node.store().has_just_begun();
-        match chosen {
-            Some(Chosen { mode: Some(Mode::Off) }) => Stance::Open,
-            Some(Chosen { mode: Some(Mode::Observe) }) => Stance::Observing,
-            Some(Chosen { mode: Some(Mode::Enforce) }) => Stance::Enforcing,
-            _ if !waits => Stance::Open,
-            Some(Chosen { mode: None }) => Stance::Starting,
-            None if is_new => Stance::Starting,
+            .with_state(|state| (state.kv_entry(&mode).is_some(), records::read(state, &mode)));
+        let AuthSettings { waits_for_mode, was_created_with_auth, .. } = self.settings;
+        let is_new = was_created_with_auth && self.node.store().is_new_cluster();
+        match record {
+            Some(ModeRecord { mode: Some(AuthMode::Off) }) => AuthState::Off,
+            Some(ModeRecord { mode: Some(AuthMode::Observe) }) => AuthState::Observing,
+            Some(ModeRecord { mode: Some(AuthMode::Enforce) }) => AuthState::Enforcing,
+            _ if !waits_for_mode => AuthState::Off,
+            Some(ModeRecord { mode: None }) => AuthState::Pending,
+            None if is_new => AuthState::Pending,
             // A newer release wrote a mode that this one cannot parse, so fail closed.
-            None if is_there => Stance::Starting,
+            None if exists => AuthState::Pending,
             // The data comes from a release without access control.
-            None => Stance::Open,
+            None => AuthState::Off,
         }
     }
 
     /// Authenticates a request from cached data. Returns `None` if that requires a password check
     /// or a request to an identity provider.
-    pub(crate) fn caller_now(&self, given: &Credentials<'_>, origin: Origin<'_>) -> Option<Caller> {
-        let judgement = match given {
-            Credentials::None => Ok(self.reserved(ANONYMOUS)),
-            Credentials::Token(token) if origin.is_here && self.is_operator(token) => {
-                Ok(Arc::new(operator()))
+    pub(crate) fn authenticate_cached(
+        &self,
+        credentials: &Credentials<'_>,
+        origin: RequestOrigin<'_>,
+    ) -> Option<Caller> {
+        let result = match credentials {
+            Credentials::None => Ok(self.reserved_session(ANONYMOUS_ROLE)),
+            Credentials::Token(token) if origin.is_local && self.is_operator(token) => {
+                Ok(Arc::new(operator_session()))
             }
-            Credentials::Token(token) => match self.of_token(token) {
-                Err(NO_KEY) => return None,
-                judgement => judgement,
+            Credentials::Token(token) => match self.session_for_token(token) {
+                Err(KEY_NOT_FOUND) => return None,
+                result => result,
             },
-            Credentials::Password { name, password } => self.of_password(name, password)?,
+            Credentials::Password { name, password } => {
+                self.session_for_password(name, password)?
+            }
         };
-        Some(self.judged(judgement, origin))
+        Some(self.new_caller(result, origin))
     }
 
     /// Authenticates a request.
     ///
     /// # Errors
-    /// [`Busy`].
-    pub(crate) async fn caller(
+    /// [`AuthUnavailable`].
+    pub(crate) async fn authenticate(
         &self,
-        given: &Credentials<'_>,
-        origin: Origin<'_>,
-    ) -> Result<Caller, Busy> {
-        let asked = match given {
+        credentials: &Credentials<'_>,
+        origin: RequestOrigin<'_>,
+    ) -> Result<Caller, AuthUnavailable> {
+        let result = match credentials {
             Credentials::Password { name, password } => {
-                self.check(name, password, origin.address).await
+                self.check_password(name, password, origin.address).await
             }
-            Credentials::Token(token) => self.learn_keys(token).await,
+            Credentials::Token(token) => self.fetch_missing_keys(token).await,
             Credentials::None => Ok(()),
         };
         // Observe mode must not reject requests.
-        if self.stance() != Stance::Observing {
-            asked?;
+        if self.auth_state() != AuthState::Observing {
+            result?;
         }
         // The result is now cached, unless the user has changed in the meantime.
-        let caller = self.caller_now(given, origin);
-        Ok(caller.unwrap_or_else(|| self.judged(Err(NOBODY), origin)))
+        let caller = self.authenticate_cached(credentials, origin);
+        Ok(caller.unwrap_or_else(|| self.new_caller(Err(USER_NOT_FOUND), origin)))
     }
 
     /// Returns the caller for a DNS query.
-    pub(crate) fn caller_of_dns(&self, address: IpAddr) -> Caller {
-        let origin = Origin { address, client: DNS, is_here: false };
-        self.judged(Ok(self.reserved(DNS)), origin)
+    pub(crate) fn dns_caller(&self, address: IpAddr) -> Caller {
+        let origin = RequestOrigin { address, client: DNS_ROLE, is_local: false };
+        self.new_caller(Ok(self.reserved_session(DNS_ROLE)), origin)
     }
 
     /// Returns whether a request is signed with a cluster secret and is not a replay.
-    pub(crate) fn is_signed(&self, request: &signature::SignedRequest<'_>, given: &str) -> bool {
+    pub(crate) fn verify_signature(
+        &self,
+        request: &signature::SignedRequest<'_>,
+        signature: &str,
+    ) -> bool {
         let mut secrets = self.settings.secrets.iter();
-        secrets.any(|secret| self.signed.is_right(secret.as_bytes(), request, given))
+        secrets.any(|secret| self.nonces.verify(secret.as_bytes(), request, signature))
     }
 
     /// Authenticates a request that is signed with a cluster secret.
-    pub(crate) fn caller_of_nodes(
+    pub(crate) fn authenticate_signed(
         &self,
         request: &signature::SignedRequest<'_>,
-        given: &str,
-        origin: Origin<'_>,
+        signature: &str,
+        origin: RequestOrigin<'_>,
     ) -> Caller {
-        let is_right = self.is_signed(request, given);
-        let session = is_right.then(|| {
-            let mut rights = Rights::default();
+        let is_valid = self.verify_signature(request, signature);
+        let session = is_valid.then(|| {
+            let mut permissions = PermissionSet::default();
             for area in ["backup", "members", "operations", "state"] {
-                rights.grant(&format!("cluster/{area}"), "rw");
+                permissions.grant(&format!("cluster/{area}"), "rw");
             }
             let (user, credential) = ("cluster-secret".into(), "".into());
-            let (rights, until, used) = (Arc::new(rights), u64::MAX, AtomicU64::default());
-            Arc::new(Session { user, credential, rights, until, is_whole: false, fault: "", used })
+            let (permissions, expires_at, used) =
+                (Arc::new(permissions), u64::MAX, AtomicU64::default());
+            Arc::new(Session {
+                user,
+                credential,
+                permissions,
+                expires_at,
+                is_unrestricted: false,
+                auth_error: "",
+                last_used: used,
+            })
         });
-        self.judged(session.ok_or("Invalid signature"), origin)
+        self.new_caller(session.ok_or("Invalid signature"), origin)
     }
 
-    fn judged(&self, judgement: Judgement, origin: Origin<'_>) -> Caller {
-        let is_enforced = match self.stance() {
-            Stance::Open => return Caller::anybody(),
-            Stance::Observing => false,
-            Stance::Starting | Stance::Enforcing => true,
+    fn new_caller(&self, result: SessionResult, origin: RequestOrigin<'_>) -> Caller {
+        let is_enforced = match self.auth_state() {
+            AuthState::Off => return Caller::unrestricted(),
+            AuthState::Observing => false,
+            AuthState::Pending | AuthState::Enforcing => true,
         };
-        let session =
-            judgement.unwrap_or_else(|fault| Arc::new(nobody(Rights::default(), "", fault)));
-        Caller::new(session, origin, Arc::clone(&self.refusals), is_enforced)
+        let session = result.unwrap_or_else(|error| {
+            Arc::new(unauthenticated_session(PermissionSet::default(), "", error))
+        });
+        Caller::new(session, origin, Arc::clone(&self.denials), is_enforced)
     }
 
     /// Returns whether a token is the operator key from the data directory.
@@ -301,49 +325,57 @@ impl Access {
 
     /// Returns the session of a reserved name, which has the permissions of the role with that
     /// name.
-    fn reserved(&self, name: &'static str) -> Arc<Session> {
-        self.remembered((name, false), |view| {
-            Ok(nobody(rights_of(&view.state, [name]), name, NOBODY))
+    fn reserved_session(&self, name: &'static str) -> Arc<Session> {
+        self.cached_session((name, false), |snapshot| {
+            Ok(unauthenticated_session(
+                role_permissions(&snapshot.state, [name]),
+                name,
+                USER_NOT_FOUND,
+            ))
         })
-        .unwrap_or_else(|_| Arc::new(nobody(Rights::default(), name, NOBODY)))
+        .unwrap_or_else(|_| {
+            Arc::new(unauthenticated_session(PermissionSet::default(), name, USER_NOT_FOUND))
+        })
     }
 
     /// Returns the cached session for a key, or creates it with `make`. The flag tells whether the
     /// key is a client's token. The cache is valid until the access records change.
-    fn remembered(
+    fn cached_session(
         &self,
-        text: (&str, bool),
-        make: impl FnOnce(&View) -> Result<Session, &'static str>,
-    ) -> Judgement {
-        let at = self.node.store().access_changes();
+        key: (&str, bool),
+        make: impl FnOnce(&AuthSnapshot) -> Result<Session, &'static str>,
+    ) -> SessionResult {
+        let version = self.node.store().auth_generation();
         {
-            let known = self.known.read();
-            if let Some(session) = known.session(text).filter(|_| known.at == at) {
+            let cache = self.cache.read();
+            if let Some(session) = cache.session(key).filter(|_| cache.version == version) {
                 return Ok(Arc::clone(session));
             }
         }
-        let session = Arc::new(make(&View { at, state: self.node.store().freeze() })?);
-        let mut known = self.known.write();
-        known.renew(at);
-        known.remember(text, Arc::clone(&session));
+        let session =
+            Arc::new(make(&AuthSnapshot { version, state: self.node.store().snapshot() })?);
+        let mut cache = self.cache.write();
+        cache.clear_if_stale(version);
+        cache.insert(key, Arc::clone(&session));
         Ok(session)
     }
 
-    fn view(&self) -> View {
-        let at = self.node.store().access_changes();
-        View { at, state: self.node.store().freeze() }
+    fn snapshot(&self) -> AuthSnapshot {
+        let version = self.node.store().auth_generation();
+        AuthSnapshot { version, state: self.node.store().snapshot() }
     }
 
-    fn of_token(&self, token: &str) -> Judgement {
-        if token.len() > LONGEST_TOKEN {
+    fn session_for_token(&self, token: &str) -> SessionResult {
+        if token.len() > MAX_TOKEN_BYTES {
             return Err("token invalid!");
         }
-        let session = self.remembered((token, true), |view| self.read_token(view, token))?;
+        let session =
+            self.cached_session((token, true), |snapshot| self.read_token(snapshot, token))?;
         let now = clock::unix_ms() / 1000;
-        if session.until < now || self.is_taken_back(&session.credential) {
+        if session.expires_at < now || self.is_revoked(&session.credential) {
             return Err("token expired!");
         }
-        self.uses.note(&session, now);
+        self.last_used.record(&session, now);
         Ok(session)
     }
 
@@ -351,134 +383,170 @@ impl Access {
     ///
     /// # Errors
     /// The caller's credential is revoked or has expired.
-    pub(crate) fn renewed(&self, caller: &Caller, origin: Origin<'_>) -> Result<Caller, Gone> {
-        if self.stance() == Stance::Open {
-            return Ok(Caller::anybody());
+    pub(crate) fn reauthorize(
+        &self,
+        caller: &Caller,
+        origin: RequestOrigin<'_>,
+    ) -> Result<Caller, CredentialInvalid> {
+        if self.auth_state() == AuthState::Off {
+            return Ok(Caller::unrestricted());
         }
-        let Some((held, origin)) = caller.judged_as() else {
-            return Ok(self.judged(Ok(self.reserved(ANONYMOUS)), origin));
+        let Some((previous, origin)) = caller.session_and_origin() else {
+            return Ok(self.new_caller(Ok(self.reserved_session(ANONYMOUS_ROLE)), origin));
         };
-        if self.is_taken_back(&held.credential) {
-            return Err(Gone);
+        if self.is_revoked(&previous.credential) {
+            return Err(CredentialInvalid);
         }
-        let judgement = match (&*held.user, &*held.credential) {
-            (_, "") => Ok(Arc::clone(held)),
-            ("", _) => Ok(self.reserved(ANONYMOUS)),
+        let result = match (&*previous.user, &*previous.credential) {
+            (_, "") => Ok(Arc::clone(previous)),
+            ("", _) => Ok(self.reserved_session(ANONYMOUS_ROLE)),
             (user, id) => {
                 // Local credentials are checked against the replicated state. An LDAP or OIDC login is not
                 // stored there, so it ends with its token.
-                let until = if id.starts_with('{') { held.until } else { u64::MAX };
-                self.remembered((&format!("{user}\u{2}{id}\u{2}{until}"), false), |view| {
-                    self.of_credential(view, user, id, until)
-                })
+                let expires_at = if id.starts_with('{') { previous.expires_at } else { u64::MAX };
+                self.cached_session(
+                    (&format!("{user}\u{2}{id}\u{2}{expires_at}"), false),
+                    |snapshot| self.session_for_credential(snapshot, user, id, expires_at),
+                )
             }
         };
         // A cached session may have expired.
         let now = clock::unix_ms() / 1000;
-        let session = judgement.ok().filter(|session| session.until >= now).ok_or(Gone)?;
-        Ok(self.judged(Ok(session), origin))
+        let session =
+            result.ok().filter(|session| session.expires_at >= now).ok_or(CredentialInvalid)?;
+        Ok(self.new_caller(Ok(session), origin))
     }
 
     /// Reauthorizes a caller with the current permissions. Returns `None` if the caller must
     /// authenticate again.
-    pub(crate) fn current(&self, caller: &Caller) -> Option<Caller> {
-        match caller.judged_as() {
-            Some((_, origin)) => self.renewed(caller, origin).ok(),
-            None => (self.stance() == Stance::Open).then(Caller::anybody),
+    pub(crate) fn try_reauthorize(&self, caller: &Caller) -> Option<Caller> {
+        match caller.session_and_origin() {
+            Some((_, origin)) => self.reauthorize(caller, origin).ok(),
+            None => (self.auth_state() == AuthState::Off).then(Caller::unrestricted),
         }
     }
 
     /// Returns whether a caller may still read a key.
-    pub(crate) fn still_sees(&self, caller: &Caller, key: &impl Resource) -> bool {
-        let Some((_, origin)) = caller.judged_as() else { return true };
-        self.renewed(caller, origin).is_ok_and(|caller| caller.sees(key))
+    pub(crate) fn can_still_read(&self, caller: &Caller, key: &impl Resource) -> bool {
+        let Some((_, origin)) = caller.session_and_origin() else { return true };
+        self.reauthorize(caller, origin).is_ok_and(|caller| caller.can_list(key))
     }
 
-    /// Creates a session for a user, limited to the roles in `only` if that is set.
+    /// Creates a session for a user, limited to the roles in `role_filter` if that is set.
     fn session(
         &self,
-        view: &View,
+        snapshot: &AuthSnapshot,
         (name, credential): (&str, &str),
-        only: Option<&BTreeSet<String>>,
-        until: u64,
+        role_filter: Option<&BTreeSet<String>>,
+        expires_at: u64,
     ) -> Result<Session, &'static str> {
-        let user: Option<User> = records::read(&view.state, &records::user_cell(name));
-        let user = user.filter(|user| !user.is_disabled).ok_or(NOBODY)?;
-        let rights = match only {
-            Some(only) => {
-                let roles = user.roles.intersection(only).map(String::as_str);
-                Arc::new(rights_of(&view.state, roles))
+        let user: Option<User> = records::read(&snapshot.state, &records::user_key(name));
+        let user = user.filter(|user| !user.is_disabled).ok_or(USER_NOT_FOUND)?;
+        let permissions = match role_filter {
+            Some(role_filter) => {
+                let roles = user.roles.intersection(role_filter).map(String::as_str);
+                Arc::new(role_permissions(&snapshot.state, roles))
             }
-            None => self.rights_of_user(view, name, &user),
+            None => self.user_permissions(snapshot, name, &user),
         };
-        let (user, credential, is_whole) = (name.into(), credential.into(), only.is_none());
+        let (user, credential, is_whole) = (name.into(), credential.into(), role_filter.is_none());
         let used = AtomicU64::default();
-        Ok(Session { user, credential, rights, until, is_whole, fault: "", used })
+        Ok(Session {
+            user,
+            credential,
+            permissions,
+            expires_at,
+            is_unrestricted: is_whole,
+            auth_error: "",
+            last_used: used,
+        })
     }
 
     /// Returns a user's permissions, which all sessions of that user share.
-    fn rights_of_user(&self, view: &View, name: &str, user: &User) -> Arc<Rights> {
-        let (at, state) = (view.at, &view.state);
-        let known = self.known.read();
-        if let Some(rights) = known.rights.get(name).filter(|_| known.at == at) {
-            return Arc::clone(rights);
+    fn user_permissions(
+        &self,
+        snapshot: &AuthSnapshot,
+        name: &str,
+        user: &User,
+    ) -> Arc<PermissionSet> {
+        let (version, state) = (snapshot.version, &snapshot.state);
+        let cache = self.cache.read();
+        if let Some(permissions) = cache.permissions.get(name).filter(|_| cache.version == version)
+        {
+            return Arc::clone(permissions);
         }
-        drop(known);
-        let rights = Arc::new(if user.is_admin {
-            Rights::all()
+        drop(cache);
+        let permissions = Arc::new(if user.is_admin {
+            PermissionSet::all()
         } else {
-            rights_of(state, user.roles.iter().map(String::as_str))
+            role_permissions(state, user.roles.iter().map(String::as_str))
         });
-        let mut known = self.known.write();
-        known.renew(at);
-        known.rights.insert(name.into(), Arc::clone(&rights));
-        rights
+        let mut cache = self.cache.write();
+        cache.clear_if_stale(version);
+        cache.permissions.insert(name.into(), Arc::clone(&permissions));
+        permissions
     }
 
     /// Returns whether a token issued by one node is valid on every node.
-    pub(crate) fn has_common_tokens(&self) -> bool {
+    pub(crate) fn has_shared_token_key(&self) -> bool {
         self.settings.is_secret_shared || self.node.members().len() <= 1
     }
 
     /// Returns a counter that grows whenever local or LDAP permissions change.
     #[inline]
-    pub(crate) fn changes(&self) -> u64 {
-        let of_directory = self.directory.as_ref().map_or(0, Directory::changes);
-        self.node.store().access_changes() + of_directory
+    pub(crate) fn permissions_version(&self) -> u64 {
+        let ldap_version = self.ldap.as_ref().map_or(0, LdapClient::version);
+        self.node.store().auth_generation() + ldap_version
     }
 
     /// Returns the time of each credential's last use on this node, in Unix seconds, by credential
     /// ID.
-    pub(crate) fn uses(&self) -> HashMap<Box<str>, u64> {
-        self.uses.list()
+    pub(crate) fn last_used(&self) -> HashMap<Box<str>, u64> {
+        self.last_used.list()
     }
 
     /// Returns whether the node accepts clients on a non-loopback address.
-    pub(crate) const fn is_reachable(&self) -> bool {
-        self.settings.is_reachable
+    pub(crate) const fn is_exposed(&self) -> bool {
+        self.settings.is_exposed
     }
 }
 
 /// Returns the session for the operator key, which has all permissions.
-fn operator() -> Session {
-    let rights = Arc::new(Rights::all());
+fn operator_session() -> Session {
+    let permissions = Arc::new(PermissionSet::all());
     let (user, credential, used) = ("operator".into(), "".into(), AtomicU64::default());
-    Session { user, credential, rights, until: u64::MAX, is_whole: true, fault: "", used }
+    Session {
+        user,
+        credential,
+        permissions,
+        expires_at: u64::MAX,
+        is_unrestricted: true,
+        auth_error: "",
+        last_used: used,
+    }
 }
 
-fn nobody(rights: Rights, name: &str, fault: &'static str) -> Session {
-    let rights = Arc::new(rights);
+fn unauthenticated_session(permissions: PermissionSet, name: &str, error: &'static str) -> Session {
+    let permissions = Arc::new(permissions);
     let (user, credential, used) = ("".into(), name.into(), AtomicU64::default());
-    Session { user, credential, rights, until: u64::MAX, is_whole: false, fault, used }
+    Session {
+        user,
+        credential,
+        permissions,
+        expires_at: u64::MAX,
+        is_unrestricted: false,
+        auth_error: error,
+        last_used: used,
+    }
 }
 
-fn rights_of<'a>(state: &State, roles: impl IntoIterator<Item = &'a str>) -> Rights {
-    let mut rights = Rights::default();
+fn role_permissions<'a>(state: &State, roles: impl IntoIterator<Item = &'a str>) -> PermissionSet {
+    let mut permissions = PermissionSet::default();
     for role in roles {
-        let role: Role = records::read(state, &records::role_cell(role)).unwrap_or_default();
+        let role: Role = records::read(state, &records::role_key(role)).unwrap_or_default();
         for permission in &role.permissions {
-            rights.grant(&permission.resource, &permission.action);
+            permissions.grant(&permission.resource, &permission.action);
         }
     }
-    rights
+    permissions
 }

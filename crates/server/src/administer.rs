@@ -27,8 +27,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use self::client::{Answer, Reach, Remote};
-use crate::parameters::explained;
+use self::client::{ApiClient, ApiResponse, ConnectOptions};
+use crate::parameters::with_valid_characters;
 
 /// Interval between status requests while a node catches up.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -39,16 +39,16 @@ const NOT_CAUGHT_UP: &str = "caught up";
 
 /// A `quorate cluster` command.
 #[derive(Debug)]
-pub(crate) struct Administration {
-    pub(crate) reach: Reach,
+pub(crate) struct ClusterCommand {
+    pub(crate) connect_options: ConnectOptions,
     /// Print the server's JSON instead of a table.
     pub(crate) json: bool,
-    pub(crate) task: Task,
+    pub(crate) action: ClusterAction,
 }
 
 /// A cluster operation. Members are identified by node ID or peer address.
 #[derive(Debug, Clone)]
-pub(crate) enum Task {
+pub(crate) enum ClusterAction {
     Status,
     /// Makes the contacted node join the cluster that has a member at `address`.
     Join {
@@ -80,175 +80,190 @@ pub(crate) enum Task {
     Check,
 }
 
-impl Administration {
+impl ClusterCommand {
     /// Runs the command, prints the result and returns the exit code.
     pub(crate) fn run(&self) -> ExitCode {
-        finish(self.perform())
+        run_command(self.perform())
     }
 
-    async fn perform(&self) -> Result<Printout, String> {
-        let server = Remote::open(&self.reach)?;
-        match &self.task {
-            Task::Status => {
+    async fn perform(&self) -> Result<CommandOutput, String> {
+        let server = ApiClient::open(&self.connect_options)?;
+        match &self.action {
+            ClusterAction::Status => {
                 let status = self.best_status(&server).await?;
-                Ok(self.shown(&status, show::status))
+                Ok(self.format_output(&status, show::status))
             }
-            Task::Join { address, give_up_data, timeout } => {
-                let wanted = json!({"address": address, "giveUpData": give_up_data});
-                let done = post(&server, "/quorate/v1/cluster/join", &wanted).await?;
-                wait_until_joined(&server, &done["clusterId"], *timeout).await?;
-                Ok(self.shown(&done, show::joined))
+            ClusterAction::Join { address, give_up_data, timeout } => {
+                let request = json!({"address": address, "giveUpData": give_up_data});
+                let response = post(&server, "/quorate/v1/cluster/join", &request).await?;
+                wait_until_joined(&server, &response["clusterId"], *timeout).await?;
+                Ok(self.format_output(&response, show::format_join))
             }
-            Task::Keep => {
-                let done = post(&server, "/quorate/v1/cluster/keep", &Value::Null).await?;
-                Ok(self.shown(&done, show::done))
+            ClusterAction::Keep => {
+                let response = post(&server, "/quorate/v1/cluster/keep", &Value::Null).await?;
+                Ok(self.format_output(&response, show::format_done))
             }
-            Task::Add { address, learner, timeout } => {
-                let done = add(&server, address, *learner, *timeout).await?;
-                Ok(self.shown(&done, show::done))
+            ClusterAction::Add { address, learner, timeout } => {
+                let response = add_member(&server, address, *learner, *timeout).await?;
+                Ok(self.format_output(&response, show::format_done))
             }
-            Task::Remove { members, if_present } => {
+            ClusterAction::Remove { members, if_present } => {
                 let status = status(&server).await?;
                 let mut ids = Vec::new();
                 for member in members {
-                    match find(&status, member) {
+                    match find_member(&status, member) {
                         Ok(id) => ids.push(id),
                         Err(_) if *if_present => {}
                         Err(why) => return Err(why),
                     }
                 }
                 if ids.is_empty() {
-                    let done = json!({"done": "nothing to do: none of these nodes is a member"});
-                    return Ok(self.shown(&done, show::done));
+                    let response =
+                        json!({"done": "nothing to do: none of these nodes is a member"});
+                    return Ok(self.format_output(&response, show::format_done));
                 }
-                let done = change(&server, &json!({"remove": ids})).await?;
-                Ok(self.shown(&done, show::done))
+                let response = change_membership(&server, &json!({"remove": ids})).await?;
+                Ok(self.format_output(&response, show::format_done))
             }
-            Task::Replace { old, new, timeout } => {
+            ClusterAction::Replace { old, new, timeout } => {
                 let status = status(&server).await?;
-                let wanted = json!({"old": find(&status, old)?, "new": find(&status, new)?});
-                let done = replace(&server, &json!({"replace": wanted}), *timeout).await?;
-                Ok(self.shown(&done, show::done))
+                let request =
+                    json!({"old": find_member(&status, old)?, "new": find_member(&status, new)?});
+                let response =
+                    replace_voter(&server, &json!({"replace": request}), *timeout).await?;
+                Ok(self.format_output(&response, show::format_done))
             }
-            Task::TransferLeader { to, from_self } => {
+            ClusterAction::TransferLeader { to, from_self } => {
                 let status = status(&server).await?;
                 if *from_self && status["leader"] != status["nodeId"] {
-                    let done = json!({"done": "nothing to do: this node is not the leader"});
-                    return Ok(self.shown(&done, show::done));
+                    let response = json!({"done": "nothing to do: this node is not the leader"});
+                    return Ok(self.format_output(&response, show::format_done));
                 }
-                let to = to.as_deref().map(|to| find(&status, to)).transpose()?;
-                let done = change(&server, &json!({"transfer": {"to": to}})).await?;
-                Ok(self.shown(&done, show::done))
+                let to = to.as_deref().map(|to| find_member(&status, to)).transpose()?;
+                let response = change_membership(&server, &json!({"transfer": {"to": to}})).await?;
+                Ok(self.format_output(&response, show::format_done))
             }
-            Task::Snapshot => {
-                let done = post(&server, "/quorate/v1/cluster/snapshot", &Value::Null).await?;
-                Ok(self.shown(&done, show::snapshot))
+            ClusterAction::Snapshot => {
+                let response = post(&server, "/quorate/v1/cluster/snapshot", &Value::Null).await?;
+                Ok(self.format_output(&response, show::format_snapshot))
             }
-            Task::Check => {
+            ClusterAction::Check => {
                 let checked = post(&server, "/quorate/v1/cluster/check", &Value::Null).await?;
-                let healthy = checked["healthy"] == true;
-                Ok(Printout { healthy, ..self.shown(&checked, show::check) })
+                let is_success = checked["healthy"] == true;
+                Ok(CommandOutput { is_success, ..self.format_output(&checked, show::format_check) })
             }
         }
     }
 
     /// Returns the leader's status, which includes replication progress, or else that of the contacted
-    /// node. The `asked` field always describes the contacted node.
-    async fn best_status(&self, server: &Remote) -> Result<Value, String> {
-        let asked = status(server).await?;
-        let mut best = self.view_of_leader(server, asked.clone()).await?;
+    /// node. The `node_status` field always describes the contacted node.
+    async fn best_status(&self, server: &ApiClient) -> Result<Value, String> {
+        let node_status = status(server).await?;
+        let mut best = self.leader_status(server, node_status.clone()).await?;
         let keys = ["nodeId", "peer", "release", "isReady", "waitsFor", "problems"];
-        best["asked"] = keys.into_iter().map(|key| (key.to_owned(), asked[key].clone())).collect();
+        best["asked"] =
+            keys.into_iter().map(|key| (key.to_owned(), node_status[key].clone())).collect();
         Ok(best)
     }
 
-    async fn view_of_leader(&self, server: &Remote, mine: Value) -> Result<Value, String> {
-        if mine["leader"] != mine["nodeId"]
-            && let Some(address) = mine["leaderHttp"].as_str()
-            && let Some(leader) = server.at(address)
-            && let Ok(theirs) = status(&leader).await
-            && theirs["clusterId"] == mine["clusterId"]
+    async fn leader_status(
+        &self,
+        server: &ApiClient,
+        local_status: Value,
+    ) -> Result<Value, String> {
+        if local_status["leader"] != local_status["nodeId"]
+            && let Some(address) = local_status["leaderHttp"].as_str()
+            && let Some(leader) = server.for_node(address)
+            && let Ok(leader_view) = status(&leader).await
+            && leader_view["clusterId"] == local_status["clusterId"]
         {
-            return Ok(theirs);
+            return Ok(leader_view);
         }
-        Ok(mine)
+        Ok(local_status)
     }
 
-    fn shown(&self, answer: &Value, table: impl FnOnce(&Value) -> String) -> Printout {
-        if self.json { format!("{answer:#}\n") } else { table(answer) }.into()
+    fn format_output(
+        &self,
+        response: &Value,
+        table: impl FnOnce(&Value) -> String,
+    ) -> CommandOutput {
+        if self.json { format!("{response:#}\n") } else { table(response) }.into()
     }
 }
 
 /// Exit code of a comparison that could not be made.
-const UNKNOWN: u8 = 2;
+const EXIT_COMPARISON_ERROR: u8 = 2;
 /// Exit code of any other failure.
-const FAILED: u8 = 1;
+const EXIT_FAILURE: u8 = 1;
 
-/// Runs `work`, prints its output or error, and returns exit code 0 or 1.
-fn finish(work: impl Future<Output = Result<impl Into<Printout>, String>>) -> ExitCode {
-    finish_with(work, FAILED)
+/// Runs `command`, prints its output or error, and returns exit code 0 or 1.
+fn run_command(
+    command: impl Future<Output = Result<impl Into<CommandOutput>, String>>,
+) -> ExitCode {
+    run_command_with_code(command, EXIT_FAILURE)
 }
 
-/// Runs `work`, prints its output or error, and returns exit code `failed` on an error.
-fn finish_with(
-    work: impl Future<Output = Result<impl Into<Printout>, String>>,
-    failed: u8,
+/// Runs `command`, prints its output or error, and returns exit code `error_code` on an error.
+fn run_command_with_code(
+    command: impl Future<Output = Result<impl Into<CommandOutput>, String>>,
+    error_code: u8,
 ) -> ExitCode {
-    let done = tokio::runtime::Builder::new_current_thread()
+    let result = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| error.to_string())
-        .and_then(|runtime| runtime.block_on(work));
-    match done.map(Into::into) {
-        Ok(Printout { text, healthy }) => {
+        .and_then(|runtime| runtime.block_on(command));
+    match result.map(Into::into) {
+        Ok(CommandOutput { text, is_success }) => {
             show::print(&text);
-            if healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+            if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
         Err(why) => {
-            show::complain(&why);
-            ExitCode::from(failed)
+            show::print_error(&why);
+            ExitCode::from(error_code)
         }
     }
 }
 
 /// The output of a command that ran to completion.
-struct Printout {
+struct CommandOutput {
     text: String,
     /// False if the command found a problem or a difference, which makes the exit code 1.
-    healthy: bool,
+    is_success: bool,
 }
 
-impl From<String> for Printout {
+impl From<String> for CommandOutput {
     fn from(text: String) -> Self {
-        Self { text, healthy: true }
+        Self { text, is_success: true }
     }
 }
 
-async fn status(server: &Remote) -> Result<Value, String> {
-    good(&server.get("/quorate/v1/cluster").await?)
+async fn status(server: &ApiClient) -> Result<Value, String> {
+    parse_response(&server.get("/quorate/v1/cluster").await?)
 }
 
-async fn post(server: &Remote, path: &str, body: &Value) -> Result<Value, String> {
-    good(&server.post(path, body).await?)
+async fn post(server: &ApiClient, path: &str, body: &Value) -> Result<Value, String> {
+    parse_response(&server.post(path, body).await?)
 }
 
-async fn change(server: &Remote, wanted: &Value) -> Result<Value, String> {
-    post(server, "/quorate/v1/cluster/change", wanted).await
+async fn change_membership(server: &ApiClient, request: &Value) -> Result<Value, String> {
+    post(server, "/quorate/v1/cluster/change", request).await
 }
 
 /// Returns the JSON body of a successful response, or the error message of any other.
-fn good(answer: &Answer) -> Result<Value, String> {
-    let body: Value = match serde_json::from_slice(&answer.body) {
+fn parse_response(response: &ApiResponse) -> Result<Value, String> {
+    let body: Value = match serde_json::from_slice(&response.body) {
         Ok(body) => body,
-        Err(_) => match std::str::from_utf8(&answer.body) {
+        Err(_) => match std::str::from_utf8(&response.body) {
             // Nacos's parameter checks and a node that is not ready respond with one line of text.
             Ok(text)
-                if matches!(answer.status, 400 | 429 | 503) && text.trim().lines().count() == 1 =>
+                if matches!(response.status, 400 | 429 | 503)
+                    && text.trim().lines().count() == 1 =>
             {
                 json!(text.trim())
             }
             _ => {
-                let status = answer.status;
+                let status = response.status;
                 return Err(format!(
                     "unexpected response with status {status} and no JSON body; check that --server is \
                      Quorate's HTTP address, including the path prefix of any reverse proxy"
@@ -256,24 +271,24 @@ fn good(answer: &Answer) -> Result<Value, String> {
             }
         },
     };
-    if answer.status == 200 {
+    if response.status == 200 {
         return Ok(body);
     }
     // Nacos routes put the details in `data` and a generic reason in `message`.
-    let said = ["data", "message", "error"].iter().find_map(|key| body[*key].as_str());
-    let message = said.or(body.as_str()).unwrap_or_default();
-    let message = explained(message.trim().to_owned());
-    Err(format!("{message} ({})", answer.status))
+    let detail = ["data", "message", "error"].iter().find_map(|key| body[*key].as_str());
+    let message = detail.or(body.as_str()).unwrap_or_default();
+    let message = with_valid_characters(message.trim().to_owned());
+    Err(format!("{message} ({})", response.status))
 }
 
 /// Returns the node ID of the member that has this ID or peer address.
-fn find(status: &Value, name: &str) -> Result<String, String> {
+fn find_member(status: &Value, name: &str) -> Result<String, String> {
     let members = status["members"].as_array().into_iter().flatten();
-    let named: Vec<_> = members
+    let matching: Vec<_> = members
         .filter(|member| member["id"] == name || member["peer"] == name)
         .filter_map(|member| member["id"].as_str())
         .collect();
-    match named[..] {
+    match matching[..] {
         [id] => Ok(id.to_owned()),
         [] => Err(format!(
             "{name} is not a cluster member: use a node ID or peer address from `quorate cluster status`"
@@ -283,19 +298,20 @@ fn find(status: &Value, name: &str) -> Result<String, String> {
 }
 
 /// Adds a node, and waits until the contacted node lists it in the requested role.
-async fn add(
-    server: &Remote,
+async fn add_member(
+    server: &ApiClient,
     address: &str,
     is_learner: bool,
     timeout: Duration,
 ) -> Result<Value, String> {
     let before = status(server).await;
     let request = json!({"add": {"address": address, "staysLearner": is_learner}});
-    let mut done = change(server, &request).await?;
+    let mut response = change_membership(server, &request).await?;
     // The node may advertise another address than the one given, so identify it by the ID in the
     // response.
     let is_id = |word: &&str| word.len() == 16 && word.bytes().all(|it| it.is_ascii_hexdigit());
-    let mut words = done["done"].as_str().unwrap_or_default().split(|c: char| !c.is_alphanumeric());
+    let mut words =
+        response["done"].as_str().unwrap_or_default().split(|c: char| !c.is_alphanumeric());
     let name = words.find(is_id).unwrap_or(address).to_owned();
     let is_added = |member: &&Value| {
         (member["id"] == name || member["peer"] == name)
@@ -321,26 +337,30 @@ async fn add(
         )
     })?;
     // The leader's response describes only the first step, in which every node is a learner.
-    if !is_learner && !before.is_ok_and(|status| find(&status, &name).is_ok()) {
+    if !is_learner && !before.is_ok_and(|status| find_member(&status, &name).is_ok()) {
         let (id, peer) = (show::text(&member["id"]), show::text(&member["peer"]));
-        done["done"] = format!("added {id} at {peer} as a voter").into();
+        response["done"] = format!("added {id} at {peer} as a voter").into();
     }
-    Ok(done)
+    Ok(response)
 }
 
 /// Requests a replacement, and repeats the request until the learner has caught up.
-async fn replace(server: &Remote, request: &Value, timeout: Duration) -> Result<Value, String> {
+async fn replace_voter(
+    server: &ApiClient,
+    request: &Value,
+    timeout: Duration,
+) -> Result<Value, String> {
     let deadline = Instant::now() + timeout;
     let mut pause = POLL_INTERVAL;
     loop {
-        let answer = server.post("/quorate/v1/cluster/change", request).await?;
-        match good(&answer) {
-            Err(error) if answer.status == 409 && error.contains(NOT_CAUGHT_UP) => {
+        let response = server.post("/quorate/v1/cluster/change", request).await?;
+        match parse_response(&response) {
+            Err(error) if response.status == 409 && error.contains(NOT_CAUGHT_UP) => {
                 if Instant::now() >= deadline {
                     return Err(format!("{error}; waited {timeout:?} (--timeout)"));
                 }
                 if pause == POLL_INTERVAL {
-                    show::complain("waiting for the learner to catch up");
+                    show::print_error("waiting for the learner to catch up");
                 }
                 tokio::time::sleep_until(deadline.min(Instant::now() + pause)).await;
                 pause = MAX_REPLACE_PAUSE.min(pause * 2);
@@ -352,11 +372,11 @@ async fn replace(server: &Remote, request: &Value, timeout: Duration) -> Result<
 
 /// Waits until the contacted node, which may restart in the meantime, is a voter in `cluster`.
 async fn wait_until_joined(
-    server: &Remote,
+    server: &ApiClient,
     cluster: &Value,
     timeout: Duration,
 ) -> Result<(), String> {
-    let waited = tokio::time::timeout(timeout, async {
+    let result = tokio::time::timeout(timeout, async {
         loop {
             if let Ok(status) = status(server).await
                 && status["clusterId"] == *cluster
@@ -369,7 +389,7 @@ async fn wait_until_joined(
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
-    waited.await.map_err(|_| {
+    result.await.map_err(|_| {
         format!("the node is joining, but is not a voter after {timeout:?}: see `quorate cluster status` and the node's log")
     })
 }
@@ -379,25 +399,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_found_by_id_and_by_address() {
+    fn find_member_accepts_id_or_address() {
         let status = json!({"members": [
             {"id": "000000000000000a", "peer": "a:1"},
             {"id": "000000000000000b", "peer": "b:1"},
             {"id": "000000000000000c", "peer": "b:1"},
         ]});
-        assert_eq!(find(&status, "a:1").as_deref(), Ok("000000000000000a"));
-        assert_eq!(find(&status, "000000000000000c").as_deref(), Ok("000000000000000c"));
-        assert!(find(&status, "b:1").unwrap_err().contains("several"));
-        assert!(find(&status, "c:1").unwrap_err().contains("not a cluster member"));
+        assert_eq!(find_member(&status, "a:1").as_deref(), Ok("000000000000000a"));
+        assert_eq!(find_member(&status, "000000000000000c").as_deref(), Ok("000000000000000c"));
+        assert!(find_member(&status, "b:1").unwrap_err().contains("several"));
+        assert!(find_member(&status, "c:1").unwrap_err().contains("not a cluster member"));
     }
 
     #[test]
-    fn error_page_becomes_its_message() {
-        let answer =
-            |status, body: &'static str| Answer { status, revision: None, body: body.into() };
-        let page = answer(409, r#"{"message":"no"}"#);
-        assert_eq!(good(&page), Err("no (409)".to_owned()));
-        let other = answer(200, "<html>");
-        assert!(good(&other).unwrap_err().contains("no JSON"));
+    fn parse_response_returns_error_message() {
+        let response =
+            |status, body: &'static str| ApiResponse { status, revision: None, body: body.into() };
+        let page = response(409, r#"{"message":"no"}"#);
+        assert_eq!(parse_response(&page), Err("no (409)".to_owned()));
+        let other = response(200, "<html>");
+        assert!(parse_response(&other).unwrap_err().contains("no JSON"));
     }
 }

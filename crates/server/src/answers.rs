@@ -5,106 +5,106 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::Rule;
+use quorate_core::kind::gray::GrayRule;
 use quorate_core::time::Revision;
-use quorate_raft::ask::{Answerer, Answering};
+use quorate_raft::ask::{PeerQueryHandler, QueryFuture};
 use quorate_raft::node::Node;
 
-use crate::ask::{Load, Question};
+use crate::ask::{Load, PeerQuery};
 use crate::grpc::Server;
 use crate::machine;
 use crate::operations::{audit, clients, listeners};
 
 /// The peer query handler of this node.
-pub(crate) struct Answers {
+pub(crate) struct ServerQueryHandler {
     pub(crate) node: Node,
     pub(crate) server: Server,
 }
 
-impl Answerer for Answers {
-    fn answer(&self, question: Bytes) -> Answering {
+impl PeerQueryHandler for ServerQueryHandler {
+    fn handle(&self, query: Bytes) -> QueryFuture {
         let (node, server) = (self.node.clone(), self.server.clone());
         Box::pin(async move {
-            let question = serde_json::from_slice(&question).map_err(|error| error.to_string())?;
-            let answer = answer(&node, &server, question).await?;
-            answer.map(Bytes::from).map_err(|error| error.to_string())
+            let query = serde_json::from_slice(&query).map_err(|error| error.to_string())?;
+            let response = handle(&node, &server, query).await?;
+            response.map(Bytes::from).map_err(|error| error.to_string())
         })
     }
 }
 
-async fn answer(
+async fn handle(
     node: &Node,
     server: &Server,
-    question: Question,
+    query: PeerQuery,
 ) -> Result<serde_json::Result<Vec<u8>>, String> {
     let key = |text: String| GroupKey::from_record(&text).map_err(|error| error.to_string());
-    Ok(match question {
-        Question::ListenersOfKey(of) => {
-            serde_json::to_vec(&listeners::of_key_here(node, &key(of)?))
+    Ok(match query {
+        PeerQuery::ListenersOfKey(config_key) => {
+            serde_json::to_vec(&listeners::local_by_key(node, &key(config_key)?))
         }
-        Question::ListenersOfIp(ip) => serde_json::to_vec(&listeners::of_ip_here(node, &ip)),
-        Question::CountListeners(keys) => {
+        PeerQuery::ListenersOfIp(ip) => serde_json::to_vec(&listeners::local_by_ip(node, &ip)),
+        PeerQuery::CountListeners(keys) => {
             let keys = keys.into_iter().map(key).collect::<Result<Vec<_>, _>>()?;
-            server.app().fetched.watch(&keys);
-            serde_json::to_vec(&listeners::count_here(node, &keys))
+            server.app().read_tracker.track(&keys);
+            serde_json::to_vec(&listeners::count_local(node, &keys))
         }
-        Question::CountListenersAt { keys, revision } => {
+        PeerQuery::CountListenersAt { keys, revision } => {
             let keys = keys.into_iter().map(key).collect::<Result<Vec<_>, _>>()?;
-            listeners::told(node, Revision(revision)).await?;
-            let mut counts = listeners::count_here(node, &keys);
+            listeners::wait_until_notified(node, Revision(revision)).await?;
+            let mut counts = listeners::count_local(node, &keys);
             for (key, counts) in keys.iter().zip(&mut counts) {
-                server.app().fetched.count(key, Revision(revision), counts);
+                server.app().read_tracker.mark_readers(key, Revision(revision), counts);
             }
             serde_json::to_vec(&counts)
         }
-        Question::AffectedListeners { key: of, md5, rule } => {
+        PeerQuery::AffectedListeners { key: config_key, md5, rule } => {
             let md5 = Md5::parse(&md5).ok_or("invalid MD5 in peer query")?;
             let rule = rule.map(|(kind, expression)| match kind.as_str() {
-                "tag" => Rule::Tag(expression.into()),
-                _ => Rule::Beta(expression.into()),
+                "tag" => GrayRule::Tag(expression.into()),
+                _ => GrayRule::Beta(expression.into()),
             });
-            serde_json::to_vec(&listeners::affected_here(node, &key(of)?, md5, rule))
+            serde_json::to_vec(&listeners::affected_local(node, &key(config_key)?, md5, rule))
         }
-        Question::ClientsOfKey { key: of, most } => {
-            serde_json::to_vec(&clients::here(node, &key(of)?, most))
+        PeerQuery::ClientsOfKey { key: config_key, most: max } => {
+            serde_json::to_vec(&clients::list_local(node, &key(config_key)?, max))
         }
-        Question::ClientMetrics { ip, key } => {
+        PeerQuery::ClientMetrics { ip, key } => {
             serde_json::to_vec(&server.client_metrics(&ip, key.as_deref()).await)
         }
-        Question::Refusals => {
-            let refusals = Arc::clone(&server.app().access.refusals);
+        PeerQuery::Refusals => {
+            let refusals = Arc::clone(&server.app().auth.denials);
             let read = tokio::task::spawn_blocking(move || refusals.list());
             let read = read.await.map_err(|error| error.to_string())?;
             serde_json::to_vec(&read.map_err(|error| error.to_string())?)
         }
-        Question::Uses => serde_json::to_vec(&server.app().access.uses()),
-        Question::Audit(wanted) => {
+        PeerQuery::Uses => serde_json::to_vec(&server.app().auth.last_used()),
+        PeerQuery::Audit(filter) => {
             let audit = Arc::clone(&server.app().audit);
             // Wait until the events recorded before this query are in the files.
-            audit.written().await;
-            let read = tokio::task::spawn_blocking(move || audit::here(&audit, &wanted));
+            audit.flush().await;
+            let read = tokio::task::spawn_blocking(move || audit::list_local(&audit, &filter));
             serde_json::to_vec(&read.await.map_err(|error| error.to_string())??)
         }
-        Question::CheckAudit => {
+        PeerQuery::CheckAudit => {
             let (node, audit) = (node.clone(), Arc::clone(&server.app().audit));
-            audit.written().await;
-            let read = tokio::task::spawn_blocking(move || audit::checked_here(&node, &audit));
+            audit.flush().await;
+            let read = tokio::task::spawn_blocking(move || audit::check_local(&node, &audit));
             serde_json::to_vec(&read.await.map_err(|error| error.to_string())??)
         }
-        Question::Subscribers(service) => {
-            serde_json::to_vec(&server.app().naming.subscriptions.of(&service))
+        PeerQuery::Subscribers(service) => {
+            serde_json::to_vec(&server.app().naming.subscriptions.subscribers_of(&service))
         }
-        Question::RemoveService(service) => {
+        PeerQuery::RemoveService(service) => {
             node.naming().remove_service(&service);
             serde_json::to_vec(&())
         }
-        Question::Connections => serde_json::to_vec(&server.rows()),
-        Question::Load => serde_json::to_vec(&load(node, server)),
-        Question::Reset { id, redirect } => {
+        PeerQuery::Connections => serde_json::to_vec(&server.describe_connections()),
+        PeerQuery::Load => serde_json::to_vec(&load(node, server)),
+        PeerQuery::Reset { id, redirect } => {
             serde_json::to_vec(&server.reset(&id, redirect.as_deref()))
         }
-        Question::ReloadTo { node: meant, count, redirect } => {
-            if meant == node.status().id {
+        PeerQuery::ReloadTo { node: target, count, redirect } => {
+            if target == node.status().id {
                 server.reload_to(count, redirect.as_deref());
             }
             serde_json::to_vec(&())
@@ -114,12 +114,12 @@ async fn answer(
 
 fn load(node: &Node, server: &Server) -> Load {
     let status = node.status();
-    let myself = status.members.iter().find(|member| member.id == status.id);
+    let local = status.members.iter().find(|member| member.id == status.id);
     Load {
         node: status.id,
-        address: myself.map(|myself| myself.member.http.clone()).unwrap_or_default(),
+        address: local.map(|local| local.member.http.clone()).unwrap_or_default(),
         connections: server.count(),
         load: machine::load().to_string(),
-        cpu: server.app().naming.cpu.share(),
+        cpu: server.app().naming.cpu.utilization(),
     }
 }

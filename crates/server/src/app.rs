@@ -7,41 +7,41 @@ use std::time::Duration;
 use ipnet::IpNet;
 use prometheus_client::registry::Registry;
 use quorate_raft::node::Node;
-use quorate_raft::room::Room;
+use quorate_raft::room::ConnectionLimiter;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::TaskTracker;
 
-use crate::access::{self, Access, Stance};
-use crate::audit::{Actor, Audit};
+use crate::access::{self, Auth, AuthState};
+use crate::audit::{Actor, AuditLog};
 use crate::budget::Budget;
 use crate::config::ProxyHeader;
 use crate::metrics::Metrics;
 use crate::naming::{Naming, NamingSettings};
-use crate::operations::access::Edit;
-use crate::operations::fetched::Fetched;
-use crate::operations::waited::{IsWaited, Waited};
-use crate::rate::Rates;
+use crate::operations::access::AccessTransaction;
+use crate::operations::fetched::ReadTracker;
+use crate::operations::waited::{CancelGuard, Cancellation};
+use crate::rate::RateLimiters;
 use crate::switches::SwitchCache;
 use crate::tls::Tls;
 
 /// Maximum number of concurrent searches, as in Nacos (`nacos.config.search.max_capacity`).
-const SEARCHES: usize = 4;
+const MAX_SEARCHES: usize = 4;
 /// Maximum time that a scan waits for a permit.
-const TURN_WAIT: Duration = Duration::from_secs(8);
+const SCAN_PERMIT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The reason a scan did not complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum NoWalk {
+pub(crate) enum ScanError {
     #[error("too many concurrent list or search requests, try again later")]
-    Crowded,
+    Overloaded,
     #[error("internal error while building the response")]
-    Broken,
+    Internal,
 }
 
 /// Settings of the client-facing listeners.
 #[derive(Debug, Clone)]
-pub(crate) struct Edge {
+pub(crate) struct HttpSettings {
     /// Path prefix of the Nacos routes, without a trailing slash.
     pub(crate) context_path: String,
     /// Networks of the reverse proxies that may report a client's address.
@@ -55,11 +55,11 @@ pub(crate) struct Edge {
 #[derive(Debug, Clone)]
 pub(crate) struct Limits {
     /// The connection limit, shared by all listeners. Clients beyond it get an error.
-    pub(crate) room: Room,
+    pub(crate) connection_limiter: ConnectionLimiter,
     /// Timeout for request headers, and for an idle connection between requests.
-    pub(crate) header_patience: Duration,
+    pub(crate) header_timeout: Duration,
     /// Maximum pause while a request body is received.
-    pub(crate) body_patience: Duration,
+    pub(crate) body_timeout: Duration,
     /// Maximum size of a request body.
     pub(crate) body_bytes: usize,
     /// Maximum total size of the request bodies in memory.
@@ -79,9 +79,9 @@ pub(crate) struct Limits {
     /// History retention in days.
     pub(crate) history_days: u64,
     /// Whether the v1 and v2 console routes are served.
-    pub(crate) old_console: bool,
+    pub(crate) compatibility_console: bool,
     /// Whether the v1 and v2 admin routes are served.
-    pub(crate) old_admin: bool,
+    pub(crate) compatibility_admin: bool,
 }
 
 /// Handle to the state that all requests share.
@@ -94,21 +94,21 @@ pub(crate) struct App {
 pub(crate) struct AppState {
     pub(crate) node: Node,
     pub(crate) limits: Limits,
-    pub(crate) edge: Edge,
+    pub(crate) http: HttpSettings,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) bodies: Budget,
     /// Memory for uploaded archives, separate so that imports cannot starve other requests.
     pub(crate) imports: Budget,
     /// Memory for bodies that must be read before the caller can be authenticated.
-    pub(crate) strangers: Budget,
+    pub(crate) unauthenticated_bodies: Budget,
     /// Memory for large unsent responses, separate so that slow readers cannot starve requests.
-    pub(crate) answers: Budget,
+    pub(crate) responses: Budget,
     /// Per-user and per-address rate limits.
-    pub(crate) rates: Rates,
+    pub(crate) rate_limiter: RateLimiters,
     pub(crate) switches: SwitchCache,
-    pub(crate) access: Access,
-    pub(crate) audit: Arc<Audit>,
+    pub(crate) auth: Auth,
+    pub(crate) audit: Arc<AuditLog>,
     pub(crate) self_ip: Box<str>,
     pub(crate) naming: Arc<Naming>,
     /// The secrets that authenticate operators on other hosts.
@@ -119,9 +119,9 @@ pub(crate) struct AppState {
     /// them.
     pub(crate) service_lists: Arc<Semaphore>,
     /// Tracks reads of the configs whose publishers are waiting for listeners.
-    pub(crate) fetched: Fetched,
+    pub(crate) read_tracker: ReadTracker,
     /// Writes that continue after their client disconnects.
-    pub(crate) changing: TaskTracker,
+    pub(crate) detached_writes: TaskTracker,
 }
 
 impl Deref for App {
@@ -135,91 +135,92 @@ impl Deref for App {
 impl App {
     /// Returns whether this node is ready to serve clients.
     pub(crate) fn is_ready(&self) -> bool {
-        self.node.is_ready() && self.access.stance() != Stance::Starting
+        self.node.is_ready() && self.auth.auth_state() != AuthState::Pending
     }
 
     /// Creates the shared state. `registry` backs `/metrics` and already contains [`Metrics`].
     /// `self_ip` identifies this node in the persistence trace.
     pub(crate) fn new(
         node: Node,
-        (limits, edge): (Limits, Edge),
+        (limits, http): (Limits, HttpSettings),
         metrics: Arc<Metrics>,
         registry: Arc<Registry>,
-        (access, audit, cluster_secrets): (access::AccessSettings, Arc<Audit>, Vec<String>),
+        (auth, audit, cluster_secrets): (access::AuthSettings, Arc<AuditLog>, Vec<String>),
         (self_ip, naming): (&str, NamingSettings),
     ) -> Self {
-        let access = Access::new(node.clone(), access, Arc::clone(&audit));
+        let auth = Auth::new(node.clone(), auth, Arc::clone(&audit));
         let naming = Arc::new(Naming::new(node.clone(), Arc::clone(&metrics), naming));
-        let (bodies, answers) = (
+        let (bodies, responses) = (
             Budget::new(limits.bodies_in_flight_bytes),
             Budget::new(limits.bodies_in_flight_bytes),
         );
         let imports = Budget::new((limits.bodies_in_flight_bytes / 4).max(2 * limits.body_bytes));
-        let strangers =
+        let unauthenticated_bodies =
             Budget::new((limits.bodies_in_flight_bytes / 16).max(2 * limits.body_bytes));
-        let rates = Rates::new(limits.requests_per_user, limits.requests_per_address);
+        let rate_limiter = RateLimiters::new(limits.requests_per_user, limits.requests_per_address);
         let switches = SwitchCache::new(limits.poll_hold_min);
         let self_ip = self_ip.into();
         Self {
             shared: Arc::new(AppState {
                 node,
                 limits,
-                edge,
+                http,
                 metrics,
                 registry,
                 bodies,
                 imports,
-                strangers,
-                answers,
-                rates,
+                unauthenticated_bodies,
+                responses,
+                rate_limiter,
                 switches,
-                access,
+                auth,
                 audit,
                 self_ip,
                 naming,
                 cluster_secrets,
-                searches: Arc::new(Semaphore::new(SEARCHES)),
-                service_lists: Arc::new(Semaphore::new(SEARCHES)),
-                fetched: Fetched::new(),
-                changing: TaskTracker::new(),
+                searches: Arc::new(Semaphore::new(MAX_SEARCHES)),
+                service_lists: Arc::new(Semaphore::new(MAX_SEARCHES)),
+                read_tracker: ReadTracker::new(),
+                detached_writes: TaskTracker::new(),
             }),
         }
     }
 
     /// Returns the connection limiter.
-    pub(crate) fn room(&self) -> &Room {
-        &self.limits.room
+    pub(crate) fn connection_limiter(&self) -> &ConnectionLimiter {
+        &self.limits.connection_limiter
     }
 
     /// Returns whether access control is enforced and 90% of the client connections are in use. If
     /// so, connections without an authorized request are closed first.
-    pub(crate) fn is_crowded(&self) -> bool {
-        let (open, room) = (self.metrics.open_connections(), self.room().for_clients());
-        open >= room - room / 10 && self.access.stance() == Stance::Enforcing
+    pub(crate) fn is_near_connection_limit(&self) -> bool {
+        let (open, limit) =
+            (self.metrics.open_connections(), self.connection_limiter().client_limit());
+        open >= limit - limit / 10 && self.auth.auth_state() == AuthState::Enforcing
     }
 
     /// Returns the context for an access control change by `actor`.
-    pub(crate) fn edit<'a>(&'a self, actor: &'a Actor) -> Edit<'a> {
-        Edit { node: &self.node, access: &self.access, actor, deadline: self.deadline() }
+    pub(crate) fn access_transaction<'a>(&'a self, actor: &'a Actor) -> AccessTransaction<'a> {
+        AccessTransaction { node: &self.node, access: &self.auth, actor, deadline: self.deadline() }
     }
 
-    /// Runs a long scan on a blocking thread once `turns` has a permit. The connection limit bounds
+    /// Runs a long scan on a blocking thread once `permits` has a permit. The connection limit bounds
     /// the number of waiters. The scan is canceled when the returned future is dropped.
-    pub(crate) async fn walk<T: Send + 'static>(
+    pub(crate) async fn scan_blocking<T: Send + 'static>(
         &self,
-        turns: &Arc<Semaphore>,
-        look: impl FnOnce(&Self, &IsWaited) -> T + Send + 'static,
-    ) -> Result<T, NoWalk> {
-        let turn = timeout(TURN_WAIT, Arc::clone(turns).acquire_owned()).await;
-        let turn = turn.ok().and_then(Result::ok).ok_or(NoWalk::Crowded)?;
+        permits: &Arc<Semaphore>,
+        scan: impl FnOnce(&Self, &Cancellation) -> T + Send + 'static,
+    ) -> Result<T, ScanError> {
+        let permit = timeout(SCAN_PERMIT_TIMEOUT, Arc::clone(permits).acquire_owned()).await;
+        let permit = permit.ok().and_then(Result::ok).ok_or(ScanError::Overloaded)?;
         // Dropping this guard with the request cancels the scan.
-        let waited = Waited::default();
-        let (app, is_waited) = (self.clone(), waited.watch());
-        let walked = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
-            look(&app, &is_waited)
+        let cancel_guard = CancelGuard::default();
+        let (app, cancellation) = (self.clone(), cancel_guard.cancellation());
+        let scanned = tokio::task::spawn_blocking(move || {
+            let _turn = permit;
+            scan(&app, &cancellation)
         });
-        walked.await.map_err(|_| NoWalk::Broken)
+        scanned.await.map_err(|_| ScanError::Internal)
     }
 
     pub(crate) fn deadline(&self) -> Instant {

@@ -52,7 +52,7 @@ pub(crate) enum Format {
 
 /// A configuration in an archive. The reader checks only that the content is UTF-8.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Item {
+pub(crate) struct ArchiveItem {
     pub(crate) group: String,
     pub(crate) data_id: String,
     pub(crate) content: Bytes,
@@ -91,7 +91,7 @@ impl fmt::Display for Unrecognized {
 /// The contents of an archive.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Archive {
-    pub(crate) items: Vec<Item>,
+    pub(crate) items: Vec<ArchiveItem>,
     pub(crate) unrecognized: Vec<Unrecognized>,
     /// The directory around all entries, if there is one.
     pub(crate) root: Option<String>,
@@ -140,17 +140,17 @@ pub(crate) fn has_signature(bytes: &[u8]) -> bool {
     bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"PK\x05\x06")
 }
 
-/// Reads an archive. As in Nacos, bytes that are not a ZIP archive give an empty result. `admit` is
+/// Reads an archive. As in Nacos, bytes that are not a ZIP archive give an empty result. `reserve` is
 /// called with the size of each decompressed chunk, and returns whether it may be kept in memory.
 ///
 /// # Errors
 /// Returns [`ArchiveError`] if the archive is malformed or too large.
 pub(crate) fn read(
     bytes: &[u8],
-    admit: &mut dyn FnMut(usize) -> bool,
+    reserve: &mut dyn FnMut(usize) -> bool,
 ) -> Result<Archive, ArchiveError> {
     let Ok(mut zip) = ZipArchive::new(Cursor::new(bytes)) else { return Ok(Archive::default()) };
-    let Entries { mut files, system_files, root } = entries::read(&mut zip, admit)?;
+    let Entries { mut files, system_files, root } = entries::read(&mut zip, reserve)?;
     let position = |name: &&str| files.iter().position(|entry| entry.name == *name);
     let metadata = [METADATA, OLD_METADATA].iter().find_map(position).map(|at| files.remove(at));
     if files.len() > MAX_ENTRIES {
@@ -196,13 +196,13 @@ fn read_old(files: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, Archive
             archive.unrecognized.push(Unrecognized::Name(name));
             continue;
         };
-        archive.items.push(Item {
+        archive.items.push(ArchiveItem {
             group: (*group).to_owned(),
             data_id: (*data_id).to_owned(),
             content: require_text(&name, content)?.into(),
             kind: type_from_extension(data_id).to_owned(),
             app: apps.remove(old_key(group, data_id).as_str()).map(str::to_owned),
-            ..Item::default()
+            ..ArchiveItem::default()
         });
     }
     Ok(archive)
@@ -280,7 +280,7 @@ fn read_new(files: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, Archive
             archive.unrecognized.push(Unrecognized::NotInFile(name));
             continue;
         };
-        archive.items.push(Item {
+        archive.items.push(ArchiveItem {
             group,
             data_id,
             content: require_text(&name, content)?.into(),
@@ -300,7 +300,7 @@ fn read_new(files: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, Archive
 /// # Errors
 /// Returns [`ArchiveError::Twice`] if two items have the same name, or [`ArchiveError::Write`].
 pub(crate) fn write(
-    items: impl IntoIterator<Item = Item>,
+    items: impl IntoIterator<Item = ArchiveItem>,
     format: Format,
     modified: DateTime,
 ) -> Result<Vec<u8>, ArchiveError> {
@@ -327,7 +327,7 @@ pub(crate) fn write(
         let is_unique = old_keys.insert(old_key(&item.group, &item.data_id));
         lines = lines.filter(|_| is_unique).and_then(|lines| Some(lines + &old_line(&item)?));
         let tags = item.tags.filter(|_| with_tags);
-        append_metadata(&Item { tags, ..item }, &mut metadata);
+        append_metadata(&ArchiveItem { tags, ..item }, &mut metadata);
     }
     match lines {
         Some(lines) if lines.is_empty() => {}
@@ -339,7 +339,7 @@ pub(crate) fn write(
 }
 
 /// Returns the `.meta.yml` line of an item, or `None` if the application name would need quoting.
-fn old_line(item: &Item) -> Option<String> {
+fn old_line(item: &ArchiveItem) -> Option<String> {
     let Some(app) = item.app.as_deref().filter(|app| !app.trim().is_empty()) else {
         return Some(String::new());
     };
@@ -348,9 +348,17 @@ fn old_line(item: &Item) -> Option<String> {
 }
 
 /// Appends the `.metadata.yml` element of an item.
-fn append_metadata(item: &Item, into: &mut String) {
-    let Item { group, data_id, content: _, kind, app, tags, description, encrypted_data_key } =
-        item;
+fn append_metadata(item: &ArchiveItem, into: &mut String) {
+    let ArchiveItem {
+        group,
+        data_id,
+        content: _,
+        kind,
+        app,
+        tags,
+        description,
+        encrypted_data_key,
+    } = item;
     let app = app.as_deref().unwrap_or_default();
     let tags = tags.as_deref().unwrap_or_default();
     // Like Nacos, sort the fields by name and omit empty ones, except for the application.
@@ -362,9 +370,9 @@ fn append_metadata(item: &Item, into: &mut String) {
         ("group", group),
         ("type", kind),
     ];
-    into.extend(["- appName: ", scalar::written(app).as_ref(), "\n"]);
+    into.extend(["- appName: ", scalar::to_yaml(app).as_ref(), "\n"]);
     for (name, value) in fields.into_iter().filter(|(_, value)| !value.is_empty()) {
-        into.extend(["  ", name, ": ", scalar::written(value).as_ref(), "\n"]);
+        into.extend(["  ", name, ": ", scalar::to_yaml(value).as_ref(), "\n"]);
     }
 }
 
@@ -373,12 +381,12 @@ fn append_metadata(item: &Item, into: &mut String) {
 #[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
 pub(crate) fn fuzz(bytes: &[u8]) {
     const LIMIT: usize = 1 << 20;
-    let mut taken = 0;
-    let mut admit = |more: usize| {
-        taken += more;
-        taken <= LIMIT
+    let mut reserved_bytes = 0;
+    let mut reserve = |more: usize| {
+        reserved_bytes += more;
+        reserved_bytes <= LIMIT
     };
-    if let Ok(archive) = read(bytes, &mut admit) {
+    if let Ok(archive) = read(bytes, &mut reserve) {
         let bytes: usize = archive.items.iter().map(|item| item.content.len()).sum();
         assert!(bytes <= LIMIT, "the reader exceeded its memory limit");
     }

@@ -13,7 +13,7 @@ use crate::machine;
 
 /// A query to a peer. Config keys are in their stored form.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Question {
+pub(crate) enum PeerQuery {
     /// Returns [`crate::operations::listeners::ClientHashes`] by address.
     ListenersOfKey(String),
     /// Returns [`crate::operations::listeners::ClientHashes`] by key.
@@ -35,7 +35,7 @@ pub(crate) enum Question {
         /// Kind and expression of a gray release's rule.
         rule: Option<(String, String)>,
     },
-    /// Returns [`crate::operations::clients::Listening`].
+    /// Returns [`crate::operations::clients::ListenerList`].
     ClientsOfKey {
         key: String,
         /// Maximum number of clients to list.
@@ -95,49 +95,51 @@ pub(crate) struct Load {
     pub(crate) cpu: f64,
 }
 
-/// Queries this node and, if `others_until` is set, all peers. Nodes that do not respond by that
+/// Queries this node and, if `peer_deadline` is set, all peers. Nodes that do not respond by that
 /// deadline are omitted.
-pub(crate) async fn ask_all<T: DeserializeOwned>(
+pub(crate) async fn query_all<T: DeserializeOwned>(
     node: &Node,
-    question: Question,
-    others_until: Option<Instant>,
+    query: PeerQuery,
+    peer_deadline: Option<Instant>,
 ) -> Vec<T> {
-    ask_and_count(node, question, others_until).await.0
+    query_all_counting_failures(node, query, peer_deadline).await.0
 }
 
-/// Like [`ask_all`], but also returns the number of nodes without a valid response.
-pub(crate) async fn ask_and_count<T: DeserializeOwned>(
+/// Like [`query_all`], but also returns the number of nodes without a valid response.
+pub(crate) async fn query_all_counting_failures<T: DeserializeOwned>(
     node: &Node,
-    question: Question,
-    others_until: Option<Instant>,
+    query: PeerQuery,
+    peer_deadline: Option<Instant>,
 ) -> (Vec<T>, usize) {
-    let Ok(asked) = serde_json::to_vec(&question).map(Bytes::from) else { return (Vec::new(), 0) };
-    let others = async {
-        match others_until {
-            Some(deadline) => node.ask_others(&asked, deadline).await,
+    let Ok(encoded) = serde_json::to_vec(&query).map(Bytes::from) else { return (Vec::new(), 0) };
+    let peers = async {
+        match peer_deadline {
+            Some(deadline) => node.query_peers(&encoded, deadline).await,
             None => Vec::new(),
         }
     };
-    let here = async {
-        match others_until {
-            Some(deadline) => timeout_at(deadline, node.ask_here(asked.clone()))
+    let local = async {
+        match peer_deadline {
+            Some(deadline) => timeout_at(deadline, node.query_local(encoded.clone()))
                 .await
-                .map_err(|late| late.to_string())?,
-            None => node.ask_here(asked.clone()).await,
+                .map_err(|elapsed| elapsed.to_string())?,
+            None => node.query_local(encoded.clone()).await,
         }
     };
-    let (here, others) = tokio::join!(here, others);
-    let asked_others = others.len();
-    let mut answers = Vec::from_iter(here);
-    for (id, answer) in others {
-        match answer {
-            Ok(answer) => answers.push(answer),
-            Err(why) => tracing::debug!(node = format!("{id:016x}"), why, "peer query failed"),
+    let (local, peers) = tokio::join!(local, peers);
+    let peer_count = peers.len();
+    let mut responses = Vec::from_iter(local);
+    for (id, response) in peers {
+        match response {
+            Ok(response) => responses.push(response),
+            Err(reason) => {
+                tracing::debug!(node = format!("{id:016x}"), why = reason, "peer query failed")
+            }
         }
     }
-    let asked = asked_others + 1;
-    let answers: Vec<T> =
-        answers.iter().filter_map(|answer| serde_json::from_slice(answer).ok()).collect();
-    let silent = asked - answers.len();
-    (answers, silent)
+    let encoded = peer_count + 1;
+    let responses: Vec<T> =
+        responses.iter().filter_map(|response| serde_json::from_slice(response).ok()).collect();
+    let failed = encoded - responses.len();
+    (responses, failed)
 }

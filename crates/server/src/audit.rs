@@ -14,14 +14,14 @@ use prometheus_client::metrics::counter::Counter;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
-use self::chain::Link;
-use self::writer::{Writer, WriterTask};
+use self::chain::ChainHead;
+use self::writer::{AuditWriter, WriterTask};
 use crate::clock;
 
 /// Capacity of the event queue. Further events are dropped and counted.
-const WAITING: usize = 4096;
+const QUEUE_CAPACITY: usize = 4096;
 /// Maximum stored length of a client-supplied string, in characters.
-const LONGEST_TEXT: usize = 300;
+const MAX_FIELD_CHARS: usize = 300;
 
 /// The originator of an event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
@@ -65,12 +65,12 @@ pub(crate) struct AuditEvent {
 
 impl AuditEvent {
     /// Truncates the client-supplied strings.
-    pub(crate) fn short(mut self) -> Self {
+    pub(crate) fn truncated(mut self) -> Self {
         let Self {
             actor: Actor { user, credential: _, address, client }, action, resource, ..
         } = &mut self;
         for text in [user, address, client, action, resource] {
-            if let Some((end, _)) = text.char_indices().nth(LONGEST_TEXT) {
+            if let Some((end, _)) = text.char_indices().nth(MAX_FIELD_CHARS) {
                 text.truncate(end);
             }
         }
@@ -81,7 +81,7 @@ impl AuditEvent {
 /// A stored event.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Record {
+pub(crate) struct AuditRecord {
     /// Unix time in milliseconds.
     pub(crate) time_ms: u64,
     /// ID of the node that handled the request.
@@ -102,7 +102,7 @@ pub(crate) struct AuditFilter {
 }
 
 impl AuditFilter {
-    pub(crate) fn covers(&self, record: &Record) -> bool {
+    pub(crate) fn matches(&self, record: &AuditRecord) -> bool {
         let is_refused = matches!(record.event.outcome, Outcome::Refused | Outcome::Observed);
         record.time_ms >= self.since_ms
             && self.user.as_ref().is_none_or(|user| *user == record.event.actor.user)
@@ -112,7 +112,7 @@ impl AuditFilter {
 
 /// Retention limits of the audit files.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Bounds {
+pub(crate) struct AuditRetention {
     /// Maximum number of files. 0 disables the log.
     pub(crate) files: usize,
     /// Maximum size of each file.
@@ -121,25 +121,31 @@ pub(crate) struct Bounds {
 
 /// Handle to this node's audit files.
 #[derive(Debug, Default)]
-pub(crate) struct Audit {
+pub(crate) struct AuditLog {
     /// `None` if the log is disabled.
     writer: Option<mpsc::Sender<WriterTask>>,
-    lost: Counter,
+    dropped: Counter,
     pub(crate) directory: PathBuf,
     /// This node's ID, in hexadecimal.
     pub(crate) node: String,
 }
 
-impl Audit {
-    /// Starts the writer thread. `lost` counts the dropped events.
-    pub(crate) fn open(directory: PathBuf, bounds: Bounds, node: u64, lost: Counter) -> Self {
+impl AuditLog {
+    /// Starts the writer thread. `dropped` counts the dropped events.
+    pub(crate) fn open(
+        directory: PathBuf,
+        retention: AuditRetention,
+        node: u64,
+        dropped: Counter,
+    ) -> Self {
         let node = format!("{node:016x}");
-        let mut audit = Self { writer: None, lost: lost.clone(), directory, node };
-        if bounds.files == 0 {
+        let mut audit = Self { writer: None, dropped: dropped.clone(), directory, node };
+        if retention.files == 0 {
             return audit;
         }
-        let (sender, inbox) = mpsc::channel(WAITING);
-        let writer = Writer::new((audit.directory.clone(), bounds), audit.node.clone(), lost);
+        let (sender, inbox) = mpsc::channel(QUEUE_CAPACITY);
+        let writer =
+            AuditWriter::new((audit.directory.clone(), retention), audit.node.clone(), dropped);
         let thread = std::thread::Builder::new().name("audit".to_owned());
         match thread.spawn(move || writer.run(inbox)) {
             Ok(_) => audit.writer = Some(sender),
@@ -151,25 +157,25 @@ impl Audit {
     }
 
     /// Queues an event without blocking.
-    pub(crate) fn note(&self, event: AuditEvent) {
+    pub(crate) fn record(&self, event: AuditEvent) {
         let Some(writer) = &self.writer else { return };
-        if writer.try_send(WriterTask::Event(clock::unix_ms(), event.short())).is_err() {
-            self.lost.inc();
+        if writer.try_send(WriterTask::Event(clock::unix_ms(), event.truncated())).is_err() {
+            self.dropped.inc();
         }
     }
 
     /// Waits until all queued events are durable, and returns the head of the chain. Returns `None`
     /// if the log is disabled or cannot be synced.
-    pub(crate) async fn written(&self) -> Option<Link> {
-        let (answer, written) = oneshot::channel();
-        self.writer.as_ref()?.send(WriterTask::Sync(answer)).await.ok()?;
-        written.await.ok().flatten()
+    pub(crate) async fn flush(&self) -> Option<ChainHead> {
+        let (response, flush) = oneshot::channel();
+        self.writer.as_ref()?.send(WriterTask::Sync(response)).await.ok()?;
+        flush.await.ok().flatten()
     }
 
     /// Ends the current one-minute window in which identical events are aggregated.
-    pub(crate) async fn minute(&self) {
+    pub(crate) async fn end_window(&self) {
         if let Some(writer) = &self.writer {
-            drop(writer.send(WriterTask::Minute).await);
+            drop(writer.send(WriterTask::EndWindow).await);
         }
     }
 }

@@ -23,7 +23,7 @@ pub(crate) struct Budget {
 
 /// A reservation from a [`Budget`], released on drop.
 #[derive(Debug, Default)]
-pub(crate) struct Share {
+pub(crate) struct BudgetPermit {
     small: Option<OwnedSemaphorePermit>,
     large: Option<OwnedSemaphorePermit>,
 }
@@ -31,7 +31,7 @@ pub(crate) struct Share {
 /// A buffer that owns its reservation.
 struct CountedBytes {
     bytes: Bytes,
-    _share: Share,
+    _permit: BudgetPermit,
 }
 
 impl AsRef<[u8]> for CountedBytes {
@@ -40,10 +40,10 @@ impl AsRef<[u8]> for CountedBytes {
     }
 }
 
-impl Share {
+impl BudgetPermit {
     /// Attaches the reservation to `bytes`, so that it is released when the buffer is freed.
-    pub(crate) fn kept_by(self, bytes: Bytes) -> Bytes {
-        Bytes::from_owner(CountedBytes { bytes, _share: self })
+    pub(crate) fn attach_to(self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(CountedBytes { bytes, _permit: self })
     }
 
     /// Returns whether nothing is reserved.
@@ -52,7 +52,7 @@ impl Share {
     }
 
     /// Shrinks the reservation to `bytes`.
-    pub(crate) fn keep(&mut self, bytes: usize) {
+    pub(crate) fn shrink_to(&mut self, bytes: usize) {
         for part in [&mut self.small, &mut self.large].into_iter().flatten() {
             drop(part.split(part.num_permits().saturating_sub(bytes)));
         }
@@ -79,32 +79,33 @@ impl Budget {
     }
 
     /// Grows a reservation by `bytes`. Returns false if the budget is exhausted.
-    pub(crate) fn take(&self, share: &mut Share, bytes: usize) -> bool {
+    pub(crate) fn try_reserve(&self, permit: &mut BudgetPermit, bytes: usize) -> bool {
         let held = |part: &Option<OwnedSemaphorePermit>| {
             part.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
         };
-        let (in_large, all) = (held(&share.large), held(&share.small) + held(&share.large) + bytes);
-        if in_large == 0 && all <= SMALL_BYTES && add(&self.small, &mut share.small, bytes) {
+        let (in_large, all) =
+            (held(&permit.large), held(&permit.small) + held(&permit.large) + bytes);
+        if in_large == 0 && all <= SMALL_BYTES && add(&self.small, &mut permit.small, bytes) {
             return true;
         }
-        let is_taken = add(&self.large, &mut share.large, all - in_large);
-        if is_taken {
-            share.small = None;
+        let is_reserved = add(&self.large, &mut permit.large, all - in_large);
+        if is_reserved {
+            permit.small = None;
         }
-        is_taken
+        is_reserved
     }
 }
 
 impl Budget {
     /// Waits in FIFO order to reserve `bytes`. Returns `None` at the deadline.
-    pub(crate) async fn wait(&self, bytes: usize, deadline: Instant) -> Option<Share> {
-        let mut share = Share::default();
-        if self.take(&mut share, bytes) {
-            return Some(share);
+    pub(crate) async fn reserve(&self, bytes: usize, deadline: Instant) -> Option<BudgetPermit> {
+        let mut permit = BudgetPermit::default();
+        if self.try_reserve(&mut permit, bytes) {
+            return Some(permit);
         }
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let more = timeout_at(deadline, Arc::clone(&self.large).acquire_many_owned(bytes)).await;
-        Some(Share { small: None, large: Some(more.ok()?.ok()?) })
+        Some(BudgetPermit { small: None, large: Some(more.ok()?.ok()?) })
     }
 }
 
@@ -125,12 +126,12 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_waits_gets_what_is_given_back() {
+    async fn waiter_gets_released_bytes() {
         let budget = Budget::new(800_000);
         let at = |seconds| Instant::now() + Duration::from_secs(seconds);
-        let held = budget.wait(600_000, at(0)).await.unwrap();
-        assert!(budget.wait(600_000, at(5)).await.is_none());
-        let (next, ()) = tokio::join!(budget.wait(600_000, at(5)), async {
+        let held = budget.reserve(600_000, at(0)).await.unwrap();
+        assert!(budget.reserve(600_000, at(5)).await.is_none());
+        let (next, ()) = tokio::join!(budget.reserve(600_000, at(5)), async {
             tokio::time::sleep(Duration::from_secs(1)).await;
             drop(held);
         });
@@ -139,24 +140,26 @@ mod tests {
     }
 
     #[test]
-    fn small_ones_fit_beside_as_many_large_ones_as_there_may_be() {
+    fn small_requests_fit_when_large_part_is_exhausted() {
         let budget = Budget::new(32 << 20);
-        let mut large = Share::default();
-        while budget.take(&mut large, 1 << 20) {}
+        let mut large = BudgetPermit::default();
+        while budget.try_reserve(&mut large, 1 << 20) {}
         assert_eq!(budget.used(), 28 << 20);
-        let mut small: Vec<Share> = Vec::new();
+        let mut small: Vec<BudgetPermit> = Vec::new();
         for _ in 0..64 {
-            let mut share = Share::default();
-            assert!(budget.take(&mut share, 60_000) && budget.take(&mut share, 5_000));
-            small.push(share);
+            let mut permit = BudgetPermit::default();
+            assert!(
+                budget.try_reserve(&mut permit, 60_000) && budget.try_reserve(&mut permit, 5_000)
+            );
+            small.push(permit);
         }
         // A reservation that outgrows the small limit needs room in the large part.
-        assert!(!budget.take(&mut small[0], 1000));
+        assert!(!budget.try_reserve(&mut small[0], 1000));
         drop(large);
-        assert!(budget.take(&mut small[0], 1000));
+        assert!(budget.try_reserve(&mut small[0], 1000));
         assert_eq!(budget.used(), 64 * 65_000 + 1000);
         small.truncate(1);
-        small[0].keep(10);
+        small[0].shrink_to(10);
         assert_eq!(budget.used(), 10);
         drop(small);
         assert_eq!(budget.used(), 0);

@@ -26,24 +26,24 @@ use clap::error::ErrorKind;
 use clap::{ArgMatches, Command};
 use clap_complete::Shell;
 
-use crate::administer::Administration;
+use crate::administer::ClusterCommand;
 use crate::administer::access::AccessTask;
 use crate::administer::backup::FileTask;
 use crate::administer::data::DataTask;
 use crate::administer::migrate::MigrateTask;
 use crate::administer::session::SessionTask;
-use crate::config::settings::{self, Setting, Settings};
+use crate::config::settings::{self, RawSettings, Setting};
 use crate::health::HealthCheck;
 
 /// A parsed command line.
 #[derive(Debug)]
 pub(crate) enum Invocation {
     /// Run a node.
-    Serve(Settings),
+    Serve(RawSettings),
     /// Check whether a node is ready.
     Health(HealthCheck),
     /// Inspect the cluster or change its membership.
-    Cluster(Administration),
+    Cluster(ClusterCommand),
     /// Manage access control or read the audit log.
     Access(AccessTask),
     /// Manage configurations, services and namespaces.
@@ -80,7 +80,7 @@ fn read(
         return Err(command().error(ErrorKind::MissingSubcommand, "see `quorate --help`"));
     };
     Ok(match name {
-        "serve" => Invocation::Serve(gather(flags, environment)),
+        "serve" => Invocation::Serve(collect_settings(flags, environment)),
         "restore" | "check" => Invocation::Files(backup::task(name, flags, environment)),
         "completion" => Invocation::Complete(*flags.get_one("shell").unwrap_or(&Shell::Bash)),
         // A probe must not depend on the default profile.
@@ -88,9 +88,9 @@ fn read(
             Invocation::Health(health::task(flags, environment))
         }
         _ => {
-            let profile = profile::chosen(flags.get_one::<String>("profile"), &environment);
-            let mut profile = profile.map_err(|why| command().error(ErrorKind::Io, why))?;
-            profile::bound(&mut profile, flags, &environment);
+            let profile = profile::load_selected(flags.get_one::<String>("profile"), &environment);
+            let mut profile = profile.map_err(|error| command().error(ErrorKind::Io, error))?;
+            profile::drop_inapplicable_credentials(&mut profile, flags, &environment);
             remote(name, flags, |name| profile::variable(&profile, &environment, name))
         }
     })
@@ -126,10 +126,13 @@ pub(crate) fn completion(shell: Shell) -> Vec<u8> {
     text
 }
 
-fn gather(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> Settings {
+fn collect_settings(
+    flags: &ArgMatches,
+    environment: impl Fn(&str) -> Option<String>,
+) -> RawSettings {
     let file = settings::file_path(flags.get_one::<String>("config").cloned(), &environment);
     let flag = |setting: &Setting| flags.get_one::<String>(setting.key).cloned();
-    Settings::gather(flag, &environment, file.as_deref())
+    RawSettings::collect(flag, &environment, file.as_deref())
 }
 
 fn command() -> Command {
@@ -162,7 +165,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::config::Config;
+    use crate::config::Settings;
 
     fn parse(words: &[&str], environment: &[(&str, &str)]) -> Result<Invocation, clap::Error> {
         let words = std::iter::once("quorate").chain(words.iter().copied()).map(OsString::from);
@@ -172,12 +175,12 @@ mod tests {
         })
     }
 
-    use crate::config::settings::default_of;
+    use crate::config::settings::default_value;
 
-    fn serve(words: &[&str], environment: &[(&str, &str)]) -> Config {
+    fn serve(words: &[&str], environment: &[(&str, &str)]) -> Settings {
         let invocation = parse(&[&["serve"], words].concat(), environment).expect("known flags");
         let Invocation::Serve(settings) = invocation else { panic!("{invocation:?}") };
-        Config::from_settings(settings).expect("valid settings")
+        Settings::from_raw(settings).expect("valid settings")
     }
 
     #[test]
@@ -197,7 +200,7 @@ mod tests {
         assert_eq!(serve(&["--config", file], &environment).log, "warn");
         assert_eq!(
             serve(&[], &[("QUORATE_CONFIG", ""), ("QUORATE_PEER", "?")]).log,
-            default_of("log")
+            default_value("log")
         );
     }
 
@@ -246,10 +249,13 @@ mod tests {
         let check = health(&["--http", "127.0.0.1:1", "--timeout", "300ms"], &[]);
         assert_eq!(check.server.as_deref(), Some("127.0.0.1:1"));
         assert_eq!(check.timeout, Duration::from_millis(300));
-        assert_eq!(health(&[], &[]).reach.data_dir.to_str(), Some("./quorate-data"));
+        assert_eq!(health(&[], &[]).connect_options.data_dir.to_str(), Some("./quorate-data"));
         let both = [("QUORATE_DATA_DIR", "e"), ("QUORATE_SERVER", "s")];
-        assert_eq!(health(&[], &both).reach.data_dir.to_str(), Some("e"));
-        assert_eq!(health(&["--data-dir", "d"], &both).reach.data_dir.to_str(), Some("d"));
+        assert_eq!(health(&[], &both).connect_options.data_dir.to_str(), Some("e"));
+        assert_eq!(
+            health(&["--data-dir", "d"], &both).connect_options.data_dir.to_str(),
+            Some("d")
+        );
         assert_eq!(health(&[], &both).server, None);
         assert_eq!(health(&[], &both[1..]).server.as_deref(), Some("s"));
         assert_eq!(health(&["--server", "f"], &both).server.as_deref(), Some("f"));

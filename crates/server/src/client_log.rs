@@ -17,7 +17,7 @@ pub(crate) const CLIENT: &str = "config-client-request";
 pub(crate) const TRACE: &str = "config-trace";
 
 /// Returns whether the client log is enabled.
-pub(crate) fn is_on() -> bool {
+pub(crate) fn is_enabled() -> bool {
     enabled!(target: CLIENT, Level::INFO)
 }
 
@@ -38,36 +38,36 @@ pub(crate) struct PollLine {
 }
 
 impl PollLine {
-    fn write(&self, took: Duration, verb: &str, rest: &dyn Display) {
+    fn write(&self, elapsed: Duration, verb: &str, rest: &dyn Display) {
         let Self { ip, keys, length } = self;
-        info!(target: CLIENT, "{}|{verb}|{ip}|polling|{keys}|{length}{rest}", took.as_millis());
+        info!(target: CLIENT, "{}|{verb}|{ip}|polling|{keys}|{length}{rest}", elapsed.as_millis());
     }
 
     /// Logs a poll that returned immediately with `changed` changed keys.
-    pub(crate) fn instant(&self, took: Duration, changed: usize) {
-        self.write(took, "instant", &format_args!("|{changed}"));
+    pub(crate) fn instant(&self, elapsed: Duration, changed: usize) {
+        self.write(elapsed, "instant", &format_args!("|{changed}"));
     }
 
     /// Logs a poll that returned immediately because the client asked not to be held.
-    pub(crate) fn no_hang_up(&self, took: Duration) {
-        self.write(took, "nohangup", &"|0");
+    pub(crate) fn no_hang_up(&self, elapsed: Duration) {
+        self.write(elapsed, "nohangup", &"|0");
     }
 
     /// Logs a poll that timed out.
-    pub(crate) fn timeout(&self, took: Duration) {
-        self.write(took, "timeout", &"");
+    pub(crate) fn timeout(&self, elapsed: Duration) {
+        self.write(elapsed, "timeout", &"");
     }
 
     /// Logs a poll that was held for the fixed interval.
-    pub(crate) fn fixed(&self, took: Duration) {
-        self.write(took, "fix", &"");
+    pub(crate) fn fixed(&self, elapsed: Duration) {
+        self.write(elapsed, "fix", &"");
     }
 
     /// Logs a poll that was ended by a change queued `since` ago. The line includes the namespace
     /// only if the client sent one.
-    pub(crate) fn in_advance(&self, since: Duration, key: &GroupKey, is_named: bool) {
+    pub(crate) fn in_advance(&self, since: Duration, key: &GroupKey, has_namespace: bool) {
         let (data_id, group) = (key.data_id(), key.group());
-        if is_named {
+        if has_namespace {
             self.write(since, "in-advance", &format_args!("|{key}"));
         } else {
             self.write(since, "in-advance", &format_args!("|{data_id}+{group}"));
@@ -78,7 +78,7 @@ impl PollLine {
 /// The log fields of a request for one config.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RequestLine<'a> {
-    pub(crate) took: Duration,
+    pub(crate) elapsed: Duration,
     /// Client address.
     pub(crate) ip: &'a str,
     pub(crate) key: &'a GroupKey,
@@ -90,13 +90,13 @@ pub(crate) struct RequestLine<'a> {
 
 impl RequestLine<'_> {
     fn write(&self, returned: &str, verb: &str, md5: &dyn Display) {
-        let Self { took, ip, key, tenant, app } = self;
+        let Self { elapsed, ip, key, tenant, app } = self;
         let (data_id, group) = (key.data_id(), key.group());
         let app = app.unwrap_or("null");
         info!(
             target: CLIENT,
             "{}|{returned}|{ip}|{verb}|{data_id}|{group}|{tenant}|{md5}|{app}",
-            took.as_millis()
+            elapsed.as_millis()
         );
     }
 
@@ -189,7 +189,7 @@ mod tests {
             .without_time()
             .finish();
         tracing::subscriber::with_default(subscriber, || {
-            assert!(is_on() && is_tracing());
+            assert!(is_enabled() && is_tracing());
             write();
         });
         let bytes = lines.0.lock().unwrap().clone();
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_those_of_the_source() {
+    fn log_lines_match_nacos_format() {
         let key = GroupKey::new(
             &NamespaceId::public(),
             &Group::parse("G").unwrap(),
@@ -205,9 +205,14 @@ mod tests {
         );
         let poll = PollLine { ip: "10.0.0.1".into(), keys: 1, length: 55 };
         let ms = Duration::from_millis;
-        let md5 = Md5::of(b"hello");
-        let line =
-            RequestLine { took: ms(2), ip: "10.0.0.1", key: &key, tenant: "", app: Some("shop") };
+        let md5 = Md5::compute(b"hello");
+        let line = RequestLine {
+            elapsed: ms(2),
+            ip: "10.0.0.1",
+            key: &key,
+            tenant: "",
+            app: Some("shop"),
+        };
         let persist =
             PersistLine { self_ip: "10.9.9.9", key: &key, tenant: " ", app: None, at_ms: 7 };
         let lines = written(|| {

@@ -1,4 +1,4 @@
-//! Node settings: validates the raw [`Settings`] into a [`Config`], or reports every error at once.
+//! Node settings: validates the raw [`RawSettings`] into a [`Settings`], or reports every error at once.
 //!
 //! Validation runs before the node opens a socket or creates a directory. It reads only the
 //! settings file and the secret and certificate files that the settings name.
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use quorate_raft::trim::HistoryBounds;
+use quorate_raft::trim::HistoryRetention;
 use rustls::pki_types::CertificateDer;
 
 use self::endpoint::Endpoint;
@@ -28,18 +28,18 @@ pub(crate) use self::log::{LogFormat, is_mistyped_level};
 pub(crate) use self::names::SettingNames;
 pub(crate) use self::proxies::ProxyHeader;
 use self::proxies::networks;
-use self::reader::Reader;
+use self::reader::SettingsReader;
 pub(crate) use self::secret::ClusterSecret;
-use self::settings::Settings;
-use crate::access::records::Mode;
-use crate::access::{DirectorySettings, IssuerFiles, TokenKey};
-use crate::audit::Bounds;
+use self::settings::RawSettings;
+use crate::access::records::AuthMode;
+use crate::access::{IssuerFiles, LdapSettings, NacosTokenKey};
+use crate::audit::AuditRetention;
 use crate::tls::Tls;
 use crate::tls::peers::PeerTls;
 
 /// Validated settings of this node. A port can be 0 until its listener is bound.
 #[derive(Debug)]
-pub(crate) struct Config {
+pub(crate) struct Settings {
     pub(crate) data_dir: PathBuf,
     pub(crate) http_listen: Endpoint,
     /// Path prefix of the Nacos routes, without a trailing slash.
@@ -55,11 +55,11 @@ pub(crate) struct Config {
     pub(crate) grpc_listen: Endpoint,
     pub(crate) peer_listen: Endpoint,
     /// True if `peer_listen` defaulted to loopback because no other node is expected.
-    pub(crate) is_alone: bool,
+    pub(crate) is_standalone: bool,
     /// `None` disables DNS.
     pub(crate) dns_listen: Option<Endpoint>,
     /// Address at which the other nodes reach this node. Port 0 stands for the bound peer port
-    /// ([`Endpoint::or_bound`]), and is rejected if [`Config::peers`] is set.
+    /// ([`Endpoint::or_bound`]), and is rejected if [`Settings::peers`] is set.
     pub(crate) advertise: Endpoint,
     /// HTTP address reported to clients. Port 0 stands for the bound port.
     pub(crate) advertise_http: Endpoint,
@@ -74,25 +74,25 @@ pub(crate) struct Config {
     /// Time for which that voter must have been unreachable.
     pub(crate) auto_replace_after: Duration,
     /// Retention of the configuration history.
-    pub(crate) history: HistoryBounds,
+    pub(crate) history: HistoryRetention,
     /// Auth mode of a new cluster. With `None`, the listen addresses decide.
-    pub(crate) auth: Option<Mode>,
+    pub(crate) auth: Option<AuthMode>,
     /// Password file for creating the first administrator.
     pub(crate) first_password_file: Option<PathBuf>,
     /// Lifetime of a login token.
     pub(crate) token_ttl: Duration,
     /// Signing key of a Nacos cluster whose tokens are also accepted.
-    pub(crate) token_key: Option<TokenKey>,
+    pub(crate) token_key: Option<NacosTokenKey>,
     /// Retention of the audit log.
-    pub(crate) audit: Bounds,
+    pub(crate) audit: AuditRetention,
     /// Additional CA certificates for OIDC providers and LDAP, as read at startup.
     pub(crate) issuer_authorities: Vec<CertificateDer<'static>>,
     /// CA certificates and client secrets for OIDC providers.
     pub(crate) issuer_files: Arc<IssuerFiles>,
     /// Interval for revalidating users who logged in with OIDC.
-    pub(crate) issuer_ask_every: Duration,
+    pub(crate) oidc_revalidation_interval: Duration,
     /// LDAP server for users without a local account.
-    pub(crate) directory: Option<DirectorySettings>,
+    pub(crate) ldap: Option<LdapSettings>,
     /// Secret that authenticates every request between nodes.
     pub(crate) cluster_secret: Option<ClusterSecret>,
     /// Certificates for mTLS between nodes.
@@ -166,27 +166,27 @@ pub(crate) struct RaftSettings {
 /// All validation errors of the settings, one line each.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.join("\n"))]
-pub(crate) struct Mistakes(pub(crate) Vec<String>);
+pub(crate) struct SettingsErrors(pub(crate) Vec<String>);
 
-impl Config {
-    /// Validates `settings`.
+impl Settings {
+    /// Validates `raw`.
     ///
     /// # Errors
     /// Returns the errors of all settings and sources together.
-    pub(crate) fn from_settings(settings: Settings) -> Result<Self, Mistakes> {
-        let mut reader = Reader::new(settings);
-        let config = Self::read(&mut reader);
-        if reader.mistakes.is_empty() { Ok(config) } else { Err(Mistakes(reader.mistakes)) }
+    pub(crate) fn from_raw(raw: RawSettings) -> Result<Self, SettingsErrors> {
+        let mut reader = SettingsReader::new(raw);
+        let settings = Self::read(&mut reader);
+        if reader.errors.is_empty() { Ok(settings) } else { Err(SettingsErrors(reader.errors)) }
     }
 
-    fn read(reader: &mut Reader) -> Self {
+    fn read(reader: &mut SettingsReader) -> Self {
         let data_dir = reader
             .value("data_dir", data_directory)
             .unwrap_or_else(|| PathBuf::from("./quorate-data"));
-        let (http_listen, nodes_beside) = reader.http_listen();
+        let (http_listen, peer_base) = reader.http_listen();
         let context_path =
             reader.value("context_path", context_path).unwrap_or_else(|| "/nacos".to_owned());
-        let http_idle_timeout = reader.time("http_idle_timeout", 1000..=3_600_000, 90_000);
+        let http_idle_timeout = reader.duration("http_idle_timeout", 1000..=3_600_000, 90_000);
         let trusted_proxies = reader.value("trusted_proxies", networks).unwrap_or_default();
         let proxy_header = reader.value("client_address_header", ProxyHeader::parse);
         let probe_networks = reader.value("probe_networks", networks).unwrap_or_default();
@@ -196,18 +196,18 @@ impl Config {
         let join_only = reader.value("join_only", join_only).unwrap_or(JoinOnly::No);
         let cluster_secret = reader.value("cluster_secret_file", ClusterSecret::read);
         let other_cluster_secret =
-            reader.value("other_cluster_secret_file", ClusterSecret::read_if_there).flatten();
+            reader.value("other_cluster_secret_file", ClusterSecret::read_if_exists).flatten();
         let peer_tls = reader.peer_tls(cluster_secret.is_some());
         let is_single = peers.is_empty() && join_only == JoinOnly::No;
-        let (peer_listen, is_alone) = reader.peer_listen(&nodes_beside, is_single);
-        let dns_listen = reader.value("dns_listen", dns_place).flatten();
+        let (peer_listen, is_standalone) = reader.peer_listen(&peer_base, is_single);
+        let dns_listen = reader.value("dns_listen", dns_address).flatten();
         let mut listeners = vec![
             ("http_listen", &http_listen),
             ("grpc_listen", &grpc_listen),
             ("peer_listen", &peer_listen),
         ];
         listeners.extend(dns_listen.as_ref().map(|dns| ("dns_listen", dns)));
-        reader.refuse_collisions(&listeners);
+        reader.reject_collisions(&listeners);
         let advertise = reader.advertise(&peer_listen);
         let advertise_http = reader.client_address("advertise_http", &http_listen, &advertise);
         let advertise_grpc = reader.client_address("advertise_grpc", &grpc_listen, &advertise);
@@ -221,28 +221,31 @@ impl Config {
             JoinOnly::Yes => true,
             JoinOnly::Unlisted => !peers.contains(&advertise),
         };
-        let auto_replace = reader.value("auto_replace", quantity::truth).unwrap_or(true);
-        let auto_replace_after = reader.time("auto_replace_after", 1_000..=86_400_000, 30_000);
+        let auto_replace = reader.value("auto_replace", quantity::parse_bool).unwrap_or(true);
+        let auto_replace_after = reader.duration("auto_replace_after", 1_000..=86_400_000, 30_000);
         let history = reader.history();
         reader.require_secret(&peer_listen, cluster_secret.as_ref());
         let auth = reader.value("auth", auth_mode).flatten();
-        if auth.is_some_and(|mode| mode != Mode::Off) && peers.len() > 1 && cluster_secret.is_none()
+        if auth.is_some_and(|mode| mode != AuthMode::Off)
+            && peers.len() > 1
+            && cluster_secret.is_none()
         {
             let reason = "required when authentication is enabled on a cluster of several nodes, because \
                  the nodes derive their token signing key from it";
-            reader.refuse("cluster_secret_file", reason);
+            reader.reject("cluster_secret_file", reason);
         }
         let first_password_file = reader.value("first_password_file", password_file);
-        let token_ttl = reader.time("token_ttl", 60_000..=2_592_000_000, 18_000_000);
+        let token_ttl = reader.duration("token_ttl", 60_000..=2_592_000_000, 18_000_000);
         let token_key = reader.value("token_key_file", secret::token_key);
-        let audit = audit_bounds(reader);
+        let audit = audit_retention(reader);
         let (issuer_authorities, issuer_files) = reader.issuers();
-        let issuer_ask_every = reader.time("issuer_ask_every", 1_000..=86_400_000, 300_000);
-        let directory = reader.directory(&issuer_authorities);
+        let oidc_revalidation_interval =
+            reader.duration("issuer_ask_every", 1_000..=86_400_000, 300_000);
+        let ldap = reader.ldap(&issuer_authorities);
         let log = reader
             .value("log", log::filter)
-            .unwrap_or_else(|| settings::default_of("log").to_owned());
-        let log_format = reader.value("log_format", log::form).unwrap_or(LogFormat::Text);
+            .unwrap_or_else(|| settings::default_value("log").to_owned());
+        let log_format = reader.value("log_format", log::parse_format).unwrap_or(LogFormat::Text);
         Self {
             data_dir,
             http_listen,
@@ -254,7 +257,7 @@ impl Config {
             tls,
             grpc_listen,
             peer_listen,
-            is_alone,
+            is_standalone,
             dns_listen,
             advertise,
             advertise_http,
@@ -271,8 +274,8 @@ impl Config {
             audit,
             issuer_authorities,
             issuer_files,
-            issuer_ask_every,
-            directory,
+            oidc_revalidation_interval,
+            ldap,
             cluster_secret,
             peer_tls,
             other_cluster_secret,
@@ -285,7 +288,7 @@ impl Config {
     }
 
     /// Returns whether any client listener is bound to a non-loopback address.
-    pub(crate) fn clients_beyond_loopback(&self) -> bool {
+    pub(crate) fn is_exposed(&self) -> bool {
         let dns = self.dns_listen.as_ref().is_some_and(|dns| !dns.is_loopback());
         !self.http_listen.is_loopback() || !self.grpc_listen.is_loopback() || dns
     }
@@ -293,49 +296,49 @@ impl Config {
 
 const MIB: u64 = 1024 * 1024;
 
-fn audit_bounds(reader: &mut Reader) -> Bounds {
+fn audit_retention(reader: &mut SettingsReader) -> AuditRetention {
     let files = reader.value("audit_files", |text| quantity::count(text, &(0..=10_000)));
     let bytes = reader.size("audit_file_bytes", 64 * 1024..=1024 * MIB, 64 * MIB);
-    Bounds { files: files.unwrap_or(8), bytes }
+    AuditRetention { files: files.unwrap_or(8), bytes }
 }
 
 impl LimitSettings {
-    fn read(reader: &mut Reader) -> Self {
+    fn read(reader: &mut SettingsReader) -> Self {
         let limits = Self {
-            max_held_polls: reader.bound("max_held_polls"),
-            max_grpc_connections: reader.bound("max_grpc_connections"),
-            max_grpc_connections_per_ip: reader.bound("max_grpc_connections_per_ip"),
-            max_requests_per_user: reader.bound("max_requests_per_user"),
-            max_requests_per_address: reader.bound("max_requests_per_address"),
-            max_metadata: reader.bound("max_metadata"),
+            max_held_polls: reader.optional_limit("max_held_polls"),
+            max_grpc_connections: reader.optional_limit("max_grpc_connections"),
+            max_grpc_connections_per_ip: reader.optional_limit("max_grpc_connections_per_ip"),
+            max_requests_per_user: reader.optional_limit("max_requests_per_user"),
+            max_requests_per_address: reader.optional_limit("max_requests_per_address"),
+            max_metadata: reader.optional_limit("max_metadata"),
             max_keys_per_poll: reader
                 .value("max_keys_per_poll", |text| quantity::count(text, &(1..=1_000_000)))
                 .unwrap_or(10_000),
-            form_body_max_bytes: in_memory(reader.size(
+            form_body_max_bytes: to_usize(reader.size(
                 "form_body_max_bytes",
                 1024..=1024 * MIB,
                 32 * MIB,
             )),
-            body_in_flight_max_bytes: in_memory(reader.size(
+            body_in_flight_max_bytes: to_usize(reader.size(
                 "body_in_flight_max_bytes",
                 1024..=64 * 1024 * MIB,
                 256 * MIB,
             )),
-            proposal_deadline: reader.time("proposal_deadline", 100..=60_000, 5000),
-            poll_hold_min: reader.time("poll_hold_min", 1..=60_000, 10_000),
-            push_merge_window: reader.time("push_merge_window", 1..=60_000, 100),
+            proposal_deadline: reader.duration("proposal_deadline", 100..=60_000, 5000),
+            poll_hold_min: reader.duration("poll_hold_min", 1..=60_000, 10_000),
+            push_merge_window: reader.duration("push_merge_window", 1..=60_000, 100),
             held_back_percent: reader
                 .value("held_back_percent", |text| quantity::count(text, &(0..=100)))
                 .unwrap_or(50),
-            param_check: reader.value("param_check", quantity::truth).unwrap_or(true),
+            param_check: reader.value("param_check", quantity::parse_bool).unwrap_or(true),
             compatibility_console: reader
-                .value("compatibility_console", quantity::truth)
+                .value("compatibility_console", quantity::parse_bool)
                 .unwrap_or(true),
             compatibility_admin: reader
-                .value("compatibility_admin", quantity::truth)
+                .value("compatibility_admin", quantity::parse_bool)
                 .unwrap_or(true),
         };
-        reader.ordered(
+        reader.check_order(
             ["form_body_max_bytes", "body_in_flight_max_bytes"],
             limits.form_body_max_bytes <= limits.body_in_flight_max_bytes,
             "body_in_flight_max_bytes must be at least form_body_max_bytes",
@@ -345,31 +348,35 @@ impl LimitSettings {
 }
 
 /// Converts a size to `usize`, saturating.
-fn in_memory(bytes: u64) -> usize {
+fn to_usize(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
 impl RaftSettings {
-    fn read(reader: &mut Reader) -> Self {
+    fn read(reader: &mut SettingsReader) -> Self {
         let raft = Self {
-            heartbeat: reader.time("raft_heartbeat", 10..=10_000, 100),
-            election_min: reader.time("raft_election_min", 20..=60_000, 400),
-            election_max: reader.time("raft_election_max", 30..=120_000, 800),
+            heartbeat: reader.duration("raft_heartbeat", 10..=10_000, 100),
+            election_min: reader.duration("raft_election_min", 20..=60_000, 400),
+            election_max: reader.duration("raft_election_max", 30..=120_000, 800),
             snapshot_every_bytes: reader.size(
                 "snapshot_every_bytes",
                 4096..=1024 * 1024 * MIB,
                 256 * MIB,
             ),
-            snapshot_every: reader.time("snapshot_every_seconds", 1000..=604_800_000, 3_600_000),
+            snapshot_every: reader.duration(
+                "snapshot_every_seconds",
+                1000..=604_800_000,
+                3_600_000,
+            ),
             log_keep_bytes: reader.size("raft_log_keep_bytes", 0..=1024 * 1024 * MIB, 64 * MIB),
             segment_bytes: reader.size("raft_segment_bytes", 64 * 1024..=1024 * MIB, 64 * MIB),
         };
-        reader.ordered(
+        reader.check_order(
             ["raft_heartbeat", "raft_election_min"],
             raft.heartbeat < raft.election_min,
             "raft_election_min must be greater than raft_heartbeat",
         );
-        reader.ordered(
+        reader.check_order(
             ["raft_election_min", "raft_election_max"],
             raft.election_min < raft.election_max,
             "raft_election_max must be greater than raft_election_min",
@@ -407,18 +414,18 @@ fn join_only(text: &str) -> Result<JoinOnly, String> {
     if text.trim() == "unlisted" {
         return Ok(JoinOnly::Unlisted);
     }
-    let truth =
-        quantity::truth(text).map_err(|_| format!("{text:?}: expected true, false or unlisted"))?;
-    Ok(if truth { JoinOnly::Yes } else { JoinOnly::No })
+    let enabled = quantity::parse_bool(text)
+        .map_err(|_| format!("{text:?}: expected true, false or unlisted"))?;
+    Ok(if enabled { JoinOnly::Yes } else { JoinOnly::No })
 }
 
 /// Parses the `auth` setting. A blank value selects the default.
-fn auth_mode(text: &str) -> Result<Option<Mode>, String> {
+fn auth_mode(text: &str) -> Result<Option<AuthMode>, String> {
     match text.trim().to_ascii_lowercase().as_str() {
         "" => Ok(None),
-        "off" => Ok(Some(Mode::Off)),
-        "observe" => Ok(Some(Mode::Observe)),
-        "enforce" => Ok(Some(Mode::Enforce)),
+        "off" => Ok(Some(AuthMode::Off)),
+        "observe" => Ok(Some(AuthMode::Observe)),
+        "enforce" => Ok(Some(AuthMode::Enforce)),
         _ => Err(format!("{text:?}: expected enforce, observe or off")),
     }
 }
@@ -442,27 +449,28 @@ fn data_directory(text: &str) -> Result<PathBuf, String> {
 
 fn peer_list(text: &str) -> Result<Vec<Endpoint>, String> {
     let mut peers = Vec::new();
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
         match Endpoint::parse(part) {
-            Err(reason) => wrong.push(reason),
+            Err(reason) => errors.push(reason),
             Ok(peer) if peer.port() == 0 || peer.is_unspecified() => {
-                wrong.push(format!(
+                errors.push(format!(
                     "{part:?} is not a reachable address: use a specific host and a port \
                          other than 0"
                 ));
             }
-            Ok(peer) if peers.contains(&peer) => wrong.push(format!("{part:?} is listed twice")),
+            Ok(peer) if peers.contains(&peer) => errors.push(format!("{part:?} is listed twice")),
             Ok(peer) => peers.push(peer),
         }
     }
-    if wrong.is_empty() { Ok(peers) } else { Err(wrong.join("; ")) }
+    if errors.is_empty() { Ok(peers) } else { Err(errors.join("; ")) }
 }
 
 /// Parses a context path, with or without leading and trailing slashes.
 fn context_path(text: &str) -> Result<String, String> {
     let names = text.trim().trim_matches('/');
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.~/".contains(letter);
+    let is_plain =
+        |character: char| character.is_ascii_alphanumeric() || "-_.~/".contains(character);
     if !names.chars().all(is_plain) || names.contains("//") {
         return Err(format!(
             "{text:?}: expected a path of letters, digits and - _ . ~ /, such as /nacos"
@@ -475,7 +483,7 @@ fn context_path(text: &str) -> Result<String, String> {
 }
 
 /// Parses the DNS listen address, or `none`.
-fn dns_place(text: &str) -> Result<Option<Endpoint>, String> {
+fn dns_address(text: &str) -> Result<Option<Endpoint>, String> {
     if text == "none" { Ok(None) } else { Endpoint::parse(text).map(Some) }
 }
 

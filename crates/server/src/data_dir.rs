@@ -10,29 +10,29 @@ use std::path::Path;
 
 use rustix::fs::{Access, access};
 
-use crate::access::tokens::random_text;
-use crate::config::Config;
+use crate::access::tokens::random_string;
+use crate::config::Settings;
 
 /// The entries that must be writable. Others are ignored, such as the root-owned `lost+found` of a
 /// new disk.
-const WRITTEN: [&str; 4] = ["LOCK", "raft", "snapshot", "sled"];
+const WRITABLE_ENTRIES: [&str; 4] = ["LOCK", "raft", "snapshot", "sled"];
 
 /// Name of the file that holds the operator key.
 pub(crate) const OPERATOR_KEY: &str = "operator.key";
 /// Length of a generated secret, which gives more than 256 bits of entropy.
-const SECRET_LETTERS: usize = 43;
+const SECRET_CHARS: usize = 43;
 
 /// Creates the data directory if necessary, makes everything that this process creates private, and
 /// warns about existing data that other users can access.
 ///
 /// # Errors
 /// A path is not writable. The message names its owner and the fix.
-pub(crate) fn prepare(config: &Config) -> anyhow::Result<()> {
-    let name = config.names.of("data_dir");
+pub(crate) fn prepare(settings: &Settings) -> anyhow::Result<()> {
+    let name = settings.names.get("data_dir");
     permissions::restrict_new_files();
-    check(&config.data_dir).map_err(|why| anyhow::anyhow!("{name}: {why}"))?;
-    permissions::restrict_if_empty(&config.data_dir);
-    permissions::warn_if_exposed(&config.data_dir);
+    check(&settings.data_dir).map_err(|reason| anyhow::anyhow!("{name}: {reason}"))?;
+    permissions::restrict_if_empty(&settings.data_dir);
+    permissions::warn_if_exposed(&settings.data_dir);
     Ok(())
 }
 
@@ -40,30 +40,31 @@ fn check(data_dir: &Path) -> Result<(), String> {
     // Use an absolute path, because the reader may not know the working directory.
     let data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
     let shown = data_dir.display();
-    let me = rustix::process::geteuid().as_raw();
+    let uid = rustix::process::geteuid().as_raw();
     if let Err(error) = fs::create_dir_all(&data_dir) {
-        let above = data_dir.ancestors().skip(1).find(|above| above.exists());
-        let advice = format!("create the directory (install -d -o {me} {shown})");
-        let why = refusal(above.unwrap_or(&data_dir), me, &error, &advice);
-        return Err(format!("cannot create {shown}: {why}"));
+        let parent = data_dir.ancestors().skip(1).find(|parent| parent.exists());
+        let advice = format!("create the directory (install -d -o {uid} {shown})");
+        let reason = write_error(parent.unwrap_or(&data_dir), uid, &error, &advice);
+        return Err(format!("cannot create {shown}: {reason}"));
     }
     // Suggest a recursive chown only if this is already a node's data directory.
     let all = if data_dir.join("node.json").exists() { "-R " } else { "" };
-    let advice = format!("change the owner (chown {all}{me} {shown})");
-    let written = WRITTEN.iter().map(|name| data_dir.join(name)).filter(|path| path.exists());
+    let advice = format!("change the owner (chown {all}{uid} {shown})");
+    let written =
+        WRITABLE_ENTRIES.iter().map(|name| data_dir.join(name)).filter(|path| path.exists());
     for path in std::iter::once(data_dir.clone()).chain(written) {
         let writable = access(&path, Access::WRITE_OK);
-        writable.map_err(|error| refusal(&path, me, &error.into(), &advice))?;
+        writable.map_err(|error| write_error(&path, uid, &error.into(), &advice))?;
     }
     Ok(())
 }
 
 /// Explains why an existing path is not writable. Includes `advice` if permissions are the cause.
-fn refusal(path: &Path, me: u32, error: &io::Error, advice: &str) -> String {
+fn write_error(path: &Path, uid: u32, error: &io::Error, advice: &str) -> String {
     let shown = path.display();
     match (error.kind(), fs::metadata(path)) {
         (io::ErrorKind::PermissionDenied, Ok(metadata)) => format!(
-            "user {me} cannot write to {shown}, which is owned by user {}; {advice}, or choose \
+            "user {uid} cannot write to {shown}, which is owned by user {}; {advice}, or choose \
              another data directory",
             metadata.uid()
         ),
@@ -76,7 +77,7 @@ fn refusal(path: &Path, me: u32, error: &io::Error, advice: &str) -> String {
 /// # Errors
 /// The file cannot be written.
 fn write_secret(path: &Path) -> io::Result<String> {
-    let secret = random_text(SECRET_LETTERS).map_err(io::Error::other)?;
+    let secret = random_string(SECRET_CHARS).map_err(io::Error::other)?;
     let new = path.with_extension("new");
     drop(fs::remove_file(&new));
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
@@ -101,7 +102,7 @@ pub(crate) fn operator_key(data_dir: &Path) -> io::Result<String> {
 pub(crate) fn own_secret(data_dir: &Path) -> io::Result<String> {
     let path = data_dir.join("secret");
     match fs::read_to_string(&path) {
-        Ok(secret) if secret.len() >= SECRET_LETTERS => Ok(secret),
+        Ok(secret) if secret.len() >= SECRET_CHARS => Ok(secret),
         Ok(_) => write_secret(&path),
         Err(error) if error.kind() == io::ErrorKind::NotFound => write_secret(&path),
         Err(error) => Err(error),
@@ -113,31 +114,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_for_their_owner_alone() {
-        let home = tempfile::tempdir().unwrap();
-        let mode = |name: &str| fs::metadata(home.path().join(name)).unwrap().mode() & 0o777;
-        let keys = [operator_key(home.path()).unwrap(), operator_key(home.path()).unwrap()];
+    fn secret_files_are_private() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let mode = |name: &str| fs::metadata(temp_dir.path().join(name)).unwrap().mode() & 0o777;
+        let keys = [operator_key(temp_dir.path()).unwrap(), operator_key(temp_dir.path()).unwrap()];
         assert!(
-            keys[0] != keys[1] && keys[0].len() == SECRET_LETTERS,
+            keys[0] != keys[1] && keys[0].len() == SECRET_CHARS,
             "each start generates a new key"
         );
-        let secrets = [own_secret(home.path()).unwrap(), own_secret(home.path()).unwrap()];
+        let secrets = [own_secret(temp_dir.path()).unwrap(), own_secret(temp_dir.path()).unwrap()];
         assert_eq!(secrets[0], secrets[1]);
         assert_eq!((mode(OPERATOR_KEY), mode("secret")), (0o600, 0o600));
     }
 
     #[test]
-    fn an_absent_directory_is_made() {
-        let home = tempfile::tempdir().unwrap();
-        let data = home.path().join("a/b");
+    fn missing_directory_is_created() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let data = temp_dir.path().join("a/b");
         assert_eq!((check(&data), check(&data)), (Ok(()), Ok(())));
         assert!(data.is_dir());
     }
 
     #[test]
-    fn what_cannot_be_written_is_told_with_its_path_and_owner() {
-        let home = tempfile::tempdir().unwrap();
-        let file = home.path().join("file");
+    fn write_error_names_path_and_owner() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let file = temp_dir.path().join("file");
         fs::write(&file, "").unwrap();
         let (data, file) = (file.join("data"), file.display());
         let expected = format!(
@@ -147,14 +148,14 @@ mod tests {
         );
         assert_eq!(check(&data), Err(expected));
         // The tests may run as root, so the permission error is simulated.
-        let owner = fs::metadata(home.path()).unwrap().uid();
+        let owner = fs::metadata(temp_dir.path()).unwrap().uid();
         let denied = io::Error::from(io::ErrorKind::PermissionDenied);
         assert_eq!(
-            refusal(home.path(), 7, &denied, "ask"),
+            write_error(temp_dir.path(), 7, &denied, "ask"),
             format!(
                 "user 7 cannot write to {}, which is owned by user {owner}; ask, or choose \
                  another data directory",
-                home.path().display()
+                temp_dir.path().display()
             )
         );
     }

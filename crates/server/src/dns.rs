@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_raft::room::{Who, accept};
+use quorate_raft::room::{ConnectionClass, accept};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
@@ -21,45 +21,46 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use self::names::{Names, Old};
+use self::names::{NameResolver, StaleIndex};
 use crate::app::App;
 use crate::listeners::DnsSockets;
 
 /// Maximum size of a query, which holds little more than a short name.
-const QUESTION_BYTES: usize = 4096;
+const MAX_QUERY_BYTES: usize = 4096;
 /// Maximum number of concurrent TCP connections.
-const CONNECTIONS: usize = 256;
+const MAX_CONNECTIONS: usize = 256;
 /// Maximum number of index rebuilds for one query. More would be needed only if the process stalls
 /// each time. A client that gets no response retries.
-const TRIES: usize = 3;
+const MAX_REBUILDS: usize = 3;
 /// Timeout for a TCP client to send a query or accept a response.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state shared by all queries.
 struct DnsServer {
     app: App,
-    names: Names,
+    names: NameResolver,
 }
 
 impl DnsServer {
-    async fn answer(
+    async fn handle(
         &self,
-        question: &[u8],
-        over: answer::Transport,
+        query: &[u8],
+        transport: answer::Transport,
         from: IpAddr,
     ) -> Option<Vec<u8>> {
-        let caller = self.app.access.caller_of_dns(from);
-        let answer = || answer::answer((&self.app, &caller), &self.names, question, over);
-        let mut answered = answer()?;
-        for _ in 0..TRIES {
-            if let Err(Old) = answered {
-                self.names.renew(&self.app).await.ok()?;
-                answered = answer()?;
+        let caller = self.app.auth.dns_caller(from);
+        let respond =
+            || answer::build_response((&self.app, &caller), &self.names, query, transport);
+        let mut response = respond()?;
+        for _ in 0..MAX_REBUILDS {
+            if let Err(StaleIndex) = response {
+                self.names.rebuild(&self.app).await.ok()?;
+                response = respond()?;
             }
         }
-        let answered = answered.ok()?;
-        self.app.metrics.dns_answers.inc();
-        Some(answered)
+        let response = response.ok()?;
+        self.app.metrics.dns_responses.inc();
+        Some(response)
     }
 }
 
@@ -70,66 +71,70 @@ pub(crate) async fn serve(
     tasks: TaskTracker,
     stop: CancellationToken,
 ) {
-    let server = Arc::new(DnsServer { app, names: Names::new() });
+    let server = Arc::new(DnsServer { app, names: NameResolver::new() });
     let DnsSockets { udp, tcp } = sockets;
-    let datagrams = datagrams(&udp, &server);
-    let connections = connections(&tcp, &server, &tasks, &stop);
+    let serve_udp = serve_udp(&udp, &server);
+    let serve_tcp = serve_tcp(&tcp, &server, &tasks, &stop);
     tokio::select! {
         () = stop.cancelled() => {}
-        () = datagrams => {}
-        () = connections => {}
+        () = serve_udp => {}
+        () = serve_tcp => {}
     }
 }
 
-async fn datagrams(socket: &UdpSocket, server: &DnsServer) {
-    let mut question = [0; QUESTION_BYTES];
+async fn serve_udp(socket: &UdpSocket, server: &DnsServer) {
+    let mut query = [0; MAX_QUERY_BYTES];
     loop {
         // An error caused by a client's closed port must not stop the loop.
-        let Ok((length, from)) = socket.recv_from(&mut question).await else { continue };
-        let question = question.get(..length).unwrap_or_default();
-        if let Some(answer) = server.answer(question, answer::Transport::Udp, from.ip()).await
-            && let Err(error) = socket.send_to(&answer, from).await
+        let Ok((length, from)) = socket.recv_from(&mut query).await else { continue };
+        let query = query.get(..length).unwrap_or_default();
+        if let Some(response) = server.handle(query, answer::Transport::Udp, from.ip()).await
+            && let Err(error) = socket.send_to(&response, from).await
         {
             tracing::debug!(%error, "failed to send DNS response");
         }
     }
 }
 
-async fn connections(
+async fn serve_tcp(
     listener: &TcpListener,
     server: &Arc<DnsServer>,
     tasks: &TaskTracker,
     stop: &CancellationToken,
 ) {
-    let free = Arc::new(Semaphore::new(CONNECTIONS));
+    let free = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         // At the limit, new connections wait in the listen backlog.
-        let Ok(place) = Arc::clone(&free).acquire_owned().await else { return };
+        let Ok(permit) = Arc::clone(&free).acquire_owned().await else { return };
         let (stream, _) = accept(listener).await;
-        let Some(room) = server.app.room().place(Who::Client) else { continue };
+        let Some(client_permit) =
+            server.app.connection_limiter().try_acquire(ConnectionClass::Client)
+        else {
+            continue;
+        };
         let server = Arc::clone(server);
         let connection = async move {
-            if let Err(error) = converse(stream, &server).await {
+            if let Err(error) = serve_connection(stream, &server).await {
                 tracing::trace!(%error, "DNS connection closed");
             }
-            drop((place, room));
+            drop((permit, client_permit));
         };
         tasks.spawn(stop.clone().run_until_cancelled_owned(connection));
     }
 }
 
 /// Serves the length-prefixed queries of a TCP connection, one at a time.
-async fn converse(mut stream: TcpStream, server: &DnsServer) -> io::Result<()> {
+async fn serve_connection(mut stream: TcpStream, server: &DnsServer) -> io::Result<()> {
     let from = stream.peer_addr()?.ip();
-    let mut question = [0; QUESTION_BYTES];
+    let mut query = [0; MAX_QUERY_BYTES];
     loop {
-        let length = usize::from(timeout(PATIENCE, stream.read_u16()).await??);
-        let question = question.get_mut(..length).ok_or(io::ErrorKind::InvalidData)?;
-        timeout(PATIENCE, stream.read_exact(question)).await??;
-        let answer = server.answer(question, answer::Transport::Tcp, from).await;
-        let Some(answer) = answer else { return Ok(()) };
-        let length = u16::try_from(answer.len()).map_err(io::Error::other)?;
-        let framed = [&length.to_be_bytes()[..], &answer].concat();
-        timeout(PATIENCE, stream.write_all(&framed)).await??;
+        let length = usize::from(timeout(TCP_TIMEOUT, stream.read_u16()).await??);
+        let query = query.get_mut(..length).ok_or(io::ErrorKind::InvalidData)?;
+        timeout(TCP_TIMEOUT, stream.read_exact(query)).await??;
+        let response = server.handle(query, answer::Transport::Tcp, from).await;
+        let Some(response) = response else { return Ok(()) };
+        let length = u16::try_from(response.len()).map_err(io::Error::other)?;
+        let framed = [&length.to_be_bytes()[..], &response].concat();
+        timeout(TCP_TIMEOUT, stream.write_all(&framed)).await??;
     }
 }

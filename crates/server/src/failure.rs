@@ -4,7 +4,7 @@ use std::fmt;
 
 use hyper::StatusCode;
 use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::kind::gray::MAX_RELEASES;
+use quorate_core::kind::gray::MAX_GRAY_RELEASES;
 use quorate_core::naming::ServiceKey;
 use quorate_core::time::Revision;
 use quorate_raft::error::{ProposeError, ReadError};
@@ -55,7 +55,7 @@ pub(crate) enum ExceededCapacity {
 
 impl ExceededCapacity {
     /// Returns Nacos's error code and message.
-    pub(crate) const fn row(self) -> (u32, &'static str) {
+    pub(crate) const fn code_and_message(self) -> (u32, &'static str) {
         match self {
             Self::GroupQuota => (5032, "group capacity reach quota"),
             Self::NamespaceQuota => (5033, "tenant capacity reach quota"),
@@ -66,7 +66,7 @@ impl ExceededCapacity {
 
 /// The reason an operation failed, independent of the protocol.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub(crate) enum OperationError {
     /// A compare-and-set precondition failed.
     #[error("the stored MD5 does not match the expected MD5")]
     CasMismatch {
@@ -75,7 +75,7 @@ pub(crate) enum Failure {
     },
     /// The compare-and-set of a gray release failed.
     #[error("Cas publish gray config fail, server md5 may have changed.")]
-    ReleaseCasMismatch,
+    GrayCasMismatch,
     /// The resource to create already exists.
     #[error("the resource already exists")]
     Exists {
@@ -84,15 +84,15 @@ pub(crate) enum Failure {
     },
     /// The resource to change does not exist.
     #[error("the resource does not exist")]
-    Absent {
+    NotFound {
         /// The failing part of an atomic change, starting at 1.
         part: u64,
         /// The revision at which the resource was missing.
         revision: Revision,
     },
     /// The config has the maximum number of gray releases.
-    #[error("gray config version is over max count :{MAX_RELEASES}")]
-    TooManyReleases,
+    #[error("gray config version is over max count :{MAX_GRAY_RELEASES}")]
+    TooManyGrayReleases,
     /// The namespace is not empty, or the limit on namespaces or KV entries is reached.
     #[error("the resource is in use, or the limit for this kind of resource has been reached")]
     InUse,
@@ -106,21 +106,21 @@ pub(crate) enum Failure {
     /// The write exceeds a quota or the content size limit.
     #[error(
         "Configuration {} exceeded [group={}, namespaceId={}].",
-        if *.what == ExceededCapacity::Size { "content size limit" } else { "limit" },
+        if *.limit == ExceededCapacity::Size { "content size limit" } else { "limit" },
         .key.group(),
         .key.namespace()
     )]
     OverCapacity {
-        what: ExceededCapacity,
+        limit: ExceededCapacity,
         /// The failing part of an atomic change, starting at 1.
         part: u64,
         key: GroupKey,
     },
     /// A cluster member is too old to apply the command.
-    #[error("this operation requires feature level {wanted}, but the cluster is at level {has}")]
+    #[error("this operation requires feature level {required}, but the cluster is at level {has}")]
     FeatureLevel {
         /// The level that the command requires.
-        wanted: u32,
+        required: u32,
         /// The cluster's level.
         has: u32,
     },
@@ -157,32 +157,33 @@ pub(crate) enum Failure {
     BodiesInFlight,
     /// The memory budget for unsent responses is exhausted.
     #[error("too many response bytes in flight")]
-    AnswersInFlight,
+    ResponsesInFlight,
 }
 
-impl Failure {
+impl OperationError {
     /// Returns the HTTP status.
     pub(crate) const fn status(&self) -> StatusCode {
         match self {
             Self::CasMismatch { .. }
-            | Self::ReleaseCasMismatch
+            | Self::GrayCasMismatch
             | Self::FieldDoesNotFit
             | Self::History => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::FieldTooLong(_) | Self::TooManyReleases | Self::InUse | Self::Invalid { .. } => {
-                StatusCode::BAD_REQUEST
-            }
+            Self::FieldTooLong(_)
+            | Self::TooManyGrayReleases
+            | Self::InUse
+            | Self::Invalid { .. } => StatusCode::BAD_REQUEST,
             Self::OverCapacity { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::Exists { .. } => StatusCode::GONE,
             Self::Propose { cause: ProposeError::TooLarge { .. }, .. } => {
                 StatusCode::PAYLOAD_TOO_LARGE
             }
-            Self::Absent { .. } => StatusCode::NOT_FOUND,
+            Self::NotFound { .. } => StatusCode::NOT_FOUND,
             Self::FeatureLevel { .. }
             | Self::Superseded { .. }
             | Self::Propose { .. }
             | Self::Read(_)
             | Self::BodiesInFlight
-            | Self::AnswersInFlight => StatusCode::SERVICE_UNAVAILABLE,
+            | Self::ResponsesInFlight => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 
@@ -191,11 +192,11 @@ impl Failure {
         match self {
             Self::CasMismatch { part }
             | Self::Exists { part }
-            | Self::Absent { part, .. }
+            | Self::NotFound { part, .. }
             | Self::Invalid { part, .. }
             | Self::OverCapacity { part, .. } => *part,
-            Self::ReleaseCasMismatch
-            | Self::TooManyReleases
+            Self::GrayCasMismatch
+            | Self::TooManyGrayReleases
             | Self::InUse
             | Self::FeatureLevel { .. }
             | Self::FieldTooLong(_)
@@ -205,42 +206,42 @@ impl Failure {
             | Self::History
             | Self::Read(_)
             | Self::BodiesInFlight
-            | Self::AnswersInFlight => 0,
+            | Self::ResponsesInFlight => 0,
         }
     }
 
     /// Returns the message for the client, or `None` where Nacos responds only with `false`.
-    pub(crate) fn text(&self) -> Option<String> {
-        let text = match self {
+    pub(crate) fn client_message(&self) -> Option<String> {
+        let message = match self {
             Self::CasMismatch { .. }
-            | Self::ReleaseCasMismatch
+            | Self::GrayCasMismatch
             | Self::FieldTooLong(_)
             | Self::FieldDoesNotFit
-            | Self::TooManyReleases => return None,
+            | Self::TooManyGrayReleases => return None,
             Self::Exists { .. }
-            | Self::Absent { .. }
+            | Self::NotFound { .. }
             | Self::InUse
             | Self::Invalid { .. }
             | Self::OverCapacity { .. }
             | Self::History => self.to_string(),
             Self::FeatureLevel { .. } => format!("{self}; upgrade all members first"),
             Self::Superseded { subject } => format!("data publish outcome unknown, key={subject}"),
-            Self::Propose { subject, cause } => propose_text(subject, cause),
-            Self::Read(cause) => read_text(cause),
-            Self::BodiesInFlight | Self::AnswersInFlight => format!("{self}, try again later"),
+            Self::Propose { subject, cause } => propose_message(subject, cause),
+            Self::Read(cause) => read_message(cause),
+            Self::BodiesInFlight | Self::ResponsesInFlight => format!("{self}, try again later"),
         };
-        Some(text)
+        Some(message)
     }
 }
 
-fn propose_text(key: &Subject, cause: &ProposeError) -> String {
+fn propose_message(key: &Subject, cause: &ProposeError) -> String {
     match cause {
         ProposeError::NoLeader => "no leader".to_owned(),
         ProposeError::Overloaded { .. } => {
             format!("too many writes in progress, data not published, key={key}")
         }
         ProposeError::TooLarge { .. } => format!("{cause}, nothing was written, key={key}"),
-        ProposeError::DiskFull | ProposeError::NoFiles => {
+        ProposeError::DiskFull | ProposeError::TooManyOpenFiles => {
             format!("{cause}, data not published, key={key}")
         }
         ProposeError::NoMajority { .. } => {
@@ -255,11 +256,11 @@ fn propose_text(key: &Subject, cause: &ProposeError) -> String {
     }
 }
 
-fn read_text(cause: &ReadError) -> String {
+fn read_message(cause: &ReadError) -> String {
     match cause {
         ReadError::NoLeader { .. } => "no leader confirmed the read".to_owned(),
-        ReadError::Behind { wanted, applied, .. } => {
-            format!("revision {wanted} not reached: this node has applied revision {applied}")
+        ReadError::Behind { requested: required, applied, .. } => {
+            format!("revision {required} not reached: this node has applied revision {applied}")
         }
         ReadError::Stopped => "node is stopping".to_owned(),
     }
@@ -274,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_tell_unknown_from_failed() {
+    fn write_errors_distinguish_unknown_outcome_from_failure() {
         let key = || {
             GroupKey::new(
                 &NamespaceId::public(),
@@ -282,21 +283,24 @@ mod tests {
                 &DataId::parse("d").unwrap(),
             )
         };
-        let waited = Duration::from_secs(5);
-        for (cause, want) in [
+        let guard = Duration::from_secs(5);
+        for (cause, expected) in [
             (ProposeError::NoLeader, "no leader"),
             (
                 ProposeError::Overloaded { limit: 1 },
                 "too many writes in progress, data not published, key=d+G+public",
             ),
             (ProposeError::DiskFull, "disk full, data not published, key=d+G+public"),
-            (ProposeError::NoFiles, "too many open files, data not published, key=d+G+public"),
             (
-                ProposeError::NoMajority { waited },
+                ProposeError::TooManyOpenFiles,
+                "too many open files, data not published, key=d+G+public",
+            ),
+            (
+                ProposeError::NoMajority { waited: guard },
                 "data publish failed, caused failed to notify majority, key=d+G+public",
             ),
             (
-                ProposeError::OutcomeUnknown { waited },
+                ProposeError::OutcomeUnknown { waited: guard },
                 "data publish outcome unknown, key=d+G+public",
             ),
             (
@@ -304,20 +308,26 @@ mod tests {
                 "node is stopping, data publish outcome unknown, key=d+G+public",
             ),
         ] {
-            let failure = Failure::Propose { subject: Subject::Config(key()), cause };
-            assert_eq!(failure.text().as_deref(), Some(want));
-            assert_eq!(failure.status(), 503);
+            let error = OperationError::Propose { subject: Subject::Config(key()), cause };
+            assert_eq!(error.client_message().as_deref(), Some(expected));
+            assert_eq!(error.status(), 503);
         }
-        for (failure, want) in [
-            (Failure::BodiesInFlight, "too many request bytes in flight, try again later"),
-            (Failure::AnswersInFlight, "too many response bytes in flight, try again later"),
+        for (error, expected) in [
+            (OperationError::BodiesInFlight, "too many request bytes in flight, try again later"),
+            (
+                OperationError::ResponsesInFlight,
+                "too many response bytes in flight, try again later",
+            ),
         ] {
-            assert_eq!((failure.status().as_u16(), failure.text().as_deref()), (503, Some(want)));
+            assert_eq!(
+                (error.status().as_u16(), error.client_message().as_deref()),
+                (503, Some(expected))
+            );
         }
         assert_eq!(
             (
-                Failure::CasMismatch { part: 0 }.status().as_u16(),
-                Failure::CasMismatch { part: 0 }.text(),
+                OperationError::CasMismatch { part: 0 }.status().as_u16(),
+                OperationError::CasMismatch { part: 0 }.client_message(),
             ),
             (500, None)
         );

@@ -6,47 +6,47 @@ use std::time::Duration;
 use quorate_core::time::Revision;
 use tokio::time::{Instant, sleep};
 
-use crate::access::Stance;
-use crate::access::records::Mode;
+use crate::access::AuthState;
+use crate::access::records::AuthMode;
 use crate::app::App;
 use crate::audit::Actor;
 use crate::config::file;
-use crate::operations::access::{self, Edit, EditError};
+use crate::operations::access::{self, AccessChangeError, AccessTransaction};
 use crate::operations::judging;
 
 /// Timeout of one attempt.
-const LIMIT: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Advice on creating an administrator manually.
 const ADVICE: &str = "run `quorate user add nacos --admin` on this host";
 /// Delay between attempts.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The access control settings for a new cluster.
 #[derive(Debug, Clone)]
-pub(crate) struct FoundingSettings {
-    pub(crate) mode: Option<Mode>,
+pub(crate) struct AuthBootstrapSettings {
+    pub(crate) mode: Option<AuthMode>,
     pub(crate) password_file: Option<PathBuf>,
 }
 
 /// Applies the access control settings to a new cluster, and warns if an existing cluster has another mode.
-pub(crate) async fn run(app: App, first: FoundingSettings) {
-    tokio::join!(warn_of_other_mode(&app, first.mode), bootstrap(&app, first));
+pub(crate) async fn run(app: App, settings: AuthBootstrapSettings) {
+    tokio::join!(warn_about_mode_mismatch(&app, settings.mode), bootstrap(&app, settings));
 }
 
 /// Warns if the `auth` setting differs from the cluster's mode, which takes precedence.
-async fn warn_of_other_mode(app: &App, configured: Option<Mode>) {
+async fn warn_about_mode_mismatch(app: &App, configured: Option<AuthMode>) {
     let Some(configured) = configured else { return };
     let actual = loop {
         // The mode may have changed while this node was down.
-        if app.is_ready() && app.node.read_barrier(Instant::now() + LIMIT).await.is_ok() {
-            match app.access.stance() {
-                Stance::Open => break Mode::Off,
-                Stance::Observing => break Mode::Observe,
-                Stance::Enforcing => break Mode::Enforce,
-                Stance::Starting => {}
+        if app.is_ready() && app.node.read_barrier(Instant::now() + ATTEMPT_TIMEOUT).await.is_ok() {
+            match app.auth.auth_state() {
+                AuthState::Off => break AuthMode::Off,
+                AuthState::Observing => break AuthMode::Observe,
+                AuthState::Enforcing => break AuthMode::Enforce,
+                AuthState::Pending => {}
             }
         }
-        sleep(AGAIN).await;
+        sleep(RETRY_DELAY).await;
     };
     if actual != configured {
         tracing::warn!(
@@ -59,42 +59,42 @@ async fn warn_of_other_mode(app: &App, configured: Option<Mode>) {
 }
 
 /// Sets the mode of a new cluster and creates its first administrator.
-async fn bootstrap(app: &App, first: FoundingSettings) {
-    let FoundingSettings { mode, password_file } = first;
-    let wanted = mode.or_else(|| app.access.is_reachable().then_some(Mode::Enforce));
-    if let Some(mode) = wanted {
-        choose(app, mode, password_file.as_deref()).await;
+async fn bootstrap(app: &App, settings: AuthBootstrapSettings) {
+    let AuthBootstrapSettings { mode, password_file } = settings;
+    let initial_mode = mode.or_else(|| app.auth.is_exposed().then_some(AuthMode::Enforce));
+    if let Some(mode) = initial_mode {
+        initialize_mode(app, mode, password_file.as_deref()).await;
     }
-    if app.access.is_reachable() && app.access.stance() == Stance::Open {
+    if app.auth.is_exposed() && app.auth.auth_state() == AuthState::Off {
         tracing::warn!(
             "access control is not enforced and this node listens on a non-loopback address; any \
              client can read and write all data. See docs/security/authentication.md"
         );
     }
     let Some(path) = password_file else {
-        if app.access.stance() == Stance::Enforcing && !access::has_admin(&app.node) {
+        if app.auth.auth_state() == AuthState::Enforcing && !access::has_admin(&app.node) {
             tracing::warn!(fix = ADVICE, "no administrator exists");
         }
         return;
     };
-    let mut told = None;
+    let mut last_error = None;
     while !access::has_admin(&app.node) {
-        match make_first(app, &path).await {
+        match create_first_admin(app, &path).await {
             Ok(_) => {}
-            Err(why) => {
-                let why = match why {
-                    EditError::Refused(text) => text,
-                    EditError::Busy | EditError::Failed(_) => format!("{why:?}"),
+            Err(reason) => {
+                let reason = match reason {
+                    AccessChangeError::Invalid(text) => text,
+                    AccessChangeError::Busy | AccessChangeError::Failed(_) => format!("{reason:?}"),
                 };
-                if told.as_ref() != Some(&why) {
+                if last_error.as_ref() != Some(&reason) {
                     tracing::warn!(
-                        error = why,
+                        error = reason,
                         fix = ADVICE,
                         "cannot create the first administrator"
                     );
-                    told = Some(why);
+                    last_error = Some(reason);
                 }
-                sleep(AGAIN).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -102,29 +102,29 @@ async fn bootstrap(app: &App, first: FoundingSettings) {
 
 /// Creates the administrator and then sets the mode. The order matters: clients retry while the
 /// mode is unset, but some treat a rejected login as permanent.
-async fn choose(app: &App, mode: Mode, password_file: Option<&Path>) {
+async fn initialize_mode(app: &App, mode: AuthMode, password_file: Option<&Path>) {
     let node = &app.node;
-    let mut is_made = false;
+    let mut is_admin_created = false;
     loop {
-        let is_new = judging::is_undecided(node);
-        if !is_new && (app.access.stance() != Stance::Starting || node.feature_level() > 1) {
+        let is_new = judging::is_mode_unset(node);
+        if !is_new && (app.auth.auth_state() != AuthState::Pending || node.feature_level() > 1) {
             return;
         }
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + ATTEMPT_TIMEOUT;
         if let Some(path) = password_file
             && is_new
-            && !is_made
+            && !is_admin_created
         {
-            match make_first(app, path).await {
-                Err(EditError::Busy | EditError::Failed(_)) => {}
+            match create_first_admin(app, path).await {
+                Err(AccessChangeError::Busy | AccessChangeError::Failed(_)) => {}
                 // `bootstrap` tries again and reports the error.
-                Ok(_) | Err(EditError::Refused(_)) => is_made = true,
+                Ok(_) | Err(AccessChangeError::Invalid(_)) => is_admin_created = true,
             }
         }
-        if is_new && (is_made || password_file.is_none()) {
+        if is_new && (is_admin_created || password_file.is_none()) {
             let actor = actor();
-            let edit = Edit { deadline, ..app.edit(&actor) };
-            match judging::set_mode(edit, mode, true).await {
+            let transaction = AccessTransaction { deadline, ..app.access_transaction(&actor) };
+            match judging::set_mode(transaction, mode, true).await {
                 Ok(()) => {
                     tracing::info!(mode = %mode.as_str(), "access control initialized");
                     return;
@@ -143,18 +143,22 @@ fn actor() -> Actor {
 }
 
 /// Creates the first administrator. Returns false if one already exists.
-async fn make_first(app: &App, path: &Path) -> Result<bool, EditError> {
-    let refused = |why: String| EditError::Refused(format!("{}: {why}", path.display()));
-    let password = file::password(path).map_err(EditError::Refused)?;
+async fn create_first_admin(app: &App, path: &Path) -> Result<bool, AccessChangeError> {
+    let rejection =
+        |reason: String| AccessChangeError::Invalid(format!("{}: {reason}", path.display()));
+    let password = file::password(path).map_err(AccessChangeError::Invalid)?;
     let actor = actor();
-    let edit = Edit { deadline: Instant::now() + LIMIT, ..app.edit(&actor) };
-    let done = access::create_first(edit, &password);
+    let transaction = AccessTransaction {
+        deadline: Instant::now() + ATTEMPT_TIMEOUT,
+        ..app.access_transaction(&actor)
+    };
+    let done = access::create_first_admin(transaction, &password);
     let is_first = done.await.map_err(|error| match error {
-        EditError::Refused(text) => refused(text),
-        EditError::Busy | EditError::Failed(_) => error,
+        AccessChangeError::Invalid(text) => rejection(text),
+        AccessChangeError::Busy | AccessChangeError::Failed(_) => error,
     })?;
     if is_first {
-        tracing::info!(user = access::FIRST, password_file = %path.display(), "initial administrator created");
+        tracing::info!(user = access::FIRST_ADMIN, password_file = %path.display(), "initial administrator created");
     }
     Ok(is_first)
 }

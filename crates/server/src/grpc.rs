@@ -27,34 +27,34 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_raft::room::{Seat, Who, accept};
+use quorate_raft::room::{ConnectionClass, ConnectionPermit, accept};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use self::connection::{Connection, SetUp, Setup};
-use self::fuzzy::Patterns;
-use self::lock::waiting::{self, Waiting};
-use self::naming::Absent;
-use self::outbox::Verdict;
+use self::connection::{Connection, Setup, SetupResult};
+use self::fuzzy::FuzzyPatterns;
+use self::lock::waiting::{self, LockWaitQueue};
+use self::naming::DisconnectedClients;
+use self::outbox::ConnectionHealth;
 use self::outbox::topic::Module;
-use self::serving::Serving;
+use self::serving::ConnectionDriver;
 use crate::app::App;
-use crate::tls::{Arrival, Protocol};
+use crate::tls::{AcceptedStream, Protocol};
 
 /// Interval of the maintenance pass over all connections.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay between two repeated notifications to a client, so that it can act on the first.
-const TELL_AGAIN_EVERY: Duration = Duration::from_millis(50);
+const RENOTIFY_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for a new connection to send its setup request.
-const SETUP_LIMIT: Duration = Duration::from_secs(60);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Near the connection limit, the time after which a connection without any authorized request is
 /// closed.
-const CROWD_LIMIT: Duration = Duration::from_secs(10);
+const UNAUTHORIZED_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for receiving a complete message, and for a client to make progress reading a response.
-const MESSAGE_LIMIT: Duration = Duration::from_secs(60);
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A handle to the state shared by all connections.
 #[derive(Clone)]
@@ -78,12 +78,12 @@ pub(crate) struct GrpcState {
     is_stopping: AtomicBool,
     /// Number of registered connections per reported client IP.
     by_ip: Mutex<HashMap<String, usize>>,
-    patterns: Patterns,
+    patterns: FuzzyPatterns,
     /// The clients that wait for locks.
-    waiting: Waiting,
-    absent: Mutex<Absent>,
+    lock_waiters: LockWaitQueue,
+    disconnected: Mutex<DisconnectedClients>,
     limits: ConnectionLimits,
-    entered: AtomicU64,
+    connection_numbers: AtomicU64,
     push_ids: AtomicU64,
 }
 
@@ -115,22 +115,22 @@ impl GrpcState {
             *count += 1;
             *count
         };
-        let is_too_much = connection.setup().is_none() && count > self.limits.per_ip;
-        let set_up = if is_too_much { SetUp::Refused } else { connection.set_up(setup) };
-        if is_too_much {
+        let is_over_limit = connection.setup().is_none() && count > self.limits.per_ip;
+        let set_up = if is_over_limit { SetupResult::Rejected } else { connection.set_up(setup) };
+        if is_over_limit {
             let limit = self.limits.per_ip;
             tracing::info!(
                 ip,
                 limit,
                 "gRPC connection rejected: too many connections from this address"
             );
-            self.app.metrics.grpc_refused.inc();
+            self.app.metrics.grpc_rejected.inc();
         }
         // Only the first setup stays counted, until the connection closes.
-        if set_up != SetUp::First {
-            self.discount(&ip);
+        if set_up != SetupResult::First {
+            self.release_ip_slot(&ip);
         }
-        set_up != SetUp::Refused
+        set_up != SetupResult::Rejected
     }
 
     fn close_all(&self) {
@@ -139,7 +139,7 @@ impl GrpcState {
         connections.values().for_each(|connection| connection.close());
     }
 
-    fn discount(&self, ip: &str) {
+    fn release_ip_slot(&self, ip: &str) {
         let mut by_ip = self.by_ip.lock();
         if let Some(count) = by_ip.get_mut(ip) {
             *count -= 1;
@@ -175,11 +175,11 @@ impl Server {
             connections: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             by_ip: Mutex::default(),
-            patterns: Patterns::default(),
-            waiting: Waiting::default(),
-            absent: Mutex::default(),
+            patterns: FuzzyPatterns::default(),
+            lock_waiters: LockWaitQueue::default(),
+            disconnected: Mutex::default(),
             limits,
-            entered: AtomicU64::new(0),
+            connection_numbers: AtomicU64::new(0),
             push_ids: AtomicU64::new(0),
         }))
     }
@@ -188,8 +188,8 @@ impl Server {
 /// Serves until `stop` is canceled. Connections beyond the limits are closed immediately.
 pub(crate) async fn serve(listener: TcpListener, server: Server, stop: CancellationToken) {
     let tasks = TaskTracker::new();
-    tasks.spawn(look_after(server.clone(), stop.clone()));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(waiting::tell(server.clone())));
+    tasks.spawn(run_maintenance(server.clone(), stop.clone()));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(waiting::notify_waiters(server.clone())));
     for module in [Module::Config, Module::Naming] {
         let feed = fuzzy::feed(server.clone(), module);
         tasks.spawn(stop.clone().run_until_cancelled_owned(feed));
@@ -201,17 +201,19 @@ pub(crate) async fn serve(listener: TcpListener, server: Server, stop: Cancellat
             () = stop.cancelled() => break,
         };
         let is_free = server.connections.lock().len() < server.limits.connections;
-        let place = is_free.then(|| server.app.room().place(Who::Client)).flatten();
-        let Some(place) = place else {
-            server.app.metrics.grpc_refused.inc();
+        let permit = is_free
+            .then(|| server.app.connection_limiter().try_acquire(ConnectionClass::Client))
+            .flatten();
+        let Some(permit) = permit else {
+            server.app.metrics.grpc_rejected.inc();
             continue;
         };
         // Gray release rules use IPv4 addresses, so unmap those from a dual-stack socket.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let connection = Connection::new(server.app.node.clone(), (peer, local_port));
         // Register here, so that the next limit check counts this connection.
-        let entered = ConnectionGuard::new(server.clone(), Arc::new(connection), place);
-        tasks.spawn(connected(entered, stream, stop.clone()));
+        let guard = ConnectionGuard::new(server.clone(), Arc::new(connection), permit);
+        tasks.spawn(run_connection(guard, stream, stop.clone()));
     }
     // Close the listener first, so that new clients fail over to another node immediately.
     drop(listener);
@@ -221,16 +223,16 @@ pub(crate) async fn serve(listener: TcpListener, server: Server, stop: Cancellat
 }
 
 /// Runs one connection, from the TLS handshake until it closes.
-async fn connected(entered: ConnectionGuard, stream: TcpStream, stop: CancellationToken) {
+async fn run_connection(guard: ConnectionGuard, stream: TcpStream, stop: CancellationToken) {
     // Otherwise Nagle's algorithm delays pushes until earlier packets are acknowledged.
     drop(stream.set_nodelay(true));
-    let Some(tls) = &entered.server.app.edge.tls else { return converse(entered, stream).await };
-    let metrics = &entered.server.app.metrics;
-    let received = tls.receive(stream, entered.connection.peer.ip(), Protocol::Grpc, metrics);
+    let Some(tls) = &guard.server.app.http.tls else { return serve_stream(guard, stream).await };
+    let metrics = &guard.server.app.metrics;
+    let received = tls.accept(stream, guard.connection.peer.ip(), Protocol::Grpc, metrics);
     match stop.run_until_cancelled(received).await {
-        Some(Ok(Arrival::Plain(stream))) => converse(entered, stream).await,
-        Some(Ok(Arrival::Secure(stream))) => Box::pin(converse(entered, stream)).await,
-        Some(Ok(Arrival::Unwanted(_))) => {
+        Some(Ok(AcceptedStream::Plain(stream))) => serve_stream(guard, stream).await,
+        Some(Ok(AcceptedStream::Tls(stream))) => Box::pin(serve_stream(guard, stream)).await,
+        Some(Ok(AcceptedStream::PlaintextRejected(_))) => {
             tracing::debug!("plaintext gRPC connection rejected: TLS is required")
         }
         Some(Err(error)) => tracing::debug!(%error, "failed to accept gRPC connection"),
@@ -238,10 +240,11 @@ async fn connected(entered: ConnectionGuard, stream: TcpStream, stop: Cancellati
     }
 }
 
-async fn converse<S: AsyncRead + AsyncWrite + Unpin>(entered: ConnectionGuard, stream: S) {
-    let mut serving = Serving::new(stream, entered.server.clone(), Arc::clone(&entered.connection));
-    if let Err(error) = serving.serve().await {
-        tracing::debug!(%error, id = entered.connection.id, "gRPC connection failed");
+async fn serve_stream<S: AsyncRead + AsyncWrite + Unpin>(guard: ConnectionGuard, stream: S) {
+    let mut driver =
+        ConnectionDriver::new(stream, guard.server.clone(), Arc::clone(&guard.connection));
+    if let Err(error) = driver.serve().await {
+        tracing::debug!(%error, id = guard.connection.id, "gRPC connection failed");
     }
 }
 
@@ -251,110 +254,111 @@ struct ConnectionGuard {
     connection: Arc<Connection>,
     number: u64,
     /// Released when the connection closes.
-    _place: Seat,
+    _permit: ConnectionPermit,
 }
 
 impl ConnectionGuard {
-    fn new(server: Server, connection: Arc<Connection>, place: Seat) -> Self {
-        let number = server.entered.fetch_add(1, Ordering::Relaxed);
+    fn new(server: Server, connection: Arc<Connection>, permit: ConnectionPermit) -> Self {
+        let number = server.connection_numbers.fetch_add(1, Ordering::Relaxed);
         let mut connections = server.connections.lock();
         connections.insert(number, Arc::clone(&connection));
         if server.is_stopping.load(Ordering::Relaxed) {
             connection.close();
         }
         drop(connections);
-        Self { server, connection, number, _place: place }
+        Self { server, connection, number, _permit: permit }
     }
 }
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        let Self { server, connection, number, _place } = self;
+        let Self { server, connection, number, _permit } = self;
         server.connections.lock().remove(number);
         connection.end();
-        naming::leave(server, connection);
-        server.patterns.leave(server, connection, None);
+        naming::clean_up(server, connection);
+        server.patterns.unregister(server, connection, None);
         if let Some(setup) = connection.setup() {
-            server.discount(&setup.client_ip);
+            server.release_ip_slot(&setup.client_ip);
         }
     }
 }
 
 /// Periodically checks all connections for unacknowledged pushes and unresponsive clients.
-async fn look_after(server: Server, stop: CancellationToken) {
-    let mut ticks = tokio::time::interval(LOOK_EVERY);
+async fn run_maintenance(server: Server, stop: CancellationToken) {
+    let mut ticks = tokio::time::interval(MAINTENANCE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut inactive: Vec<Arc<Connection>> = Vec::new();
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
-            () = tokio::time::sleep(TELL_AGAIN_EVERY), if !inactive.is_empty() => {
+            () = tokio::time::sleep(RENOTIFY_INTERVAL), if !inactive.is_empty() => {
                 let now = Instant::now();
-                inactive.retain(|connection| connection.outbox.lock().tell_again(now));
+                inactive.retain(|connection| connection.outbox.lock().renotify(now));
                 continue;
             }
             () = stop.cancelled() => return,
         }
         let all: Vec<_> = server.connections.lock().values().cloned().collect();
         let now = Instant::now();
-        let (mut watches, mut waiting) = (0, 0);
+        let (mut watches, mut pending) = (0, 0);
         for connection in &all {
             watches += connection.watches();
-            waiting += look_at(&server, connection, now);
+            pending += check_connection(&server, connection, now);
         }
-        server.app.metrics.sample_grpc(all.len(), watches, waiting);
-        let (open, places) =
-            (server.app.metrics.open_connections(), server.app.room().for_clients());
-        server.app.node.note_connections((open >= places).then_some(places));
-        server.absent.lock().look(&server.app.node, now);
+        server.app.metrics.sample_grpc(all.len(), watches, pending);
+        let (open, limit) =
+            (server.app.metrics.open_connections(), server.app.connection_limiter().client_limit());
+        server.app.node.set_connection_alarm((open >= limit).then_some(limit));
+        server.disconnected.lock().deregister_expired(&server.app.node, now);
         inactive = all;
-        inactive.retain(|connection| connection.outbox.lock().tell_again(now));
+        inactive.retain(|connection| connection.outbox.lock().renotify(now));
     }
 }
 
 /// Checks one connection, and returns its number of pending notifications.
-fn look_at(server: &Server, connection: &Connection, now: Instant) -> usize {
-    let active = connection.active();
-    if connection.keeps_waiting(MESSAGE_LIMIT) {
+fn check_connection(server: &Server, connection: &Connection, now: Instant) -> usize {
+    let active = connection.last_active();
+    if connection.is_stalled_for(MESSAGE_TIMEOUT) {
         tracing::info!(
             id = connection.id,
             "closing gRPC connection: client is too slow to send or receive a message"
         );
-        server.app.metrics.connections_given_up.inc();
+        server.app.metrics.connections_timed_out.inc();
         connection.close();
         return 0;
     }
-    if connection.is_strange_for(CROWD_LIMIT) && server.app.is_crowded() {
+    if connection.is_unauthorized_for(UNAUTHORIZED_TIMEOUT) && server.app.is_near_connection_limit()
+    {
         connection.close();
         return 0;
     }
     if connection.setup().is_none() {
-        if now >= active + SETUP_LIMIT {
+        if now >= active + SETUP_TIMEOUT {
             connection.close();
         }
         return 0;
     }
-    if let Some(caller) = connection.judge(&server.app.access) {
-        naming::judge(server, connection, &caller);
+    if let Some(caller) = connection.reauthorize(&server.app.auth) {
+        naming::reauthorize(server, connection, &caller);
     }
     naming::push_first_lists(connection, now);
     let mut outbox = connection.outbox.lock();
-    let (verdict, lost) = outbox.look(now, active, server.ip(), || server.push_id());
-    let waiting = outbox.len();
+    let (verdict, lost) = outbox.check_timeouts(now, active, server.ip(), || server.push_id());
+    let pending = outbox.len();
     drop(outbox);
     server.app.metrics.pushes_lost.inc_by(lost);
-    if let Verdict::GiveUp(why) = verdict {
+    if let ConnectionHealth::Close(reason) = verdict {
         let version = connection.setup().map_or("", |setup| setup.version.as_str());
         let app = connection.setup().and_then(|setup| setup.app()).unwrap_or("-");
         tracing::info!(
             id = connection.id,
             version,
             app,
-            why,
+            why = reason,
             "closing unresponsive gRPC connection"
         );
-        server.app.metrics.connections_given_up.inc();
+        server.app.metrics.connections_timed_out.inc();
         connection.close();
     }
-    waiting
+    pending
 }

@@ -14,8 +14,8 @@ use rustls::ClientConfig;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::administer::client::Reach;
-use crate::administer::endpoints::{Endpoint, Endpoints, node_addresses};
+use crate::administer::client::ConnectOptions;
+use crate::administer::endpoints::{ServerEndpoint, ServerEndpoints, node_addresses};
 use crate::administer::show;
 use crate::http_client::{
     HttpClient, HttpClientOptions, HttpError, HttpRequest, HttpResponse, ProxySettings, Url,
@@ -24,10 +24,10 @@ use crate::http_client::{
 /// A `quorate health` command.
 #[derive(Debug)]
 pub(crate) struct HealthCheck {
-    /// The server URLs. `None` selects the node that uses `reach.data_dir`.
+    /// The server URLs. `None` selects the node that uses `connect_options.data_dir`.
     pub(crate) server: Option<String>,
     /// The data directory and the TLS files.
-    pub(crate) reach: Reach,
+    pub(crate) connect_options: ConnectOptions,
     /// Timeout for each node.
     pub(crate) timeout: Duration,
     pub(crate) is_json: bool,
@@ -66,7 +66,7 @@ impl HealthCheck {
         } else {
             for node in &nodes {
                 // The exit code carries the result even if standard error is closed.
-                drop(writeln!(io::stderr().lock(), "{}", show::harmless(&node.text())));
+                drop(writeln!(io::stderr().lock(), "{}", show::escape_control_chars(&node.text())));
             }
         }
         if ready { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -76,8 +76,8 @@ impl HealthCheck {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let nodes = runtime.block_on(async {
             let Some(server) = &self.server else { return Ok(vec![self.check_local().await?]) };
-            let endpoints = Endpoints::parse(server)?;
-            let tls = self.reach.tls(&endpoints).map_err(Error::msg)?;
+            let endpoints = ServerEndpoints::parse(server)?;
+            let tls = self.connect_options.tls(&endpoints).map_err(Error::msg)?;
             let checks = endpoints.nodes.iter().map(|node| check(node, tls.clone(), self.timeout));
             Ok(futures_util::future::join_all(checks).await)
         });
@@ -90,8 +90,8 @@ impl HealthCheck {
     async fn check_local(&self) -> anyhow::Result<NodeHealth> {
         let started = Instant::now();
         let mut first_failure = None;
-        for address in node_addresses(&self.reach.data_dir)? {
-            for node in Endpoints::parse(&address.to_string())?.nodes {
+        for address in node_addresses(&self.connect_options.data_dir)? {
+            for node in ServerEndpoints::parse(&address.to_string())?.nodes {
                 let health =
                     check(&node, None, self.timeout.saturating_sub(started.elapsed())).await;
                 if health.ready {
@@ -104,7 +104,7 @@ impl HealthCheck {
     }
 }
 
-async fn check(node: &Endpoint, tls: Option<ClientConfig>, timeout: Duration) -> NodeHealth {
+async fn check(node: &ServerEndpoint, tls: Option<ClientConfig>, timeout: Duration) -> NodeHealth {
     let response = request_readiness(node, tls, timeout).await;
     let error = match response.as_ref().map(|response| response.status().as_u16()) {
         Ok(200) => None,
@@ -125,7 +125,7 @@ async fn check(node: &Endpoint, tls: Option<ClientConfig>, timeout: Duration) ->
 }
 
 async fn request_readiness(
-    node: &Endpoint,
+    node: &ServerEndpoint,
     tls: Option<ClientConfig>,
     timeout: Duration,
 ) -> Result<HttpResponse, HttpError> {
@@ -178,8 +178,8 @@ mod tests {
         address
     }
 
-    fn ask(server: Option<String>, data_dir: &str) -> Result<String, String> {
-        let reach = Reach {
+    fn run_check(server: Option<String>, data_dir: &str) -> Result<String, String> {
+        let connect_options = ConnectOptions {
             server: String::new(),
             ca_file: None,
             certificate_file: None,
@@ -192,7 +192,12 @@ mod tests {
             logins_file: None,
             allows_saved_login: false,
         };
-        let check = HealthCheck { server, reach, timeout: Duration::from_secs(3), is_json: false };
+        let check = HealthCheck {
+            server,
+            connect_options,
+            timeout: Duration::from_secs(3),
+            is_json: false,
+        };
         let node = check.check_all().map_err(|error| error.to_string())?.remove(0);
         let text = node.text();
         if node.ready {
@@ -230,9 +235,9 @@ mod tests {
         ];
         for (pieces, expected) in cases {
             let address = serve_once(pieces, true);
-            let answer = ask(Some(address.to_string()), "");
-            let place = |text: &str| text.replace("AT", &address.to_string());
-            assert_eq!(answer, expected.map(place).map_err(place));
+            let response = run_check(Some(address.to_string()), "");
+            let substitute_address = |text: &str| text.replace("AT", &address.to_string());
+            assert_eq!(response, expected.map(substitute_address).map_err(substitute_address));
         }
     }
 
@@ -240,8 +245,8 @@ mod tests {
     fn health_times_out_on_incomplete_response() {
         let address = serve_once(&["HTTP/1.1 "], false);
         let started = Instant::now();
-        let answer = ask(Some(address.to_string()), "");
-        assert_eq!(answer, Err(format!("{address}: timed out")));
+        let response = run_check(Some(address.to_string()), "");
+        assert_eq!(response, Err(format!("{address}: timed out")));
         assert!(started.elapsed() < Duration::from_secs(20));
     }
 
@@ -250,14 +255,14 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_str().unwrap();
         assert_eq!(
-            ask(None, path),
+            run_check(None, path),
             Err(format!("no node was started in {path}: pass --data-dir or --server"))
         );
         let address = serve_once(&["HTTP/1.1 200 \r\n\r\n"], true);
         let ports = format!("{{\"http\":{},\"grpc\":1,\"peer\":1}}", address.port());
         std::fs::write(directory.path().join("ports.json"), ports).unwrap();
-        assert_eq!(ask(None, path), Ok(format!("ready: {address}")));
+        assert_eq!(run_check(None, path), Ok(format!("ready: {address}")));
         std::fs::write(directory.path().join("ports.json"), "{}").unwrap();
-        assert!(ask(None, path).unwrap_err().ends_with("has no HTTP port"));
+        assert!(run_check(None, path).unwrap_err().ends_with("has no HTTP port"));
     }
 }

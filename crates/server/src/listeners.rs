@@ -9,12 +9,12 @@ use quorate_raft::types::{Member, NodeId};
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
 use crate::config::endpoint::Endpoint;
-use crate::config::{Config, SettingNames};
+use crate::config::{SettingNames, Settings};
 
 /// Accept queue length, sized for many clients that reconnect at once.
 const BACKLOG: u32 = 4096;
 /// Maximum time that startup waits for the member list.
-const MEMBERS_LIMIT: Duration = Duration::from_secs(3);
+const MEMBERS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The UDP and TCP sockets for DNS, which share a port.
 #[derive(Debug)]
@@ -36,28 +36,30 @@ impl Listeners {
     ///
     /// # Errors
     /// Lists each address that failed, with its setting and the fix.
-    pub(crate) async fn bind(config: &Config) -> anyhow::Result<Self> {
-        let http = listen(&config.http_listen).await;
-        let grpc = listen(&config.grpc_listen).await;
-        let peer = listen(&config.peer_listen).await;
-        let dns = match &config.dns_listen {
+    pub(crate) async fn bind(node_settings: &Settings) -> anyhow::Result<Self> {
+        let http = listen(&node_settings.http_listen).await;
+        let grpc = listen(&node_settings.grpc_listen).await;
+        let peer = listen(&node_settings.peer_listen).await;
+        let dns = match &node_settings.dns_listen {
             Some(endpoint) => listen_dns(endpoint).await.map(Some),
             None => Ok(None),
         };
-        let dns_listen = config.dns_listen.as_ref().unwrap_or(&config.http_listen);
-        let refused = [
-            ("http_listen", &config.http_listen, http.as_ref().err()),
-            ("grpc_listen", &config.grpc_listen, grpc.as_ref().err()),
-            ("peer_listen", &config.peer_listen, peer.as_ref().err()),
+        let dns_listen = node_settings.dns_listen.as_ref().unwrap_or(&node_settings.http_listen);
+        let results = [
+            ("http_listen", &node_settings.http_listen, http.as_ref().err()),
+            ("grpc_listen", &node_settings.grpc_listen, grpc.as_ref().err()),
+            ("peer_listen", &node_settings.peer_listen, peer.as_ref().err()),
             ("dns_listen", dns_listen, dns.as_ref().err()),
         ];
-        let why: Vec<_> = refused
+        let reason: Vec<_> = results
             .into_iter()
-            .filter_map(|(key, place, error)| Some(refusal(&config.names, key, place, error?)))
+            .filter_map(|(key, endpoint, error)| {
+                Some(bind_error(&node_settings.names, key, endpoint, error?))
+            })
             .collect();
         match (http, grpc, peer, dns) {
             (Ok(http), Ok(grpc), Ok(peer), Ok(dns)) => Ok(Self { http, grpc, peer, dns }),
-            _ => Err(anyhow::anyhow!("cannot bind listen addresses:\n{}", why.join("\n"))),
+            _ => Err(anyhow::anyhow!("cannot bind listen addresses:\n{}", reason.join("\n"))),
         }
     }
 }
@@ -67,32 +69,32 @@ impl Listeners {
 ///
 /// # Errors
 /// Names the members that cannot reach this node, and the fix.
-pub(crate) async fn check_reachable(config: &Config, node: &Node) -> anyhow::Result<()> {
-    if !config.is_alone {
+pub(crate) async fn check_reachable(node_settings: &Settings, node: &Node) -> anyhow::Result<()> {
+    if !node_settings.is_standalone {
         return Ok(());
     }
     // The list is available at once unless the disk stalls, which is reported separately.
-    let members = tokio::time::timeout(MEMBERS_LIMIT, node.first_members()).await;
-    let beyond = beyond(&members.unwrap_or_default(), node.id());
+    let members = tokio::time::timeout(MEMBERS_TIMEOUT, node.wait_for_members()).await;
+    let remote = remote_peers(&members.unwrap_or_default(), node.id());
     anyhow::ensure!(
-        beyond.is_empty(),
-        "{}: required because this node is in a cluster with {beyond}; set it to the file that \
+        remote.is_empty(),
+        "{}: required because this node is in a cluster with {remote}; set it to the file that \
          contains the cluster secret",
-        config.names.of("cluster_secret_file"),
+        node_settings.names.get("cluster_secret_file"),
     );
     Ok(())
 }
 
 /// Returns the comma-separated peer addresses of the members on other hosts.
-fn beyond(members: &[(NodeId, Member)], me: NodeId) -> String {
-    let is_beyond = |peer: &str| Endpoint::parse(peer).is_ok_and(|peer| !peer.is_loopback());
-    let others = members.iter().filter(|(id, member)| *id != me && is_beyond(&member.peer));
+fn remote_peers(members: &[(NodeId, Member)], local_id: NodeId) -> String {
+    let is_remote = |peer: &str| Endpoint::parse(peer).is_ok_and(|peer| !peer.is_loopback());
+    let others = members.iter().filter(|(id, member)| *id != local_id && is_remote(&member.peer));
     let others: Vec<&str> = others.map(|(_, member)| member.peer.as_str()).collect();
     others.join(", ")
 }
 
 /// Formats a bind error with the setting that specifies the address.
-fn refusal(names: &SettingNames, key: &str, place: &Endpoint, error: &io::Error) -> String {
+fn bind_error(names: &SettingNames, key: &str, endpoint: &Endpoint, error: &io::Error) -> String {
     let step = match key {
         "grpc_listen" => " + 1000",
         "peer_listen" => " - 1000",
@@ -103,10 +105,10 @@ fn refusal(names: &SettingNames, key: &str, place: &Endpoint, error: &io::Error)
     } else if step.is_empty() {
         " (default)".to_owned()
     } else {
-        format!(" (default: {} port{step})", names.of("http_listen"))
+        format!(" (default: {} port{step})", names.get("http_listen"))
     };
     let kind = error.kind();
-    let why = if kind == io::ErrorKind::AddrInUse {
+    let reason = if kind == io::ErrorKind::AddrInUse {
         "is in use by another process; stop that process or choose another port".to_owned()
     } else if kind == io::ErrorKind::AddrNotAvailable {
         "is not a local address; use an address of this host, or 0.0.0.0 for all interfaces"
@@ -116,34 +118,34 @@ fn refusal(names: &SettingNames, key: &str, place: &Endpoint, error: &io::Error)
     } else {
         format!("cannot be bound: {error}")
     };
-    format!("{}: {place}{origin} {why}", names.of(key))
+    format!("{}: {endpoint}{origin} {reason}", names.get(key))
 }
 
 /// Binds the first address that an endpoint resolves to and that can be bound.
 async fn listen(endpoint: &Endpoint) -> io::Result<TcpListener> {
     let addresses = tokio::net::lookup_host(endpoint.to_string()).await?;
-    let mut refused = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in addresses {
         match bind(address) {
             Ok(listener) => return Ok(listener),
-            Err(error) => refused = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(refused)
+    Err(last_error)
 }
 
 /// Binds UDP and TCP to the same port. For port 0, retries to find one that is free for both.
 async fn listen_dns(endpoint: &Endpoint) -> io::Result<DnsSockets> {
     let tries = if endpoint.port() == 0 { 16 } else { 1 };
-    let mut refused = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for _ in 0..tries {
         let tcp = listen(endpoint).await?;
         match UdpSocket::bind(tcp.local_addr()?).await {
             Ok(udp) => return Ok(DnsSockets { udp, tcp }),
-            Err(error) => refused = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(refused)
+    Err(last_error)
 }
 
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
@@ -156,17 +158,17 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::settings::Settings;
+    use crate::config::settings::RawSettings;
 
     async fn bind(http: SocketAddr) -> Result<Listeners, String> {
         let flag = |key| (key == "http_listen").then(|| http.to_string());
-        let settings = Settings::gather(|setting| flag(setting.key), |_| None, None);
-        let config = Config::from_settings(settings).unwrap();
-        Listeners::bind(&config).await.map_err(|error| error.to_string())
+        let settings = RawSettings::collect(|setting| flag(setting.key), |_| None, None);
+        let node_settings = Settings::from_raw(settings).unwrap();
+        Listeners::bind(&node_settings).await.map_err(|error| error.to_string())
     }
 
     #[tokio::test]
-    async fn what_is_in_use_is_told_at_each_setting_that_wants_it() {
+    async fn bind_error_names_each_setting_in_use() {
         // Avoid 127.0.0.1, where the outgoing connections of other tests can take any port.
         let probe = std::net::TcpListener::bind("127.2.3.4:0").unwrap();
         let http = probe.local_addr().unwrap();
@@ -194,26 +196,31 @@ mod tests {
     }
 
     #[test]
-    fn members_elsewhere_are_told_from_those_here() {
+    fn remote_peers_exclude_loopback_and_self() {
         let member = |id, peer: &str| (id, Member { peer: peer.to_owned(), ..Member::default() });
         let here = [member(1, "10.0.0.1:7848"), member(2, "127.0.0.1:7849")];
-        assert_eq!(beyond(&here, 1), "");
+        assert_eq!(remote_peers(&here, 1), "");
         let there = [member(1, "127.0.0.1:7848"), member(2, "b:7848"), member(3, "10.0.0.3:7848")];
-        assert_eq!(beyond(&there, 1), "b:7848, 10.0.0.3:7848");
+        assert_eq!(remote_peers(&there, 1), "b:7848, 10.0.0.3:7848");
     }
 
     #[test]
-    fn other_reasons_are_told_with_what_to_write() {
-        let said = |key, kind| {
-            refusal(&SettingNames::default(), key, &Endpoint::loopback(53), &io::Error::from(kind))
+    fn other_bind_errors_suggest_a_fix() {
+        let message = |key, kind| {
+            bind_error(
+                &SettingNames::default(),
+                key,
+                &Endpoint::loopback(53),
+                &io::Error::from(kind),
+            )
         };
         assert_eq!(
-            said("http_listen", io::ErrorKind::AddrNotAvailable),
+            message("http_listen", io::ErrorKind::AddrNotAvailable),
             "--http-listen: 127.0.0.1:53 (default) is not a local address; use an address of \
              this host, or 0.0.0.0 for all interfaces"
         );
         assert!(
-            said("dns_listen", io::ErrorKind::PermissionDenied)
+            message("dns_listen", io::ErrorKind::PermissionDenied)
                 .contains("a port of 1024 or higher")
         );
     }

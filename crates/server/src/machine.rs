@@ -19,10 +19,10 @@ pub(crate) fn load() -> f64 {
 
 /// Returns the fraction of memory in use, from 0 to 1.
 pub(crate) fn memory() -> f64 {
-    memory_in(&read_to_string("/proc/meminfo").unwrap_or_default()).unwrap_or(UNKNOWN)
+    parse_meminfo(&read_to_string("/proc/meminfo").unwrap_or_default()).unwrap_or(UNKNOWN)
 }
 
-fn memory_in(text: &str) -> Option<f64> {
+fn parse_meminfo(text: &str) -> Option<f64> {
     let kilobytes = |name: &str| -> Option<f64> {
         let line = text.lines().find_map(|line| line.strip_prefix(name))?;
         line.split_whitespace().next()?.parse().ok()
@@ -32,7 +32,7 @@ fn memory_in(text: &str) -> Option<f64> {
 
 /// CPU utilization between the last two samples, from 0 to 1.
 #[derive(Debug)]
-pub(crate) struct Cpu(Mutex<(Ticks, f64)>);
+pub(crate) struct CpuUsage(Mutex<(Ticks, f64)>);
 
 /// CPU time since boot.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -41,29 +41,31 @@ struct Ticks {
     idle: f64,
 }
 
-impl Default for Cpu {
+impl Default for CpuUsage {
     fn default() -> Self {
         Self(Mutex::new((Ticks::default(), UNKNOWN)))
     }
 }
 
-impl Cpu {
+impl CpuUsage {
     /// Takes a sample. Call it about once a second.
-    pub(crate) fn look(&self) {
-        let Some(now) = ticks_in(&read_to_string("/proc/stat").unwrap_or_default()) else { return };
-        let mut held = self.0.lock();
-        let (all, idle) = (now.all - held.0.all, now.idle - held.0.idle);
+    pub(crate) fn sample(&self) {
+        let Some(now) = parse_ticks(&read_to_string("/proc/stat").unwrap_or_default()) else {
+            return;
+        };
+        let mut last = self.0.lock();
+        let (all, idle) = (now.all - last.0.all, now.idle - last.0.idle);
         if all > 0.0 {
-            *held = (now, 1.0 - idle / all);
+            *last = (now, 1.0 - idle / all);
         }
     }
 
-    pub(crate) fn share(&self) -> f64 {
+    pub(crate) fn utilization(&self) -> f64 {
         self.0.lock().1
     }
 }
 
-fn ticks_in(text: &str) -> Option<Ticks> {
+fn parse_ticks(text: &str) -> Option<Ticks> {
     let line = text.lines().next()?.strip_prefix("cpu ")?;
     let ticks: Vec<f64> = line.split_whitespace().map_while(|it| it.parse().ok()).collect();
     // Idle time is `idle` plus `iowait`. The trailing guest fields are already included in `user`.
@@ -76,22 +78,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_kernel_writes_is_read() {
+    fn proc_files_are_parsed() {
         let text = "MemTotal:       1000 kB\nMemFree: 1 kB\nMemAvailable:    250 kB\n";
-        assert_eq!(memory_in(text), Some(0.75));
-        assert_eq!(memory_in("MemTotal: 5 kB"), None);
-        let ticks = ticks_in("cpu  10 0 10 70 10 0 0 0 5 0\ncpu0 1 2 3\n");
+        assert_eq!(parse_meminfo(text), Some(0.75));
+        assert_eq!(parse_meminfo("MemTotal: 5 kB"), None);
+        let ticks = parse_ticks("cpu  10 0 10 70 10 0 0 0 5 0\ncpu0 1 2 3\n");
         assert_eq!(ticks, Some(Ticks { all: 100.0, idle: 80.0 }));
-        assert_eq!(ticks_in("cpu0 1 2 3"), None);
+        assert_eq!(parse_ticks("cpu0 1 2 3"), None);
     }
 
     #[test]
-    fn shares_are_shares() {
-        let cpu = Cpu::default();
-        assert!(cpu.share() < 0.0);
-        cpu.look();
-        for share in [cpu.share(), memory()] {
-            assert!((0.0..=1.0).contains(&share), "{share}");
+    fn utilization_is_between_zero_and_one() {
+        let cpu = CpuUsage::default();
+        assert!(cpu.utilization() < 0.0);
+        cpu.sample();
+        for utilization in [cpu.utilization(), memory()] {
+            assert!((0.0..=1.0).contains(&utilization), "{utilization}");
         }
     }
 }

@@ -41,8 +41,8 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
 use crate::cli::Invocation;
-use crate::config::Config;
-use crate::run::NodeEnd;
+use crate::config::Settings;
+use crate::run::ExitReason;
 
 /// Pending long polls use less memory with jemalloc than with the system allocator.
 #[global_allocator]
@@ -62,42 +62,42 @@ fn main() -> ExitCode {
             drop(io::stdout().lock().write_all(&cli::completion(shell)));
             ExitCode::SUCCESS
         }
-        Invocation::Serve(settings) => match Config::from_settings(settings) {
-            Ok(config) => serve(config),
-            Err(mistakes) => complain(&format!("invalid settings:\n{mistakes}")),
+        Invocation::Serve(raw_settings) => match Settings::from_raw(raw_settings) {
+            Ok(settings) => serve(settings),
+            Err(errors) => exit_with_error(&format!("invalid settings:\n{errors}")),
         },
     }
 }
 
-fn serve(config: Config) -> ExitCode {
-    if let Err(error) = telemetry::install(&config) {
-        return complain(&format!("{error:#}"));
+fn serve(settings: Settings) -> ExitCode {
+    if let Err(error) = telemetry::install(&settings) {
+        return exit_with_error(&format!("{error:#}"));
     }
-    let served = tokio::runtime::Builder::new_multi_thread()
+    let result = tokio::runtime::Builder::new_multi_thread()
         .thread_name("edge")
         .enable_all()
         .build()
         .map_err(anyhow::Error::from)
         .and_then(|runtime| {
-            let served = runtime.block_on(run::run(config));
+            let result = runtime.block_on(run::run(settings));
             // `run` has awaited every task that matters, so leftover tasks must not delay the exit.
             runtime.shutdown_background();
-            served
+            result
         });
-    match served {
-        Ok(NodeEnd::Told) => ExitCode::SUCCESS,
-        Ok(NodeEnd::Anew) => {
-            complain(&format!("cannot restart the node: {}; start it manually", start_again()))
+    match result {
+        Ok(ExitReason::Signal) => ExitCode::SUCCESS,
+        Ok(ExitReason::Restart) => {
+            exit_with_error(&format!("cannot restart the node: {}; start it manually", reexec()))
         }
         Err(error) => {
             tracing::error!(error = format!("{error:#}"), "exiting after a fatal error");
-            complain(&format!("{error:#}"))
+            exit_with_error(&format!("{error:#}"))
         }
     }
 }
 
 /// Re-executes the binary with the same process ID, arguments and environment. Returns only on failure.
-fn start_again() -> io::Error {
+fn reexec() -> io::Error {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_else(|| OsString::from("quorate"));
     let arguments: Vec<_> = arguments.collect();
@@ -109,7 +109,7 @@ fn start_again() -> io::Error {
     }
 }
 
-fn complain(text: &str) -> ExitCode {
+fn exit_with_error(text: &str) -> ExitCode {
     // The exit code reports the failure even if standard error is closed.
     drop(writeln!(std::io::stderr().lock(), "quorate: {text}"));
     ExitCode::FAILURE

@@ -12,7 +12,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use quorate_core::naming::registry::ServiceCounts;
 
-pub(crate) type Level = Gauge<u64, AtomicU64>;
+pub(crate) type UintGauge = Gauge<u64, AtomicU64>;
 
 /// The `operation` label of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelValue)]
@@ -39,14 +39,14 @@ enum RequestOutcome {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct AnswerLabels {
+struct RequestLabels {
     operation: Operation,
     answer: RequestOutcome,
 }
 
 /// The `answer` label of a poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelValue)]
-pub(crate) enum PollAnswer {
+pub(crate) enum PollOutcome {
     /// Returned immediately with changed keys.
     Instant,
     /// Returned immediately without changes.
@@ -67,7 +67,7 @@ pub(crate) enum PollAnswer {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct PollLabels {
-    answer: PollAnswer,
+    answer: PollOutcome,
 }
 
 /// The counters of one operation, resolved in advance to avoid label lookups.
@@ -75,7 +75,7 @@ struct PollLabels {
 struct OutcomeCounters {
     done: Counter,
     not_found: Counter,
-    refused: Counter,
+    rejected: Counter,
     failed: Counter,
     unavailable: Counter,
 }
@@ -88,16 +88,16 @@ pub(crate) struct Metrics {
     get: OutcomeCounters,
     remove: OutcomeCounters,
     listen: OutcomeCounters,
-    of_naming: OutcomeCounters,
+    naming_requests: OutcomeCounters,
     other: OutcomeCounters,
     polls: Family<PollLabels, Counter>,
     in_advance: Counter,
     /// Open HTTP connections.
-    pub(crate) connections: Level,
+    pub(crate) connections: UintGauge,
     /// HTTP connections rejected at the connection limit.
-    pub(crate) connections_refused: Counter,
+    pub(crate) connections_rejected: Counter,
     /// Requests rejected by a rate limit.
-    pub(crate) over_rate: Counter,
+    pub(crate) rate_limited: Counter,
     /// Failed fetches of OIDC signing keys.
     pub(crate) issuer_failures: Counter,
     /// Password hash verifications.
@@ -113,25 +113,25 @@ pub(crate) struct Metrics {
     /// Pushes rejected by gRPC clients or not acknowledged in time.
     pub(crate) pushes_lost: Counter,
     /// gRPC connections closed because the client stopped responding.
-    pub(crate) connections_given_up: Counter,
+    pub(crate) connections_timed_out: Counter,
     /// gRPC connections rejected at a connection limit.
-    pub(crate) grpc_refused: Counter,
-    grpc_connections: Level,
-    grpc_watches: Level,
-    grpc_waiting: Level,
+    pub(crate) grpc_rejected: Counter,
+    grpc_connections: UintGauge,
+    grpc_watches: UintGauge,
+    grpc_waiting: UintGauge,
     /// Requests that panicked, which also closes their connections.
     pub(crate) panics: Counter,
-    held_polls: Level,
-    poll_keys: Level,
-    body_bytes: Level,
-    naming: NamingLevels,
+    held_polls: UintGauge,
+    poll_keys: UintGauge,
+    body_bytes: UintGauge,
+    naming: NamingGauges,
     pub(crate) udp: UdpCounters,
     /// DNS responses sent.
-    pub(crate) dns_answers: Counter,
+    pub(crate) dns_responses: Counter,
     /// 1 if access control is enforced.
-    pub(crate) auth: Level,
+    pub(crate) auth: UintGauge,
     /// Dropped audit events.
-    pub(crate) audit_lost: Counter,
+    pub(crate) audit_dropped: Counter,
 }
 
 /// Counters for UDP pushes of instance lists to 1.x clients.
@@ -146,31 +146,33 @@ pub(crate) struct UdpCounters {
 
 /// Service discovery gauges, sampled every second.
 #[derive(Debug, Default)]
-struct NamingLevels {
-    services: Level,
-    records: Level,
-    own: Level,
-    silent: Level,
-    held_back: Level,
-    subscribers: Level,
+struct NamingGauges {
+    services: UintGauge,
+    records: UintGauge,
+    own: UintGauge,
+    orphaned: UintGauge,
+    retained: UintGauge,
+    subscribers: UintGauge,
 }
 
 impl Metrics {
     /// Registers all metrics with the prefix `quorate_`. `registry` must not have a prefix.
     pub(crate) fn register(registry: &mut Registry) -> Self {
         let registry = registry.sub_registry_with_prefix("quorate");
-        let answers = Family::<AnswerLabels, Counter>::default();
+        let requests = Family::<RequestLabels, Counter>::default();
         registry.register(
             "requests",
             "Completed HTTP requests by operation and result",
-            answers.clone(),
+            requests.clone(),
         );
-        let of = |operation| {
-            let counter = |answer| answers.get_or_create_owned(&AnswerLabels { operation, answer });
+        let counters_for = |operation| {
+            let counter = |response| {
+                requests.get_or_create_owned(&RequestLabels { operation, answer: response })
+            };
             OutcomeCounters {
                 done: counter(RequestOutcome::Done),
                 not_found: counter(RequestOutcome::NotFound),
-                refused: counter(RequestOutcome::Refused),
+                rejected: counter(RequestOutcome::Refused),
                 failed: counter(RequestOutcome::Failed),
                 unavailable: counter(RequestOutcome::Unavailable),
             }
@@ -179,17 +181,17 @@ impl Metrics {
         let metrics = Self {
             // 0.25 ms to 8 s.
             publish_seconds: Histogram::new(exponential_buckets(0.000_25, 2.0, 16)),
-            publish: of(Operation::Publish),
-            get: of(Operation::Get),
-            remove: of(Operation::Remove),
-            listen: of(Operation::Listen),
-            of_naming: of(Operation::Naming),
-            other: of(Operation::Other),
-            in_advance: polls.get_or_create_owned(&PollLabels { answer: PollAnswer::InAdvance }),
+            publish: counters_for(Operation::Publish),
+            get: counters_for(Operation::Get),
+            remove: counters_for(Operation::Remove),
+            listen: counters_for(Operation::Listen),
+            naming_requests: counters_for(Operation::Naming),
+            other: counters_for(Operation::Other),
+            in_advance: polls.get_or_create_owned(&PollLabels { answer: PollOutcome::InAdvance }),
             polls,
-            connections: Level::default(),
-            connections_refused: Counter::default(),
-            over_rate: Counter::default(),
+            connections: UintGauge::default(),
+            connections_rejected: Counter::default(),
+            rate_limited: Counter::default(),
             issuer_failures: Counter::default(),
             password_checks: Counter::default(),
             tls_connections: Counter::default(),
@@ -197,20 +199,20 @@ impl Metrics {
             pushes_sent: Counter::default(),
             pushes_acknowledged: Counter::default(),
             pushes_lost: Counter::default(),
-            connections_given_up: Counter::default(),
-            grpc_refused: Counter::default(),
-            grpc_connections: Level::default(),
-            grpc_watches: Level::default(),
-            grpc_waiting: Level::default(),
+            connections_timed_out: Counter::default(),
+            grpc_rejected: Counter::default(),
+            grpc_connections: UintGauge::default(),
+            grpc_watches: UintGauge::default(),
+            grpc_waiting: UintGauge::default(),
             panics: Counter::default(),
-            held_polls: Level::default(),
-            poll_keys: Level::default(),
-            body_bytes: Level::default(),
-            naming: NamingLevels::default(),
+            held_polls: UintGauge::default(),
+            poll_keys: UintGauge::default(),
+            body_bytes: UintGauge::default(),
+            naming: NamingGauges::default(),
             udp: UdpCounters::default(),
-            dns_answers: Counter::default(),
-            auth: Level::default(),
-            audit_lost: Counter::default(),
+            dns_responses: Counter::default(),
+            auth: UintGauge::default(),
+            audit_dropped: Counter::default(),
         };
         metrics.register_rest(registry);
         metrics
@@ -238,12 +240,12 @@ impl Metrics {
         registry.register(
             "http_connections_refused",
             "HTTP connections rejected at the connection limit",
-            self.connections_refused.clone(),
+            self.connections_rejected.clone(),
         );
         registry.register(
             "requests_over_rate",
             "Requests rejected by the per-user or per-address rate limit",
-            self.over_rate.clone(),
+            self.rate_limited.clone(),
         );
         registry.register(
             "issuer_failures",
@@ -268,7 +270,7 @@ impl Metrics {
         self.register_grpc(registry);
         self.naming.register(registry);
         self.udp.register(registry);
-        registry.register("dns_answers", "DNS responses sent", self.dns_answers.clone());
+        registry.register("dns_answers", "DNS responses sent", self.dns_responses.clone());
         registry.register(
             "auth_enabled",
             "1 if access control is enforced, 0 in the off and observe modes",
@@ -278,7 +280,7 @@ impl Metrics {
             "audit_lost",
             "Audit events dropped because the audit log could not be written or its queue was \
              full",
-            self.audit_lost.clone(),
+            self.audit_dropped.clone(),
         );
         registry.register("http_panics", "Requests that ended in a panic", self.panics.clone());
     }
@@ -317,12 +319,12 @@ impl Metrics {
         registry.register(
             "grpc_connections_refused",
             "gRPC connections rejected at the total or per-address connection limit",
-            self.grpc_refused.clone(),
+            self.grpc_rejected.clone(),
         );
         registry.register(
             "grpc_connections_given_up",
             "gRPC connections closed because the client stopped responding",
-            self.connections_given_up.clone(),
+            self.connections_timed_out.clone(),
         );
     }
 
@@ -334,8 +336,8 @@ impl Metrics {
 
     /// Updates the sampled gRPC gauges.
     pub(crate) fn sample_grpc(&self, connections: usize, watches: usize, waiting: usize) {
-        let set = |level: &Level, value: usize| {
-            level.set(u64::try_from(value).unwrap_or(u64::MAX));
+        let set = |gauge: &UintGauge, value: usize| {
+            gauge.set(u64::try_from(value).unwrap_or(u64::MAX));
         };
         set(&self.grpc_connections, connections);
         set(&self.grpc_watches, watches);
@@ -347,59 +349,59 @@ impl Metrics {
         &self,
         counts: &ServiceCounts,
         subscribers: usize,
-        held_back: usize,
+        retained: usize,
     ) {
-        let set = |level: &Level, value: usize| {
-            level.set(u64::try_from(value).unwrap_or(u64::MAX));
+        let set = |gauge: &UintGauge, value: usize| {
+            gauge.set(u64::try_from(value).unwrap_or(u64::MAX));
         };
-        let ServiceCounts { services, records, own, silent } = *counts;
+        let ServiceCounts { services, records, own, orphaned } = *counts;
         set(&self.naming.services, services);
         set(&self.naming.records, records);
         set(&self.naming.own, own);
-        set(&self.naming.silent, silent);
-        set(&self.naming.held_back, held_back);
+        set(&self.naming.orphaned, orphaned);
+        set(&self.naming.retained, retained);
         set(&self.naming.subscribers, subscribers);
     }
 
     /// Counts a response.
-    pub(crate) fn answered(&self, operation: Operation, status: StatusCode) {
-        let answers = match operation {
+    pub(crate) fn record_response(&self, operation: Operation, status: StatusCode) {
+        let counters = match operation {
             Operation::Publish => &self.publish,
             Operation::Get => &self.get,
             Operation::Remove => &self.remove,
             Operation::Listen => &self.listen,
-            Operation::Naming => &self.of_naming,
+            Operation::Naming => &self.naming_requests,
             Operation::Other => &self.other,
         };
         let counter = match status.as_u16() {
-            0..400 => &answers.done,
-            404 => &answers.not_found,
-            503 => &answers.unavailable,
-            400..500 => &answers.refused,
-            _ => &answers.failed,
+            0..400 => &counters.done,
+            404 => &counters.not_found,
+            503 => &counters.unavailable,
+            400..500 => &counters.rejected,
+            _ => &counters.failed,
         };
         counter.inc();
     }
 
     /// Records the latency of a publish.
-    pub(crate) fn published(&self, took: Duration) {
-        self.publish_seconds.observe(took.as_secs_f64());
+    pub(crate) fn record_publish(&self, elapsed: Duration) {
+        self.publish_seconds.observe(elapsed.as_secs_f64());
     }
 
     /// Counts a completed poll.
-    pub(crate) fn polled(&self, answer: PollAnswer) {
-        if answer == PollAnswer::InAdvance {
+    pub(crate) fn record_poll(&self, outcome: PollOutcome) {
+        if outcome == PollOutcome::InAdvance {
             // One change can end thousands of polls, so skip the label lookup.
             self.in_advance.inc();
         } else {
-            self.polls.get_or_create(&PollLabels { answer }).inc();
+            self.polls.get_or_create(&PollLabels { answer: outcome }).inc();
         }
     }
 
     /// Updates the gauges that are sampled at each scrape.
     pub(crate) fn sample(&self, held_polls: usize, poll_keys: usize, body_bytes: usize) {
-        let set = |level: &Level, value: usize| {
-            level.set(u64::try_from(value).unwrap_or(u64::MAX));
+        let set = |gauge: &UintGauge, value: usize| {
+            gauge.set(u64::try_from(value).unwrap_or(u64::MAX));
         };
         set(&self.held_polls, held_polls);
         set(&self.poll_keys, poll_keys);
@@ -407,9 +409,9 @@ impl Metrics {
     }
 }
 
-impl NamingLevels {
+impl NamingGauges {
     fn register(&self, registry: &mut Registry) {
-        let Self { services, records, own, silent, held_back, subscribers } = self;
+        let Self { services, records, own, orphaned, retained, subscribers } = self;
         registry.register(
             "naming_services",
             "Services that have ephemeral instances, or had any in the last minute",
@@ -429,13 +431,13 @@ impl NamingLevels {
             "naming_records_silent",
             "Ephemeral instance registrations made on unreachable nodes, served in their last \
              known state",
-            silent.clone(),
+            orphaned.clone(),
         );
         registry.register(
             "naming_held_back",
             "Instances retained although their node has been unreachable beyond the expiry \
              timeout",
-            held_back.clone(),
+            retained.clone(),
         );
         registry.register(
             "naming_subscribers",
@@ -475,10 +477,10 @@ mod tests {
         let mut registry = Registry::default();
         let metrics = Metrics::register(&mut registry);
         for status in [200, 204, 404, 400, 413, 500, 501, 503] {
-            metrics.answered(Operation::Get, StatusCode::from_u16(status).unwrap());
+            metrics.record_response(Operation::Get, StatusCode::from_u16(status).unwrap());
         }
-        metrics.polled(PollAnswer::InAdvance);
-        metrics.published(Duration::from_millis(3));
+        metrics.record_poll(PollOutcome::InAdvance);
+        metrics.record_publish(Duration::from_millis(3));
         metrics.sample(7, 8, 9);
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();

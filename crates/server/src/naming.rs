@@ -21,15 +21,15 @@ use quorate_core::watch::KeyFeed;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use self::info::Bodies;
-use self::reach::ProbeReach;
+use self::info::InstanceListCache;
+use self::reach::HealthCheckPolicy;
 use self::subscribe::Subscriptions;
-use self::udp::Udp;
-use crate::machine::Cpu;
+use self::udp::UdpPush;
+use crate::machine::CpuUsage;
 use crate::metrics::Metrics;
 use crate::operations::naming::switches::{self, Switches};
 use crate::operations::naming::{NamingError, agreed};
-use crate::operations::news::News;
+use crate::operations::news::EventFeed;
 
 /// The service discovery settings.
 #[derive(Debug, Clone)]
@@ -39,7 +39,7 @@ pub(crate) struct NamingSettings {
     /// Timeout for a write to commit.
     pub(crate) deadline: Duration,
     /// The addresses that health checks may connect to.
-    pub(crate) reach: ProbeReach,
+    pub(crate) health_check_policy: HealthCheckPolicy,
 }
 
 /// The service discovery state that all protocols share.
@@ -48,35 +48,36 @@ pub(crate) struct Naming {
     node: Node,
     metrics: Arc<Metrics>,
     pub(crate) settings: NamingSettings,
-    pub(crate) bodies: Bodies,
+    pub(crate) bodies: InstanceListCache,
     pub(crate) subscriptions: Subscriptions,
-    udp: Arc<Udp>,
-    pub(crate) cpu: Cpu,
+    udp: Arc<UdpPush>,
+    pub(crate) cpu: CpuUsage,
     /// Changed services, for fuzzy watchers.
     pub(crate) feed: KeyFeed<ServiceKey>,
     /// Change events for the console.
-    pub(crate) news: Arc<News>,
+    pub(crate) events: Arc<EventFeed>,
     switches: Mutex<(Option<Revision>, Arc<Switches>)>,
     is_stopping: AtomicBool,
 }
 
 impl Naming {
     pub(crate) fn new(node: Node, metrics: Arc<Metrics>, settings: NamingSettings) -> Self {
-        let news = Arc::new(News::new(node.clone()));
+        let events = Arc::new(EventFeed::new(node.clone()));
         // Capture only the store. The node owns this closure, so capturing it would form a cycle.
         let store = Arc::clone(node.store());
-        node.naming()
-            .heed(Box::new(move |key, instance| agreed::metadata_of(&store, key, instance)));
+        node.naming().set_override_lookup(Box::new(move |key, instance| {
+            agreed::effective_metadata(&store, key, instance)
+        }));
         Self {
             node,
             metrics,
             settings,
-            bodies: Bodies::default(),
+            bodies: InstanceListCache::default(),
             subscriptions: Subscriptions::default(),
             udp: Arc::default(),
-            cpu: Cpu::default(),
+            cpu: CpuUsage::default(),
             feed: KeyFeed::default(),
-            news,
+            events,
             switches: Mutex::default(),
             is_stopping: AtomicBool::new(false),
         }
@@ -84,16 +85,16 @@ impl Naming {
 
     /// Returns the current switches. They are parsed again only after they change.
     pub(crate) fn switches(&self) -> Arc<Switches> {
-        let at = self.node.store().written(&switches::CELL);
-        let mut held = self.switches.lock();
-        if held.0 != at {
-            *held = (at, Arc::new(switches::read(&self.node)));
+        let at = self.node.store().kv_revision(&switches::SWITCHES_KEY);
+        let mut cached = self.switches.lock();
+        if cached.0 != at {
+            *cached = (at, Arc::new(switches::read(&self.node)));
         }
-        Arc::clone(&held.1)
+        Arc::clone(&cached.1)
     }
 
     /// Overrides a switch on this node until the replicated switches next change.
-    pub(crate) fn set_switch_here(&self, entry: &str, value: &str) -> Result<(), NamingError> {
+    pub(crate) fn set_local_switch(&self, entry: &str, value: &str) -> Result<(), NamingError> {
         let mut changed = (*self.switches()).clone();
         changed.set(entry, value)?;
         self.switches.lock().1 = Arc::new(changed);
@@ -104,13 +105,13 @@ impl Naming {
         Instant::now() + self.settings.deadline
     }
 
-    pub(crate) fn is_settled(&self) -> bool {
-        self.node.is_settled()
+    pub(crate) fn is_synced(&self) -> bool {
+        self.node.is_initial_sync_done()
     }
 
     /// Waits until instance lists are reliable, which takes a moment after startup.
-    pub(crate) async fn settled(&self, deadline: Instant) {
-        self.node.settled(deadline).await;
+    pub(crate) async fn wait_for_sync(&self, deadline: Instant) {
+        self.node.wait_for_instance_sync(deadline).await;
     }
 
     /// Prepares for shutdown. Instances registered through this node's connections are retained by
@@ -126,14 +127,14 @@ impl Naming {
 }
 
 /// Applies the switches and samples the metrics once a second.
-pub(crate) async fn tend(naming: Arc<Naming>) {
+pub(crate) async fn run_maintenance(naming: Arc<Naming>) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     loop {
         ticks.tick().await;
-        naming.cpu.look();
+        naming.cpu.sample();
         let node = &naming.node;
-        node.naming().expire(naming.switches().health_check_enabled);
+        node.naming().set_expiry_enabled(naming.switches().health_check_enabled);
         let subscribers = naming.subscriptions.count();
-        naming.metrics.sample_naming(&node.naming().counts(), subscribers, node.held_back());
+        naming.metrics.sample_naming(&node.naming().counts(), subscribers, node.retained_orphans());
     }
 }

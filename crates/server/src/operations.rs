@@ -1,5 +1,5 @@
 //! The protocol-independent operations. Each is a function that takes a typed request and returns a
-//! typed result or a [`Failure`](crate::failure::Failure).
+//! typed result or a [`OperationError`](crate::failure::OperationError).
 
 pub(crate) mod access;
 pub(crate) mod audit;
@@ -35,7 +35,7 @@ pub(crate) mod waited;
 
 /// A slice of a list, selected by offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ListPart<T> {
+pub(crate) struct ListSlice<T> {
     /// Length of the whole list.
     pub(crate) total: usize,
     pub(crate) items: Vec<T>,
@@ -43,18 +43,18 @@ pub(crate) struct ListPart<T> {
     pub(crate) next: Option<usize>,
 }
 
-impl<T> ListPart<T> {
-    /// Selects up to `most` items after skipping `skip`.
-    pub(crate) fn of(all: Vec<T>, skip: usize, most: usize) -> Self {
-        let (total, end) = (all.len(), skip.saturating_add(most));
-        let items = all.into_iter().skip(skip).take(most).collect();
+impl<T> ListSlice<T> {
+    /// Selects up to `max` items after skipping `skip`.
+    pub(crate) fn select(all: Vec<T>, skip: usize, max: usize) -> Self {
+        let (total, end) = (all.len(), skip.saturating_add(max));
+        let items = all.into_iter().skip(skip).take(max).collect();
         Self { total, items, next: (end < total).then_some(end) }
     }
 
     /// Converts each item.
-    pub(crate) fn map<U>(self, make: impl FnMut(T) -> U) -> ListPart<U> {
+    pub(crate) fn map<U>(self, make: impl FnMut(T) -> U) -> ListSlice<U> {
         let Self { total, items, next } = self;
-        ListPart { total, items: items.into_iter().map(make).collect(), next }
+        ListSlice { total, items: items.into_iter().map(make).collect(), next }
     }
 }
 
@@ -72,7 +72,7 @@ pub(crate) struct Page<T> {
 
 impl<T> Page<T> {
     /// Selects one page of a list.
-    pub(crate) fn of(all: Vec<T>, number: usize, size: usize) -> Self {
+    pub(crate) fn select(all: Vec<T>, number: usize, size: usize) -> Self {
         let (total, first) = (all.len(), number.saturating_sub(1).saturating_mul(size));
         let items = all.into_iter().skip(first).take(size).collect();
         Self { total, number, size, items }

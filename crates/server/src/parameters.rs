@@ -1,6 +1,6 @@
 //! Request parameter rules, shared by all protocols. Error texts are those of Nacos.
 //!
-//! Like Nacos, Quorate checks in two stages: the generic parameter check ([`Rule`]), and then the
+//! Like Nacos, Quorate checks in two stages: the generic parameter check ([`ParamRule`]), and then the
 //! validation of each operation. Each protocol wraps the error text in its own response format.
 
 pub(crate) mod naming;
@@ -12,7 +12,7 @@ use quorate_core::key::{GroupKey, KeyPart, NamespaceId, is_key_character};
 use quorate_core::kind::gray::TAG_PREFIX;
 
 /// A parameter check: the name in error texts, the limit in UTF-16 units, and the valid characters.
-pub(crate) struct Rule {
+pub(crate) struct ParamRule {
     name: &'static str,
     limit: usize,
     allows: fn(char) -> bool,
@@ -20,22 +20,23 @@ pub(crate) struct Rule {
     allowed: &'static str,
 }
 
-pub(crate) const NAMESPACE: Rule = Rule {
+pub(crate) const NAMESPACE: ParamRule = ParamRule {
     name: "namespaceId/tenant",
     limit: 64,
     allows: |c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'),
     allowed: "letters, digits, _ and -",
 };
-pub(crate) const NAMESPACE_NAME: Rule = Rule {
+pub(crate) const NAMESPACE_NAME: ParamRule = ParamRule {
     name: "namespaceShowName",
     limit: 256,
     allows: |c| !matches!(c, '@' | '#' | '$' | '%' | '^' | '&' | '*'),
     allowed: "all characters except @ # $ % ^ & *",
 };
-pub(crate) const DATA_ID: Rule =
-    Rule { name: "dataId", limit: 256, allows: is_plain, allowed: PLAIN };
-pub(crate) const GROUP: Rule = Rule { name: "group", limit: 128, allows: is_plain, allowed: PLAIN };
-pub(crate) const IP: Rule = Rule {
+pub(crate) const DATA_ID: ParamRule =
+    ParamRule { name: "dataId", limit: 256, allows: is_plain, allowed: PLAIN };
+pub(crate) const GROUP: ParamRule =
+    ParamRule { name: "group", limit: 128, allows: is_plain, allowed: PLAIN };
+pub(crate) const IP: ParamRule = ParamRule {
     name: "ip",
     limit: 128,
     // The address is part of a storage key, in which control characters are separators.
@@ -48,24 +49,24 @@ const PLAIN: &str =
 
 /// Returns the valid characters for an "illegal characters" error. The Nacos text omits them, and
 /// must stay unchanged because clients may compare it.
-pub(crate) fn allowed(refusal: &str) -> Option<&'static str> {
+pub(crate) fn allowed(message: &str) -> Option<&'static str> {
     let all =
         [&NAMESPACE, &NAMESPACE_NAME, &DATA_ID, &GROUP, &IP, &naming::SERVICE, &naming::CLUSTER];
     // Nacos uses this text for the ID of a new namespace.
-    let is_of_id =
-        refusal.starts_with("namespaceId [") && refusal.ends_with("mismatch the pattern");
+    let is_namespace_id =
+        message.starts_with("namespaceId [") && message.ends_with("mismatch the pattern");
     let all = all.into_iter();
     all.into_iter()
-        .find(|rule| rule.illegal() == refusal)
-        .or(is_of_id.then_some(&NAMESPACE))
+        .find(|rule| rule.illegal() == message)
+        .or(is_namespace_id.then_some(&NAMESPACE))
         .map(|rule| rule.allowed)
 }
 
 /// Appends the valid characters to an error, for responses whose text is not fixed by Nacos.
-pub(crate) fn explained(refusal: String) -> String {
-    match allowed(&refusal) {
-        Some(allowed) => format!("{refusal} Valid characters: {allowed}."),
-        None => refusal,
+pub(crate) fn with_valid_characters(message: String) -> String {
+    match allowed(&message) {
+        Some(allowed) => format!("{message} Valid characters: {allowed}."),
+        None => message,
     }
 }
 
@@ -81,7 +82,7 @@ fn is_plain(c: char) -> bool {
     is_key_character(c) && (c.is_ascii() || !ASCII_NAMES_ONLY.load(Ordering::Relaxed))
 }
 
-impl Rule {
+impl ParamRule {
     /// Checks a value. Blank values pass.
     pub(crate) fn check(&self, value: &str) -> Result<(), String> {
         if value.trim().is_empty() {
@@ -94,8 +95,8 @@ impl Rule {
             ));
         }
         // Clients use these names as directory names in their local cache.
-        let is_folder = matches!(value, "." | "..");
-        if !is_folder && value.chars().all(allows) { Ok(()) } else { Err(self.illegal()) }
+        let is_dot_segment = matches!(value, "." | "..");
+        if !is_dot_segment && value.chars().all(allows) { Ok(()) } else { Err(self.illegal()) }
     }
 
     /// Returns the Nacos error text for an invalid character.
@@ -112,7 +113,7 @@ pub(crate) fn is_longer(text: &str, limit: usize) -> bool {
 }
 
 /// Runs the parameter check on the parts of a key.
-pub(crate) fn parts(tenant: &str, data_id: &str, group: &str) -> Result<(), String> {
+pub(crate) fn check_key_parts(tenant: &str, data_id: &str, group: &str) -> Result<(), String> {
     NAMESPACE.check(tenant)?;
     DATA_ID.check(data_id)?;
     GROUP.check(group)
@@ -120,7 +121,7 @@ pub(crate) fn parts(tenant: &str, data_id: &str, group: &str) -> Result<(), Stri
 
 /// Validates the parts of a key, starting with the namespace.
 pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, String> {
-    GroupKey::parse(tenant, group, data_id.trim()).map_err(|why| match why.part() {
+    GroupKey::parse(tenant, group, data_id.trim()).map_err(|reason| match reason.part() {
         KeyPart::Namespace if tenant.trim().chars().all(is_key_character) => {
             format!("too long tenant, over {}", NamespaceId::MAX_CHARS)
         }
@@ -131,8 +132,8 @@ pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, 
 }
 
 /// Runs both stages for a key that appears in a request body.
-pub(crate) fn named(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, String> {
-    parts(tenant, data_id, group).map_err(explained)?;
+pub(crate) fn checked_key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, String> {
+    check_key_parts(tenant, data_id, group).map_err(with_valid_characters)?;
     key(tenant, data_id, group)
 }
 
@@ -148,7 +149,7 @@ pub(crate) fn content(content: &str) -> Result<(), String> {
 }
 
 /// Validates the name of a gray release, which contains its tag.
-pub(crate) fn release(name: &str) -> Result<(), String> {
+pub(crate) fn gray_name(name: &str) -> Result<(), String> {
     tag(name.trim_start().strip_prefix(TAG_PREFIX).unwrap_or(name))
 }
 

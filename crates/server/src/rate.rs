@@ -12,74 +12,74 @@ use crate::access::Caller;
 use crate::sockets::network;
 
 /// The error message for a rate-limited request.
-pub(crate) const OVER_RATE: &str =
+pub(crate) const RATE_LIMITED: &str =
     "rate limit exceeded: too many requests per second, try again later";
 
 /// Maximum number of callers tracked in one second. A node serves fewer requests than that.
-const CALLERS: usize = 100_000;
+const MAX_CALLERS: usize = 100_000;
 const SECOND: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 struct Window {
-    begun: Instant,
+    started: Instant,
     /// Counts by keyed hash, so that a caller cannot choose to collide with another.
     counts: HashMap<u64, usize>,
 }
 
 /// A rate limiter with a fixed one-second window.
 #[derive(Debug)]
-pub(crate) struct Rate {
+pub(crate) struct RateLimiter {
     /// Maximum requests per caller and second. `None` is unlimited.
-    most: Option<usize>,
+    limit: Option<usize>,
     hasher: RandomState,
     window: Mutex<Window>,
 }
 
-impl Rate {
-    pub(crate) fn new(most: Option<usize>) -> Self {
-        let window = Window { begun: Instant::now(), counts: HashMap::new() };
-        Self { most, hasher: RandomState::new(), window: Mutex::new(window) }
+impl RateLimiter {
+    pub(crate) fn new(limit: Option<usize>) -> Self {
+        let window = Window { started: Instant::now(), counts: HashMap::new() };
+        Self { limit, hasher: RandomState::new(), window: Mutex::new(window) }
     }
 
     /// Counts a request. Returns false if it exceeds the limit.
-    pub(crate) fn admits(&self, caller: &(impl Hash + ?Sized)) -> bool {
-        let Some(most) = self.most else { return true };
+    pub(crate) fn try_acquire(&self, caller: &(impl Hash + ?Sized)) -> bool {
+        let Some(limit) = self.limit else { return true };
         let caller = self.hasher.hash_one(caller);
         let now = Instant::now();
         let mut window = self.window.lock();
-        if now.duration_since(window.begun) >= SECOND {
-            *window = Window { begun: now, counts: HashMap::new() };
+        if now.duration_since(window.started) >= SECOND {
+            *window = Window { started: now, counts: HashMap::new() };
         }
-        if window.counts.len() >= CALLERS && !window.counts.contains_key(&caller) {
+        if window.counts.len() >= MAX_CALLERS && !window.counts.contains_key(&caller) {
             return true;
         }
         let count = window.counts.entry(caller).or_default();
         *count = count.saturating_add(1);
-        *count <= most
+        *count <= limit
     }
 }
 
 /// The per-user and per-address rate limiters.
 #[derive(Debug)]
-pub(crate) struct Rates {
-    users: Rate,
-    addresses: Rate,
+pub(crate) struct RateLimiters {
+    users: RateLimiter,
+    addresses: RateLimiter,
 }
 
-impl Rates {
+impl RateLimiters {
     pub(crate) fn new(per_user: Option<usize>, per_address: Option<usize>) -> Self {
-        Self { users: Rate::new(per_user), addresses: Rate::new(per_address) }
+        Self { users: RateLimiter::new(per_user), addresses: RateLimiter::new(per_address) }
     }
 
     /// Counts an authenticated user's request. Returns false if it exceeds the limit.
     #[inline]
-    pub(crate) fn admits_user(&self, caller: &Caller) -> bool {
-        caller.user().is_none_or(|user| self.users.admits(user))
+    pub(crate) fn allows_user(&self, caller: &Caller) -> bool {
+        caller.user().is_none_or(|user| self.users.try_acquire(user))
     }
 
     /// Counts a request from an address. Returns false if it exceeds the limit.
-    pub(crate) fn admits_address(&self, address: IpAddr) -> bool {
-        self.addresses.admits(&network(address))
+    pub(crate) fn allows_address(&self, address: IpAddr) -> bool {
+        self.addresses.try_acquire(&network(address))
     }
 }
 
@@ -88,33 +88,35 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn each_caller_has_so_many_a_second() {
-        let rate = Rate::new(Some(2));
-        let of = |caller: &str| [rate.admits(caller), rate.admits(caller), rate.admits(caller)];
-        assert_eq!([of("a"), of("b")], [[true, true, false]; 2]);
+    async fn limit_applies_per_caller_and_second() {
+        let rate = RateLimiter::new(Some(2));
+        let burst = |caller: &str| {
+            [rate.try_acquire(caller), rate.try_acquire(caller), rate.try_acquire(caller)]
+        };
+        assert_eq!([burst("a"), burst("b")], [[true, true, false]; 2]);
         tokio::time::advance(SECOND / 2).await;
-        assert!(!rate.admits("a"));
+        assert!(!rate.try_acquire("a"));
         tokio::time::advance(SECOND / 2).await;
-        assert_eq!(of("a"), [true, true, false]);
-        let any = Rate::new(None);
-        assert!((0..9999).all(|_| any.admits("a")) && any.window.lock().counts.is_empty());
+        assert_eq!(burst("a"), [true, true, false]);
+        let any = RateLimiter::new(None);
+        assert!((0..9999).all(|_| any.try_acquire("a")) && any.window.lock().counts.is_empty());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_counted_is_bounded() {
-        let rate = Rate::new(Some(1));
-        assert!((0..CALLERS + 9).all(|caller| rate.admits(&caller)));
-        assert_eq!(rate.window.lock().counts.len(), CALLERS);
-        assert!(!rate.admits(&0_usize), "a tracked caller is still limited");
+    async fn tracked_callers_are_bounded() {
+        let rate = RateLimiter::new(Some(1));
+        assert!((0..MAX_CALLERS + 9).all(|caller| rate.try_acquire(&caller)));
+        assert_eq!(rate.window.lock().counts.len(), MAX_CALLERS);
+        assert!(!rate.try_acquire(&0_usize), "a tracked caller is still limited");
     }
 
     #[test]
-    fn a_network_of_ipv6_is_one_address() {
-        let rates = Rates::new(None, Some(1));
-        let admits = |text: &str| rates.admits_address(text.parse().unwrap());
+    fn ipv6_prefix_counts_as_one_address() {
+        let rates = RateLimiters::new(None, Some(1));
+        let try_acquire = |text: &str| rates.allows_address(text.parse().unwrap());
         let seen =
             ["10.0.0.1", "::ffff:10.0.0.1", "10.0.0.2", "2001:db8::1", "2001:db8::2:1", "::1"]
-                .map(admits);
+                .map(try_acquire);
         assert_eq!(seen, [true, false, true, true, false, true]);
     }
 }

@@ -8,29 +8,29 @@ use tokio::time::sleep;
 use crate::app::App;
 
 /// Polling interval. Readiness depends on several conditions and has no event of its own.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits until the node is ready, and reports that. Sends nothing if `NOTIFY_SOCKET` is unset.
-pub(crate) async fn tell(app: App) {
-    say(&[NotifyState::Status("waiting for the cluster")]);
+pub(crate) async fn notify_when_ready(app: App) {
+    send(&[NotifyState::Status("waiting for the cluster")]);
     while !app.is_ready() {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
-    say(&[NotifyState::Ready, NotifyState::Status("serving")]);
+    send(&[NotifyState::Ready, NotifyState::Status("serving")]);
 }
 
 /// Reports that the process is about to exit.
-pub(crate) fn tell_of_end() {
-    say(&[NotifyState::Stopping]);
+pub(crate) fn notify_stopping() {
+    send(&[NotifyState::Stopping]);
 }
 
 /// Reports that the process is about to re-execute under the same PID. `STOPPING=1` would start systemd's stop
 /// timer, which a later `READY=1` does not cancel.
 pub(crate) fn notify_restart() {
-    say(&[NotifyState::Status("restarting to join a cluster")]);
+    send(&[NotifyState::Status("restarting to join a cluster")]);
 }
 
-fn say(states: &[NotifyState<'_>]) {
+fn send(states: &[NotifyState<'_>]) {
     if let Err(error) = notify(states) {
         tracing::warn!(%error, "cannot send a notification to NOTIFY_SOCKET");
     }

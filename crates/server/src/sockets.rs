@@ -2,13 +2,13 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use quorate_raft::room::Room;
+use quorate_raft::room::ConnectionLimiter;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// File descriptors reserved for the log, the store, snapshots, listeners and outgoing connections.
-const OWN_FILES: u64 = 384;
+const RESERVED_FILES: u64 = 384;
 /// Connections reserved for peers.
-const FOR_PEERS: usize = 128;
+const PEER_CONNECTIONS: usize = 128;
 
 /// Raises the soft open file limit to the hard limit, and returns the resulting limit.
 pub(crate) fn raise_file_limit() -> u64 {
@@ -20,11 +20,11 @@ pub(crate) fn raise_file_limit() -> u64 {
 }
 
 /// Creates the connection limiter for an open file limit and a number of log segments.
-pub(crate) fn room(files: u64, segments: u64) -> Room {
-    let own = OWN_FILES.saturating_add(segments);
+pub(crate) fn connection_limiter(files: u64, segments: u64) -> ConnectionLimiter {
+    let own = RESERVED_FILES.saturating_add(segments);
     // If the limit is low, connections get half of it.
-    let places = files.saturating_sub(own).max(files / 2);
-    if places > files.saturating_sub(own) {
+    let connections = files.saturating_sub(own).max(files / 2);
+    if connections > files.saturating_sub(own) {
         tracing::warn!(
             files,
             recommended = own * 2,
@@ -32,13 +32,13 @@ pub(crate) fn room(files: u64, segments: u64) -> Room {
              LimitNOFILE"
         );
     }
-    let places = usize::try_from(places).unwrap_or(usize::MAX);
-    Room::new(places, FOR_PEERS.min(places / 2))
+    let connections = usize::try_from(connections).unwrap_or(usize::MAX);
+    ConnectionLimiter::new(connections, PEER_CONNECTIONS.min(connections / 2))
 }
 
 /// Returns whether an address is 127.0.0.1 or ::1. The rest of 127/8 is excluded because service
 /// meshes forward remote requests from it (127.0.0.6).
-pub(crate) fn is_this_machine(ip: IpAddr) -> bool {
+pub(crate) fn is_localhost(ip: IpAddr) -> bool {
     matches!(ip.to_canonical(), IpAddr::V4(Ipv4Addr::LOCALHOST) | IpAddr::V6(Ipv6Addr::LOCALHOST))
 }
 
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_leave_files_to_the_log_and_to_other_nodes() {
+    fn client_limit_reserves_descriptors_for_log_and_peers() {
         for (files, segments, clients) in [
             (u64::MAX, 8, usize::MAX - 392 - 128),
             (1_048_576, 8, 1_048_576 - 392 - 128),
@@ -65,7 +65,11 @@ mod tests {
             (256, 8, 64),
             (64, 8, 16),
         ] {
-            assert_eq!(room(files, segments).for_clients(), clients, "{files} {segments}");
+            assert_eq!(
+                connection_limiter(files, segments).client_limit(),
+                clients,
+                "{files} {segments}"
+            );
         }
     }
 }

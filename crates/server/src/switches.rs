@@ -15,11 +15,11 @@ const GROUP: &str = "DEFAULT_GROUP";
 
 /// The timing of long polls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Values {
+pub(crate) struct PollTiming {
     /// `fixedDelayTime`: how long before the client's timeout a poll returns.
     pub(crate) lead: Duration,
     /// `MIN_LONG_POOLING_TIMEOUT`: the minimum hold time.
-    pub(crate) least_hold: Duration,
+    pub(crate) min_hold: Duration,
     /// `isFixedPolling` with `fixedPollingInertval` (Nacos's spelling). If set, a poll is compared
     /// only once, after this interval.
     pub(crate) fixed: Option<Duration>,
@@ -28,45 +28,45 @@ pub(crate) struct Values {
 #[derive(Debug)]
 struct LastSwitches {
     /// Modification revision of the config, or `None` if it did not exist.
-    at: Option<Revision>,
-    values: Values,
+    revision: Option<Revision>,
+    values: PollTiming,
 }
 
 /// Cache of the parsed switches.
 #[derive(Debug)]
 pub(crate) struct SwitchCache {
     key: GroupKey,
-    defaults: Values,
+    defaults: PollTiming,
     last: Mutex<LastSwitches>,
 }
 
 impl SwitchCache {
-    /// Creates a cache. `least_hold` is the default minimum hold time.
-    pub(crate) fn new(least_hold: Duration) -> Self {
+    /// Creates a cache. `min_hold` is the default minimum hold time.
+    pub(crate) fn new(min_hold: Duration) -> Self {
         let group = Group::parse(GROUP).expect("GROUP is a valid group name");
         let data_id = DataId::parse(DATA_ID).expect("DATA_ID is a valid data ID");
-        let defaults = Values { lead: Duration::from_millis(500), least_hold, fixed: None };
+        let defaults = PollTiming { lead: Duration::from_millis(500), min_hold, fixed: None };
         Self {
             key: GroupKey::new(&NamespaceId::public(), &group, &data_id),
             defaults,
-            last: Mutex::new(LastSwitches { at: None, values: defaults }),
+            last: Mutex::new(LastSwitches { revision: None, values: defaults }),
         }
     }
 
     /// Returns the current values. The config is parsed again only after it changes.
-    pub(crate) fn values(&self, store: &Store) -> Values {
-        let datum = store.config(&self.key).0;
-        let at = datum.as_ref().map(|datum| datum.modify_revision());
+    pub(crate) fn values(&self, store: &Store) -> PollTiming {
+        let entry = store.config(&self.key).0;
+        let revision = entry.as_ref().map(|entry| entry.modify_revision());
         let mut last = self.last.lock();
-        if last.at != at {
-            let content = datum.map(|datum| datum.content()).unwrap_or_default();
+        if last.revision != revision {
+            let content = entry.map(|entry| entry.content()).unwrap_or_default();
             let values = self.parse(&String::from_utf8_lossy(&content));
-            *last = LastSwitches { at, values };
+            *last = LastSwitches { revision, values };
         }
         last.values
     }
 
-    fn parse(&self, content: &str) -> Values {
+    fn parse(&self, content: &str) -> PollTiming {
         let setting = |name: &str| {
             content
                 .lines()
@@ -79,11 +79,11 @@ impl SwitchCache {
         let millis = |name: &str| setting(name)?.parse().ok().map(Duration::from_millis);
         let is_fixed =
             setting("isFixedPolling").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        let interval = millis("fixedPollingInertval").unwrap_or(self.defaults.least_hold);
-        Values {
+        let interval = millis("fixedPollingInertval").unwrap_or(self.defaults.min_hold);
+        PollTiming {
             lead: millis("fixedDelayTime").unwrap_or(self.defaults.lead),
-            least_hold: millis("MIN_LONG_POOLING_TIMEOUT").unwrap_or(self.defaults.least_hold),
-            fixed: is_fixed.then(|| interval.max(self.defaults.least_hold)),
+            min_hold: millis("MIN_LONG_POOLING_TIMEOUT").unwrap_or(self.defaults.min_hold),
+            fixed: is_fixed.then(|| interval.max(self.defaults.min_hold)),
         }
     }
 }
@@ -99,15 +99,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_become_values() {
+    fn switch_lines_are_parsed() {
         let ms = Duration::from_millis;
         let switches = SwitchCache::new(ms(10_000));
-        let values = |lead, least_hold, fixed: Option<u64>| Values {
+        let values = |lead, min_hold, fixed: Option<u64>| PollTiming {
             lead: ms(lead),
-            least_hold: ms(least_hold),
+            min_hold: ms(min_hold),
             fixed: fixed.map(ms),
         };
-        for (content, want) in [
+        for (content, expected) in [
             ("", values(500, 10_000, None)),
             ("fixedDelayTime=300\r\n MIN_LONG_POOLING_TIMEOUT = 100 ", values(300, 100, None)),
             ("#fixedDelayTime=1\nfixedDelayTime=a\nfixedDelayTime=1=2", values(500, 10_000, None)),
@@ -116,7 +116,7 @@ mod tests {
             ("isFixedPolling=true=\nfixedPollingInertval=9", values(500, 10_000, Some(10_000))),
             ("isFixedPolling=yes\nfixedDelayTime=1\nfixedDelayTime=2", values(2, 10_000, None)),
         ] {
-            assert_eq!(switches.parse(content), want, "{content:?}");
+            assert_eq!(switches.parse(content), expected, "{content:?}");
         }
         assert_eq!(switches.values(&Store::default()), values(500, 10_000, None));
     }

@@ -8,8 +8,8 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
 use crate::client_log;
-use crate::config::settings::default_of;
-use crate::config::{Config, LogFormat, is_mistyped_level};
+use crate::config::settings::default_value;
+use crate::config::{LogFormat, Settings, is_mistyped_level};
 
 /// Targets that are disabled unless the filter names them. The client log and the persistence trace
 /// write a line per request, so a global level does not enable them.
@@ -33,7 +33,7 @@ struct Levels {
     /// The filter from the settings.
     settings: String,
     /// Runtime overrides by module.
-    said: Mutex<BTreeMap<&'static str, LevelFilter>>,
+    overrides: Mutex<BTreeMap<&'static str, LevelFilter>>,
     reload: Reload,
 }
 
@@ -41,12 +41,13 @@ struct Levels {
 ///
 /// # Errors
 /// A subscriber is already installed, or the filter is invalid.
-pub(crate) fn install(config: &Config) -> anyhow::Result<()> {
-    let (log, is_mistyped) = (&config.log, is_mistyped_level(&config.log));
-    let settings = if is_mistyped { format!("{},{log}", default_of("log")) } else { log.clone() };
+pub(crate) fn install(node_settings: &Settings) -> anyhow::Result<()> {
+    let (log, is_mistyped) = (&node_settings.log, is_mistyped_level(&node_settings.log));
+    let settings =
+        if is_mistyped { format!("{},{log}", default_value("log")) } else { log.clone() };
     let filter = EnvFilter::try_new(filter(&settings, &BTreeMap::new()))?;
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false);
-    let (installed, reload): (_, Reload) = match config.log_format {
+    let (installed, reload): (_, Reload) = match node_settings.log_format {
         LogFormat::Text => {
             let builder = builder.with_filter_reloading();
             let handle = builder.reload_handle();
@@ -66,7 +67,7 @@ pub(crate) fn install(config: &Config) -> anyhow::Result<()> {
              debug, trace and off"
         );
     }
-    let levels = Levels { settings, said: Mutex::default(), reload };
+    let levels = Levels { settings, overrides: Mutex::default(), reload };
     // This cannot fail, because only one subscriber can be installed.
     drop(LEVELS.set(levels));
     Ok(())
@@ -100,18 +101,18 @@ pub(crate) fn set_level(log: &str, level: &str) -> Result<(), String> {
     let level =
         level.map_err(|_| "invalid log level: use trace, debug, info, warn, error or off")?;
     let Some(levels) = LEVELS.get() else { return Ok(()) };
-    let mut said = levels.said.lock();
-    said.extend(modules(log).iter().map(|module| (*module, level)));
-    let filter = filter(&levels.settings, &said);
+    let mut overrides = levels.overrides.lock();
+    overrides.extend(modules(log).iter().map(|module| (*module, level)));
+    let filter = filter(&levels.settings, &overrides);
     let filter = EnvFilter::try_new(&filter).map_err(|error| error.to_string())?;
     if (levels.reload)(filter) { Ok(()) } else { Err("cannot reload the log filter".to_owned()) }
 }
 
 /// Builds the filter string. The last directive for a module wins.
-fn filter(settings: &str, said: &BTreeMap<&'static str, LevelFilter>) -> String {
+fn filter(settings: &str, overrides: &BTreeMap<&'static str, LevelFilter>) -> String {
     let off = OFF_UNLESS_NAMED.iter().map(|module| format!("{module}=off,"));
-    let said = said.iter().map(|(module, level)| format!(",{module}={level}"));
-    off.chain([settings.to_owned()]).chain(said).collect()
+    let overrides = overrides.iter().map(|(module, level)| format!(",{module}={level}"));
+    off.chain([settings.to_owned()]).chain(overrides).collect()
 }
 
 #[cfg(test)]
@@ -119,9 +120,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_operators_say_counts_after_the_settings() {
-        let said = BTreeMap::from([("quorate_raft", LevelFilter::DEBUG)]);
-        let filter = EnvFilter::try_new(filter("info,quorate_raft=warn", &said)).unwrap();
+    fn runtime_levels_override_settings() {
+        let overrides = BTreeMap::from([("quorate_raft", LevelFilter::DEBUG)]);
+        let filter = EnvFilter::try_new(filter("info,quorate_raft=warn", &overrides)).unwrap();
         let text = filter.to_string();
         assert!(text.contains("quorate_raft=debug") && !text.contains("warn"), "{text}");
         assert!(set_level("config-server", "loud").is_err());
@@ -130,19 +131,19 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_each_request_are_written_when_they_are_named() {
-        let on = |settings: &str, said: &[(&'static str, LevelFilter)]| {
-            let filter = filter(settings, &said.iter().copied().collect());
+    fn request_logs_are_enabled_only_by_name() {
+        let on = |settings: &str, overrides: &[(&'static str, LevelFilter)]| {
+            let filter = filter(settings, &overrides.iter().copied().collect());
             let subscriber = tracing_subscriber::fmt()
                 .with_env_filter(EnvFilter::try_new(filter).unwrap())
                 .with_writer(std::io::sink)
                 .finish();
             let others = || tracing::enabled!(target: "quorate", tracing::Level::INFO);
             tracing::subscriber::with_default(subscriber, || {
-                (others(), client_log::is_on(), client_log::is_tracing())
+                (others(), client_log::is_enabled(), client_log::is_tracing())
             })
         };
-        for (settings, want) in [
+        for (settings, expected) in [
             ("info", (true, false, false)),
             ("trace", (true, false, false)),
             ("info,openraft=error", (true, false, false)),
@@ -151,7 +152,7 @@ mod tests {
             ("info,config-client-request=off,config-trace=info", (true, false, true)),
             ("", (false, false, false)),
         ] {
-            assert_eq!(on(settings, &[]), want, "{settings:?}");
+            assert_eq!(on(settings, &[]), expected, "{settings:?}");
         }
         let (client, server) = ("config-client-request", "quorate");
         let (info, off) = (LevelFilter::INFO, LevelFilter::OFF);

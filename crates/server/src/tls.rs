@@ -22,17 +22,17 @@ use tokio_rustls::server::TlsStream;
 
 pub(crate) use self::rejection::explain_handshake_error;
 
-use self::expiry::Expiry;
-use self::files::{Content, Fault, Files};
+use self::expiry::ExpiryMonitor;
+use self::files::{TlsFileError, TlsFiles, TlsPaths};
 use crate::metrics::Metrics;
-use crate::sockets::is_this_machine;
+use crate::sockets::is_localhost;
 
 /// Timeout for the first byte, and separately for the handshake.
-const PATIENCE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of a TLS handshake. A plaintext request starts with a letter.
-const HANDSHAKE: u8 = 0x16;
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 /// Interval at which the certificate files are checked for changes.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The application protocol of a port.
 #[derive(Debug, Clone, Copy)]
@@ -42,11 +42,11 @@ pub(crate) enum Protocol {
 }
 
 /// An accepted connection, classified by its first byte.
-pub(crate) enum Arrival {
+pub(crate) enum AcceptedStream {
     Plain(TcpStream),
-    Secure(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<TcpStream>>),
     /// A plaintext connection where TLS is required.
-    Unwanted(TcpStream),
+    PlaintextRejected(TcpStream),
 }
 
 struct Acceptors {
@@ -55,15 +55,16 @@ struct Acceptors {
 }
 
 impl Acceptors {
-    fn of(content: &Content) -> Result<Self, Fault> {
-        let acceptor = |protocol| content.config(protocol).map(|config| Arc::new(config).into());
+    fn new(content: &TlsFiles) -> Result<Self, TlsFileError> {
+        let acceptor =
+            |protocol| content.server_config(protocol).map(|config| Arc::new(config).into());
         Ok(Self { http: acceptor(b"http/1.1")?, grpc: acceptor(b"h2")? })
     }
 }
 
 /// The TLS acceptors of the client ports.
 pub(crate) struct Tls {
-    files: Files,
+    files: TlsPaths,
     is_required: bool,
     acceptors: RwLock<Acceptors>,
 }
@@ -79,8 +80,8 @@ impl Tls {
     ///
     /// # Errors
     /// A file is unreadable or invalid.
-    pub(crate) fn new(files: Files, is_required: bool) -> Result<Self, Fault> {
-        let acceptors = RwLock::new(Acceptors::of(&files.read()?)?);
+    pub(crate) fn new(files: TlsPaths, is_required: bool) -> Result<Self, TlsFileError> {
+        let acceptors = RwLock::new(Acceptors::new(&files.read()?)?);
         Ok(Self { files, is_required, acceptors })
     }
 
@@ -88,47 +89,55 @@ impl Tls {
     ///
     /// # Errors
     /// The client times out or disconnects, or the handshake fails.
-    pub(crate) async fn receive(
+    pub(crate) async fn accept(
         &self,
         stream: TcpStream,
         peer: IpAddr,
         protocol: Protocol,
         metrics: &Metrics,
-    ) -> io::Result<Arrival> {
+    ) -> io::Result<AcceptedStream> {
         let mut first = [0];
-        timeout(PATIENCE, stream.peek(&mut first)).await??;
-        if first != [HANDSHAKE] {
+        timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await??;
+        if first != [TLS_HANDSHAKE_BYTE] {
             // A peer with the same address as the listener is also on this host.
-            let is_here = is_this_machine(peer) || stream.local_addr()?.ip() == peer;
-            if !is_here {
+            let is_local = is_localhost(peer) || stream.local_addr()?.ip() == peer;
+            if !is_local {
                 metrics.plain_connections.inc();
             }
-            let is_welcome = !self.is_required || is_here;
-            return Ok(if is_welcome { Arrival::Plain(stream) } else { Arrival::Unwanted(stream) });
+            let is_allowed = !self.is_required || is_local;
+            return Ok(if is_allowed {
+                AcceptedStream::Plain(stream)
+            } else {
+                AcceptedStream::PlaintextRejected(stream)
+            });
         }
         let acceptor = match protocol {
             Protocol::Http => self.acceptors.read().http.clone(),
             Protocol::Grpc => self.acceptors.read().grpc.clone(),
         };
-        let stream = timeout(PATIENCE, acceptor.accept(stream)).await??;
+        let stream = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
         metrics.tls_connections.inc();
-        Ok(Arrival::Secure(Box::new(stream)))
+        Ok(AcceptedStream::Tls(Box::new(stream)))
     }
 
     /// Reloads the certificates when their files change. Only new connections are affected.
-    pub(crate) async fn follow(self: Arc<Self>, expiry: Arc<Expiry>) {
-        let take = |content: &Content| {
-            *self.acceptors.write() = Acceptors::of(content)?;
+    pub(crate) async fn reload_on_change(self: Arc<Self>, expiry: Arc<ExpiryMonitor>) {
+        let install = |content: &TlsFiles| {
+            *self.acceptors.write() = Acceptors::new(content)?;
             Ok(())
         };
-        follow(self.files.clone(), expiry, take).await;
+        watch_files(self.files.clone(), expiry, install).await;
     }
 }
 
-/// Passes the files' content to `take` at the start and after each change. Invalid content is
+/// Passes the files' content to `install` at the start and after each change. Invalid content is
 /// logged, and the previous certificates stay in use.
-async fn follow(files: Files, expiry: Arc<Expiry>, take: impl Fn(&Content) -> Result<(), Fault>) {
-    let mut ticks = interval(LOOK_EVERY);
+async fn watch_files(
+    files: TlsPaths,
+    expiry: Arc<ExpiryMonitor>,
+    install: impl Fn(&TlsFiles) -> Result<(), TlsFileError>,
+) {
+    let mut ticks = interval(RELOAD_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut seen = None;
     loop {
@@ -141,16 +150,19 @@ async fn follow(files: Files, expiry: Arc<Expiry>, take: impl Fn(&Content) -> Re
         if seen.as_ref() == Some(&found) {
             continue;
         }
-        let taken = found.as_ref().map_err(Clone::clone).and_then(|content| {
-            take(content)?;
-            content.all().iter().for_each(|(setting, held)| expiry.note(setting, held));
+        let installed = found.as_ref().map_err(Clone::clone).and_then(|content| {
+            install(content)?;
+            content
+                .certificates_by_setting()
+                .iter()
+                .for_each(|(setting, certificates)| expiry.record(setting, certificates));
             Ok(())
         });
         seen = Some(found);
-        match taken {
+        match installed {
             Ok(()) if is_first => {}
             Ok(()) => tracing::info!("TLS certificates reloaded"),
-            Err(Fault { setting, reason }) => {
+            Err(TlsFileError { setting, reason }) => {
                 tracing::error!(
                     setting,
                     error = reason,

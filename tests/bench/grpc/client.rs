@@ -10,7 +10,7 @@ use bytes::{BufMut as _, Bytes};
 use prost::Message as _;
 use serde::Deserialize;
 
-use super::lane::Lane;
+use super::lane::RawConnection;
 
 #[expect(unreachable_pub, reason = "generated")]
 mod wire {
@@ -22,10 +22,10 @@ use wire::{Any, Metadata, Payload};
 use crate::http::GROUP;
 
 /// Number of setup attempts. A node that has just started may close the first connection.
-const TRIES: u32 = 5;
+const MAX_SETUP_ATTEMPTS: u32 = 5;
 
-pub(crate) struct Caller {
-    lane: Lane,
+pub(crate) struct GrpcClient {
+    connection: RawConnection,
     /// Access token. Empty for anonymous requests.
     token: String,
 }
@@ -57,7 +57,7 @@ fn read(message: Bytes) -> anyhow::Result<(String, Bytes)> {
 /// The response fields that the benchmark reads.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer<'a> {
+struct ResponseFields<'a> {
     result_code: u32,
     #[serde(borrow)]
     content: Option<Cow<'a, str>>,
@@ -76,7 +76,7 @@ pub(crate) struct Push {
 /// The push fields that the benchmark reads.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Pushed<'a> {
+struct PushFields<'a> {
     #[serde(borrow)]
     request_id: Option<Cow<'a, str>>,
     service_info: Option<List>,
@@ -92,19 +92,19 @@ struct Host {
     port: u64,
 }
 
-impl Caller {
+impl GrpcClient {
     /// Connects and sends the connection setup request.
     pub(crate) async fn set_up(address: SocketAddr) -> anyhow::Result<Self> {
         let setup = r#"{"clientVersion":"Bench:v1","abilityTable":{},
             "labels":{"source":"sdk","module":"config","AppName":"bench"}}"#;
         let setup = message("ConnectionSetupRequest", setup.to_owned(), "");
-        for _ in 0..TRIES {
-            let lane = Lane::open(address, &setup).await?;
-            let mut caller = Self { lane, token: String::new() };
+        for _ in 0..MAX_SETUP_ATTEMPTS {
+            let connection = RawConnection::open(address, &setup).await?;
+            let mut client = Self { connection, token: String::new() };
             // Some servers process the setup concurrently with the next request.
-            for _ in 0..TRIES {
-                if caller.check_health().await.is_ok() {
-                    return Ok(caller);
+            for _ in 0..MAX_SETUP_ATTEMPTS {
+                if client.check_health().await.is_ok() {
+                    return Ok(client);
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
@@ -113,33 +113,37 @@ impl Caller {
     }
 
     /// Sets the access token for later requests.
-    pub(crate) fn show(&mut self, token: &str) {
+    pub(crate) fn set_token(&mut self, token: &str) {
         token.clone_into(&mut self.token);
     }
 
     /// Sends a request and returns the length and MD5 of the response's content.
-    async fn ask(&mut self, kind: &str, body: String) -> anyhow::Result<(Option<usize>, String)> {
-        let (_, answer) = read(self.lane.ask(&message(kind, body, &self.token)).await?)?;
-        let Answer { result_code, content, md5 } = serde_json::from_slice(&answer)?;
-        ensure!(result_code == 200, "{}", String::from_utf8_lossy(&answer));
+    async fn request(
+        &mut self,
+        kind: &str,
+        body: String,
+    ) -> anyhow::Result<(Option<usize>, String)> {
+        let (_, response) = read(self.connection.unary(&message(kind, body, &self.token)).await?)?;
+        let ResponseFields { result_code, content, md5 } = serde_json::from_slice(&response)?;
+        ensure!(result_code == 200, "{}", String::from_utf8_lossy(&response));
         Ok((content.map(|content| content.len()), md5.unwrap_or_default().into()))
     }
 
     pub(crate) async fn check_health(&mut self) -> anyhow::Result<()> {
-        self.ask("HealthCheckRequest", "{}".to_owned()).await.map(drop)
+        self.request("HealthCheckRequest", "{}".to_owned()).await.map(drop)
     }
 
     /// Publishes a config. `content` must not need JSON escaping.
     pub(crate) async fn publish(&mut self, key: &str, content: &str) -> anyhow::Result<()> {
         let body =
             format!(r#"{{"dataId":"{key}","group":"{GROUP}","tenant":"","content":"{content}"}}"#);
-        self.ask("ConfigPublishRequest", body).await.map(drop)
+        self.request("ConfigPublishRequest", body).await.map(drop)
     }
 
     /// Reads a config, checks that it has `size` bytes and returns its MD5.
     pub(crate) async fn get(&mut self, key: &str, size: usize) -> anyhow::Result<String> {
         let body = format!(r#"{{"dataId":"{key}","group":"{GROUP}","tenant":""}}"#);
-        let (length, md5) = self.ask("ConfigQueryRequest", body).await?;
+        let (length, md5) = self.request("ConfigQueryRequest", body).await?;
         ensure!(length == Some(size), "{length:?} bytes");
         Ok(md5)
     }
@@ -149,7 +153,7 @@ impl Caller {
         let body = format!(
             r#"{{"listen":true,"configListenContexts":[{{"dataId":"{key}","group":"{GROUP}","tenant":"","md5":"{md5}"}}]}}"#
         );
-        self.ask("ConfigBatchListenRequest", body).await.map(drop)
+        self.request("ConfigBatchListenRequest", body).await.map(drop)
     }
 
     /// Registers an instance, replacing this connection's previous instance of the service.
@@ -157,7 +161,7 @@ impl Caller {
         let body = format!(
             r#"{{"namespace":"public","groupName":"{GROUP}","serviceName":"{service}","type":"registerInstance","instance":{{"ip":"10.2.2.2","port":{port},"ephemeral":true,"healthy":true,"enabled":true,"weight":1.0,"clusterName":"DEFAULT","metadata":{{}}}}}}"#
         );
-        self.ask("InstanceRequest", body).await.map(drop)
+        self.request("InstanceRequest", body).await.map(drop)
     }
 
     /// Subscribes to a service.
@@ -165,13 +169,13 @@ impl Caller {
         let body = format!(
             r#"{{"namespace":"public","groupName":"{GROUP}","serviceName":"{service}","subscribe":true,"clusters":""}}"#
         );
-        self.ask("SubscribeServiceRequest", body).await.map(drop)
+        self.request("SubscribeServiceRequest", body).await.map(drop)
     }
 
     /// Waits for the next push. Cancel safe.
     pub(crate) async fn next_push(&mut self) -> anyhow::Result<Push> {
-        let (kind, body) = read(self.lane.told().await?)?;
-        let Pushed { request_id, service_info } = serde_json::from_slice(&body)?;
+        let (kind, body) = read(self.connection.pushes().await?)?;
+        let PushFields { request_id, service_info } = serde_json::from_slice(&body)?;
         let hosts = service_info.iter().flat_map(|list| &list.hosts);
         let (id, port) = (request_id.unwrap_or_default().into(), hosts.map(|it| it.port).max());
         Ok(Push { kind, id, port })
@@ -179,8 +183,10 @@ impl Caller {
 
     /// Acknowledges a push. Returns true if it is a config change notification.
     pub(crate) async fn acknowledge(&mut self, push: &Push) -> anyhow::Result<bool> {
-        let answer = format!(r#"{{"resultCode":200,"requestId":"{}"}}"#, push.id);
-        self.lane.say(&message(&push.kind.replace("Request", "Response"), answer, "")).await?;
+        let response = format!(r#"{{"resultCode":200,"requestId":"{}"}}"#, push.id);
+        self.connection
+            .send_on_stream(&message(&push.kind.replace("Request", "Response"), response, ""))
+            .await?;
         Ok(push.kind == "ConfigChangeNotifyRequest")
     }
 }

@@ -21,30 +21,30 @@ const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
 
 /// ID of the long-lived bidirectional stream.
-const STREAM: u32 = 1;
+const BIDI_STREAM_ID: u32 = 1;
 /// HPACK header blocks: `:method` POST, `:scheme` http, `:authority`, `:path` and other fields.
 /// Like real clients, the first requests add fields to the dynamic table, and later ones refer to
 /// them with one byte each (62 is the newest entry).
-const FIRST: &[u8] = b"\x83\x86\x41\x09localhost\x04\x20/BiRequestStream/requestBiStream\
+const STREAM_HEADERS: &[u8] = b"\x83\x86\x41\x09localhost\x04\x20/BiRequestStream/requestBiStream\
     \x40\x02te\x08trailers\x5f\x10application/grpc\x7a\x05bench";
-const SECOND: &[u8] = b"\x83\x86\xc1\x44\x10/Request/request\xc1\xc0\xbf";
-const LATER: &[u8] = b"\x83\x86\xc2\xbe\xc1\xc0\xbf";
+const FIRST_UNARY_HEADERS: &[u8] = b"\x83\x86\xc1\x44\x10/Request/request\xc1\xc0\xbf";
+const UNARY_HEADERS: &[u8] = b"\x83\x86\xc2\xbe\xc1\xc0\xbf";
 
 /// One HTTP/2 connection with a bidirectional stream and unary calls.
-pub(super) struct Lane {
+pub(super) struct RawConnection {
     socket: TcpStream,
     read: BytesMut,
     write: BytesMut,
     /// Stream ID of the next request.
     next: u32,
     /// Pushes that arrived while waiting for a unary response.
-    told: VecDeque<Bytes>,
+    pushes: VecDeque<Bytes>,
     /// A partial message that continues in the next frame. Messages here are too short to be
     /// interleaved with another stream's.
-    begun: BytesMut,
+    partial_message: BytesMut,
 }
 
-impl Lane {
+impl RawConnection {
     /// Connects, opens the bidirectional stream and sends its first message.
     pub(super) async fn open(address: SocketAddr, first: &[u8]) -> anyhow::Result<Self> {
         let socket = TcpStream::connect(address).await?;
@@ -53,34 +53,35 @@ impl Lane {
         // Make the flow-control windows large enough for a whole measurement.
         frame(&mut write, SETTINGS, 0, 0, &[0, 4, 0x7f, 0xff, 0xff, 0xff]);
         frame(&mut write, WINDOW_UPDATE, 0, 0, &[0x7f, 0xf0, 0, 0]);
-        frame(&mut write, HEADERS, END_HEADERS, STREAM, FIRST);
-        let (told, begun) = (VecDeque::new(), BytesMut::new());
-        let mut lane = Self { socket, read: BytesMut::new(), write, next: 3, told, begun };
-        lane.say(first).await?;
-        Ok(lane)
+        frame(&mut write, HEADERS, END_HEADERS, BIDI_STREAM_ID, STREAM_HEADERS);
+        let (pushes, partial_message) = (VecDeque::new(), BytesMut::new());
+        let mut connection =
+            Self { socket, read: BytesMut::new(), write, next: 3, pushes, partial_message };
+        connection.send_on_stream(first).await?;
+        Ok(connection)
     }
 
     /// Sends a message on the bidirectional stream.
-    pub(super) async fn say(&mut self, message: &[u8]) -> anyhow::Result<()> {
-        frame(&mut self.write, DATA, 0, STREAM, message);
+    pub(super) async fn send_on_stream(&mut self, message: &[u8]) -> anyhow::Result<()> {
+        frame(&mut self.write, DATA, 0, BIDI_STREAM_ID, message);
         self.flush().await
     }
 
     /// Sends a unary request and returns the response.
-    pub(super) async fn ask(&mut self, message: &[u8]) -> anyhow::Result<Bytes> {
+    pub(super) async fn unary(&mut self, message: &[u8]) -> anyhow::Result<Bytes> {
         let stream = self.next;
         self.next += 2;
-        let head = if stream == 3 { SECOND } else { LATER };
-        frame(&mut self.write, HEADERS, END_HEADERS, stream, head);
+        let headers = if stream == 3 { FIRST_UNARY_HEADERS } else { UNARY_HEADERS };
+        frame(&mut self.write, HEADERS, END_HEADERS, stream, headers);
         frame(&mut self.write, DATA, END_STREAM, stream, message);
         self.flush().await?;
-        let mut answer = None;
+        let mut response = None;
         loop {
             match self.receive().await? {
-                (id, Some(message)) if id == stream => answer = Some(message),
-                (STREAM, Some(message)) => self.told.push_back(message),
+                (id, Some(message)) if id == stream => response = Some(message),
+                (BIDI_STREAM_ID, Some(message)) => self.pushes.push_back(message),
                 (id, None) if id == stream => {
-                    return answer.context("the stream ended without a response");
+                    return response.context("the stream ended without a response");
                 }
                 _ => {}
             }
@@ -88,12 +89,12 @@ impl Lane {
     }
 
     /// Waits for the next message on the bidirectional stream. Cancel safe.
-    pub(super) async fn told(&mut self) -> anyhow::Result<Bytes> {
-        if let Some(message) = self.told.pop_front() {
+    pub(super) async fn pushes(&mut self) -> anyhow::Result<Bytes> {
+        if let Some(message) = self.pushes.pop_front() {
             return Ok(message);
         }
         loop {
-            if let (STREAM, Some(message)) = self.receive().await? {
+            if let (BIDI_STREAM_ID, Some(message)) = self.receive().await? {
                 return Ok(message);
             }
         }
@@ -106,11 +107,11 @@ impl Lane {
     /// Returns a stream ID and its next message, or `None` at the end of that stream.
     async fn receive(&mut self) -> anyhow::Result<(u32, Option<Bytes>)> {
         loop {
-            while let Some((kind, flags, stream, payload)) = take(&mut self.read) {
+            while let Some((kind, flags, stream, payload)) = take_frame(&mut self.read) {
                 match kind {
                     DATA => {
-                        self.begun.extend_from_slice(&payload);
-                        if let Some(message) = whole(&mut self.begun) {
+                        self.partial_message.extend_from_slice(&payload);
+                        if let Some(message) = take_message(&mut self.partial_message) {
                             return Ok((stream, Some(message)));
                         }
                     }
@@ -137,7 +138,7 @@ fn frame(out: &mut BytesMut, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
     out.put_slice(payload);
 }
 
-fn take(input: &mut BytesMut) -> Option<(u8, u8, u32, Bytes)> {
+fn take_frame(input: &mut BytesMut) -> Option<(u8, u8, u32, Bytes)> {
     let (&[_, high, low, kind, flags, a, b, c, d], rest) = input.split_first_chunk::<9>()?;
     let length = usize::from(u16::from_be_bytes([high, low]));
     if rest.len() < length {
@@ -148,12 +149,12 @@ fn take(input: &mut BytesMut) -> Option<(u8, u8, u32, Bytes)> {
 }
 
 /// Takes one complete gRPC message from the buffer, without its five-byte prefix.
-fn whole(begun: &mut BytesMut) -> Option<Bytes> {
-    let (&[_, a, b, c, d], rest) = begun.split_first_chunk::<5>()?;
+fn take_message(partial_message: &mut BytesMut) -> Option<Bytes> {
+    let (&[_, a, b, c, d], rest) = partial_message.split_first_chunk::<5>()?;
     let length = usize::try_from(u32::from_be_bytes([a, b, c, d])).ok()?;
     if rest.len() < length {
         return None;
     }
-    begun.advance(5);
-    Some(begun.split_to(length).freeze())
+    partial_message.advance(5);
+    Some(partial_message.split_to(length).freeze())
 }

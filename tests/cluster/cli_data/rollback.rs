@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::Cli;
 use crate::harness::Cluster;
-use crate::rights::{Guarded, run};
+use crate::rights::{AuthCluster, admin_ok};
 
 /// Writes `content` to each `NAMESPACE/GROUP/DATA-ID` in one revision, and returns that revision.
 async fn apply(cli: &Cli, names: &[&str], content: &str) -> u64 {
@@ -114,9 +114,10 @@ async fn to_revision_restores_what_get_prints() {
 
 #[tokio::test]
 async fn rollback_never_shows_incomplete_plan() {
-    let guarded = Guarded::start(1).await;
-    run(&guarded.cluster, &["role", "grant", "developer", "prod:*:*", "w"]).await;
-    let (admin, dev) = (Cli::logged_in(&guarded, "nacos"), Cli::logged_in(&guarded, "dev"));
+    let auth_cluster = AuthCluster::start(1).await;
+    admin_ok(&auth_cluster.cluster, &["role", "grant", "developer", "prod:*:*", "w"]).await;
+    let (admin, dev) =
+        (Cli::logged_in(&auth_cluster, "nacos"), Cli::logged_in(&auth_cluster, "dev"));
     let revision = apply(&admin, &["dev/G/x", "prod/G/x"], "new").await;
     let line = format!("config rollback --revision {revision}");
     dev.fails(&format!("{line} --dry-run"), "cannot list all changes").await;
@@ -133,10 +134,10 @@ async fn on_terminal(cli: &Cli, line: &str, meanwhile: impl Future, reply: &str)
 
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-    use crate::harness::{QUORATE, without_settings};
+    use crate::harness::{QUORATE, clear_quorate_env};
 
     let mut command = tokio::process::Command::new("script");
-    without_settings(command.as_std_mut());
+    clear_quorate_env(command.as_std_mut());
     command.args(["-qec", &format!("'{QUORATE}' {line}"), "/dev/null"]).envs(cli.variables());
     command.env("SHELL", "/bin/sh").stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().expect("script from util-linux is installed");

@@ -109,6 +109,6 @@ async fn pg_dump_output_is_imported_exactly() {
     for options in ["nacos --format=custom", "nacos --format=tar"] {
         dump("pg_dump", options).await;
         let words = ["migrate", "plan", "--server", &address, "--tables", file.to_str().unwrap()];
-        assert!(quorate(&words).await.refused().contains("pg_restore"), "{options}");
+        assert!(quorate(&words).await.expect_failure().contains("pg_restore"), "{options}");
     }
 }

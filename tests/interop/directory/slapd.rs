@@ -8,8 +8,8 @@ use std::process::Stdio;
 use ldap3::{Ldap, LdapConnAsync, LdapResult, Mod};
 use tokio::process::{Child, Command};
 
-use crate::clients::{once, run};
-use crate::harness::{Cluster, Options, READY, quorate, wait_until};
+use crate::clients::{install_once, run};
+use crate::harness::{Cluster, Options, READY_TIMEOUT, quorate, wait_until};
 
 /// The Debian packages of the server and its libraries.
 const PACKAGES: [&str; 7] =
@@ -82,7 +82,7 @@ pub(super) fn fixture(name: &str) -> String {
 
 /// Unpacks the packages instead of installing them, which would start a system service.
 async fn unpacked() -> PathBuf {
-    let unpacked = once("slapd", async |directory| {
+    let unpacked = install_once("slapd", async |directory| {
         let mut download = Command::new("apt-get");
         run(download.arg("download").args(PACKAGES).current_dir(&directory)).await?;
         for package in std::fs::read_dir(&directory).unwrap().map(|it| it.unwrap().path()) {
@@ -150,8 +150,10 @@ impl Slapd {
         let urls = format!("{plain} {secure} {wrong_name}");
         serving.args(["-d", "0", "-h", &urls, "-f"]).arg(file("slapd.conf"));
         let process = serving.spawn().expect("slapd starts");
-        wait_until("slapd to listen", READY, async || TcpStream::connect(("127.0.0.1", port)).ok())
-            .await;
+        wait_until("slapd to listen", READY_TIMEOUT, async || {
+            TcpStream::connect(("127.0.0.1", port)).ok()
+        })
+        .await;
         let slapd = Self { plain, secure, wrong_name, _process: process, home };
         slapd.write("bind-password", "reads\n");
         slapd
@@ -176,16 +178,16 @@ impl Slapd {
             .with("--ldap-base", SUFFIX)
             .with("--ldap-bind", format!("cn=reader,{SUFFIX}"))
             .with("--ldap-password-file", self.home.path().join("bind-password").to_str().unwrap());
-        let mut cluster = Cluster::prepare_alone(&options).await;
+        let mut cluster = Cluster::prepare_standalone(&options).await;
         for (flag, value) in flags {
             cluster.node(0).set_flag(flag, value);
         }
         cluster.start_all();
-        cluster.ready().await;
+        cluster.wait_ready().await;
         for &(name, claim) in mappings {
-            operate(&cluster, &["role", "grant", name, &format!("{name}:*:*"), "rw"]).await;
+            run_cli(&cluster, &["role", "grant", name, &format!("{name}:*:*"), "rw"]).await;
             let add = ["issuer", "add", name, "--url", "ldap", "--claim", claim, "--role", name];
-            operate(&cluster, &add).await;
+            run_cli(&cluster, &add).await;
         }
         cluster
     }
@@ -219,10 +221,10 @@ impl Slapd {
 }
 
 /// Runs a CLI command as the node's operator.
-pub(super) async fn operate(cluster: &Cluster, words: &[&str]) {
+pub(super) async fn run_cli(cluster: &Cluster, args: &[&str]) {
     let server = format!("http://{}", cluster.client(0).address());
-    let data = cluster.nodes()[0].data();
-    quorate(&[words, &["--server", &server, "--data-dir", data.to_str().unwrap()]].concat())
+    let data = cluster.nodes()[0].data_dir();
+    quorate(&[args, &["--server", &server, "--data-dir", data.to_str().unwrap()]].concat())
         .await
-        .done();
+        .expect_success();
 }

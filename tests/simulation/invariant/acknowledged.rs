@@ -15,9 +15,9 @@ pub(crate) fn check(world: &World) {
     let mut by_revision: BTreeMap<Revision, (usize, Action)> = BTreeMap::new();
     for operation in &history.operations {
         if let Some(revision) = operation.outcome.revision() {
-            let twice = by_revision.insert(revision, (operation.key, operation.action));
-            if let Some(other) = twice {
-                world.broken(format!(
+            let duplicate = by_revision.insert(revision, (operation.key, operation.action));
+            if let Some(other) = duplicate {
+                world.report_violation(format!(
                     "{:?} and {other:?} have the same revision {revision}",
                     operation.action
                 ));
@@ -32,11 +32,11 @@ pub(crate) fn check(world: &World) {
         let last = acknowledged.max_by_key(|it| it.outcome.revision());
         let Some(last) = last else { continue };
         let revision = last.outcome.revision().unwrap_or_default();
-        let (datum, _) = running.node.store().config(group_key);
-        let is_kept = match (&datum, last.action.value()) {
-            (Some(datum), _) if datum.modify_revision() > revision => true,
-            (Some(datum), Some(value)) => {
-                datum.modify_revision() == revision && datum.content() == content(value)
+        let (entry, _) = running.node.store().config(group_key);
+        let is_preserved = match (&entry, last.action.value()) {
+            (Some(entry), _) if entry.modify_revision() > revision => true,
+            (Some(entry), Some(value)) => {
+                entry.modify_revision() == revision && entry.content() == content(value)
             }
             (Some(_), None) => false,
             (None, None) => true,
@@ -45,9 +45,9 @@ pub(crate) fn check(world: &World) {
                 it.key == key && it.action == Action::Remove && it.outcome == Outcome::Unknown
             }),
         };
-        if !is_kept {
-            let stored = datum.map(|datum| datum.modify_revision());
-            world.broken(format!(
+        if !is_preserved {
+            let stored = entry.map(|entry| entry.modify_revision());
+            world.report_violation(format!(
                 "acknowledged write lost: {:?} of key{key} at revision {revision}, now {stored:?}",
                 last.action
             ));

@@ -13,15 +13,15 @@ use crate::trace::trace;
 use crate::world::World;
 
 /// Time limit for convergence.
-pub(crate) const LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for one write or read after convergence.
-const OPERATION_LIMIT: Duration = Duration::from_secs(5);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Waits until all nodes are ready and report the same leader and revision.
-pub(crate) async fn agreement(world: &Arc<World>) -> bool {
+pub(crate) async fn wait_for_convergence(world: &Arc<World>) -> bool {
     let begin = Instant::now();
     let mut state = String::new();
-    while begin.elapsed() < LIMIT {
+    while begin.elapsed() < CONVERGENCE_TIMEOUT {
         sleep(Duration::from_millis(100)).await;
         let mut leaders = BTreeSet::new();
         let mut revisions = BTreeSet::new();
@@ -51,28 +51,33 @@ pub(crate) async fn agreement(world: &Arc<World>) -> bool {
             return true;
         }
     }
-    world.broken(format!("nodes did not converge within {LIMIT:?}: {state}"));
+    world.report_violation(format!(
+        "nodes did not converge within {CONVERGENCE_TIMEOUT:?}: {state}"
+    ));
     false
 }
 
 /// Writes at every node and reads every key at every node.
-pub(crate) async fn service(world: &Arc<World>) {
+pub(crate) async fn check_availability(world: &Arc<World>) {
     for index in 0..world.nodes() {
         let Some(running) = world.running(index) else { continue };
-        let value = world.history.lock().fresh();
+        let value = world.history.lock().next_value();
         let key = index % world.keys.len();
         let action = Action::Publish(value);
-        let ended =
-            client::attempt(world, 1000, index, running, key, action, OPERATION_LIMIT).await;
-        if !matches!(ended, Outcome::Done(_)) {
-            world.broken(format!("a write at n{index} ended with {ended:?} after all faults"));
+        let outcome =
+            client::write_once(world, 1000, index, running, key, action, OPERATION_TIMEOUT).await;
+        if !matches!(outcome, Outcome::Done(_)) {
+            world.report_violation(format!(
+                "a write at n{index} ended with {outcome:?} after all faults"
+            ));
         }
     }
     for index in 0..world.nodes() {
         for key in 0..world.keys.len() {
             let Some(running) = world.running(index) else { continue };
-            if !client::linearizable(world, 1001, index, running, key, OPERATION_LIMIT).await {
-                world.broken(format!("a read at n{index} failed after all faults"));
+            if !client::linearizable_read(world, 1001, index, running, key, OPERATION_TIMEOUT).await
+            {
+                world.report_violation(format!("a read at n{index} failed after all faults"));
             }
         }
     }

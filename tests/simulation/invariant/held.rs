@@ -6,52 +6,52 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::listener::Claims;
+use crate::listener::ClientMd5s;
 use crate::world::World;
 
 /// Time limit for a running node to notify a listener.
-const ANNOUNCED_WITHIN: Duration = Duration::from_millis(500);
+const NOTIFY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The client's view of a held long poll.
 #[derive(Debug)]
 pub(crate) struct HeldPoll {
-    pub(crate) home: usize,
+    pub(crate) node_index: usize,
     pub(crate) incarnation: u64,
-    pub(crate) claims: Claims,
+    pub(crate) client_md5s: ClientMd5s,
     /// Time at which the node's MD5 was first seen to differ from the client's.
     pub(crate) stale_since: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Held {
+pub(crate) struct ListenerStates {
     /// Held long polls, by listener.
     pub(crate) polls: BTreeMap<usize, HeldPoll>,
     /// Node and client MD5s of each listener.
-    pub(crate) claims: BTreeMap<usize, (usize, Claims)>,
+    pub(crate) client_md5s: BTreeMap<usize, (usize, ClientMd5s)>,
 }
 
 /// Checks the held long polls and the watch index of every running node.
 pub(crate) fn check(world: &World) {
     for index in 0..world.nodes() {
-        let is_paused = world.station(index).is_paused();
+        let is_paused = world.simulated_host(index).is_paused();
         let Some(running) = world.running(index) else { continue };
-        let mut held = world.held.lock();
+        let mut held = world.listeners.lock();
         let mut keys = 0;
         let mut polls = 0;
         for (number, poll) in &mut held.polls {
-            if poll.home != index || poll.incarnation != running.incarnation {
+            if poll.node_index != index || poll.incarnation != running.incarnation {
                 continue;
             }
             polls += 1;
-            keys += poll.claims.len();
+            keys += poll.client_md5s.len();
             let store = running.node.store();
             let differs =
-                poll.claims.iter().find(|(key, md5)| store.md5(&world.keys[*key]) != *md5);
+                poll.client_md5s.iter().find(|(key, md5)| store.md5(&world.keys[*key]) != *md5);
             match differs {
                 Some((key, _)) if !is_paused => {
                     let since = *poll.stale_since.get_or_insert_with(Instant::now);
-                    if since.elapsed() > ANNOUNCED_WITHIN {
-                        world.broken(format!(
+                    if since.elapsed() > NOTIFY_TIMEOUT {
+                        world.report_violation(format!(
                             "l{number} at n{index} was not notified that key{key} changed"
                         ));
                     }
@@ -60,8 +60,8 @@ pub(crate) fn check(world: &World) {
             }
         }
         let index_size = running.node.watch_index().listeners();
-        if index_size != keys || running.node.polls().held() != polls {
-            world.broken(format!(
+        if index_size != keys || running.node.polls().open_polls() != polls {
+            world.report_violation(format!(
                 "n{index} has {index_size} listeners in its watch index, expected {keys}"
             ));
         }
@@ -70,17 +70,19 @@ pub(crate) fn check(world: &World) {
 
 /// Checks that every listener ends with the same MD5s as its node.
 pub(crate) fn check_final(world: &World) {
-    let held = world.held.lock();
-    for (number, (home, claims)) in &held.claims {
-        let Some(running) = world.running(*home) else { continue };
-        for (key, md5) in claims {
+    let held = world.listeners.lock();
+    for (number, (node_index, client_md5s)) in &held.client_md5s {
+        let Some(running) = world.running(*node_index) else { continue };
+        for (key, md5) in client_md5s {
             if running.node.store().md5(&world.keys[*key]) != *md5 {
-                world.broken(format!("l{number} at n{home} ended with a stale MD5 for key{key}"));
+                world.report_violation(format!(
+                    "l{number} at n{node_index} ended with a stale MD5 for key{key}"
+                ));
             }
         }
     }
     if held.polls.len() != world.plan.listeners {
-        world.broken(format!(
+        world.report_violation(format!(
             "{} of {} listeners are held",
             held.polls.len(),
             world.plan.listeners

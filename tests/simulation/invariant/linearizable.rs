@@ -18,50 +18,54 @@ use quorate_core::time::Revision;
 use crate::history::{Action, History, Operation, Outcome, Value};
 
 /// Maximum number of states to visit before the search aborts.
-const LIMIT: usize = 4_000_000;
+const MAX_STATES: usize = 4_000_000;
 
 /// The result of a search.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Linearizable,
     /// Not linearizable. Holds the length and final register value of the longest valid order.
-    Broken {
-        placed: usize,
+    NotLinearizable {
+        linearized: usize,
         register: Option<Value>,
     },
-    Undecided,
+    SearchLimitReached,
 }
 
 /// Checks every key of the history and returns the violations.
 pub(crate) fn check(history: &History, keys: usize) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     for key in 0..keys {
-        let operations: Vec<_> =
-            history.operations.iter().filter(|it| it.key == key && counts(it)).copied().collect();
+        let operations: Vec<_> = history
+            .operations
+            .iter()
+            .filter(|it| it.key == key && is_relevant(it))
+            .copied()
+            .collect();
         match search(&operations) {
             Verdict::Linearizable => {}
-            verdict @ (Verdict::Broken { .. } | Verdict::Undecided) => {
+            verdict @ (Verdict::NotLinearizable { .. } | Verdict::SearchLimitReached) => {
                 let around = operations.len().saturating_sub(40);
                 let shown: Vec<_> =
                     operations[around..].iter().map(|it| format!("\n  {it:?}")).collect();
                 let shown = shown.concat();
-                wrong.push(format!("key{key} is not linearizable: {verdict:?}{shown}"));
+                violations.push(format!("key{key} is not linearizable: {verdict:?}{shown}"));
             }
         }
     }
-    wrong
+    violations
 }
 
 /// Returns whether the search must consider an operation. A read without a response constrains
 /// nothing, and a rejected write must have no effect.
-fn counts(operation: &Operation) -> bool {
+fn is_relevant(operation: &Operation) -> bool {
     match operation.outcome {
         Outcome::Unknown => operation.action != Action::Read,
-        Outcome::Refused => false,
+        Outcome::Rejected => false,
         Outcome::Done(_)
-        | Outcome::Gone(_)
+        | Outcome::RemovedOrAbsent(_)
         | Outcome::Mismatch(_)
-        | Outcome::Differed
+        | Outcome::MismatchAtUnknownRevision
         | Outcome::Absent(_)
         | Outcome::Value(_) => true,
     }
@@ -76,41 +80,42 @@ fn step(operation: &Operation, register: Option<Value>) -> Option<Option<Value>>
         (Action::CompareAndSet { expected, value }, Outcome::Done(_) | Outcome::Unknown) => {
             fits(register.is_none_or(|stored| stored == expected), Some(value))
         }
-        (Action::CompareAndSet { expected, .. }, Outcome::Mismatch(_) | Outcome::Differed) => {
-            fits(register.is_some_and(|stored| stored != expected), register)
-        }
+        (
+            Action::CompareAndSet { expected, .. },
+            Outcome::Mismatch(_) | Outcome::MismatchAtUnknownRevision,
+        ) => fits(register.is_some_and(|stored| stored != expected), register),
         (Action::Remove, Outcome::Done(_) | Outcome::Unknown) => fits(register.is_some(), None),
-        (Action::Remove, Outcome::Gone(_)) => Some(None),
+        (Action::Remove, Outcome::RemovedOrAbsent(_)) => Some(None),
         (Action::Remove, Outcome::Absent(_)) => fits(register.is_none(), None),
         (Action::Read, Outcome::Value(value)) => fits(register == value, register),
         _ => None,
     }
 }
 
-type Placed = Vec<u64>;
+type OperationSet = Vec<u64>;
 
 /// A partial linearization and the resulting register value.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Order {
-    placed: Placed,
+    linearized: OperationSet,
     register: Option<Value>,
     /// The register value before the last operation, if that operation's outcome is unknown. The
     /// next operation must be invalid for this value.
     without_last: Option<Option<Value>>,
 }
 
-fn holds(placed: &Placed, at: usize) -> bool {
-    placed[at / 64] & (1 << (at % 64)) != 0
+fn contains(linearized: &OperationSet, at: usize) -> bool {
+    linearized[at / 64] & (1 << (at % 64)) != 0
 }
 
 /// The orders visited so far, grouped by their operations with known outcomes and their register
 /// value.
-struct Reached {
-    known: Placed,
-    orders: HashMap<(Placed, Option<Value>), Vec<Placed>>,
+struct VisitedOrders {
+    known: OperationSet,
+    orders: HashMap<(OperationSet, Option<Value>), Vec<OperationSet>>,
 }
 
-impl Reached {
+impl VisitedOrders {
     fn new(operations: &[Operation], words: usize) -> Self {
         let mut known = vec![0; words];
         for at in (0..operations.len()).filter(|at| operations[*at].outcome != Outcome::Unknown) {
@@ -121,40 +126,48 @@ impl Reached {
 
     /// Records an order. Returns false if another reached the same state with a subset of its
     /// unknown operations.
-    fn is_least(&mut self, Order { placed, register, .. }: &Order) -> bool {
-        let known = placed.iter().zip(&self.known).map(|(placed, known)| placed & known).collect();
+    fn record_if_minimal(&mut self, Order { linearized, register, .. }: &Order) -> bool {
+        let known = linearized
+            .iter()
+            .zip(&self.known)
+            .map(|(linearized, known)| linearized & known)
+            .collect();
         let others = self.orders.entry((known, *register)).or_default();
-        let is_part = |part: &Placed| part.iter().zip(placed).all(|(part, all)| part & !all == 0);
-        let is_least = !others.iter().any(|other| other != placed && is_part(other));
-        if is_least {
-            others.push(placed.clone());
+        let is_subset =
+            |part: &OperationSet| part.iter().zip(linearized).all(|(part, all)| part & !all == 0);
+        let record_if_minimal = !others.iter().any(|other| other != linearized && is_subset(other));
+        if record_if_minimal {
+            others.push(linearized.clone());
         }
-        is_least
+        record_if_minimal
     }
 }
 
 /// Searches for a linearization.
 pub(crate) fn search(operations: &[Operation]) -> Verdict {
     let words = operations.len().div_ceil(64).max(1);
-    let mut tried: HashSet<Order> = HashSet::new();
-    let mut reached = Reached::new(operations, words);
-    let nothing = Order { placed: vec![0; words], register: None, without_last: None };
+    let mut visited: HashSet<Order> = HashSet::new();
+    let mut reached = VisitedOrders::new(operations, words);
+    let nothing = Order { linearized: vec![0; words], register: None, without_last: None };
     let mut open: Vec<(Order, usize)> = vec![(nothing, 0)];
     let mut longest = (0, None);
-    while let Some((Order { placed, register, without_last }, count)) = open.pop() {
+    while let Some((Order { linearized, register, without_last }, count)) = open.pop() {
         if count > longest.0 {
             longest = (count, register);
         }
         // The earliest return among the remaining operations. Nothing invoked after it can go next.
-        let left = || (0..operations.len()).filter(|at| !holds(&placed, *at));
-        let Some(bound) = left().filter_map(|at| operations[at].returned_surely()).min() else {
+        let left = || (0..operations.len()).filter(|at| !contains(&linearized, *at));
+        let Some(bound) = left().filter_map(|at| operations[at].definite_return_time()).min()
+        else {
             return Verdict::Linearizable;
         };
-        let least: Option<Revision> =
+        let min_revision: Option<Revision> =
             left().filter_map(|at| operations[at].outcome.revision()).min();
         let mut next: Vec<usize> = left()
             .filter(|at| operations[*at].invoked < bound)
-            .filter(|at| operations[*at].outcome.revision().is_none_or(|it| Some(it) == least))
+            .filter(|at| {
+                operations[*at].outcome.revision().is_none_or(|it| Some(it) == min_revision)
+            })
             .collect();
         // Removals with unknown outcomes are interchangeable, so try only one.
         let is_removal = |at: usize| {
@@ -164,32 +177,32 @@ pub(crate) fn search(operations: &[Operation]) -> Verdict {
         next.retain(|at| !is_removal(*at) || Some(*at) == removal);
         // The stack pops the last entry first, so known outcomes are tried first, by return time.
         next.sort_by_key(|at| {
-            std::cmp::Reverse(operations[*at].returned_surely().unwrap_or(u64::MAX))
+            std::cmp::Reverse(operations[*at].definite_return_time().unwrap_or(u64::MAX))
         });
         for at in next {
             let Some(after) = step(&operations[at], register) else { continue };
             if without_last.is_some_and(|before| step(&operations[at], before).is_some()) {
                 continue;
             }
-            let mut more = placed.clone();
+            let mut more = linearized.clone();
             more[at / 64] |= 1 << (at % 64);
             let is_unknown = operations[at].outcome == Outcome::Unknown;
             let without_last = is_unknown.then_some(register);
-            let order = Order { placed: more, register: after, without_last };
-            if tried.insert(order.clone()) && reached.is_least(&order) {
+            let order = Order { linearized: more, register: after, without_last };
+            if visited.insert(order.clone()) && reached.record_if_minimal(&order) {
                 open.push((order, count + 1));
             }
         }
-        if tried.len() > LIMIT {
-            return Verdict::Undecided;
+        if visited.len() > MAX_STATES {
+            return Verdict::SearchLimitReached;
         }
     }
-    Verdict::Broken { placed: longest.0, register: longest.1 }
+    Verdict::NotLinearizable { linearized: longest.0, register: longest.1 }
 }
 
 impl Operation {
     /// Returns the completion time if the outcome is known.
-    fn returned_surely(&self) -> Option<u64> {
+    fn definite_return_time(&self) -> Option<u64> {
         self.returned.filter(|_| self.outcome != Outcome::Unknown)
     }
 }
@@ -203,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn good_histories_pass_and_bad_ones_do_not() {
+    fn search_accepts_only_linearizable_histories() {
         let done = |revision| Outcome::Done(Revision(revision));
         let publish = |value, invoked, returned, outcome| {
             operation(Action::Publish(value), invoked, returned, outcome)
@@ -268,7 +281,7 @@ mod tests {
 
     /// Without pruning, the search would try each write at every position and hit its limit.
     #[test]
-    fn many_unknown_writes_leave_nothing_undecided() {
+    fn search_terminates_with_many_unknown_writes() {
         let unknown = |value| operation(Action::Publish(value), 1, 2, Outcome::Unknown);
         let read = |value, at| operation(Action::Read, at, at + 1, Outcome::Value(value));
         let mut operations: Vec<_> = (1..=60).map(unknown).collect();
@@ -278,7 +291,7 @@ mod tests {
         assert_eq!(search(&operations), Verdict::Linearizable);
         operations.push(read(Some(7), 1000));
         assert!(
-            matches!(search(&operations), Verdict::Broken { .. }),
+            matches!(search(&operations), Verdict::NotLinearizable { .. }),
             "an overwritten value must not reappear"
         );
     }
@@ -286,7 +299,7 @@ mod tests {
     /// A removal enables any compare-and-set, which enables any removal. There are too many such
     /// chains to enumerate.
     #[test]
-    fn issue_18_unknown_writes_that_let_each_other_fit_leave_nothing_undecided() {
+    fn search_terminates_with_mutually_enabling_unknown_writes() {
         let unknown = |action| operation(action, 3, 4, Outcome::Unknown);
         let mut operations = vec![operation(Action::Publish(1), 1, 2, Outcome::Done(Revision(1)))];
         for value in 10..40 {
@@ -296,7 +309,7 @@ mod tests {
         for (read, is_good) in [(10, true), (39, true), (77, false)] {
             let read = operation(Action::Read, 5, 6, Outcome::Value(Some(read)));
             let verdict = search(&[&operations[..], &[read]].concat());
-            assert_ne!(verdict, Verdict::Undecided);
+            assert_ne!(verdict, Verdict::SearchLimitReached);
             assert_eq!(verdict == Verdict::Linearizable, is_good);
         }
     }

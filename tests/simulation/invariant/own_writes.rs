@@ -4,7 +4,7 @@
 use quorate_core::command::Outcome;
 use quorate_core::time::Revision;
 
-use crate::client::Seen;
+use crate::client::ObservedConfig;
 use crate::history::Action;
 use crate::world::World;
 
@@ -16,19 +16,19 @@ pub(crate) fn check(
     action: Action,
     revision: Revision,
     outcome: Outcome,
-    (datum, at): &Seen,
+    (entry, at): &ObservedConfig,
 ) {
     if *at < revision {
-        world.broken(format!("n{node} acknowledged revision {revision} but is at {at}"));
+        world.report_violation(format!("n{node} acknowledged revision {revision} but is at {at}"));
     }
     if outcome != Outcome::Done {
         return;
     }
-    let value = datum.as_ref().map(|datum| {
-        let value = world.history.lock().see(key, &datum.content());
-        (value, datum.modify_revision())
+    let value = entry.as_ref().map(|entry| {
+        let value = world.history.lock().observe(key, &entry.content());
+        (value, entry.modify_revision())
     });
-    let is_kept = match (action.value(), value) {
+    let is_visible = match (action.value(), value) {
         // Only a later write may have replaced the value.
         (_, Some((_, modified))) if modified > revision => true,
         (Some(written), Some((value, modified))) => value == Some(written) && modified == revision,
@@ -36,8 +36,8 @@ pub(crate) fn check(
         (None, None) => true,
         (None, Some(_)) => false,
     };
-    if !is_kept {
-        world.broken(format!(
+    if !is_visible {
+        world.report_violation(format!(
             "n{node} at revision {at} has {value:?} for key{key} after {action:?} at {revision}"
         ));
     }

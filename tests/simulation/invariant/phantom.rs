@@ -2,29 +2,31 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{History, Outcome, content, number};
+use crate::history::{History, Outcome, content, parse_value};
 
 /// Checks all observed content and returns the violations.
 pub(crate) fn check(history: &History) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     let writes: BTreeMap<_, _> = history
         .operations
         .iter()
         .filter_map(|operation| operation.action.value().map(|value| (value, operation)))
         .collect();
-    for ((key, text), moment) in &history.seen {
-        let write = number(text)
+    for ((key, text), observed_at) in &history.observed {
+        let write = parse_value(text)
             .filter(|value| content(*value) == *text)
             .and_then(|value| writes.get(&value))
-            .filter(|write| write.key == *key && write.invoked < *moment);
-        let why = match write.map(|write| write.outcome) {
+            .filter(|write| write.key == *key && write.invoked < *observed_at);
+        let reason = match write.map(|write| write.outcome) {
             None => "was never written",
-            Some(Outcome::Refused) => "was rejected",
-            Some(Outcome::Mismatch(_) | Outcome::Differed) => "failed its compare-and-set",
+            Some(Outcome::Rejected) => "was rejected",
+            Some(Outcome::Mismatch(_) | Outcome::MismatchAtUnknownRevision) => {
+                "failed its compare-and-set"
+            }
             Some(_) => continue,
         };
         let text: String = text.chars().take(12).collect();
-        wrong.push(format!("key{key} had {text:?}, which {why}"));
+        violations.push(format!("key{key} had {text:?}, which {reason}"));
     }
-    wrong
+    violations
 }

@@ -7,19 +7,23 @@ use quorate_core::store::Fingerprint;
 #[derive(Debug, Default)]
 pub(crate) struct Replicas {
     /// The first fingerprint seen at each revision, and its node.
-    marks: BTreeMap<u64, (Fingerprint, usize)>,
+    fingerprints: BTreeMap<u64, (Fingerprint, usize)>,
     pub(crate) compared: u64,
 }
 
 impl Replicas {
     /// Records a node's fingerprint. Returns a violation if it differs from an earlier one at that
     /// revision.
-    pub(crate) fn observe(&mut self, node: usize, mark: Fingerprint) -> Option<String> {
-        let (first, at) = *self.marks.entry(mark.revision.0).or_insert((mark, node));
+    pub(crate) fn observe(&mut self, node: usize, fingerprint: Fingerprint) -> Option<String> {
+        let (first, at) =
+            *self.fingerprints.entry(fingerprint.revision.0).or_insert((fingerprint, node));
         self.compared += u64::from(at != node);
-        (first != mark).then(|| {
-            let (one, other) = (hex(&first.hash), hex(&mark.hash));
-            format!("replicas differ at revision {}: n{at} {one}, n{node} {other}", mark.revision)
+        (first != fingerprint).then(|| {
+            let (one, other) = (hex(&first.hash), hex(&fingerprint.hash));
+            format!(
+                "replicas differ at revision {}: n{at} {one}, n{node} {other}",
+                fingerprint.revision
+            )
         })
     }
 }

@@ -9,48 +9,48 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{leader, leaders, set_blocks};
 use crate::client;
-use crate::disk::Loss;
+use crate::disk::CrashMode;
 use crate::random::Random;
 use crate::world::{World, key};
 
 /// Time limit for a leader with a full disk to transfer leadership.
-const HANDED_OVER_WITHIN: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Fills the leader's disk and checks that another node becomes leader.
 pub(super) async fn full_leader(world: &Arc<World>) {
     let Some((full, _)) = leader(world) else { return };
-    world.station(full).disk.lock().faults.is_full = true;
-    let handed_over = async {
+    world.simulated_host(full).disk.lock().faults.is_full = true;
+    let transferred = async {
         while leaders(world).all(|(leader, _)| leader == full) {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
-    if timeout(HANDED_OVER_WITHIN, handed_over).await.is_err() {
-        world.broken(format!("n{full} is still leader with a full disk"));
+    if timeout(TRANSFER_TIMEOUT, transferred).await.is_err() {
+        world.report_violation(format!("n{full} is still leader with a full disk"));
     }
-    world.station(full).disk.lock().faults.is_full = false;
+    world.simulated_host(full).disk.lock().faults.is_full = false;
 }
 
 /// Interval for polling a node's state.
-const LOOK_EVERY: Duration = Duration::from_millis(1);
-/// Time limit for each step of `overrule`.
-const STEP_WITHIN: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// Time limit for each step of `install_conflicting_snapshot`.
+const STEP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Entries appended by the isolated leader. More than the other nodes commit in the meantime.
-const UNHEARD: usize = 1000;
+const UNREPLICATED_ENTRIES: usize = 1000;
 /// Size of the filler writes that make the other nodes purge their logs.
-const LONG_BYTES: usize = 2000;
+const FILLER_BYTES: usize = 2000;
 
 /// Makes a deposed leader install a snapshot that conflicts with its log, then cuts its power. The
 /// log truncation must be durable before the snapshot is applied.
-pub(super) async fn overrule(world: &Arc<World>, random: &mut Random) {
+pub(super) async fn install_conflicting_snapshot(world: &Arc<World>, random: &mut Random) {
     let Some((old, status)) = leader(world) else { return };
     let shared = status.last_index.unwrap_or_default();
-    let is_of_old = |from: usize, to: usize| (from == old) != (to == old);
-    set_blocks(world, is_of_old, 1);
-    for _ in 0..UNHEARD {
+    let is_cut = |from: usize, to: usize| (from == old) != (to == old);
+    set_blocks(world, is_cut, 1);
+    for _ in 0..UNREPLICATED_ENTRIES {
         propose(world, old, Command::Checkpoint);
     }
-    let is_contradicted = async {
+    let is_log_purged = async {
         loop {
             sleep(random.millis(20..60)).await;
             if let Some((next, status)) = leaders(world).find(|(leader, _)| *leader != old) {
@@ -61,27 +61,27 @@ pub(super) async fn overrule(world: &Arc<World>, random: &mut Random) {
             }
         }
     };
-    let is_contradicted = timeout(STEP_WITHIN, is_contradicted).await.is_ok();
+    let is_log_purged = timeout(STEP_TIMEOUT, is_log_purged).await.is_ok();
     // Slow down syncs so that only awaited ones complete before the power loss.
-    world.station(old).disk.lock().faults.sync_millis = Some((400, 500));
-    set_blocks(world, is_of_old, -1);
+    world.simulated_host(old).disk.lock().faults.sync_millis = Some((400, 500));
+    set_blocks(world, is_cut, -1);
     let revision = |index| world.running(index).map(|it| it.node.store().revision());
     let before = revision(old);
-    let has_taken_over = async {
+    let snapshot_installed = async {
         while revision(old) == before {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
-    if is_contradicted && timeout(STEP_WITHIN, has_taken_over).await.is_ok() {
-        world.crash(old, Loss::All).await;
+    if is_log_purged && timeout(STEP_TIMEOUT, snapshot_installed).await.is_ok() {
+        world.crash(old, CrashMode::PowerLoss).await;
     }
-    world.station(old).disk.lock().faults.sync_millis = None;
+    world.simulated_host(old).disk.lock().faults.sync_millis = None;
     world.restart(old).await;
 }
 
 /// Returns a large write to a key that no client uses.
 fn filler() -> Command {
-    let content = Bytes::from(vec![b'x'; LONG_BYTES]);
+    let content = Bytes::from(vec![b'x'; FILLER_BYTES]);
     client::publish(key(usize::MAX), content, None)
 }
 

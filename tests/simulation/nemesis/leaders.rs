@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::command::Outcome;
-use quorate_raft::membership::Change;
+use quorate_raft::membership::MembershipChange;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::members::administer;
 use super::{leader, set_blocks};
-use crate::disk::Loss;
+use crate::disk::CrashMode;
 use crate::locks::{ROUNDING, acquire};
 use crate::random::Random;
 use crate::world::World;
@@ -45,10 +45,10 @@ pub(super) async fn paused_outage(world: &Arc<World>, paused: usize, random: &mu
     sleep(WARM_UP).await;
     let Some(id) = world.running(paused).map(|running| running.node.id()) else { return };
     let others: Vec<_> = (0..world.nodes()).filter(|index| *index != paused).collect();
-    world.station(paused).set_paused(true);
-    world.refresh();
+    world.simulated_host(paused).set_paused(true);
+    world.sync_paused_nodes();
     for index in &others {
-        world.crash(*index, Loss::Nothing).await;
+        world.crash(*index, CrashMode::ProcessKill).await;
     }
     sleep(random.millis(2000..5000)).await;
     for index in &others {
@@ -56,24 +56,27 @@ pub(super) async fn paused_outage(world: &Arc<World>, paused: usize, random: &mu
     }
     let acquired = timeout(RECOVERY, acquire_new(world, others[0])).await;
     let granted = Instant::now();
-    world.station(paused).set_paused(false);
-    world.refresh();
+    world.simulated_host(paused).set_paused(false);
+    world.sync_paused_nodes();
     let Ok((name, requested)) = acquired else {
-        return world.broken("the restarted majority accepts no write".to_owned());
+        return world.report_violation("the restarted majority accepts no write".to_owned());
     };
     if random.per_mille(600) {
         sleep(random.millis(0..2000)).await;
-        drop(administer(world, others[0], Change::Transfer { to: Some(id) }).await);
+        drop(administer(world, others[0], MembershipChange::Transfer { to: Some(id) }).await);
     }
     let due = (granted + TTL).max(Instant::now());
     while !is_granted(world, random.below(world.nodes()), &name).await {
         if due.elapsed() > EXPIRY_SLACK {
-            return world.broken(format!("lock {name} outlives its TTL"));
+            return world.report_violation(format!("lock {name} outlives its TTL"));
         }
         sleep(RETRY_PAUSE).await;
     }
     if requested.elapsed() + ROUNDING < TTL {
-        world.broken(format!("lock {name} has a second owner after {:?}", requested.elapsed()));
+        world.report_violation(format!(
+            "lock {name} has a second owner after {:?}",
+            requested.elapsed()
+        ));
     }
 }
 
@@ -85,10 +88,10 @@ pub(super) async fn partial_partition(world: &Arc<World>) {
     let [down, bridge, cut_off] = [1, 2, 3].map(|offset| (old + offset) % world.nodes());
     let is_cut =
         |from: usize, to: usize| (from == old) != (to == old) && from != bridge && to != bridge;
-    world.crash(down, Loss::Nothing).await;
+    world.crash(down, CrashMode::ProcessKill).await;
     set_blocks(world, is_cut, 1);
     if timeout(RECOVERY, acquire_new(world, cut_off)).await.is_err() {
-        world.broken(format!("no write while n{old} leads and reaches only n{bridge}"));
+        world.report_violation(format!("no write while n{old} leads and reaches only n{bridge}"));
     }
     set_blocks(world, is_cut, -1);
     world.restart(down).await;

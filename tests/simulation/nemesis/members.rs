@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_raft::membership::{Change, MembershipError};
+use quorate_raft::membership::{MembershipChange, MembershipError};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::leader;
@@ -14,22 +14,22 @@ use crate::trace::trace;
 use crate::world::World;
 
 /// Deadline for a membership change on one node.
-const CHANGED_WITHIN: Duration = Duration::from_secs(5);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for a lost node's replacement to become a voter, allowing for concurrent faults.
-const REPLACED_WITHIN: Duration = Duration::from_secs(90);
+const REPLACE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Requests a membership change on a node, if it is up.
 pub(super) async fn administer(
     world: &Arc<World>,
     index: usize,
-    change: Change,
+    change: MembershipChange,
 ) -> Option<Result<String, MembershipError>> {
     let node = world.running(index)?.node;
-    let deadline = Instant::now() + CHANGED_WITHIN;
-    let asked = async move { node.administer(change, deadline).await };
-    let asked = world.host(index).run(asked).expect("a simulated host");
+    let deadline = Instant::now() + CHANGE_TIMEOUT;
+    let request = async move { node.change_membership(change, deadline).await };
+    let request = world.host(index).run(request).expect("a simulated host");
     // The node may be killed or paused.
-    timeout(CHANGED_WITHIN * 5, asked).await.ok()?.ok()
+    timeout(CHANGE_TIMEOUT * 5, request).await.ok()?.ok()
 }
 
 /// Wipes a node's disk. The new node at that address must become a voter, and the old ID must be
@@ -47,26 +47,28 @@ pub(super) async fn replace(world: &Arc<World>, index: usize, random: &mut Rando
     world.restart(index).await;
     let is_removed = random.per_mille(500);
     let replaced = async {
-        while !has_successor(world, index, old) {
+        while !is_replaced(world, index, old) {
             sleep(random.millis(100..600)).await;
             let Some(new) = world.running(index).map(|running| running.node.id()) else { continue };
             let change = if is_removed {
-                Change::Remove { ids: BTreeSet::from([old]) }
+                MembershipChange::Remove { ids: BTreeSet::from([old]) }
             } else {
-                Change::Replace { old, new }
+                MembershipChange::Replace { old, new }
             };
-            let told = administer(world, random.below(world.nodes()), change).await;
-            trace!(world, "replacing n{index}: {told:?}");
+            let result = administer(world, random.below(world.nodes()), change).await;
+            trace!(world, "replacing n{index}: {result:?}");
         }
     };
-    if timeout(REPLACED_WITHIN, replaced).await.is_err() {
-        world.broken(format!("n{index} did not become a voter again after losing its disk"));
+    if timeout(REPLACE_TIMEOUT, replaced).await.is_err() {
+        world.report_violation(format!(
+            "n{index} did not become a voter again after losing its disk"
+        ));
     }
     world.is_replacing.store(false, Ordering::Relaxed);
 }
 
 /// Returns whether the new node is a voter and the old ID is no longer a member.
-fn has_successor(world: &World, index: usize, old: u64) -> bool {
+fn is_replaced(world: &World, index: usize, old: u64) -> bool {
     let Some(new) = world.running(index).map(|running| running.node.id()) else { return false };
     let Some((_, status)) = leader(world) else { return false };
     let votes = status.members.iter().any(|member| member.id == new && member.is_voter);

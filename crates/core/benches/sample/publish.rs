@@ -4,11 +4,11 @@ use std::error::Error;
 
 use bytes::Bytes;
 use quorate_core::command::{
-    Cause, Command, Describe, Presence, Proposal, ProposalId, Publish, Writer,
+    Cause, Command, ConfigMetadata, Presence, Proposal, ProposalId, Publish, WriteSource,
 };
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
-use quorate_core::time::Stamp;
+use quorate_core::time::Timestamp;
 
 /// Returns a distinct key for each `number`.
 pub(crate) fn key(number: u64) -> Result<GroupKey, Box<dyn Error>> {
@@ -21,15 +21,15 @@ pub(crate) fn publish(index: u64, number: u64, bytes: usize) -> Result<Proposal,
     content.resize(bytes, b'x');
     let publish = Publish {
         key: key(number)?,
-        md5: Md5::of(&content),
+        md5: Md5::compute(&content),
         content: Bytes::from(content),
         content_type: ContentType::Text,
-        describe: Describe::default(),
-        writer: Writer { user: "nacos".to_owned(), ip: "10.0.0.1".to_owned() },
+        metadata: ConfigMetadata::default(),
+        source: WriteSource { user: "nacos".to_owned(), ip: "10.0.0.1".to_owned() },
         expected: None,
         presence: Presence::Any,
         cause: Cause::Publish,
     };
     let id = ProposalId { origin: 1, nonce: 1, sequence: index + 1, floor: index };
-    Ok(Proposal { id, time: Stamp::at(index), command: Command::Publish(publish) })
+    Ok(Proposal { id, time: Timestamp::at(index), command: Command::Publish(publish) })
 }

@@ -8,17 +8,17 @@ use bytes::Bytes;
 
 use crate::content::Md5;
 use crate::naming::ServiceKey;
-use crate::time::{Revision, SteadyTime};
-use crate::wire::{self, RecordError, exact};
+use crate::time::{MonotonicTime, Revision};
+use crate::wire::{self, RecordError, encode_exact};
 
 /// Minimum feature level for KV commands.
 pub const LEVEL: u32 = 4;
 /// Minimum feature level for the auth and audit tables.
-pub const ACCESS_LEVEL: u32 = 7;
+pub const AUTH_LEVEL: u32 = 7;
 /// Separates the parts of an entry's name.
 pub const SEPARATOR: char = '\u{2}';
 /// Maximum number of KV entries across all tables.
-pub const MAX_CELLS: usize = 2_000_000;
+pub const MAX_KV_ENTRIES: usize = 2_000_000;
 
 /// A KV table. The discriminants are stored in records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -46,9 +46,9 @@ pub enum Table {
 }
 
 /// Name of the [`Table::Access`] entry that stores the auth mode.
-pub const MODE: &str = "mode";
+pub const AUTH_MODE_KEY: &str = "mode";
 /// Value of the auth mode entry in a new cluster, until a mode is chosen.
-pub(crate) const NO_MODE: &[u8] = b"{}";
+pub(crate) const AUTH_MODE_UNSET: &[u8] = b"{}";
 
 impl Table {
     const fn from_code(code: u32) -> Result<Self, RecordError> {
@@ -70,12 +70,12 @@ impl Table {
     /// Returns the minimum feature level for writes to this table.
     #[must_use]
     pub const fn level(self) -> u32 {
-        if self.is_of_access() || matches!(self, Self::Audit) { ACCESS_LEVEL } else { LEVEL }
+        if self.is_auth() || matches!(self, Self::Audit) { AUTH_LEVEL } else { LEVEL }
     }
 
     /// Returns whether this table affects authentication or authorization.
     #[must_use]
-    pub const fn is_of_access(self) -> bool {
+    pub const fn is_auth(self) -> bool {
         match self {
             Self::Access | Self::User | Self::Role | Self::Token => true,
             Self::Service
@@ -90,14 +90,14 @@ impl Table {
 
 /// The key of a KV entry.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct CellKey {
+pub struct KvKey {
     /// The table that contains the entry.
     pub table: Table,
     /// The name within the table. Its parts are separated by 0x02, most significant first.
     pub name: Arc<str>,
 }
 
-impl CellKey {
+impl KvKey {
     /// Creates a key.
     #[must_use]
     pub fn new(table: Table, name: &str) -> Self {
@@ -126,21 +126,21 @@ impl CellKey {
 
     /// Returns the instance's IP address and port if this is the key of a metadata override.
     #[must_use]
-    pub fn overlaid(&self) -> Option<(&str, u16)> {
+    pub fn override_address(&self) -> Option<(&str, u16)> {
         if self.table != Table::Overlay {
             return None;
         }
         // Split from the right, because only the address can contain colons.
-        let (_, place) = self.name.rsplit_once(SEPARATOR)?;
-        let (place, _cluster) = place.rsplit_once(':')?;
-        let (ip, port) = place.rsplit_once(':')?;
+        let (_, address) = self.name.rsplit_once(SEPARATOR)?;
+        let (address, _cluster) = address.rsplit_once(':')?;
+        let (ip, port) = address.rsplit_once(':')?;
         Some((ip, port.parse().ok()?))
     }
 }
 
 /// The value of a KV entry. Immutable: a write replaces it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Cell {
+pub struct KvEntry {
     /// The opaque value.
     pub value: Bytes,
     /// The revision that created the entry. For a lock, this is the fencing token.
@@ -148,27 +148,27 @@ pub struct Cell {
     /// The revision of the last write.
     pub modify_revision: Revision,
     /// The time of the last write.
-    pub modified: SteadyTime,
+    pub modified: MonotonicTime,
     /// The time from which the entry is treated as absent, or `None` if it never expires.
-    pub expires: Option<SteadyTime>,
+    pub expires: Option<MonotonicTime>,
 }
 
-impl Cell {
+impl KvEntry {
     /// Returns whether the entry has not expired at `now`.
     #[must_use]
-    pub fn is_alive(&self, now: SteadyTime) -> bool {
+    pub fn is_live(&self, now: MonotonicTime) -> bool {
         self.expires.is_none_or(|expires| now < expires)
     }
 
     /// Returns the entry's contribution to the state hash.
-    pub(crate) fn digest(&self, key: &CellKey) -> u128 {
-        u128::from_be_bytes(Md5::of(&row(key, self)).0)
+    pub(crate) fn digest(&self, key: &KvKey) -> u128 {
+        u128::from_be_bytes(Md5::compute(&row(key, self)).0)
     }
 }
 
 /// A precondition on a KV entry. If it fails, the entire transaction is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Expected {
+pub enum Precondition {
     /// Always holds.
     Any,
     /// The entry does not exist or has expired.
@@ -181,12 +181,12 @@ pub enum Expected {
     Written(Revision),
 }
 
-impl Expected {
-    fn holds(self, cell: Option<&Cell>) -> bool {
-        match (self, cell) {
+impl Precondition {
+    fn holds(self, entry: Option<&KvEntry>) -> bool {
+        match (self, entry) {
             (Self::Any, _) | (Self::Absent, None) | (Self::Present, Some(_)) => true,
-            (Self::Created(revision), Some(cell)) => cell.create_revision == revision,
-            (Self::Written(revision), Some(cell)) => cell.modify_revision == revision,
+            (Self::Created(revision), Some(entry)) => entry.create_revision == revision,
+            (Self::Written(revision), Some(entry)) => entry.modify_revision == revision,
             (Self::Absent, Some(_))
             | (Self::Present | Self::Created(_) | Self::Written(_), None) => false,
         }
@@ -195,114 +195,113 @@ impl Expected {
 
 /// The mutation that a transaction applies to a KV entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Fate {
+pub enum Mutation {
     /// Leaves the entry unchanged. Only the precondition is checked.
-    Kept,
+    Keep,
     /// Sets the entry's value.
     Put {
         /// The new value.
         value: Bytes,
         /// The TTL in milliseconds of monotonic cluster time, or `None` for no expiry.
-        lifetime_ms: Option<u64>,
+        ttl_ms: Option<u64>,
     },
     /// Deletes the entry.
-    Removed,
+    Delete,
 }
 
 /// One operation of a KV transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CellWrite {
+pub struct KvOp {
     /// The target entry.
-    pub key: CellKey,
+    pub key: KvKey,
     /// The precondition.
-    pub expected: Expected,
+    pub precondition: Precondition,
     /// The mutation.
-    pub fate: Fate,
+    pub mutation: Mutation,
 }
 
-impl CellWrite {
-    /// Returns whether the precondition holds for `cell` at `now`.
-    pub(crate) fn holds(&self, cell: Option<&Arc<Cell>>, now: SteadyTime) -> bool {
-        self.expected.holds(cell.map(|cell| &**cell).filter(|cell| cell.is_alive(now)))
+impl KvOp {
+    /// Returns whether the precondition holds for `entry` at `now`.
+    pub(crate) fn holds(&self, entry: Option<&Arc<KvEntry>>, now: MonotonicTime) -> bool {
+        self.precondition.holds(entry.map(|entry| &**entry).filter(|entry| entry.is_live(now)))
     }
 
     /// Returns the entry that results from this operation.
     pub(crate) fn next(
         &self,
-        before: Option<&Arc<Cell>>,
+        before: Option<&Arc<KvEntry>>,
         revision: Revision,
-        now: SteadyTime,
-    ) -> Option<Arc<Cell>> {
-        match &self.fate {
-            Fate::Kept => before.cloned(),
-            Fate::Removed => None,
-            Fate::Put { value, lifetime_ms } => {
-                let alive = before.filter(|before| before.is_alive(now));
-                Some(Arc::new(Cell {
+        now: MonotonicTime,
+    ) -> Option<Arc<KvEntry>> {
+        match &self.mutation {
+            Mutation::Keep => before.cloned(),
+            Mutation::Delete => None,
+            Mutation::Put { value, ttl_ms } => {
+                let alive = before.filter(|before| before.is_live(now));
+                Some(Arc::new(KvEntry {
                     value: value.clone(),
                     create_revision: alive.map_or(revision, |before| before.create_revision),
                     modify_revision: revision,
                     modified: now,
-                    expires: lifetime_ms.map(|lifetime| SteadyTime(now.0.saturating_add(lifetime))),
+                    expires: ttl_ms.map(|ttl| MonotonicTime(now.0.saturating_add(ttl))),
                 }))
             }
         }
     }
 }
 
-pub(crate) fn write_to_wire(write: &CellWrite) -> wire::CellWrite {
-    let CellWrite { key, expected, fate } = write;
-    let (expected, expected_revision) = match expected {
-        Expected::Any => (0, 0),
-        Expected::Absent => (1, 0),
-        Expected::Present => (2, 0),
-        Expected::Created(revision) => (3, revision.0),
-        Expected::Written(revision) => (4, revision.0),
+pub(crate) fn write_to_wire(write: &KvOp) -> wire::CellWrite {
+    let KvOp { key, precondition, mutation } = write;
+    let (precondition, expected_revision) = match precondition {
+        Precondition::Any => (0, 0),
+        Precondition::Absent => (1, 0),
+        Precondition::Present => (2, 0),
+        Precondition::Created(revision) => (3, revision.0),
+        Precondition::Written(revision) => (4, revision.0),
     };
-    let (fate, value, lifetime_ms) = match fate {
-        Fate::Kept => (0, Bytes::new(), None),
-        Fate::Put { value, lifetime_ms } => (1, value.clone(), *lifetime_ms),
-        Fate::Removed => (2, Bytes::new(), None),
+    let (mutation, value, ttl_ms) = match mutation {
+        Mutation::Keep => (0, Bytes::new(), None),
+        Mutation::Put { value, ttl_ms } => (1, value.clone(), *ttl_ms),
+        Mutation::Delete => (2, Bytes::new(), None),
     };
     wire::CellWrite {
         table: key.table as u32,
         name: key.name.to_string(),
-        expected,
+        expected: precondition,
         expected_revision,
-        fate,
+        fate: mutation,
         value,
-        lifetime_ms,
+        lifetime_ms: ttl_ms,
     }
 }
 
-pub(crate) fn write_from_wire(write: wire::CellWrite) -> Result<CellWrite, RecordError> {
+pub(crate) fn write_from_wire(write: wire::CellWrite) -> Result<KvOp, RecordError> {
     let revision = Revision(write.expected_revision);
-    let expected = match write.expected {
-        0 => Expected::Any,
-        1 => Expected::Absent,
-        2 => Expected::Present,
-        3 => Expected::Created(revision),
-        4 => Expected::Written(revision),
+    let precondition = match write.expected {
+        0 => Precondition::Any,
+        1 => Precondition::Absent,
+        2 => Precondition::Present,
+        3 => Precondition::Created(revision),
+        4 => Precondition::Written(revision),
         _ => return Err(RecordError::Field("expected")),
     };
-    let fate = match write.fate {
-        0 => Fate::Kept,
+    let mutation = match write.fate {
+        0 => Mutation::Keep,
         // Copy the value: a slice would keep the entire log entry in memory.
-        1 => Fate::Put {
-            value: Bytes::copy_from_slice(&write.value),
-            lifetime_ms: write.lifetime_ms,
-        },
-        2 => Fate::Removed,
+        1 => {
+            Mutation::Put { value: Bytes::copy_from_slice(&write.value), ttl_ms: write.lifetime_ms }
+        }
+        2 => Mutation::Delete,
         _ => return Err(RecordError::Field("fate")),
     };
     let table = Table::from_code(write.table)?;
-    Ok(CellWrite { key: CellKey { table, name: write.name.into() }, expected, fate })
+    Ok(KvOp { key: KvKey { table, name: write.name.into() }, precondition, mutation })
 }
 
 /// Encodes a KV entry as a row.
-pub(crate) fn row(key: &CellKey, cell: &Cell) -> Bytes {
-    let Cell { value, create_revision, modify_revision, modified, expires } = cell;
-    exact(&wire::Row {
+pub(crate) fn row(key: &KvKey, entry: &KvEntry) -> Bytes {
+    let KvEntry { value, create_revision, modify_revision, modified, expires } = entry;
+    encode_exact(&wire::Row {
         row: Some(wire::row::Row::Cell(wire::CellRow {
             table: key.table as u32,
             name: key.name.to_string(),
@@ -316,14 +315,14 @@ pub(crate) fn row(key: &CellKey, cell: &Cell) -> Bytes {
 }
 
 /// Decodes a KV entry from a row.
-pub(crate) fn from_row(row: wire::CellRow) -> Result<(CellKey, Cell), RecordError> {
-    let key = CellKey { table: Table::from_code(row.table)?, name: row.name.into() };
-    let cell = Cell {
+pub(crate) fn from_row(row: wire::CellRow) -> Result<(KvKey, KvEntry), RecordError> {
+    let key = KvKey { table: Table::from_code(row.table)?, name: row.name.into() };
+    let entry = KvEntry {
         value: Bytes::copy_from_slice(&row.value),
         create_revision: Revision(row.create_revision),
         modify_revision: Revision(row.modify_revision),
-        modified: SteadyTime(row.modified_ms),
-        expires: row.expires_ms.map(SteadyTime),
+        modified: MonotonicTime(row.modified_ms),
+        expires: row.expires_ms.map(MonotonicTime),
     };
-    Ok((key, cell))
+    Ok((key, entry))
 }

@@ -7,7 +7,7 @@ const MAX_RETIRED: usize = 4096;
 
 /// The cluster's feature level and retired nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ClusterFacts {
+pub struct ClusterMetadata {
     /// Commands that need a higher level are not proposed. 0 means never raised, and acts as level
     /// 1.
     pub feature_level: u32,
@@ -15,8 +15,8 @@ pub struct ClusterFacts {
     pub retired: Vec<u64>,
 }
 
-impl ClusterFacts {
-    pub(crate) fn raise(&mut self, level: u32) {
+impl ClusterMetadata {
+    pub(crate) fn raise_level(&mut self, level: u32) {
         self.feature_level = self.feature_level.max(level);
     }
 
@@ -32,13 +32,13 @@ impl ClusterFacts {
 
     /// Appends the input for the state hash. Appends nothing for the default value, to match the
     /// hash of release 0.1.
-    pub(crate) fn hash_into(&self, text: &mut Vec<u8>) {
+    pub(crate) fn hash_into(&self, buffer: &mut Vec<u8>) {
         if *self == Self::default() {
             return;
         }
-        text.extend_from_slice(&self.feature_level.to_be_bytes());
+        buffer.extend_from_slice(&self.feature_level.to_be_bytes());
         for node in &self.retired {
-            text.extend_from_slice(&node.to_be_bytes());
+            buffer.extend_from_slice(&node.to_be_bytes());
         }
     }
 }
@@ -48,14 +48,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_only_rise_and_retired_ids_are_bounded() {
-        let mut facts = ClusterFacts::default();
-        facts.raise(2);
-        facts.raise(1);
-        assert_eq!(facts.feature_level, 2);
-        facts.retire(&[7, 7]);
+    fn feature_level_only_rises_and_retired_ids_are_bounded() {
+        let mut metadata = ClusterMetadata::default();
+        metadata.raise_level(2);
+        metadata.raise_level(1);
+        assert_eq!(metadata.feature_level, 2);
+        metadata.retire(&[7, 7]);
         let more: Vec<u64> = (100..100 + MAX_RETIRED as u64).collect();
-        facts.retire(&more);
-        assert_eq!((facts.retired.len(), facts.retired.first()), (MAX_RETIRED, Some(&100)));
+        metadata.retire(&more);
+        assert_eq!((metadata.retired.len(), metadata.retired.first()), (MAX_RETIRED, Some(&100)));
     }
 }

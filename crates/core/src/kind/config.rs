@@ -9,28 +9,28 @@ use triomphe::{Arc, ThinArc};
 use crate::content::{ContentType, Md5};
 use crate::key::GroupKey;
 use crate::time::{LogTime, Revision};
-use crate::wire::{self, RecordError, exact, md5_from_wire};
-use crate::write::{ExpectedMd5, Outcome, Presence, Reply, Writer};
+use crate::wire::{self, RecordError, encode_exact, md5_from_wire};
+use crate::write::{ExpectedMd5, Outcome, Presence, Reply, WriteSource};
 
-pub use self::write::{ChangeItem, Describe, Publish, Remove};
+pub use self::write::{ChangeItem, ConfigMetadata, Publish, Remove};
 
 /// Content of at least this size is copied before the store is locked. For smaller content, the
 /// extra lookup costs more than the copy.
-const DRAFTED_BYTES: usize = 4096;
+const MIN_PREPARED_BYTES: usize = 4096;
 
 /// Config entries prepared before the store is locked: one per large publish in a command, in
 /// order.
-pub(crate) type Drafts = std::vec::IntoIter<ConfigDatum>;
+pub(crate) type PreparedConfigs = std::vec::IntoIter<ConfigEntry>;
 
 /// A stored config. Immutable: a change replaces it. Clones share the allocation.
 ///
-/// The single allocation holds the fixed fields, the content, and then an encoded [`ConfigDetail`],
+/// The single allocation holds the fixed fields, the content, and then an encoded [`StoredMetadata`],
 /// which long polls and plain reads do not need to decode.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConfigDatum(ThinArc<Fixed, u8>);
+pub struct ConfigEntry(ThinArc<FixedFields, u8>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Fixed {
+struct FixedFields {
     content_bytes: u32,
     content_type: ContentType,
     /// Whether the metadata has an `encryptedDataKey`, which every read must return.
@@ -44,7 +44,7 @@ struct Fixed {
 
 /// The decoded metadata of a stored config.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ConfigDetail {
+pub struct StoredMetadata {
     /// `appName`
     pub app: String,
     /// `config_tags`, comma-separated.
@@ -60,11 +60,11 @@ pub struct ConfigDetail {
     /// `encryptedDataKey`
     pub encrypted_data_key: String,
     /// The author of the last write.
-    pub writer: Writer,
+    pub source: WriteSource,
 }
 
 /// Keeps a config entry alive so that a response can use its content without copying.
-struct SharedContent(ConfigDatum);
+struct SharedContent(ConfigEntry);
 
 impl AsRef<[u8]> for SharedContent {
     fn as_ref(&self) -> &[u8] {
@@ -72,15 +72,15 @@ impl AsRef<[u8]> for SharedContent {
     }
 }
 
-impl ConfigDatum {
-    fn new(fixed: Fixed, content: &[u8], detail: &wire::ConfigDetail) -> Self {
+impl ConfigEntry {
+    fn new(fixed: FixedFields, content: &[u8], detail: &wire::ConfigDetail) -> Self {
         let mut bytes = Vec::with_capacity(content.len() + detail.encoded_len());
         bytes.extend_from_slice(content);
         bytes.extend_from_slice(&detail.encode_to_vec());
         Self(ThinArc::from_header_and_slice(fixed, &bytes))
     }
 
-    fn fixed(&self) -> &Fixed {
+    fn fixed(&self) -> &FixedFields {
         &self.0.header.header
     }
 
@@ -145,7 +145,7 @@ impl ConfigDatum {
 
     /// Decodes the metadata.
     #[must_use]
-    pub fn detail(&self) -> ConfigDetail {
+    pub fn detail(&self) -> StoredMetadata {
         // Decoding cannot fail: the bytes were encoded by `next` or validated when the row was
         // read.
         let wire::ConfigDetail {
@@ -159,7 +159,7 @@ impl ConfigDatum {
             writer_user,
             writer_ip,
         } = wire::ConfigDetail::decode(self.parts().1).unwrap_or_default();
-        ConfigDetail {
+        StoredMetadata {
             app,
             tags,
             description,
@@ -167,7 +167,7 @@ impl ConfigDatum {
             effect,
             schema,
             encrypted_data_key,
-            writer: Writer { user: writer_user, ip: writer_ip },
+            source: WriteSource { user: writer_user, ip: writer_ip },
         }
     }
 
@@ -178,15 +178,15 @@ impl ConfigDatum {
     }
 
     /// Returns the entry that results from applying `publish` to `before`. Reuses the allocation of
-    /// `draft` if possible.
+    /// `prepared` if possible.
     fn next(
         before: Option<&Self>,
         publish: &Publish,
-        draft: Option<Self>,
+        prepared: Option<Self>,
         revision: Revision,
         modified: LogTime,
     ) -> Self {
-        let Describe {
+        let ConfigMetadata {
             app,
             tags,
             description,
@@ -195,23 +195,23 @@ impl ConfigDatum {
             schema,
             encrypted_data_key,
             keeps_type,
-        } = &publish.describe;
-        let kept = match before {
+        } = &publish.metadata;
+        let previous = match before {
             Some(before) if app.is_none() || tags.is_none() => before.detail(),
-            _ => ConfigDetail::default(),
+            _ => StoredMetadata::default(),
         };
         let detail = wire::ConfigDetail {
-            app: app.clone().unwrap_or(kept.app),
-            tags: tags.clone().unwrap_or(kept.tags),
+            app: app.clone().unwrap_or(previous.app),
+            tags: tags.clone().unwrap_or(previous.tags),
             description: description.clone(),
             r#use: used_for.clone(),
             effect: effect.clone(),
             schema: schema.clone(),
             encrypted_data_key: encrypted_data_key.clone(),
-            writer_user: publish.writer.user.clone(),
-            writer_ip: publish.writer.ip.clone(),
+            writer_user: publish.source.user.clone(),
+            writer_ip: publish.source.ip.clone(),
         };
-        let fixed = Fixed {
+        let fixed = FixedFields {
             content_bytes: content_bytes(&publish.content),
             content_type: before
                 .filter(|_| *keeps_type)
@@ -223,21 +223,21 @@ impl ConfigDatum {
             modify_revision: revision,
             modified,
         };
-        let drafted = draft.and_then(|draft| draft.completed(&fixed, &detail));
-        drafted.unwrap_or_else(|| Self::new(fixed, &publish.content, &detail))
+        let reused = prepared.and_then(|prepared| prepared.finish_prepared(&fixed, &detail));
+        reused.unwrap_or_else(|| Self::new(fixed, &publish.content, &detail))
     }
 
     /// Fills in a prepared entry with the fields known only at apply time. Returns `None` if its
     /// metadata is stale, which happens when the config changed after the entry was prepared.
-    fn completed(mut self, fixed: &Fixed, detail: &wire::ConfigDetail) -> Option<Self> {
+    fn finish_prepared(mut self, fixed: &FixedFields, detail: &wire::ConfigDetail) -> Option<Self> {
         let is_same = self.md5() == fixed.md5
             && self.fixed().content_bytes == fixed.content_bytes
             && self.parts().1 == detail.encode_to_vec();
         if !is_same {
             return None;
         }
-        let set = self.0.with_arc_mut(|datum| {
-            *Arc::get_mut(datum)?.header_mut() = fixed.clone();
+        let set = self.0.with_arc_mut(|entry| {
+            *Arc::get_mut(entry)?.header_mut() = fixed.clone();
             Some(())
         });
         set.map(|()| self)
@@ -246,7 +246,7 @@ impl ConfigDatum {
     /// Converts the entry to its protobuf form.
     pub(crate) fn to_wire(&self) -> wire::ConfigDatum {
         let (content, detail) = self.parts();
-        let Fixed {
+        let FixedFields {
             content_bytes: _,
             content_type,
             has_data_key: _,
@@ -268,37 +268,37 @@ impl ConfigDatum {
         }
     }
 
-    pub(crate) fn from_wire(datum: wire::ConfigDatum) -> Result<Self, RecordError> {
-        let detail = datum.detail.ok_or(RecordError::Field("detail"))?;
-        let fixed = Fixed {
-            content_bytes: content_bytes(&datum.content),
-            content_type: ContentType::from_code(datum.content_type),
+    pub(crate) fn from_wire(entry: wire::ConfigDatum) -> Result<Self, RecordError> {
+        let detail = entry.detail.ok_or(RecordError::Field("detail"))?;
+        let fixed = FixedFields {
+            content_bytes: content_bytes(&entry.content),
+            content_type: ContentType::from_code(entry.content_type),
             has_data_key: !detail.encrypted_data_key.is_empty(),
-            md5: md5_from_wire(&datum.md5)?,
-            version: datum.version,
-            create_revision: Revision(datum.create_revision),
-            modify_revision: Revision(datum.modify_revision),
-            modified: LogTime(datum.modified_ms),
+            md5: md5_from_wire(&entry.md5)?,
+            version: entry.version,
+            create_revision: Revision(entry.create_revision),
+            modify_revision: Revision(entry.modify_revision),
+            modified: LogTime(entry.modified_ms),
         };
-        Ok(Self::new(fixed, &datum.content, &detail))
+        Ok(Self::new(fixed, &entry.content, &detail))
     }
 
     /// Returns the entry's contribution to the state hash. The MD5 stands in for the content.
     pub(crate) fn digest(&self, key: &GroupKey) -> u128 {
         let (_, detail) = self.parts();
         let fixed = self.fixed();
-        let mut text = Vec::with_capacity(key.as_str().len() + detail.len() + 64);
-        text.extend_from_slice(key.as_str().as_bytes());
-        text.push(0);
-        text.extend_from_slice(&fixed.md5.0);
-        text.push(fixed.content_type.code());
+        let mut buffer = Vec::with_capacity(key.as_str().len() + detail.len() + 64);
+        buffer.extend_from_slice(key.as_str().as_bytes());
+        buffer.push(0);
+        buffer.extend_from_slice(&fixed.md5.0);
+        buffer.push(fixed.content_type.code());
         for number in
             [fixed.version, fixed.create_revision.0, fixed.modify_revision.0, fixed.modified.0]
         {
-            text.extend_from_slice(&number.to_be_bytes());
+            buffer.extend_from_slice(&number.to_be_bytes());
         }
-        text.extend_from_slice(detail);
-        u128::from_be_bytes(Md5::of(&text).0)
+        buffer.extend_from_slice(detail);
+        u128::from_be_bytes(Md5::compute(&buffer).0)
     }
 }
 
@@ -309,14 +309,14 @@ fn content_bytes(content: &[u8]) -> u32 {
 
 /// Checks the preconditions of a write. Returns the outcome to reject it with, or `None` if they
 /// hold.
-pub(crate) fn refusal(
-    before: Option<&ConfigDatum>,
+pub(crate) fn check_preconditions(
+    before: Option<&ConfigEntry>,
     expected: Option<ExpectedMd5>,
     presence: Presence,
 ) -> Option<Outcome> {
     match (before, expected, presence) {
-        (Some(_), _, Presence::New) => Some(Outcome::Exists),
-        (None, _, Presence::Old) => Some(Outcome::Absent),
+        (Some(_), _, Presence::MustNotExist) => Some(Outcome::Exists),
+        (None, _, Presence::MustExist) => Some(Outcome::Absent),
         (Some(before), Some(expected), _) if expected != ExpectedMd5::Digest(before.md5()) => {
             Some(Outcome::CasMismatch)
         }
@@ -325,48 +325,48 @@ pub(crate) fn refusal(
 }
 
 /// Returns whether a publish is large enough to be prepared outside the lock.
-pub(crate) fn is_drafted(publish: &Publish) -> bool {
-    publish.content.len() >= DRAFTED_BYTES
+pub(crate) fn should_prepare(publish: &Publish) -> bool {
+    publish.content.len() >= MIN_PREPARED_BYTES
 }
 
 /// Builds the entry for a publish from the current config, without the revision and time that apply
 /// assigns.
-pub(crate) fn draft(before: Option<&ConfigDatum>, publish: &Publish) -> ConfigDatum {
-    ConfigDatum::next(before, publish, None, Revision::default(), LogTime::default())
+pub(crate) fn prepare(before: Option<&ConfigEntry>, publish: &Publish) -> ConfigEntry {
+    ConfigEntry::next(before, publish, None, Revision::default(), LogTime::default())
 }
 
 /// Applies a publish to `before`. Returns the reply and the new entry, or no entry if a
 /// precondition fails.
 pub(crate) fn publish(
-    before: Option<&ConfigDatum>,
+    before: Option<&ConfigEntry>,
     publish: &Publish,
-    drafts: &mut Drafts,
+    prepared_configs: &mut PreparedConfigs,
     revision: Revision,
     time: LogTime,
-) -> (Option<ConfigDatum>, Reply) {
-    let draft = if is_drafted(publish) { drafts.next() } else { None };
-    if let Some(outcome) = refusal(before, publish.expected, publish.presence) {
-        let version = before.map_or(0, ConfigDatum::version);
+) -> (Option<ConfigEntry>, Reply) {
+    let prepared = if should_prepare(publish) { prepared_configs.next() } else { None };
+    if let Some(outcome) = check_preconditions(before, publish.expected, publish.presence) {
+        let version = before.map_or(0, ConfigEntry::version);
         return (None, Reply { revision, version, outcome });
     }
-    let datum = ConfigDatum::next(before, publish, draft, revision, time);
-    let reply = Reply { revision, version: datum.version(), outcome: Outcome::Done };
-    (Some(datum), reply)
+    let entry = ConfigEntry::next(before, publish, prepared, revision, time);
+    let reply = Reply { revision, version: entry.version(), outcome: Outcome::Done };
+    (Some(entry), reply)
 }
 
 /// Encodes a config as a row for the disk and snapshots.
-pub(crate) fn row(key: &GroupKey, datum: &ConfigDatum) -> Bytes {
-    exact(&wire::Row {
+pub(crate) fn row(key: &GroupKey, entry: &ConfigEntry) -> Bytes {
+    encode_exact(&wire::Row {
         row: Some(wire::row::Row::Config(wire::ConfigRow {
             key: key.as_str().to_owned(),
-            datum: Some(datum.to_wire()),
+            datum: Some(entry.to_wire()),
         })),
     })
 }
 
 /// Decodes a config from a row.
-pub(crate) fn from_row(row: wire::ConfigRow) -> Result<(GroupKey, ConfigDatum), RecordError> {
+pub(crate) fn from_row(row: wire::ConfigRow) -> Result<(GroupKey, ConfigEntry), RecordError> {
     let key = GroupKey::from_record(&row.key)?;
-    let datum = ConfigDatum::from_wire(row.datum.ok_or(RecordError::Field("datum"))?)?;
-    Ok((key, datum))
+    let entry = ConfigEntry::from_wire(row.datum.ok_or(RecordError::Field("datum"))?)?;
+    Ok((key, entry))
 }

@@ -2,7 +2,7 @@
 //!
 //! As in Nacos, an entry stores the new content for a creation, the *previous* content for an
 //! update, and the deleted content for a removal. It shares the config's allocation until it is
-//! written to disk; see [`crate::store::Stub`]. Apply enforces [`MAX_VERSIONS`] per config and
+//! written to disk; see [`crate::store::HistoryEntry`]. Apply enforces [`MAX_VERSIONS`] per config and
 //! [`MAX_BYTES`] in total. The leader periodically proposes [`TrimHistory`] to enforce an age limit
 //! and a lower version limit.
 
@@ -11,13 +11,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::config::ConfigDatum;
-use super::gray::Gray;
+use super::config::ConfigEntry;
+use super::gray::GrayRelease;
 use crate::content::Md5;
 use crate::key::GroupKey;
 use crate::time::{LogTime, Revision};
-use crate::wire::{self, RecordError, exact};
-use crate::write::{Cause, Writer};
+use crate::wire::{self, RecordError, encode_exact};
+use crate::write::{Cause, WriteSource};
 
 /// Maximum history entries per config, including those of its gray releases. The oldest is evicted.
 pub const MAX_VERSIONS: usize = 100;
@@ -46,7 +46,7 @@ pub enum Operation {
 impl Operation {
     /// Returns the Nacos `opType` letter.
     #[must_use]
-    pub const fn letter(self) -> &'static str {
+    pub const fn op_type(self) -> &'static str {
         match self {
             Self::Insert => "I",
             Self::Update => "U",
@@ -74,19 +74,19 @@ impl Operation {
 
 /// The payload of a history entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Kept {
+pub enum HistoryPayload {
     /// The formal content and its metadata.
-    Formal(ConfigDatum),
+    Formal(ConfigEntry),
     /// A gray release.
-    Gray(Arc<Gray>),
+    Gray(Arc<GrayRelease>),
 }
 
-impl Kept {
+impl HistoryPayload {
     /// Returns the content.
     #[must_use]
     pub fn content(&self) -> Bytes {
         match self {
-            Self::Formal(datum) => datum.content(),
+            Self::Formal(config) => config.content(),
             Self::Gray(gray) => gray.content.clone(),
         }
     }
@@ -95,7 +95,7 @@ impl Kept {
     #[must_use]
     pub fn md5(&self) -> Md5 {
         match self {
-            Self::Formal(datum) => datum.md5(),
+            Self::Formal(config) => config.md5(),
             Self::Gray(gray) => gray.md5,
         }
     }
@@ -112,7 +112,7 @@ impl Kept {
 
 /// A complete history entry, including its payload. Immutable.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct History {
+pub struct HistoryRecord {
     /// The cluster-wide sequential ID, starting at 1. Nacos calls it `nid`.
     pub id: u64,
     /// The config's key.
@@ -120,9 +120,9 @@ pub struct History {
     /// The type of write.
     pub operation: Operation,
     /// The recorded content and metadata.
-    pub kept: Kept,
+    pub payload: HistoryPayload,
     /// The author's user name and IP address.
-    pub writer: Writer,
+    pub source: WriteSource,
     /// The reason for the write.
     pub cause: Cause,
     /// The revision of the command. All entries of an atomic change share it.
@@ -133,11 +133,11 @@ pub struct History {
     pub parts: u32,
 }
 
-impl History {
+impl HistoryRecord {
     fn to_wire(&self) -> wire::HistoryRow {
-        let (formal, gray) = match &self.kept {
-            Kept::Formal(datum) => (Some(datum.to_wire()), None),
-            Kept::Gray(kept) => (None, Some(kept.to_wire())),
+        let (formal, gray) = match &self.payload {
+            HistoryPayload::Formal(config) => (Some(config.to_wire()), None),
+            HistoryPayload::Gray(payload) => (None, Some(payload.to_wire())),
         };
         let (cause, cause_of) = self.cause.code();
         wire::HistoryRow {
@@ -146,8 +146,8 @@ impl History {
             operation: self.operation.code(),
             formal,
             gray,
-            writer_user: self.writer.user.clone(),
-            writer_ip: self.writer.ip.clone(),
+            writer_user: self.source.user.clone(),
+            writer_ip: self.source.ip.clone(),
             cause,
             cause_of,
             revision: self.revision.0,
@@ -158,18 +158,18 @@ impl History {
 
     /// Returns the payload size in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        match &self.kept {
-            Kept::Formal(datum) => datum.bytes(),
-            Kept::Gray(gray) => gray.content.len(),
+        match &self.payload {
+            HistoryPayload::Formal(config) => config.bytes(),
+            HistoryPayload::Gray(gray) => gray.content.len(),
         }
     }
 
     /// Returns the size of a gray release's variable fields, which [`Self::bytes`] leaves out. An
     /// address list can be far larger than the content.
     pub(crate) fn gray_metadata_bytes(&self) -> usize {
-        match &self.kept {
-            Kept::Formal(_) => 0,
-            Kept::Gray(gray) => {
+        match &self.payload {
+            HistoryPayload::Formal(_) => 0,
+            HistoryPayload::Gray(gray) => {
                 gray.rule.expression().len() + gray.app.len() + gray.encrypted_data_key.len()
             }
         }
@@ -179,25 +179,27 @@ impl History {
     /// version and revision, because the hash covered all of it while it was current.
     pub(crate) fn digest(&self) -> u128 {
         // `parts` describes the command rather than this entry, so it is not hashed.
-        let Self { id, key, operation, kept, writer, cause, revision, time, parts: _ } = self;
-        let (written, version) = match kept {
-            Kept::Formal(datum) => (datum.modify_revision(), datum.version()),
-            Kept::Gray(gray) => (gray.modify_revision, gray.version),
+        let Self { id, key, operation, payload, source, cause, revision, time, parts: _ } = self;
+        let (written, version) = match payload {
+            HistoryPayload::Formal(config) => (config.modify_revision(), config.version()),
+            HistoryPayload::Gray(gray) => (gray.modify_revision, gray.version),
         };
         let (cause, cause_of) = cause.code();
-        let mut text = Vec::with_capacity(256);
-        for part in [key.as_str(), &writer.user, &writer.ip, kept.gray_name().unwrap_or_default()] {
-            text.extend_from_slice(part.as_bytes());
-            text.push(0);
+        let mut buffer = Vec::with_capacity(256);
+        for part in
+            [key.as_str(), &source.user, &source.ip, payload.gray_name().unwrap_or_default()]
+        {
+            buffer.extend_from_slice(part.as_bytes());
+            buffer.push(0);
         }
-        text.extend_from_slice(&kept.md5().0);
+        buffer.extend_from_slice(&payload.md5().0);
         for number in [operation.code(), cause] {
-            text.extend_from_slice(&number.to_be_bytes());
+            buffer.extend_from_slice(&number.to_be_bytes());
         }
         for number in [*id, cause_of, revision.0, time.0, written.0, version] {
-            text.extend_from_slice(&number.to_be_bytes());
+            buffer.extend_from_slice(&number.to_be_bytes());
         }
-        u128::from_be_bytes(Md5::of(&text).0)
+        u128::from_be_bytes(Md5::compute(&buffer).0)
     }
 }
 
@@ -225,12 +227,12 @@ impl TrimHistory {
 }
 
 /// Encodes a history entry as a row.
-pub(crate) fn row(history: &History) -> Bytes {
-    exact(&wire::Row { row: Some(wire::row::Row::History(history.to_wire())) })
+pub(crate) fn row(history: &HistoryRecord) -> Bytes {
+    encode_exact(&wire::Row { row: Some(wire::row::Row::History(history.to_wire())) })
 }
 
 /// Decodes a history entry from the bytes of a row.
-pub(crate) fn decode(row: Bytes) -> Result<History, RecordError> {
+pub(crate) fn decode(row: Bytes) -> Result<HistoryRecord, RecordError> {
     match wire::Row::decode(row)?.row {
         Some(wire::row::Row::History(row)) => from_row(row),
         _ => Err(RecordError::UnknownKind),
@@ -238,18 +240,18 @@ pub(crate) fn decode(row: Bytes) -> Result<History, RecordError> {
 }
 
 /// Decodes a history entry from a parsed row.
-pub(crate) fn from_row(row: wire::HistoryRow) -> Result<History, RecordError> {
-    let kept = match (row.formal, row.gray) {
-        (Some(datum), None) => Kept::Formal(ConfigDatum::from_wire(datum)?),
-        (None, Some(gray)) => Kept::Gray(Arc::new(Gray::from_wire(gray)?)),
+pub(crate) fn from_row(row: wire::HistoryRow) -> Result<HistoryRecord, RecordError> {
+    let payload = match (row.formal, row.gray) {
+        (Some(config), None) => HistoryPayload::Formal(ConfigEntry::from_wire(config)?),
+        (None, Some(gray)) => HistoryPayload::Gray(Arc::new(GrayRelease::from_wire(gray)?)),
         _ => return Err(RecordError::Field("kept")),
     };
-    Ok(History {
+    Ok(HistoryRecord {
         id: row.id,
         key: GroupKey::from_record(&row.key)?,
         operation: Operation::from_code(row.operation).ok_or(RecordError::Field("operation"))?,
-        kept,
-        writer: Writer { user: row.writer_user, ip: row.writer_ip },
+        payload,
+        source: WriteSource { user: row.writer_user, ip: row.writer_ip },
         cause: Cause::from_code(row.cause, row.cause_of)?,
         revision: Revision(row.revision),
         time: LogTime(row.time_ms),

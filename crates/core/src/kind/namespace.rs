@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::content::Md5;
 use crate::key::NamespaceId;
 use crate::time::{LogTime, Revision};
-use crate::wire::{self, RecordError, exact};
+use crate::wire::{self, RecordError, encode_exact};
 
 /// Maximum number of namespaces.
 pub const MAX_NAMESPACES: usize = 10_000;
@@ -50,7 +50,7 @@ impl Namespace {
 
     /// Returns the namespace's contribution to the state hash.
     pub(crate) fn digest(&self) -> u128 {
-        u128::from_be_bytes(Md5::of(&row(self)).0)
+        u128::from_be_bytes(Md5::compute(&row(self)).0)
     }
 }
 
@@ -108,7 +108,7 @@ impl RemoveNamespace {
 /// Encodes a namespace as a row.
 pub(crate) fn row(namespace: &Namespace) -> Bytes {
     let Namespace { id, name, description, create_revision, modify_revision, modified } = namespace;
-    exact(&wire::Row {
+    encode_exact(&wire::Row {
         row: Some(wire::row::Row::Namespace(wire::NamespaceRow {
             id: id.as_str().to_owned(),
             name: name.to_string(),

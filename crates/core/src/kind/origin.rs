@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::time::Revision;
-use crate::wire::{self, RecordError, exact};
+use crate::wire::{self, RecordError, encode_exact};
 use crate::write::{Outcome, ProposalId, Reply};
 
 /// Maximum cached replies per origin. A node has fewer proposals than this in flight.
@@ -16,47 +16,49 @@ pub const MAX_ORIGINS: usize = 64;
 
 /// The deduplication window of one origin: replies to the proposals that it may still retry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Origin {
+pub struct DedupWindow {
     nonce: u64,
     floor: u64,
-    seen: Revision,
+    last_revision: Revision,
     replies: BTreeMap<u64, Reply>,
 }
 
 /// The result of the duplicate check for a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum DedupResult {
     /// The proposal is new: apply it and cache the reply.
     Apply,
     /// The proposal is a duplicate: return this cached reply.
-    Repeat(Reply),
+    Duplicate(Reply),
     /// The proposal is older than the origin's window: reject it.
     Superseded,
 }
 
-impl Origin {
+impl DedupWindow {
     /// Checks a proposal against the window, and drops the replies below the proposal's floor.
-    pub(crate) fn admit(&mut self, id: ProposalId, revision: Revision) -> Verdict {
+    pub(crate) fn admit(&mut self, id: ProposalId, revision: Revision) -> DedupResult {
         if id.nonce < self.nonce {
-            return Verdict::Superseded;
+            return DedupResult::Superseded;
         }
         if id.nonce > self.nonce {
             *self = Self { nonce: id.nonce, ..Self::default() };
         }
-        self.seen = revision;
+        self.last_revision = revision;
         if id.floor > self.floor {
             self.floor = id.floor;
             self.replies = self.replies.split_off(&id.floor);
         }
         if id.sequence < self.floor {
-            return Verdict::Superseded;
+            return DedupResult::Superseded;
         }
-        self.replies.get(&id.sequence).map_or(Verdict::Apply, |reply| Verdict::Repeat(*reply))
+        self.replies
+            .get(&id.sequence)
+            .map_or(DedupResult::Apply, |reply| DedupResult::Duplicate(*reply))
     }
 
     /// Caches a reply. Beyond [`MAX_REPLIES`], evicts the oldest replies and raises the floor past
     /// them.
-    pub(crate) fn keep(&mut self, sequence: u64, reply: Reply) {
+    pub(crate) fn cache_reply(&mut self, sequence: u64, reply: Reply) {
         self.replies.insert(sequence, reply);
         while self.replies.len() > MAX_REPLIES {
             if let Some((oldest, _)) = self.replies.pop_first() {
@@ -66,13 +68,13 @@ impl Origin {
     }
 
     /// Returns the cached reply to proposal `sequence` of incarnation `nonce`.
-    pub(crate) fn kept(&self, nonce: u64, sequence: u64) -> Option<Reply> {
+    pub(crate) fn cached_reply(&self, nonce: u64, sequence: u64) -> Option<Reply> {
         if nonce == self.nonce { self.replies.get(&sequence).copied() } else { None }
     }
 
     /// Returns the revision of the origin's latest proposal.
-    pub(crate) const fn seen(&self) -> Revision {
-        self.seen
+    pub(crate) const fn last_revision(&self) -> Revision {
+        self.last_revision
     }
 
     /// Returns the number of cached replies.
@@ -93,12 +95,12 @@ pub(crate) const fn superseded(revision: Revision) -> Reply {
     Reply { revision, version: 0, outcome: Outcome::Superseded }
 }
 
-pub(crate) fn row(id: u64, origin: &Origin) -> Bytes {
-    let Origin { nonce, floor, seen, replies } = origin;
+pub(crate) fn row(id: u64, origin: &DedupWindow) -> Bytes {
+    let DedupWindow { nonce, floor, last_revision, replies } = origin;
     let replies = wire::OriginReplies {
         nonce: *nonce,
         floor: *floor,
-        seen: seen.0,
+        seen: last_revision.0,
         replies: replies
             .iter()
             .map(|(sequence, reply)| wire::KeptReply {
@@ -107,20 +109,24 @@ pub(crate) fn row(id: u64, origin: &Origin) -> Bytes {
             })
             .collect(),
     };
-    exact(&wire::Row {
+    encode_exact(&wire::Row {
         row: Some(wire::row::Row::Origin(wire::OriginRow { origin: id, replies: Some(replies) })),
     })
 }
 
-pub(crate) fn from_row(row: wire::OriginRow) -> Result<(u64, Origin), RecordError> {
-    let kept = row.replies.ok_or(RecordError::Field("replies"))?;
+pub(crate) fn from_row(row: wire::OriginRow) -> Result<(u64, DedupWindow), RecordError> {
+    let stored = row.replies.ok_or(RecordError::Field("replies"))?;
     let mut replies = BTreeMap::new();
-    for one in kept.replies {
-        let reply = one.reply.ok_or(RecordError::Field("reply"))?;
-        replies.insert(one.sequence, reply.try_into()?);
+    for cached in stored.replies {
+        let reply = cached.reply.ok_or(RecordError::Field("reply"))?;
+        replies.insert(cached.sequence, reply.try_into()?);
     }
-    let origin =
-        Origin { nonce: kept.nonce, floor: kept.floor, seen: Revision(kept.seen), replies };
+    let origin = DedupWindow {
+        nonce: stored.nonce,
+        floor: stored.floor,
+        last_revision: Revision(stored.seen),
+        replies,
+    };
     Ok((row.origin, origin))
 }
 
@@ -133,28 +139,28 @@ mod tests {
     }
 
     #[test]
-    fn repeats_are_answered_and_old_ones_refused() {
-        let mut origin = Origin::default();
+    fn admit_returns_cached_reply_and_rejects_superseded() {
+        let mut origin = DedupWindow::default();
         let reply = Reply { revision: Revision(9), version: 1, outcome: Outcome::Done };
-        assert_eq!(origin.admit(id(1, 1, 1), Revision(9)), Verdict::Apply);
-        origin.keep(1, reply);
-        assert_eq!(origin.admit(id(1, 1, 1), Revision(10)), Verdict::Repeat(reply));
-        assert_eq!(origin.admit(id(1, 3, 2), Revision(11)), Verdict::Apply);
+        assert_eq!(origin.admit(id(1, 1, 1), Revision(9)), DedupResult::Apply);
+        origin.cache_reply(1, reply);
+        assert_eq!(origin.admit(id(1, 1, 1), Revision(10)), DedupResult::Duplicate(reply));
+        assert_eq!(origin.admit(id(1, 3, 2), Revision(11)), DedupResult::Apply);
         assert!(origin.is_empty());
-        assert_eq!(origin.admit(id(1, 1, 1), Revision(12)), Verdict::Superseded);
-        assert_eq!(origin.admit(id(2, 1, 1), Revision(13)), Verdict::Apply);
-        assert_eq!(origin.admit(id(1, 4, 1), Revision(14)), Verdict::Superseded);
+        assert_eq!(origin.admit(id(1, 1, 1), Revision(12)), DedupResult::Superseded);
+        assert_eq!(origin.admit(id(2, 1, 1), Revision(13)), DedupResult::Apply);
+        assert_eq!(origin.admit(id(1, 4, 1), Revision(14)), DedupResult::Superseded);
     }
 
     #[test]
-    fn the_table_is_bounded() {
-        let mut origin = Origin::default();
+    fn dedup_window_is_bounded() {
+        let mut origin = DedupWindow::default();
         for sequence in 1..=MAX_REPLIES as u64 + 10 {
-            assert_eq!(origin.admit(id(1, sequence, 1), Revision(sequence)), Verdict::Apply);
-            origin.keep(sequence, Reply::default());
+            assert_eq!(origin.admit(id(1, sequence, 1), Revision(sequence)), DedupResult::Apply);
+            origin.cache_reply(sequence, Reply::default());
         }
         assert_eq!(origin.len(), MAX_REPLIES);
-        assert_eq!(origin.admit(id(1, 10, 1), Revision(1)), Verdict::Superseded);
+        assert_eq!(origin.admit(id(1, 10, 1), Revision(1)), DedupResult::Superseded);
         let row = row(7, &origin);
         let wire::Row { row: Some(wire::row::Row::Origin(row)) } =
             prost::Message::decode(row).unwrap()

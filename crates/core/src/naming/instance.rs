@@ -9,7 +9,7 @@ use super::key::{DEFAULT_CLUSTER, ServiceKey};
 
 /// Default heartbeat timeout before an instance is marked unhealthy
 /// (`preserved.heart.beat.timeout`).
-const BEAT_TIMEOUT_MS: u64 = 15_000;
+const HEARTBEAT_TIMEOUT_MS: u64 = 15_000;
 /// Default heartbeat timeout before an instance is removed (`preserved.ip.delete.timeout`).
 const DELETE_TIMEOUT_MS: u64 = 30_000;
 
@@ -21,11 +21,11 @@ pub struct Metadata(Box<[(Box<str>, Box<str>)]>);
 impl Metadata {
     /// Builds metadata from alternating keys and values. Keys must be unique. Returns `None` if the
     /// last key has no value.
-    pub(super) fn of_pairs(texts: Vec<String>) -> Option<Self> {
-        let mut pairs = Vec::with_capacity(texts.len() / 2);
-        let mut texts = texts.into_iter().map(String::into_boxed_str);
-        while let Some(name) = texts.next() {
-            pairs.push((name, texts.next()?));
+    pub(super) fn from_flat_pairs(strings: Vec<String>) -> Option<Self> {
+        let mut pairs = Vec::with_capacity(strings.len() / 2);
+        let mut strings = strings.into_iter().map(String::into_boxed_str);
+        while let Some(name) = strings.next() {
+            pairs.push((name, strings.next()?));
         }
         Some(Self(pairs.into()))
     }
@@ -61,16 +61,16 @@ impl Metadata {
 
     /// Returns the time without a heartbeat after which the instance is marked unhealthy.
     #[must_use]
-    pub fn beat_timeout(&self) -> Duration {
-        let given = self.millis("preserved.heart.beat.timeout");
-        Duration::from_millis(given.unwrap_or(BEAT_TIMEOUT_MS))
+    pub fn heartbeat_timeout(&self) -> Duration {
+        let configured = self.millis("preserved.heart.beat.timeout");
+        Duration::from_millis(configured.unwrap_or(HEARTBEAT_TIMEOUT_MS))
     }
 
     /// Returns the time without a heartbeat after which the instance is removed.
     #[must_use]
     pub fn delete_timeout(&self) -> Duration {
-        let given = self.millis("preserved.ip.delete.timeout");
-        Duration::from_millis(given.unwrap_or(DELETE_TIMEOUT_MS))
+        let configured = self.millis("preserved.ip.delete.timeout");
+        Duration::from_millis(configured.unwrap_or(DELETE_TIMEOUT_MS))
     }
 
     /// Parses the value for `name` as milliseconds. Returns `None` unless it consists only of
@@ -88,16 +88,16 @@ impl Metadata {
 /// For a duplicate key, the last value wins.
 impl<'a> FromIterator<(&'a str, &'a str)> for Metadata {
     fn from_iter<I: IntoIterator<Item = (&'a str, &'a str)>>(pairs: I) -> Self {
-        let mut kept: Vec<(&str, &str)> = Vec::new();
-        let mut places = std::collections::BTreeMap::new();
+        let mut unique: Vec<(&str, &str)> = Vec::new();
+        let mut indexes = std::collections::BTreeMap::new();
         for (name, value) in pairs {
-            let place = *places.entry(name).or_insert(kept.len());
-            match kept.get_mut(place) {
-                Some((_, held)) => *held = value,
-                None => kept.push((name, value)),
+            let index = *indexes.entry(name).or_insert(unique.len());
+            match unique.get_mut(index) {
+                Some((_, existing)) => *existing = value,
+                None => unique.push((name, value)),
             }
         }
-        Self(kept.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
+        Self(unique.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
     }
 }
 
@@ -147,7 +147,7 @@ pub fn weight(text: &str) -> Option<f64> {
 
 /// Strips the brackets that some clients put around an IPv6 address.
 #[must_use]
-pub fn bare(host: &str) -> &str {
+pub fn strip_brackets(host: &str) -> &str {
     let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     inner.filter(|inner| inner.contains(':')).unwrap_or(host)
 }
@@ -155,14 +155,14 @@ pub fn bare(host: &str) -> &str {
 /// Formats `host:port` as in a URL, with brackets around an IPv6 address.
 #[must_use]
 pub fn authority(host: &str, port: u16) -> String {
-    let host = bare(host);
+    let host = strip_brackets(host);
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// The address that identifies an instance within a service, regardless of which client registered
 /// it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Place {
+pub struct InstanceAddress {
     /// The host, as in [`Instance::ip`].
     pub ip: Box<str>,
     /// The port.
@@ -175,14 +175,14 @@ impl Instance {
     /// Returns the stored form of a cluster name: `None` for the default cluster, which most
     /// instances use.
     #[must_use]
-    pub fn kept_cluster(name: &str) -> Option<Box<str>> {
+    pub fn normalize_cluster(name: &str) -> Option<Box<str>> {
         (name != DEFAULT_CLUSTER).then(|| name.into())
     }
 
     /// Returns the IP address, or `None` if the instance was registered with a host name.
     #[must_use]
     pub fn address(&self) -> Option<IpAddr> {
-        bare(&self.ip).parse().ok()
+        strip_brackets(&self.ip).parse().ok()
     }
 
     /// Returns the cluster name.
@@ -193,8 +193,8 @@ impl Instance {
 
     /// Returns the address that identifies this instance.
     #[must_use]
-    pub fn place(&self) -> Place {
-        Place { ip: self.ip.clone(), port: self.port, cluster: self.cluster().into() }
+    pub fn instance_address(&self) -> InstanceAddress {
+        InstanceAddress { ip: self.ip.clone(), port: self.port, cluster: self.cluster().into() }
     }
 
     /// Returns the `instanceId`, if any.
@@ -203,8 +203,10 @@ impl Instance {
         let Self { ip, port, .. } = self;
         Some(match &self.id {
             InstanceId::Absent => return None,
-            InstanceId::Simple => format!("{ip}#{port}#{}#{}", self.cluster(), service.grouped()),
-            InstanceId::NoCluster => format!("{ip}#{port}#null#{}", service.grouped()),
+            InstanceId::Simple => {
+                format!("{ip}#{port}#{}#{}", self.cluster(), service.grouped_name())
+            }
+            InstanceId::NoCluster => format!("{ip}#{port}#null#{}", service.grouped_name()),
             InstanceId::Given(id) => id.to_string(),
         })
     }
@@ -215,30 +217,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metadata_is_put_over_and_taken_away() {
+    fn metadata_merges_and_removes_keys() {
         let published = Metadata::from_iter([("a", "1"), ("b", "2"), ("a", "3")]);
         assert_eq!(published.iter().collect::<Vec<_>>(), [("a", "3"), ("b", "2")]);
-        let over = Metadata::from_iter([("b", "9"), ("c", "4")]);
-        let both = published.with(&over);
+        let overrides = Metadata::from_iter([("b", "9"), ("c", "4")]);
+        let both = published.with(&overrides);
         assert_eq!(both.iter().collect::<Vec<_>>(), [("a", "3"), ("b", "9"), ("c", "4")]);
-        assert_eq!(both.without(&over).iter().collect::<Vec<_>>(), [("a", "3")]);
+        assert_eq!(both.without(&overrides).iter().collect::<Vec<_>>(), [("a", "3")]);
     }
 
     #[test]
-    fn addresses_of_ipv6_with_and_without_brackets() {
-        for (host, looked_up, written) in [
+    fn ipv6_hosts_are_accepted_with_and_without_brackets() {
+        for (host, stripped, written) in [
             ("10.0.0.1", "10.0.0.1", "10.0.0.1:80"),
             ("2001:db8::1", "2001:db8::1", "[2001:db8::1]:80"),
             ("[2001:db8::1]", "2001:db8::1", "[2001:db8::1]:80"),
             ("a.example", "a.example", "a.example:80"),
             ("[a]", "[a]", "[a]:80"),
         ] {
-            assert_eq!((bare(host), authority(host, 80).as_str()), (looked_up, written), "{host}");
+            assert_eq!(
+                (strip_brackets(host), authority(host, 80).as_str()),
+                (stripped, written),
+                "{host}"
+            );
         }
     }
 
     #[test]
-    fn only_digits_are_milliseconds() {
+    fn millis_accepts_only_digits() {
         for (text, want) in [("20", Some(20)), ("-1", None), ("+1", None), ("1s", None), ("", None)]
         {
             assert_eq!(Metadata::from_iter([("n", text)]).millis("n"), want, "{text}");

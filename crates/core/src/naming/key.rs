@@ -21,7 +21,7 @@ pub struct ServiceKey(Arc<str>);
 #[error("the namespace, group and service name must not be blank or contain control characters")]
 pub struct InvalidService;
 
-fn is_part(text: &str) -> bool {
+fn is_valid_part(text: &str) -> bool {
     let is_plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
     is_plain || !text.trim().is_empty() && !text.chars().any(char::is_control)
 }
@@ -32,7 +32,7 @@ impl ServiceKey {
     /// # Errors
     /// Returns [`InvalidService`] if a part is blank or contains a control character.
     pub fn new(namespace: &str, group: &str, name: &str) -> Result<Self, InvalidService> {
-        if ![namespace, group, name].into_iter().all(is_part) {
+        if ![namespace, group, name].into_iter().all(is_valid_part) {
             return Err(InvalidService);
         }
         Ok(Self(format!("{namespace}{SEPARATOR}{group}{SEPARATOR}{name}").into()))
@@ -44,7 +44,7 @@ impl ServiceKey {
     /// Returns [`InvalidService`] unless there are exactly three valid parts.
     pub fn from_record(text: &str) -> Result<Self, InvalidService> {
         let mut parts = text.split(SEPARATOR);
-        let is_key = parts.by_ref().take(3).filter(|part| is_part(part)).count() == 3
+        let is_key = parts.by_ref().take(3).filter(|part| is_valid_part(part)).count() == 3
             && parts.next().is_none();
         if is_key { Ok(Self(text.into())) } else { Err(InvalidService) }
     }
@@ -79,7 +79,7 @@ impl ServiceKey {
 
     /// Returns `group@@name`, the form used in most Nacos responses.
     #[must_use]
-    pub fn grouped(&self) -> String {
+    pub fn grouped_name(&self) -> String {
         format!("{}@@{}", self.group(), self.name())
     }
 }
@@ -129,19 +129,19 @@ impl ClientId {
 
     /// Returns the client ID of an HTTP instance, which sends heartbeats.
     #[must_use]
-    pub fn of_address(ip: &str, port: u16) -> Self {
+    pub fn for_address(ip: &str, port: u16) -> Self {
         Self::new(format!("{ip}:{port}#true").into())
     }
 
     /// Returns the client ID of a gRPC connection.
     #[must_use]
-    pub fn of_connection(id: &str) -> Self {
+    pub fn for_connection(id: &str) -> Self {
         Self::new(id.into())
     }
 
     /// Returns whether the client's liveness depends on heartbeats rather than on a connection.
     #[must_use]
-    pub fn sends_beats(&self) -> bool {
+    pub fn uses_heartbeats(&self) -> bool {
         self.text.ends_with("#true")
     }
 
@@ -157,10 +157,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_survive_joining() {
+    fn service_key_round_trips() {
         let key = ServiceKey::new("public", "G", "com.x.Y:1.0@a").unwrap();
         assert_eq!((key.namespace(), key.group(), key.name()), ("public", "G", "com.x.Y:1.0@a"));
-        assert_eq!(key.grouped(), "G@@com.x.Y:1.0@a");
+        assert_eq!(key.grouped_name(), "G@@com.x.Y:1.0@a");
         assert_eq!(ServiceKey::from_record(key.as_str()), Ok(key));
         for (namespace, group, name) in [("", "G", "s"), ("n", " ", "s"), ("n", "G", "a\u{2}b")] {
             assert_eq!(ServiceKey::new(namespace, group, name), Err(InvalidService));

@@ -6,7 +6,7 @@ use super::instance::Instance;
 
 /// The filter of an instance query.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Filter {
+pub struct InstanceFilter {
     /// Comma-separated cluster names, not trimmed. Blank selects all clusters.
     pub clusters: Box<str>,
     /// Whether to return only healthy instances.
@@ -15,7 +15,7 @@ pub struct Filter {
 
 /// The result of an instance query.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Listing<'a> {
+pub struct FilteredInstances<'a> {
     /// The enabled instances of the requested clusters, in input order.
     pub instances: Vec<Cow<'a, Instance>>,
     /// Whether the protect threshold was reached. All instances are then reported as healthy, so
@@ -23,33 +23,34 @@ pub struct Listing<'a> {
     pub is_protected: bool,
 }
 
-impl Filter {
-    fn wants(&self, cluster: &str) -> bool {
-        self.clusters.trim().is_empty() || self.clusters.split(',').any(|wanted| wanted == cluster)
+impl InstanceFilter {
+    fn matches_cluster(&self, cluster: &str) -> bool {
+        self.clusters.trim().is_empty()
+            || self.clusters.split(',').any(|requested| requested == cluster)
     }
 
     /// Filters `all`. `threshold` is the service's protect threshold, or `None` if the service has
     /// no metadata, which disables protection.
     #[must_use]
-    pub fn choose<'a>(&self, all: &'a [Instance], threshold: Option<f64>) -> Listing<'a> {
-        let wanted = all.iter().filter(|it| it.enabled && self.wants(it.cluster()));
-        let healthy = wanted.clone().filter(|it| it.healthy).count();
-        let left: Vec<_> = wanted.filter(|it| it.healthy || !self.healthy_only).collect();
+    pub fn apply<'a>(&self, all: &'a [Instance], threshold: Option<f64>) -> FilteredInstances<'a> {
+        let requested = all.iter().filter(|it| it.enabled && self.matches_cluster(it.cluster()));
+        let healthy = requested.clone().filter(|it| it.healthy).count();
+        let selected: Vec<_> = requested.filter(|it| it.healthy || !self.healthy_only).collect();
         // As in Nacos, the ratio is computed after filtering, so it is 1 when `healthy_only` is
         // set.
         let is_protected = threshold.is_some_and(|threshold| {
             #[expect(clippy::cast_precision_loss, reason = "far fewer instances than 2^52")]
-            let share = healthy as f64 / left.len() as f64;
-            !left.is_empty() && share <= threshold.max(0.0)
+            let healthy_ratio = healthy as f64 / selected.len() as f64;
+            !selected.is_empty() && healthy_ratio <= threshold.max(0.0)
         });
-        let give = |it: &'a Instance| {
+        let to_result = |it: &'a Instance| {
             if is_protected && !it.healthy {
                 Cow::Owned(Instance { healthy: true, ..it.clone() })
             } else {
                 Cow::Borrowed(it)
             }
         };
-        Listing { instances: left.into_iter().map(give).collect(), is_protected }
+        FilteredInstances { instances: selected.into_iter().map(to_result).collect(), is_protected }
     }
 }
 
@@ -71,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn clusters_health_and_protection() {
+    fn filter_applies_clusters_health_and_protect_threshold() {
         let all = [
             instance(1, "a", true),
             instance(2, "a", false),
@@ -91,8 +92,8 @@ mod tests {
             ("", true, Some(1.0), "1+ protected"),
             ("c", false, Some(1.0), ""),
         ] {
-            let filter = Filter { clusters: clusters.into(), healthy_only };
-            let listing = filter.choose(&all, threshold);
+            let filter = InstanceFilter { clusters: clusters.into(), healthy_only };
+            let listing = filter.apply(&all, threshold);
             let one = |it: &Cow<'_, Instance>| {
                 format!("{}{}", it.port, if it.healthy { '+' } else { '-' })
             };

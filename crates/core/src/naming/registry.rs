@@ -23,33 +23,33 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use self::set::{Set, SetId, Upkeep};
-use self::silent::Left;
+use self::set::{NodeRecords, SetId, SyncState};
+use self::silent::SweepProgress;
 pub use self::view::{ServiceCounts, ServiceView};
-use super::instance::{Instance, Metadata, Place};
+use super::instance::{Instance, InstanceAddress, Metadata};
 use super::key::{ClientId, ServiceKey};
 use crate::time::WallClock;
 
 /// One client's instances of one service, or a tombstone for them.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Published {
+pub enum RecordData {
     /// The registered instances.
     Live(Box<[Instance]>),
     /// A tombstone that overrides older registrations at these addresses. It is retained for a
     /// while so that a stale replica cannot restore them.
-    Gone(Box<[Place]>),
+    Tombstone(Box<[InstanceAddress]>),
 }
 
-impl Published {
+impl RecordData {
     /// Returns the size of the addresses and metadata in bytes. All other fields are small.
     fn text_bytes(&self) -> usize {
-        let of_instance = |instance: &Instance| {
+        let instance_bytes = |instance: &Instance| {
             let metadata = instance.metadata.iter().map(|(name, value)| name.len() + value.len());
             instance.ip.len() + metadata.sum::<usize>()
         };
         match self {
-            Self::Live(instances) => instances.iter().map(of_instance).sum(),
-            Self::Gone(places) => places.iter().map(|place| place.ip.len()).sum(),
+            Self::Live(instances) => instances.iter().map(instance_bytes).sum(),
+            Self::Tombstone(addresses) => addresses.iter().map(|address| address.ip.len()).sum(),
         }
     }
 }
@@ -62,24 +62,24 @@ struct Registration {
     client: ClientId,
     /// The version of the record set at which this record was written.
     version: u64,
-    /// The registration time, by the hybrid logical clock ([`Contents::stamp`]).
-    stamp: u64,
-    published: Published,
+    /// The registration time, by the hybrid logical clock ([`RegistryState::timestamp`]).
+    timestamp: u64,
+    data: RecordData,
 }
 
 #[derive(Debug)]
-struct Held {
+struct RecordState {
     record: Arc<Registration>,
     /// The time of the last heartbeat or of the deregistration. Used only for this node's own
     /// records.
-    beat: Instant,
+    last_heartbeat: Instant,
 }
 
 /// This node's records for one service.
 #[derive(Debug, Default)]
-struct KnownService {
+struct ServiceRecords {
     /// The records, by client and record set.
-    records: BTreeMap<(ClientId, SetId), Held>,
+    records: BTreeMap<(ClientId, SetId), RecordState>,
     /// The sequence number of the last change, unique on this node.
     changed: u64,
     /// The lower bound for `lastRefTime`: greater than any value returned before the last change.
@@ -89,49 +89,49 @@ struct KnownService {
     is_removed: bool,
 }
 
-impl KnownService {
+impl ServiceRecords {
     /// Returns whether the service was deleted and has no instances. The deregistration of its last
     /// instance can arrive after the deletion.
-    fn is_gone(&self) -> bool {
-        let live = |held: &Held| matches!(held.record.published, Published::Live(_));
+    fn is_deleted(&self) -> bool {
+        let live = |existing: &RecordState| matches!(existing.record.data, RecordData::Live(_));
         self.is_removed && !self.records.values().any(live)
     }
 
-    fn change(&mut self, number: u64, now_ms: u64) {
+    fn mark_changed(&mut self, number: u64, now_ms: u64) {
         // Clients ignore a list that is not newer than theirs, which may be from this millisecond.
         (self.changed, self.refreshed_ms) = (number, now_ms.max(self.refreshed_ms) + 1);
     }
 }
 
 #[derive(Debug)]
-struct Contents {
-    me: SetId,
-    services: HashMap<ServiceKey, KnownService>,
-    sets: BTreeMap<SetId, Set>,
+struct RegistryState {
+    local_set: SetId,
+    services: HashMap<ServiceKey, ServiceRecords>,
+    sets: BTreeMap<SetId, NodeRecords>,
     /// The next heartbeat check of each of this node's records, as (time, version).
-    due: BinaryHeap<Reverse<(Instant, u64)>>,
+    expiry_checks: BinaryHeap<Reverse<(Instant, u64)>>,
     /// Heartbeats received here for other nodes' clients, as record versions to forward.
-    beats: BTreeMap<SetId, BTreeSet<u64>>,
+    pending_heartbeats: BTreeMap<SetId, BTreeSet<u64>>,
     /// Sweep progress for each orphaned set. Cleared whenever the sync state of any set changes.
-    left: BTreeMap<SetId, Left>,
+    sweeps: BTreeMap<SetId, SweepProgress>,
     wall_ms: WallClock,
     /// The latest write time seen from any node, in microseconds.
     clock_us: u64,
     changes: u64,
     /// The sequence number of the last change to any service that now has no records.
-    absent: u64,
+    last_absent_change: u64,
     /// The services that changed since the last call to [`Registry::changed`].
-    dirty: Changed,
-    said: Option<Said>,
+    dirty: ChangedServices,
+    override_lookup: Option<OverrideLookup>,
 }
 
 /// Returns an instance's metadata merged with the operator's override, or `None` if there is no
 /// override.
-pub type Word = dyn Fn(&ServiceKey, &Instance) -> Option<Metadata> + Send + Sync;
+pub type MetadataOverrideFn = dyn Fn(&ServiceKey, &Instance) -> Option<Metadata> + Send + Sync;
 
-struct Said(Box<Word>);
+struct OverrideLookup(Box<MetadataOverrideFn>);
 
-impl fmt::Debug for Said {
+impl fmt::Debug for OverrideLookup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Said")
     }
@@ -139,7 +139,7 @@ impl fmt::Debug for Said {
 
 /// The set of services that changed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Changed {
+pub struct ChangedServices {
     /// The services known to have changed.
     pub services: BTreeSet<ServiceKey>,
     /// Whether any other service may also have changed.
@@ -149,24 +149,24 @@ pub struct Changed {
 /// This node's view of all ephemeral instances. Shared by all request handlers.
 #[derive(Debug)]
 pub struct Registry {
-    contents: RwLock<Contents>,
+    state: RwLock<RegistryState>,
     /// Signaled when there are changed services to collect.
-    news: Notify,
+    changed_notify: Notify,
     /// Signaled when this node's own record set changes.
-    own: Notify,
+    own_set_notify: Notify,
     expires: AtomicBool,
 }
 
 /// A version of a record set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Written {
+pub struct RecordVersion {
     /// The record set.
     pub set: SetId,
     /// The version within that set.
     pub version: u64,
 }
 
-impl Contents {
+impl RegistryState {
     /// Returns the Unix time in microseconds by the most advanced clock seen. Deltas propagate it
     /// between nodes.
     fn now_us(&self) -> u64 {
@@ -175,7 +175,7 @@ impl Contents {
 
     /// Returns a strictly increasing timestamp, so that a later registration wins regardless of
     /// which node received it.
-    fn stamp(&mut self) -> u64 {
+    fn timestamp(&mut self) -> u64 {
         self.clock_us = self.now_us().max(self.clock_us + 1);
         self.clock_us
     }
@@ -185,21 +185,21 @@ impl Contents {
         self.changes += 1;
         let (changed, now_ms) = (self.changes, self.now_us() / 1000);
         match self.services.get_mut(key) {
-            Some(service) => service.change(changed, now_ms),
-            None => self.absent = changed,
+            Some(service) => service.mark_changed(changed, now_ms),
+            None => self.last_absent_change = changed,
         }
-        self.note(key.clone());
+        self.mark_dirty(key.clone());
     }
 
     /// Marks a service as changed for the orphan sweep and for subscribers.
-    fn note(&mut self, service: ServiceKey) {
-        self.left.values_mut().for_each(|left| left.note_change(&service));
+    fn mark_dirty(&mut self, service: ServiceKey) {
+        self.sweeps.values_mut().for_each(|sweep| sweep.mark_changed(&service));
         self.dirty.services.insert(service);
     }
 
     fn record(&self, service: &ServiceKey, client: &ClientId, set: SetId) -> Option<&Registration> {
         let records = &self.services.get(service)?.records;
-        records.get(&(client.clone(), set)).map(|held| &*held.record)
+        records.get(&(client.clone(), set)).map(|existing| &*existing.record)
     }
 
     /// Writes a record to this node's own set.
@@ -207,23 +207,28 @@ impl Contents {
         &mut self,
         service: &ServiceKey,
         client: &ClientId,
-        published: Published,
-        stamp: u64,
+        data: RecordData,
+        timestamp: u64,
         now: Instant,
-    ) -> Written {
-        let me = self.me;
-        let set = self.sets.entry(me).or_insert_with(|| Set::new(Upkeep::Own));
+    ) -> RecordVersion {
+        let local_set = self.local_set;
+        let set = self.sets.entry(local_set).or_insert_with(|| NodeRecords::new(SyncState::Own));
         let version = set.next_version();
-        let service = self.services.get_key_value(service).map_or(service, |(held, _)| held);
+        let service =
+            self.services.get_key_value(service).map_or(service, |(existing, _)| existing);
         let (service, client) = (service.clone(), client.clone());
-        if client.sends_beats()
-            && let Published::Live(instances) = &published
+        if client.uses_heartbeats()
+            && let RecordData::Live(instances) = &data
         {
-            let look = liveness::first_look(&self.limits(&service, instances));
-            self.due.push(Reverse((now + look, version)));
+            let check_delay = liveness::next_check_delay(&self.timeouts(&service, instances));
+            self.expiry_checks.push(Reverse((now + check_delay, version)));
         }
-        self.put(me, Arc::new(Registration { service, client, version, stamp, published }), now);
-        Written { set: me, version }
+        self.put(
+            local_set,
+            Arc::new(Registration { service, client, version, timestamp, data }),
+            now,
+        );
+        RecordVersion { set: local_set, version }
     }
 
     /// Stores a record, replacing the client's previous record in that set. If the set belongs to
@@ -232,42 +237,49 @@ impl Contents {
         &mut self,
         id: SetId,
         record: Arc<Registration>,
-        beat: Instant,
+        last_heartbeat: Instant,
     ) -> Option<Arc<Registration>> {
-        let (me, now_ms) = (self.me, self.now_us() / 1000);
+        let (local_set, now_ms) = (self.local_set, self.now_us() / 1000);
         let set = self.sets.get_mut(&id)?;
-        set.enter(&record);
-        let is_gone = matches!(&record.published, Published::Gone(places) if !places.is_empty());
-        let (service, place) = (record.service.clone(), (record.client.clone(), id));
+        set.insert(&record);
+        let is_tombstone =
+            matches!(&record.data, RecordData::Tombstone(addresses) if !addresses.is_empty());
+        let (service, record_key) = (record.service.clone(), (record.client.clone(), id));
         self.changes += 1;
-        let held = self.services.entry(service.clone()).or_default();
-        held.change(self.changes, now_ms);
-        held.is_removed &= !matches!(record.published, Published::Live(_));
-        let mine = if id == me { None } else { held.records.get(&(place.0.clone(), me)) };
-        let mine = mine.map(|mine| Arc::clone(&mine.record));
-        if let Some(before) = held.records.insert(place, Held { record, beat }) {
-            set.leave(before.record.version);
+        let existing = self.services.entry(service.clone()).or_default();
+        existing.mark_changed(self.changes, now_ms);
+        existing.is_removed &= !matches!(record.data, RecordData::Live(_));
+        let local_record = if id == local_set {
+            None
+        } else {
+            existing.records.get(&(record_key.0.clone(), local_set))
+        };
+        let local_record = local_record.map(|local_record| Arc::clone(&local_record.record));
+        if let Some(before) =
+            existing.records.insert(record_key, RecordState { record, last_heartbeat })
+        {
+            set.remove(before.record.version);
         }
-        if is_gone {
+        if is_tombstone {
             self.prune(&service);
         }
-        self.note(service);
-        mine
+        self.mark_dirty(service);
+        local_record
     }
 
     /// Removes a record from the local copy of a set.
     fn drop_version(&mut self, id: SetId, version: u64) {
-        let Some(record) = self.sets.get_mut(&id).and_then(|set| set.leave(version)) else {
+        let Some(record) = self.sets.get_mut(&id).and_then(|set| set.remove(version)) else {
             return;
         };
-        let Registration { service, client, published, .. } = &*record;
-        let Some(held) = self.services.get_mut(service) else { return };
-        held.records.remove(&(client.clone(), id));
-        let is_empty = held.records.is_empty();
+        let Registration { service, client, data, .. } = &*record;
+        let Some(existing) = self.services.get_mut(service) else { return };
+        existing.records.remove(&(client.clone(), id));
+        let is_empty = existing.records.is_empty();
         if is_empty {
             self.services.remove(service);
         }
-        if is_empty || matches!(published, Published::Live(_)) {
+        if is_empty || matches!(data, RecordData::Live(_)) {
             self.touch(service);
         }
     }
@@ -275,11 +287,11 @@ impl Contents {
     /// Returns a client's newest record for a service, from any set.
     fn newest(&self, service: &ServiceKey, client: &ClientId) -> Option<(SetId, &Registration)> {
         let records = &self.services.get(service)?.records;
-        let of_client = records.range((client.clone(), SetId::FIRST)..);
-        let of_client = of_client.take_while(|((held, _), _)| held == client);
-        of_client
-            .map(|((_, set), held)| (*set, &*held.record))
-            .max_by_key(|(set, record)| (record.stamp, *set))
+        let client_records = records.range((client.clone(), SetId::FIRST)..);
+        let client_records = client_records.take_while(|((existing, _), _)| existing == client);
+        client_records
+            .map(|((_, set), existing)| (*set, &*existing.record))
+            .max_by_key(|(set, record)| (record.timestamp, *set))
     }
 }
 
@@ -287,52 +299,58 @@ impl Registry {
     /// Creates an empty registry. `epoch` must increase with each start of the node.
     #[must_use]
     pub fn new(node: u64, epoch: u64, wall_ms: WallClock) -> Self {
-        let me = SetId { node, epoch };
-        let contents = Contents {
-            me,
+        let local_set = SetId { node, epoch };
+        let state = RegistryState {
+            local_set,
             services: HashMap::new(),
-            sets: BTreeMap::from([(me, Set::new(Upkeep::Own))]),
-            due: BinaryHeap::new(),
-            beats: BTreeMap::new(),
-            left: BTreeMap::new(),
+            sets: BTreeMap::from([(local_set, NodeRecords::new(SyncState::Own))]),
+            expiry_checks: BinaryHeap::new(),
+            pending_heartbeats: BTreeMap::new(),
+            sweeps: BTreeMap::new(),
             wall_ms,
             clock_us: 0,
             changes: 0,
-            absent: 0,
-            dirty: Changed::default(),
-            said: None,
+            last_absent_change: 0,
+            dirty: ChangedServices::default(),
+            override_lookup: None,
         };
         let expires = AtomicBool::new(true);
-        Self { contents: RwLock::new(contents), news: Notify::new(), own: Notify::new(), expires }
+        Self {
+            state: RwLock::new(state),
+            changed_notify: Notify::new(),
+            own_set_notify: Notify::new(),
+            expires,
+        }
     }
 
     /// Sets the metadata override lookup, so that overrides also apply to heartbeat timeouts. The
     /// lookup runs under the registry lock.
-    pub fn heed(&self, said: Box<Word>) {
-        self.contents.write().said = Some(Said(said));
+    pub fn set_override_lookup(&self, override_lookup: Box<MetadataOverrideFn>) {
+        self.state.write().override_lookup = Some(OverrideLookup(override_lookup));
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Contents> {
-        self.contents.read()
+    fn read(&self) -> RwLockReadGuard<'_, RegistryState> {
+        self.state.read()
     }
 
     /// Runs `change` under the write lock, then wakes the tasks that wait for changes.
-    fn write<T>(&self, change: impl FnOnce(&mut Contents) -> T) -> T {
-        let mut contents = self.contents.write();
-        let me = contents.me;
-        let version = |contents: &Contents| contents.sets.get(&me).map_or(0, Set::version);
-        let before = version(&contents);
-        let done = change(&mut contents);
+    fn write<T>(&self, change: impl FnOnce(&mut RegistryState) -> T) -> T {
+        let mut state = self.state.write();
+        let local_set = state.local_set;
+        let version =
+            |state: &RegistryState| state.sets.get(&local_set).map_or(0, NodeRecords::version);
+        let before = version(&state);
+        let result = change(&mut state);
         let (is_dirty, is_own) =
-            (contents.dirty != Changed::default(), version(&contents) != before);
-        drop(contents);
+            (state.dirty != ChangedServices::default(), version(&state) != before);
+        drop(state);
         if is_dirty {
-            self.news.notify_one();
+            self.changed_notify.notify_one();
         }
         if is_own {
-            self.own.notify_waiters();
+            self.own_set_notify.notify_waiters();
         }
-        done
+        result
     }
 
     /// Registers the instances of a client of this node, replacing its previous instances of the
@@ -347,81 +365,81 @@ impl Registry {
         instances: Box<[Instance]>,
         now: Instant,
     ) -> bool {
-        self.write(|contents| {
-            let own = contents.newest(service, client).filter(|(set, _)| *set == contents.me);
-            let before = match own {
-                Some((_, Registration { published: Published::Live(held), version, .. })) => {
-                    Some((*version, *held == instances && !client.sends_beats()))
+        self.write(|state| {
+            let local = state.newest(service, client).filter(|(set, _)| *set == state.local_set);
+            let before = match local {
+                Some((_, Registration { data: RecordData::Live(existing), version, .. })) => {
+                    Some((*version, *existing == instances && !client.uses_heartbeats()))
                 }
                 _ => None,
             };
             if let Some((version, true)) = before {
                 // An identical registration counts as a heartbeat and notifies no subscriber.
-                contents.beat_own(version, now);
+                state.record_heartbeat(version, now);
                 return false;
             }
-            let stamp = contents.stamp();
-            contents.write_own(service, client, Published::Live(instances), stamp, now);
+            let timestamp = state.timestamp();
+            state.write_own(service, client, RecordData::Live(instances), timestamp, now);
             before.is_none()
         })
     }
 
-    /// Deregisters a client's instances. `place` is the address that the client supplied; it is
+    /// Deregisters a client's instances. `address` is the address that the client supplied; it is
     /// used to also remove a record left by a failed node or held by an unreachable one. Returns
     /// `None` if there was nothing to remove.
     pub fn deregister(
         &self,
         service: &ServiceKey,
         client: &ClientId,
-        place: Option<&Place>,
+        address: Option<&InstanceAddress>,
         now: Instant,
-    ) -> Option<Written> {
-        self.write(|contents| {
-            let newest = contents.newest(service, client).map(|(_, record)| record);
-            let (places, stamp): (Box<[Place]>, u64) = match newest {
-                Some(Registration { published: Published::Live(held), stamp, .. }) => {
-                    (held.iter().map(Instance::place).collect(), *stamp)
+    ) -> Option<RecordVersion> {
+        self.write(|state| {
+            let newest = state.newest(service, client).map(|(_, record)| record);
+            let (addresses, timestamp): (Box<[InstanceAddress]>, u64) = match newest {
+                Some(Registration { data: RecordData::Live(existing), timestamp, .. }) => {
+                    (existing.iter().map(Instance::instance_address).collect(), *timestamp)
                 }
                 _ => {
-                    let place = place?;
-                    let stamp = match contents.left_behind(service, place) {
-                        Some(stamp) => stamp,
-                        None if contents.misses_some() => contents.stamp(),
+                    let address = address?;
+                    let timestamp = match state.orphan_timestamp_at(service, address) {
+                        Some(timestamp) => timestamp,
+                        None if state.may_lack_records() => state.timestamp(),
                         None => return None,
                     };
-                    (Box::from([place.clone()]), stamp)
+                    (Box::from([address.clone()]), timestamp)
                 }
             };
-            Some(contents.write_own(service, client, Published::Gone(places), stamp, now))
+            Some(state.write_own(service, client, RecordData::Tombstone(addresses), timestamp, now))
         })
     }
 
     /// Returns the set that holds a client's newest live record. The client's requests should go to
     /// that set's node.
     #[must_use]
-    pub fn holder(&self, service: &ServiceKey, client: &ClientId) -> Option<SetId> {
+    pub fn owner_set(&self, service: &ServiceKey, client: &ClientId) -> Option<SetId> {
         self.read()
             .newest(service, client)
-            .and_then(|(set, record)| matches!(record.published, Published::Live(_)).then_some(set))
+            .and_then(|(set, record)| matches!(record.data, RecordData::Live(_)).then_some(set))
     }
 
     /// Marks a service as changed after its Raft-replicated data changed.
     pub fn touch(&self, service: &ServiceKey) {
-        self.write(|contents| contents.touch(service));
+        self.write(|state| state.touch(service));
     }
 
     /// Marks all services as changed after the Raft-replicated state was replaced.
     pub fn touch_all(&self) {
-        self.write(|contents| {
-            contents.changes += 1;
-            contents.left.clear();
-            contents.absent = contents.changes;
-            let now_ms = contents.now_us() / 1000;
-            contents
+        self.write(|state| {
+            state.changes += 1;
+            state.sweeps.clear();
+            state.last_absent_change = state.changes;
+            let now_ms = state.now_us() / 1000;
+            state
                 .services
                 .values_mut()
-                .for_each(|service| service.change(contents.absent, now_ms));
-            contents.dirty.any = true;
+                .for_each(|service| service.mark_changed(state.last_absent_change, now_ms));
+            state.dirty.any = true;
         });
     }
 
@@ -433,20 +451,20 @@ impl Registry {
 
     /// Waits for changes, then returns and clears the set of changed services. Supports only one
     /// caller.
-    pub async fn changed(&self) -> Changed {
+    pub async fn changed(&self) -> ChangedServices {
         loop {
-            let dirty = std::mem::take(&mut self.contents.write().dirty);
-            if dirty != Changed::default() {
+            let dirty = std::mem::take(&mut self.state.write().dirty);
+            if dirty != ChangedServices::default() {
                 return dirty;
             }
-            self.news.notified().await;
+            self.changed_notify.notified().await;
         }
     }
 
     /// Returns the ID of this node's own record set.
     #[must_use]
-    pub fn me(&self) -> SetId {
-        self.read().me
+    pub fn local_set(&self) -> SetId {
+        self.read().local_set
     }
 }
 

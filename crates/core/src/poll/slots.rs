@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use crate::kind::gray::Labels;
-use crate::watch::{Announcement, NIL, Slab, slot_bytes};
+use crate::kind::gray::ClientLabels;
+use crate::watch::{NIL, Notification, Slab, slot_bytes};
 
 /// Means no deadline. The last usable tick is `NEVER - 1`.
 pub(super) const NEVER: u32 = u32::MAX;
@@ -18,9 +18,9 @@ const _: () = assert!(slot_bytes::<PollSlot>() <= 64);
 
 /// The state of a poll. The first result written wins.
 #[derive(Debug)]
-pub(super) enum Ending {
+pub(super) enum SlotState {
     Waiting,
-    Changed(Arc<Announcement>, u8),
+    Changed(Arc<Notification>, u8),
     TimedOut,
     Closed,
 }
@@ -28,12 +28,12 @@ pub(super) enum Ending {
 #[derive(Debug)]
 pub(super) struct PollSlot {
     waker: Option<Waker>,
-    outcome: Ending,
+    outcome: SlotState,
     tick: u32,
     /// Links in the tick's list.
-    before: u32,
-    after: u32,
-    labels: Labels,
+    prev: u32,
+    next: u32,
+    labels: ClientLabels,
 }
 
 /// One shard of the open polls.
@@ -51,65 +51,70 @@ impl Slots {
     }
 
     /// Allocates a slot for a poll that has no deadline yet.
-    pub(super) fn open(&mut self, labels: Labels) -> Option<u32> {
+    pub(super) fn open(&mut self, labels: ClientLabels) -> Option<u32> {
         self.slots.insert(PollSlot {
             waker: None,
-            outcome: Ending::Waiting,
+            outcome: SlotState::Waiting,
             tick: NEVER,
-            before: NIL,
-            after: NIL,
+            prev: NIL,
+            next: NIL,
             labels,
         })
     }
 
     /// Returns the labels of a poll's client.
-    pub(super) fn labels(&self, id: u32) -> Option<&Labels> {
+    pub(super) fn labels(&self, id: u32) -> Option<&ClientLabels> {
         self.slots.get(id).map(|slot| &slot.labels)
     }
 
     /// Sets the deadline of a poll that has none.
     pub(super) fn arm(&mut self, id: u32, tick: u32) {
         let Some(slot) = self.slots.get_mut(id) else { return };
-        if !matches!(slot.outcome, Ending::Waiting) || slot.tick != NEVER {
+        if !matches!(slot.outcome, SlotState::Waiting) || slot.tick != NEVER {
             return;
         }
         slot.tick = tick;
         if let Some(second) = self.ticks.insert(tick, id) {
-            slot.after = second;
+            slot.next = second;
             if let Some(second) = self.slots.get_mut(second) {
-                second.before = id;
+                second.prev = id;
             }
         }
     }
 
-    fn disarm(&mut self, tick: u32, before: u32, after: u32) {
+    fn disarm(&mut self, tick: u32, prev: u32, next: u32) {
         if tick == NEVER {
             return;
         }
-        if let Some(slot) = self.slots.get_mut(after) {
-            slot.before = before;
+        if let Some(slot) = self.slots.get_mut(next) {
+            slot.prev = prev;
         }
-        if let Some(slot) = self.slots.get_mut(before) {
-            slot.after = after;
-        } else if after == NIL {
+        if let Some(slot) = self.slots.get_mut(prev) {
+            slot.next = next;
+        } else if next == NIL {
             self.ticks.remove(&tick);
         } else {
-            self.ticks.insert(tick, after);
+            self.ticks.insert(tick, next);
         }
     }
 
     /// Completes a poll if it is still waiting, and returns whether it was. The caller must wake
     /// `wakers` after unlocking.
-    pub(super) fn end(&mut self, id: u32, outcome: Ending, wakers: &mut Vec<Waker>) -> bool {
+    pub(super) fn complete(
+        &mut self,
+        id: u32,
+        outcome: SlotState,
+        wakers: &mut Vec<Waker>,
+    ) -> bool {
         let Some(slot) = self.slots.get_mut(id) else { return false };
-        if !matches!(slot.outcome, Ending::Waiting) {
+        if !matches!(slot.outcome, SlotState::Waiting) {
             return false;
         }
         slot.outcome = outcome;
         wakers.extend(slot.waker.take());
-        let (tick, before, after) = (slot.tick, slot.before, slot.after);
-        (slot.tick, slot.before, slot.after) = (NEVER, NIL, NIL);
-        self.disarm(tick, before, after);
+        let (tick, prev, next) = (slot.tick, slot.prev, slot.next);
+        (slot.tick, slot.prev, slot.next) = (NEVER, NIL, NIL);
+        self.disarm(tick, prev, next);
         true
     }
 
@@ -119,11 +124,11 @@ impl Slots {
         &mut self,
         id: u32,
         context: &Context<'_>,
-    ) -> (Option<Ending>, Option<Waker>) {
-        let Some(slot) = self.slots.get_mut(id) else { return (Some(Ending::Closed), None) };
-        if !matches!(slot.outcome, Ending::Waiting) {
+    ) -> (Option<SlotState>, Option<Waker>) {
+        let Some(slot) = self.slots.get_mut(id) else { return (Some(SlotState::Closed), None) };
+        if !matches!(slot.outcome, SlotState::Waiting) {
             // The result consumes the poll, so the placeholder left here is never used.
-            return (Some(std::mem::replace(&mut slot.outcome, Ending::Closed)), None);
+            return (Some(std::mem::replace(&mut slot.outcome, SlotState::Closed)), None);
         }
         if slot.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
             return (None, None);
@@ -134,7 +139,7 @@ impl Slots {
     /// Removes a poll. The caller must drop the returned slot after unlocking.
     pub(super) fn remove(&mut self, id: u32) -> Option<PollSlot> {
         let slot = self.slots.remove(id)?;
-        self.disarm(slot.tick, slot.before, slot.after);
+        self.disarm(slot.tick, slot.prev, slot.next);
         Some(slot)
     }
 
@@ -150,7 +155,7 @@ impl Slots {
             if tick > now {
                 return false;
             }
-            if !self.end(id, Ending::TimedOut, wakers) {
+            if !self.complete(id, SlotState::TimedOut, wakers) {
                 self.ticks.remove(&tick);
             }
         }
@@ -161,7 +166,7 @@ impl Slots {
     pub(super) fn close(&mut self, wakers: &mut Vec<Waker>) {
         let ids: Vec<u32> = self.slots.iter().map(|(id, _)| id).collect();
         for id in ids {
-            self.end(id, Ending::Closed, wakers);
+            self.complete(id, SlotState::Closed, wakers);
         }
     }
 
@@ -173,7 +178,7 @@ impl Slots {
             let mut at = *first;
             while let Some(slot) = self.slots.get(at) {
                 armed += 1;
-                at = slot.after;
+                at = slot.next;
             }
         }
         (self.slots.len(), armed)

@@ -12,8 +12,8 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::key::{DataId, Group, NamespaceId};
-use crate::kind::gray::Standing;
-use crate::watch::AnnounceQueue;
+use crate::kind::gray::PublishedVersions;
+use crate::watch::NotifyQueue;
 
 fn key(number: usize) -> GroupKey {
     let data_id = DataId::parse(&format!("d{number}")).expect("valid");
@@ -30,28 +30,28 @@ fn polled(number: usize, md5: ClientMd5) -> PolledKey {
     PolledKey { key: key(number), md5, tag: 0 }
 }
 
-fn claims(number: usize, claim: u64) -> Vec<PolledKey> {
-    vec![polled(number, ClientMd5::Digest(md5(claim)))]
+fn polled_keys(number: usize, client_version: u64) -> Vec<PolledKey> {
+    vec![polled(number, ClientMd5::Digest(md5(client_version)))]
 }
 
 /// A poll service, its notification queue, and a fake store whose keys start at version 0.
 struct Node {
     polls: Arc<PollService>,
-    queue: Arc<AnnounceQueue>,
+    queue: Arc<NotifyQueue>,
     index: Arc<WatchIndex>,
     versions: BTreeMap<GroupKey, AtomicU64>,
 }
 
 impl Node {
     fn new(keys: usize) -> Arc<Self> {
-        Self::with(keys, Capacity { polls: usize::MAX, keys: usize::MAX })
+        Self::with(keys, PollLimits { polls: usize::MAX, keys: usize::MAX })
     }
 
-    fn with(keys: usize, capacity: Capacity) -> Arc<Self> {
+    fn with(keys: usize, capacity: PollLimits) -> Arc<Self> {
         let index = Arc::new(WatchIndex::new());
         Arc::new(Self {
             polls: PollService::new(Arc::clone(&index), capacity, Instant::now()),
-            queue: Arc::new(AnnounceQueue::new(Arc::clone(&index))),
+            queue: Arc::new(NotifyQueue::new(Arc::clone(&index))),
             index,
             versions: (0..keys).map(|number| (key(number), AtomicU64::new(0))).collect(),
         })
@@ -74,14 +74,14 @@ impl Node {
     fn drive(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
         let node = Arc::clone(self);
         tasks.spawn(async move {
-            node.queue.run(|key| Standing::formal(node.lookup(key)), &*node.polls).await
+            node.queue.run(|key| PublishedVersions::formal(node.lookup(key)), &*node.polls).await
         });
         let node = Arc::clone(self);
         tasks.spawn(async move { node.polls.run_deadlines().await });
     }
 
     fn assert_empty(&self) {
-        assert_eq!((self.polls.held(), self.polls.named_keys()), (0, 0));
+        assert_eq!((self.polls.open_polls(), self.polls.total_keys()), (0, 0));
         assert_eq!((self.index.watched_keys(), self.index.listeners()), (0, 0));
         for slots in &self.polls.shards {
             let slots = slots.lock();
@@ -95,7 +95,7 @@ fn seconds(count: u64) -> Duration {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_ends_the_wait_with_key_and_tag() {
+async fn wait_returns_changed_key_and_tag() {
     let node = Node::new(2);
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
@@ -103,7 +103,7 @@ async fn a_change_ends_the_wait_with_key_and_tag() {
         polled(0, ClientMd5::Digest(md5(0))),
         PolledKey { tag: 3, ..polled(1, ClientMd5::Digest(md5(0))) },
     ];
-    let poll = node.polls.open(keys, Labels::default()).expect("has capacity");
+    let poll = node.polls.open(keys, ClientLabels::default()).expect("has capacity");
     assert_eq!(poll.changed(|key| node.lookup(key)), Vec::<usize>::new());
     assert_eq!(poll.changed(|_| None), [0, 1]);
     let published = Instant::now();
@@ -113,24 +113,24 @@ async fn a_change_ends_the_wait_with_key_and_tag() {
         node.publish(1, 8);
     };
     let (end, ()) = tokio::join!(wait, publish);
-    let PollEnd::Changed { change, tag } = end else { panic!("{end:?}") };
-    assert_eq!((&change.key, change.standing.formal, tag), (&key(1), Some(md5(8)), 3));
+    let PollResult::Changed { change, tag } = end else { panic!("{end:?}") };
+    assert_eq!((&change.key, change.versions.formal, tag), (&key(1), Some(md5(8)), 3));
     assert_eq!(change.at, published + seconds(3));
     node.assert_empty();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_before_the_wait_is_not_lost() {
+async fn wait_sees_change_made_after_open() {
     let node = Node::new(1);
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
-    let poll = node.polls.open(claims(0, 0), Labels::default()).expect("has capacity");
+    let poll = node.polls.open(polled_keys(0, 0), ClientLabels::default()).expect("has capacity");
     node.publish(0, 1);
     while node.queue.woken() == 0 {
         tokio::task::yield_now().await;
     }
     let end = poll.wait(Instant::now() + seconds(30)).await;
-    assert!(matches!(end, PollEnd::Changed { .. }), "{end:?}");
+    assert!(matches!(end, PollResult::Changed { .. }), "{end:?}");
     node.assert_empty();
 }
 
@@ -143,21 +143,24 @@ async fn deadlines_are_never_early_and_at_most_a_tick_late() {
     // Shuffle the timeouts so that later polls can have earlier deadlines. Include polls without
     // keys.
     for number in 0_u64..500 {
-        let asked = Duration::from_millis((number * 7_919) % 40_000);
+        let timeout = Duration::from_millis((number * 7_919) % 40_000);
         let node = Arc::clone(&node);
         waits.spawn(async move {
             sleep(Duration::from_millis(number * 13)).await;
-            let keys = if number % 2 == 0 { claims(0, 0) } else { Vec::new() };
+            let keys = if number % 2 == 0 { polled_keys(0, 0) } else { Vec::new() };
             let start = Instant::now();
             let end = node
                 .polls
-                .open(keys, Labels::default())
+                .open(keys, ClientLabels::default())
                 .expect("has capacity")
-                .wait(start + asked)
+                .wait(start + timeout)
                 .await;
-            assert!(matches!(end, PollEnd::TimedOut), "{end:?}");
-            let took = start.elapsed();
-            assert!(took >= asked && took <= asked + TICK + Duration::from_millis(2), "{took:?}");
+            assert!(matches!(end, PollResult::TimedOut), "{end:?}");
+            let elapsed = start.elapsed();
+            assert!(
+                elapsed >= timeout && elapsed <= timeout + TICK + Duration::from_millis(2),
+                "{elapsed:?}"
+            );
         });
     }
     waits.join_all().await;
@@ -165,11 +168,11 @@ async fn deadlines_are_never_early_and_at_most_a_tick_late() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn same_content_and_other_keys_wake_nobody() {
+async fn poll_ignores_unchanged_content_and_other_keys() {
     let node = Node::new(2);
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
-    let poll = node.polls.open(claims(0, 0), Labels::default()).expect("has capacity");
+    let poll = node.polls.open(polled_keys(0, 0), ClientLabels::default()).expect("has capacity");
     let noise = async {
         for _ in 0..50 {
             sleep(Duration::from_millis(150)).await;
@@ -181,22 +184,22 @@ async fn same_content_and_other_keys_wake_nobody() {
         }
     };
     let (end, ()) = tokio::join!(poll.wait(Instant::now() + seconds(10)), noise);
-    assert!(matches!(end, PollEnd::TimedOut), "{end:?}");
-    assert_eq!((node.queue.announced(), node.queue.woken()), (50, 0));
+    assert!(matches!(end, PollResult::TimedOut), "{end:?}");
+    assert_eq!((node.queue.dispatched(), node.queue.woken()), (50, 0));
 }
 
 #[tokio::test(start_paused = true)]
-async fn dropping_frees_all_at_any_moment() {
+async fn drop_frees_poll_at_any_stage() {
     let node = Node::new(20);
     for keys in [0, 1, 2, 20] {
         let open = || {
             let keys = (0..keys).map(|number| polled(number, ClientMd5::Other)).collect();
-            node.polls.open(keys, Labels::default()).expect("has capacity")
+            node.polls.open(keys, ClientLabels::default()).expect("has capacity")
         };
         drop(open());
         drop(open().wait(Instant::now() + seconds(5)));
-        let polls: Vec<Poll> = (0..40).map(|_| open()).collect();
-        assert_eq!((node.polls.held(), node.polls.named_keys()), (40, 40 * keys));
+        let polls: Vec<LongPoll> = (0..40).map(|_| open()).collect();
+        assert_eq!((node.polls.open_polls(), node.polls.total_keys()), (40, 40 * keys));
         assert_eq!((node.index.watched_keys(), node.index.listeners()), (keys, 40 * keys));
         let mut waits: Vec<_> = polls
             .into_iter()
@@ -219,16 +222,18 @@ async fn dropping_frees_all_at_any_moment() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn timers_of_answered_polls_are_gone() {
+async fn completed_poll_leaves_no_timer() {
     let node = Node::new(1);
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
     for version in 1..2_000 {
-        let poll =
-            node.polls.open(claims(0, version - 1), Labels::default()).expect("has capacity");
+        let poll = node
+            .polls
+            .open(polled_keys(0, version - 1), ClientLabels::default())
+            .expect("has capacity");
         let wait = poll.wait(Instant::now() + seconds(60 + version % 30));
         node.publish(0, version);
-        assert!(matches!(wait.await, PollEnd::Changed { .. }));
+        assert!(matches!(wait.await, PollResult::Changed { .. }));
         let armed: usize = node.polls.shards.iter().map(|slots| slots.lock().count().1).sum();
         assert_eq!(armed, 0);
     }
@@ -236,63 +241,70 @@ async fn timers_of_answered_polls_are_gone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn closing_ends_every_poll_and_the_driving_futures() {
+async fn close_completes_all_polls_and_background_tasks() {
     let node = Node::new(10);
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
     let mut waits = JoinSet::new();
     for number in 0..1_000 {
-        let poll =
-            node.polls.open(claims(number % 10, 0), Labels::default()).expect("has capacity");
+        let poll = node
+            .polls
+            .open(polled_keys(number % 10, 0), ClientLabels::default())
+            .expect("has capacity");
         waits.spawn(poll.wait(Instant::now() + seconds(30)));
     }
-    let not_waiting_yet = node.polls.open(claims(0, 0), Labels::default()).expect("has capacity");
+    let not_waiting_yet =
+        node.polls.open(polled_keys(0, 0), ClientLabels::default()).expect("has capacity");
     tokio::task::yield_now().await;
     node.polls.close();
     node.queue.close();
     waits.spawn(not_waiting_yet.wait(Instant::now() + seconds(30)));
     for end in waits.join_all().await {
-        assert!(matches!(end, PollEnd::Closed), "{end:?}");
+        assert!(matches!(end, PollResult::Closed), "{end:?}");
     }
-    assert_eq!(node.polls.open(claims(0, 0), Labels::default()).err(), Some(PollRefused::Closed));
+    assert_eq!(
+        node.polls.open(polled_keys(0, 0), ClientLabels::default()).err(),
+        Some(PollRejected::Closed)
+    );
     tasks.join_all().await;
     node.assert_empty();
 }
 
 /// A waker that counts its wakeups.
 #[derive(Default)]
-struct Alarm(AtomicUsize);
+struct WakeCounter(AtomicUsize);
 
-impl std::task::Wake for Alarm {
+impl std::task::Wake for WakeCounter {
     fn wake(self: Arc<Self>) {
         self.0.fetch_add(1, Ordering::SeqCst);
     }
 }
 
 #[test]
-fn the_first_end_counts_and_wakes_who_looked_last() {
+fn first_result_wins_and_wakes_latest_waker() {
     let changed = || {
-        let change = Announcement::new(key(0), Standing::default(), Instant::now());
-        Ending::Changed(Arc::new(change), 5)
+        let change = Notification::new(key(0), PublishedVersions::default(), Instant::now());
+        SlotState::Changed(Arc::new(change), 5)
     };
-    let ends: [fn() -> Ending; 2] = [|| Ending::TimedOut, || Ending::Closed];
+    let ends: [fn() -> SlotState; 2] = [|| SlotState::TimedOut, || SlotState::Closed];
     for later in ends {
         for (first, second) in [(changed(), later()), (later(), changed())] {
             let mut slots = Slots::new(10);
-            let id = slots.open(Labels::default()).expect("has capacity");
+            let id = slots.open(ClientLabels::default()).expect("has capacity");
             slots.arm(id, 7);
-            let (moved_from, waiting) = (Arc::new(Alarm::default()), Arc::new(Alarm::default()));
-            for alarm in [&moved_from, &waiting] {
-                let waker = Waker::from(Arc::clone(alarm));
+            let (moved_from, waiting) =
+                (Arc::new(WakeCounter::default()), Arc::new(WakeCounter::default()));
+            for counter in [&moved_from, &waiting] {
+                let waker = Waker::from(Arc::clone(counter));
                 assert!(slots.poll(id, &Context::from_waker(&waker)).0.is_none());
             }
             let (want, mut wakers) = (format!("{first:?}"), Vec::new());
-            assert!(slots.end(id, first, &mut wakers));
-            assert!(!slots.end(id, second, &mut wakers));
+            assert!(slots.complete(id, first, &mut wakers));
+            assert!(!slots.complete(id, second, &mut wakers));
             slots.close(&mut wakers);
             assert!(!slots.expire(9, 10, &mut wakers));
             wakers.into_iter().for_each(Waker::wake);
-            let woken = |alarm: &Alarm| alarm.0.load(Ordering::SeqCst);
+            let woken = |counter: &WakeCounter| counter.0.load(Ordering::SeqCst);
             assert_eq!((woken(&moved_from), woken(&waiting), slots.count()), (0, 1, (1, 0)));
             let end = slots.poll(id, &Context::from_waker(Waker::noop())).0;
             assert_eq!(format!("{:?}", end.expect("ended")), want);
@@ -301,117 +313,122 @@ fn the_first_end_counts_and_wakes_who_looked_last() {
 }
 
 #[test]
-fn capacity_is_refused_and_comes_back() {
-    let node = Node::with(1, Capacity { polls: 3, keys: 10 });
+fn open_is_rejected_until_capacity_is_released() {
+    let node = Node::with(1, PollLimits { polls: 3, keys: 10 });
     let open = |count: usize| {
         let keys = (0..count).map(|number| polled(number, ClientMd5::Empty)).collect();
-        node.polls.open(keys, Labels::default())
+        node.polls.open(keys, ClientLabels::default())
     };
     let first = open(4).expect("has capacity");
     let second = open(6).expect("has capacity");
-    assert_eq!(open(1).err(), Some(PollRefused::Keys { limit: 10 }));
+    assert_eq!(open(1).err(), Some(PollRejected::Keys { limit: 10 }));
     let third = open(0).expect("has capacity");
-    assert_eq!(open(0).err(), Some(PollRefused::Polls { limit: 3 }));
-    assert_eq!((node.polls.held(), node.index.listeners()), (3, 10));
+    assert_eq!(open(0).err(), Some(PollRejected::Polls { limit: 3 }));
+    assert_eq!((node.polls.open_polls(), node.index.listeners()), (3, 10));
     drop((first, third));
-    assert_eq!(open(5).err(), Some(PollRefused::Keys { limit: 10 }));
+    assert_eq!(open(5).err(), Some(PollRejected::Keys { limit: 10 }));
     drop(open(4).expect("has capacity"));
     drop(second);
     node.assert_empty();
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_waiters_of_one_key_are_woken_once_and_share_the_answer() {
+async fn waiters_of_one_key_wake_once_and_share_response() {
     let node = Node::new(1);
     let mut waits = JoinSet::new();
-    let made = Arc::new(AtomicUsize::new(0));
+    let render_count = Arc::new(AtomicUsize::new(0));
     for _ in 0..10_000 {
-        let poll = node.polls.open(claims(0, 0), Labels::default()).expect("has capacity");
-        let made = Arc::clone(&made);
+        let poll =
+            node.polls.open(polled_keys(0, 0), ClientLabels::default()).expect("has capacity");
+        let render_count = Arc::clone(&render_count);
         waits.spawn(async move {
             let end = poll.wait(Instant::now() + seconds(30)).await;
-            let PollEnd::Changed { change, .. } = end else { panic!("{end:?}") };
+            let PollResult::Changed { change, .. } = end else { panic!("{end:?}") };
             let body = change.rendered(0, |_| {
-                made.fetch_add(1, Ordering::SeqCst);
+                render_count.fetch_add(1, Ordering::SeqCst);
                 "body".into()
             });
             assert_eq!(body, "body");
         });
     }
-    let bystander = node.polls.open(claims(0, 1), Labels::default()).expect("has capacity");
+    let bystander =
+        node.polls.open(polled_keys(0, 1), ClientLabels::default()).expect("has capacity");
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
     node.publish(0, 1);
     waits.join_all().await;
-    assert_eq!((node.queue.woken(), made.load(Ordering::SeqCst)), (10_000, 1));
+    assert_eq!((node.queue.woken(), render_count.load(Ordering::SeqCst)), (10_000, 1));
     assert_eq!(node.index.listeners(), 1);
     let end = bystander.wait(Instant::now() + seconds(1)).await;
-    assert!(matches!(end, PollEnd::TimedOut), "{end:?}");
+    assert!(matches!(end, PollResult::TimedOut), "{end:?}");
     node.assert_empty();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_right_after_the_comparison_ends_the_wait() {
+async fn wait_sees_change_made_right_after_comparison() {
     let node = Node::new(1);
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
-    let poll = node.polls.open(claims(0, 0), Labels::default()).expect("has capacity");
+    let poll = node.polls.open(polled_keys(0, 0), ClientLabels::default()).expect("has capacity");
     let changed = poll.changed(|key| {
-        let seen = node.lookup(key);
+        let current = node.lookup(key);
         node.publish(0, 1);
-        seen
+        current
     });
     assert_eq!(changed, Vec::<usize>::new());
     let end = poll.wait(Instant::now() + seconds(30)).await;
-    assert!(matches!(end, PollEnd::Changed { .. }), "{end:?}");
+    assert!(matches!(end, PollResult::Changed { .. }), "{end:?}");
 }
 
 /// Pollers follow a key through its versions. Each version is published as soon as all pollers have
 /// started with the previous one, so it races with their registration and comparison. A poll that
 /// misses the change times out.
 #[test]
-fn no_change_falls_between_register_and_compare() {
+fn poll_misses_no_change_when_racing_with_publish() {
     const LAST: u64 = 700;
     const POLLERS: u64 = 4;
     let runtime =
         Builder::new_multi_thread().worker_threads(3).enable_time().build().expect("runs");
     let node = Node::new(4);
-    let set_out: Arc<[AtomicU64; 4]> = Arc::default();
-    let answers = runtime.block_on(async {
+    let started: Arc<[AtomicU64; 4]> = Arc::default();
+    let wakeups = runtime.block_on(async {
         let mut tasks = JoinSet::new();
         node.drive(&mut tasks);
         let mut pollers = JoinSet::new();
         for number in 0..4 * POLLERS {
-            let mine = usize::try_from(number % 4).expect("small");
-            let (node, set_out) = (Arc::clone(&node), Arc::clone(&set_out));
+            let key_index = usize::try_from(number % 4).expect("small");
+            let (node, started) = (Arc::clone(&node), Arc::clone(&started));
             pollers.spawn(async move {
-                let mut answers = 0_u64;
-                for claim in 0..LAST {
-                    set_out[mine].fetch_add(1, Ordering::SeqCst);
+                let mut wakeups = 0_u64;
+                for client_version in 0..LAST {
+                    started[key_index].fetch_add(1, Ordering::SeqCst);
                     let poll = node
                         .polls
-                        .open(claims(mine, claim), Labels::default())
+                        .open(polled_keys(key_index, client_version), ClientLabels::default())
                         .expect("has capacity");
                     let changed = poll.changed(|key| {
-                        let seen = node.lookup(key);
+                        let current = node.lookup(key);
                         // Give the publisher a chance to run between the comparison and the wait.
                         std::thread::yield_now();
-                        seen
+                        current
                     });
                     if !changed.is_empty() {
                         continue;
                     }
                     match poll.wait(Instant::now() + seconds(20)).await {
-                        PollEnd::Changed { change, .. } => {
-                            assert_eq!(change.standing.formal, Some(md5(claim + 1)));
+                        PollResult::Changed { change, .. } => {
+                            assert_eq!(change.versions.formal, Some(md5(client_version + 1)));
                         }
-                        end @ (PollEnd::TimedOut | PollEnd::Closed) => {
-                            panic!("{end:?} at {claim}, store at {}", node.version(mine))
+                        end @ (PollResult::TimedOut | PollResult::Closed) => {
+                            panic!(
+                                "{end:?} at {client_version}, store at {}",
+                                node.version(key_index)
+                            )
                         }
                     }
-                    answers += 1;
+                    wakeups += 1;
                 }
-                answers
+                wakeups
             });
         }
         let publisher = Arc::clone(&node);
@@ -419,7 +436,7 @@ fn no_change_falls_between_register_and_compare() {
             let mut next = [0; 4];
             while next != [LAST; 4] {
                 for (number, version) in next.iter_mut().enumerate() {
-                    let waiting = set_out[number].load(Ordering::SeqCst);
+                    let waiting = started[number].load(Ordering::SeqCst);
                     if *version < LAST && waiting >= POLLERS * (*version + 1) {
                         *version += 1;
                         publisher.publish(number, *version);
@@ -431,23 +448,23 @@ fn no_change_falls_between_register_and_compare() {
                 std::thread::yield_now();
             }
         });
-        let mut answers = 0;
+        let mut wakeups = 0;
         while let Some(done) = pollers.join_next().await {
-            answers += done.inspect_err(|_| node.polls.close()).expect("no poll missed a change");
+            wakeups += done.inspect_err(|_| node.polls.close()).expect("no poll missed a change");
         }
         publishing.await.expect("no panic");
         node.polls.close();
         node.queue.close();
         tasks.join_all().await;
-        answers
+        wakeups
     });
-    assert!(answers > 0, "no poll reached the wait");
+    assert!(wakeups > 0, "no poll reached the wait");
     node.assert_empty();
 }
 
 /// Races short deadlines, changes and disconnects on several threads.
 #[test]
-fn racing_ends_answer_once_and_leave_nothing() {
+fn racing_completions_respond_once_and_leak_nothing() {
     let runtime =
         Builder::new_multi_thread().worker_threads(3).enable_time().build().expect("runs");
     let node = Node::new(3);
@@ -458,14 +475,14 @@ fn racing_ends_answer_once_and_leave_nothing() {
         for number in 0_u64..2_000 {
             let node = Arc::clone(&node);
             polls.spawn(async move {
-                let keys = (0..3).flat_map(|key| claims(key, node.version(key))).collect();
-                let poll = node.polls.open(keys, Labels::default()).expect("has capacity");
+                let keys = (0..3).flat_map(|key| polled_keys(key, node.version(key))).collect();
+                let poll = node.polls.open(keys, ClientLabels::default()).expect("has capacity");
                 let wait = poll.wait(Instant::now() + Duration::from_millis(number % 200));
-                let patience = Duration::from_millis(number % 230);
-                match tokio::time::timeout(patience, wait).await {
-                    Ok(PollEnd::Changed { .. }) => 1_u64,
-                    Ok(PollEnd::TimedOut) | Err(_) => 0,
-                    Ok(PollEnd::Closed) => panic!("the service was not closed"),
+                let disconnect_after = Duration::from_millis(number % 230);
+                match tokio::time::timeout(disconnect_after, wait).await {
+                    Ok(PollResult::Changed { .. }) => 1_u64,
+                    Ok(PollResult::TimedOut) | Err(_) => 0,
+                    Ok(PollResult::Closed) => panic!("the service was not closed"),
                 }
             });
         }

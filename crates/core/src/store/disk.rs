@@ -30,7 +30,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use self::queue::Message;
-use self::writer::{DiskWriter, Shared};
+use self::writer::{DiskWriter, WriterShared};
 use super::{RowChange, State, Store};
 use crate::files;
 use crate::wire::RecordError;
@@ -73,17 +73,17 @@ impl Default for DiskOptions {
 /// The result of loading the on-disk store.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "created once, at startup")]
-pub enum Loaded {
+pub enum LoadResult {
     /// A valid state. Its header gives the last applied log position.
-    Good(State),
+    Valid(State),
     /// The directory is missing or empty.
     Empty,
     /// The directory is corrupt or unsupported, and must be moved aside and rebuilt.
     Unusable {
         /// The reason, for the log.
-        why: String,
+        reason: String,
         /// Whether disk space or file descriptors were exhausted. The directory may then be intact.
-        is_lack: bool,
+        is_resource_exhausted: bool,
     },
 }
 
@@ -98,7 +98,7 @@ pub struct Batch {
 
 /// The backlog of submitted batches that are not yet written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Lag {
+pub struct Backlog {
     /// The number of batches.
     pub batches: u64,
     /// The number of row changes.
@@ -110,7 +110,7 @@ pub struct Lag {
 /// The reason that the on-disk store is unavailable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DiskError {
-    /// The store is suspended after an error. [`Disk::rebuild`] resumes it.
+    /// The store is suspended after an error. [`DiskStore::rebuild`] resumes it.
     #[error("the on-disk store is suspended")]
     Suspended,
     /// The store was closed.
@@ -120,7 +120,7 @@ pub enum DiskError {
 
 /// An internal error of the on-disk store.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Fault {
+pub(super) enum StorageError {
     #[error("sled: {0}")]
     Sled(#[from] sled::Error),
     #[error("I/O error: {0}")]
@@ -136,34 +136,34 @@ pub(super) enum Fault {
     #[error("sled panicked: {0}")]
     Panicked(String),
     #[error("earlier attempts to open the store did not complete")]
-    DiedOpening,
+    OpenInterrupted,
     #[error("the store is closing")]
     Closing,
 }
 
-impl Fault {
-    fn is_lack(&self) -> bool {
+impl StorageError {
+    fn is_resource_exhausted(&self) -> bool {
         let (Self::Io(error) | Self::Sled(sled::Error::Io(error))) = self else { return false };
         matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-            || files::are_used_up(error)
+            || files::is_fd_exhausted(error)
     }
 }
 
 /// A handle to the on-disk store and its writer thread.
-pub struct Disk {
-    shared: Arc<Shared>,
+pub struct DiskStore {
+    shared: Arc<WriterShared>,
     thread: Mutex<Option<JoinHandle<()>>>,
-    is_absent: bool,
+    is_disabled: bool,
 }
 
-impl Disk {
+impl DiskStore {
     /// Creates the store's parent directory and returns the subdirectory that the other functions
     /// take. The parent may be a mount point or a symlink to another disk. Blocks.
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn settle(folder: &Path) -> io::Result<PathBuf> {
-        folder::settle(folder)
+    pub fn prepare_dir(parent: &Path) -> io::Result<PathBuf> {
+        folder::prepare_dir(parent)
     }
 
     /// Records `owner` as the store's owner, and discards the store if it belonged to another node.
@@ -171,44 +171,47 @@ impl Disk {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn claim(dir: &Path, owner: &str) -> io::Result<()> {
-        folder::claim(dir, owner)
+    pub fn claim_ownership(dir: &Path, owner: &str) -> io::Result<()> {
+        folder::claim_ownership(dir, owner)
     }
 
-    /// Returns the store's directory within `folder`, without changing anything on disk.
+    /// Returns the store's directory within `parent`, without changing anything on disk.
     #[must_use]
-    pub fn place(folder: &Path) -> PathBuf {
-        folder::place(folder)
+    pub fn store_dir(parent: &Path) -> PathBuf {
+        folder::store_dir(parent)
     }
 
-    /// Moves `folder` to `target`. If it is a symlink or a mount point, discards its contents
+    /// Moves `parent` to `target`. If it is a symlink or a mount point, discards its contents
     /// instead, since they can be rebuilt. Blocks.
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn move_away(folder: &Path, target: &Path) -> io::Result<()> {
-        folder::move_away(folder, target)
+    pub fn move_away(parent: &Path, target: &Path) -> io::Result<()> {
+        folder::move_away(parent, target)
     }
 
     /// Loads the directory into memory and closes it. Blocks.
     #[must_use]
-    pub fn load(dir: &Path, options: &DiskOptions) -> Loaded {
-        let loaded = tree::guarded(|| {
+    pub fn load(dir: &Path, options: &DiskOptions) -> LoadResult {
+        let loaded = tree::catch_sled_panic(|| {
             folder::finish_swap(dir)?;
             if folder::is_absent(dir)? {
                 return Ok(None);
             }
-            if !folder::begin_opening(dir)? {
-                return Err(Fault::DiedOpening);
+            if !folder::record_open_attempt(dir)? {
+                return Err(StorageError::OpenInterrupted);
             }
-            let state = tree::guarded(|| scan::read(dir, options));
-            folder::clear_deaths(dir)?;
+            let state = tree::catch_sled_panic(|| scan::read(dir, options));
+            folder::clear_open_attempts(dir)?;
             state.map(Some)
         });
         match loaded {
-            Ok(Some(state)) => Loaded::Good(state),
-            Ok(None) => Loaded::Empty,
-            Err(fault) => Loaded::Unusable { is_lack: fault.is_lack(), why: fault.to_string() },
+            Ok(Some(state)) => LoadResult::Valid(state),
+            Ok(None) => LoadResult::Empty,
+            Err(error) => LoadResult::Unusable {
+                is_resource_exhausted: error.is_resource_exhausted(),
+                reason: error.to_string(),
+            },
         }
     }
 
@@ -216,34 +219,34 @@ impl Disk {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn set_aside(dir: &Path) -> io::Result<PathBuf> {
-        folder::set_aside(dir)
+    pub fn quarantine(dir: &Path) -> io::Result<PathBuf> {
+        folder::quarantine(dir)
     }
 
     /// Starts the writer thread, which opens or creates the directory. If that fails, the store
     /// starts suspended.
     ///
-    /// `loaded` is the state from [`Disk::load`]. If nothing was loaded but the caller's state is
-    /// not empty, call [`Disk::rebuild`] before submitting the first batch.
+    /// `loaded` is the state from [`DiskStore::load`]. If nothing was loaded but the caller's state is
+    /// not empty, call [`DiskStore::rebuild`] before submitting the first batch.
     ///
     /// # Errors
     /// Returns an error if the thread cannot be spawned.
     pub fn open(dir: &Path, options: &DiskOptions, loaded: &State) -> io::Result<Self> {
-        let shared = Arc::new(Shared::new(options.clone()));
+        let shared = Arc::new(WriterShared::new(options.clone()));
         let writer = DiskWriter::new(dir.to_path_buf(), options.clone(), Arc::clone(&shared));
         let history = loaded.all_history().cloned().collect();
         let thread = std::thread::Builder::new()
             .name("store-disk".to_owned())
             .spawn(|| writer.run(history))?;
-        Ok(Self { shared, thread: Mutex::new(Some(thread)), is_absent: false })
+        Ok(Self { shared, thread: Mutex::new(Some(thread)), is_disabled: false })
     }
 
     /// Creates a disabled store that drops every batch.
     #[must_use]
-    pub fn absent() -> Self {
-        let shared = Arc::new(Shared::new(DiskOptions::default()));
+    pub fn disabled() -> Self {
+        let shared = Arc::new(WriterShared::new(DiskOptions::default()));
         shared.queue.close();
-        Self { shared, thread: Mutex::new(None), is_absent: true }
+        Self { shared, thread: Mutex::new(None), is_disabled: true }
     }
 
     /// Queues a batch, waiting while the queue is full. Batches are written in submission order, so
@@ -253,13 +256,13 @@ impl Disk {
     /// at the next start.
     pub async fn submit(&self, batch: Batch) {
         let bytes = batch.changes.iter().map(change_bytes).sum::<u64>();
-        let lag = Lag {
+        let backlog = Backlog {
             batches: 1,
             entries: batch.changes.len() as u64,
             bytes: bytes.saturating_add(batch.header.len() as u64),
         };
-        if let Some(ticket) = self.shared.queue.place(lag).await {
-            self.shared.queue.push(Message::Batch(batch, ticket));
+        if let Some(permit) = self.shared.queue.reserve(backlog).await {
+            self.shared.queue.push(Message::Batch(batch, permit));
         }
     }
 
@@ -269,27 +272,28 @@ impl Disk {
     /// # Errors
     /// Returns [`DiskError`] if the store is suspended or closed.
     pub async fn sync(&self) -> Result<Option<u64>, DiskError> {
-        let ticket = self.shared.queue.place(Lag::default()).await.ok_or(DiskError::Closed)?;
-        let (reply, answer) = oneshot::channel();
-        self.shared.queue.push(Message::Sync(reply, ticket));
-        answer.await.unwrap_or(Err(DiskError::Closed))
+        let permit =
+            self.shared.queue.reserve(Backlog::default()).await.ok_or(DiskError::Closed)?;
+        let (reply, response) = oneshot::channel();
+        self.shared.queue.push(Message::Sync(reply, permit));
+        response.await.unwrap_or(Err(DiskError::Closed))
     }
 
     /// Queues a rebuild of the directory from `store`. Use it after installing a snapshot, after
     /// moving an unusable directory aside, and to resume from a suspension.
     ///
-    /// [`Disk::sync`] waits for the result. During the rebuild, [`Disk::submit`] does not block,
-    /// because the changes are read from `store`. [`Disk::close`] aborts the rebuild.
+    /// [`DiskStore::sync`] waits for the result. During the rebuild, [`DiskStore::submit`] does not block,
+    /// because the changes are read from `store`. [`DiskStore::close`] aborts the rebuild.
     pub async fn rebuild(&self, store: &Arc<Store>) {
-        if let Some(ticket) = self.shared.queue.place(Lag::default()).await {
-            self.shared.queue.push(Message::Rebuild(Arc::clone(store), ticket));
+        if let Some(permit) = self.shared.queue.reserve(Backlog::default()).await {
+            self.shared.queue.push(Message::Rebuild(Arc::clone(store), permit));
         }
     }
 
     /// Sets this node's zero-based position among the cluster's members, so that members take turns
     /// compacting their history files.
-    pub fn take_turns(&self, place: u64, members: u64) {
-        self.shared.set_turn(place, members);
+    pub fn set_compaction_turn(&self, position: u64, members: u64) {
+        self.shared.set_compaction_turn(position, members);
     }
 
     /// Returns whether the store is suspended after an error. The caller should retry a rebuild
@@ -301,26 +305,26 @@ impl Disk {
 
     /// Returns the backlog of unwritten batches.
     #[must_use]
-    pub fn lag(&self) -> Lag {
-        self.shared.queue.lag()
+    pub fn backlog(&self) -> Backlog {
+        self.shared.queue.backlog()
     }
 
     /// Returns the log index of the last written batch, which may not be durable yet.
     #[must_use]
-    pub fn written(&self) -> Option<u64> {
+    pub fn written_index(&self) -> Option<u64> {
         self.shared.written()
     }
 
     /// Writes and syncs all submitted batches, closes sled and stops the thread.
     pub async fn close(&self) {
-        if self.is_absent {
+        if self.is_disabled {
             return;
         }
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.shared.queue.push(Message::Close(reply));
         self.shared.queue.close();
         // An error means that the thread has already exited.
-        drop(answer.await);
+        drop(response.await);
         self.join();
     }
 
@@ -334,18 +338,18 @@ impl Disk {
     }
 }
 
-impl Drop for Disk {
-    /// Closes the store like [`Disk::close`], but blocks.
+impl Drop for DiskStore {
+    /// Closes the store like [`DiskStore::close`], but blocks.
     fn drop(&mut self) {
         self.shared.queue.close();
         self.join();
     }
 }
 
-impl std::fmt::Debug for Disk {
+impl std::fmt::Debug for DiskStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Disk")
-            .field("lag", &self.lag())
+            .field("lag", &self.backlog())
             .field("suspended", &self.is_suspended())
             .finish_non_exhaustive()
     }
@@ -358,19 +362,19 @@ fn change_bytes(change: &RowChange) -> u64 {
     /// Size of one cached reply in an origin's map.
     const REPLY: usize = 48;
     let bytes = match change {
-        RowChange::Config(key, datum) => {
-            key.as_str().len() + datum.as_ref().map_or(0, |datum| datum.content_bytes())
+        RowChange::Config(key, entry) => {
+            key.as_str().len() + entry.as_ref().map_or(0, |entry| entry.content_bytes())
         }
         // Each change holds its own copy of the origin's map, because apply copies the map on
         // write.
-        RowChange::Origin(_, kept) => kept.as_ref().map_or(0, |kept| kept.len() * REPLY),
-        RowChange::Gray(key, _, kept) => {
-            key.as_str().len() + kept.as_ref().map_or(0, |kept| kept.content.len())
+        RowChange::Origin(_, value) => value.as_ref().map_or(0, |value| value.len() * REPLY),
+        RowChange::Gray(key, _, value) => {
+            key.as_str().len() + value.as_ref().map_or(0, |value| value.content.len())
         }
-        RowChange::History(_, kept) => kept.as_ref().map_or(0, |kept| kept.bytes()),
+        RowChange::History(_, value) => value.as_ref().map_or(0, |value| value.bytes()),
         RowChange::Namespace(..) => 256,
-        RowChange::Cell(key, kept) => {
-            key.name.len() + kept.as_ref().map_or(0, |kept| kept.value.len())
+        RowChange::Kv(key, value) => {
+            key.name.len() + value.as_ref().map_or(0, |value| value.value.len())
         }
     };
     (bytes + OVERHEAD) as u64

@@ -27,7 +27,7 @@ use super::State;
 use crate::time::Revision;
 use crate::wire::{self, RecordError};
 
-pub use read::{fuzz_block, head, read, verify};
+pub use read::{fuzz_block, read, read_header, verify};
 pub use write::{finish_rename, write};
 
 const MAGIC: [u8; 8] = *b"QRTSNAP1";
@@ -41,7 +41,7 @@ const MAX_ROW_BYTES: usize = 64 * 1024 * 1024;
 
 /// The header of a snapshot file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DumpHead {
+pub struct SnapshotFileHeader {
     /// The ID of the cluster that wrote the snapshot.
     pub cluster_id: u64,
     /// The term and index of the last included log entry.
@@ -57,7 +57,7 @@ pub struct DumpHead {
     store_header: Bytes,
 }
 
-impl DumpHead {
+impl SnapshotFileHeader {
     fn decode(bytes: Bytes) -> Result<Self, RecordError> {
         let wire::SnapshotHeader { cluster_id, store_header } = prost::Message::decode(bytes)?;
         let header: wire::StoreHeader = prost::Message::decode(store_header.clone())?;
@@ -75,9 +75,9 @@ impl DumpHead {
 
 /// A summary of a written or verified snapshot file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DumpInfo {
+pub struct SnapshotFileInfo {
     /// The file's header.
-    pub head: DumpHead,
+    pub header: SnapshotFileHeader,
     /// The number of rows of all types.
     pub rows: u64,
     /// The file size in bytes.
@@ -88,7 +88,7 @@ pub struct DumpInfo {
 
 /// An error while writing or reading a snapshot file.
 #[derive(Debug, thiserror::Error)]
-pub enum DumpError {
+pub enum SnapshotFileError {
     /// An I/O operation failed.
     #[error("cannot {op} {}", path.display())]
     Io {
@@ -101,14 +101,14 @@ pub enum DumpError {
         source: io::Error,
     },
     /// The file is corrupt.
-    #[error("{} is corrupt near byte {offset}: {what}", path.display())]
+    #[error("{} is corrupt near byte {offset}: {reason}", path.display())]
     Corrupt {
         /// The snapshot file.
         path: PathBuf,
         /// The offset of the corrupt block or field.
         offset: u64,
         /// A description of the corruption.
-        what: &'static str,
+        reason: &'static str,
     },
     /// The file has a newer format version.
     #[error(
@@ -127,7 +127,7 @@ pub enum DumpError {
     },
 }
 
-impl DumpError {
+impl SnapshotFileError {
     fn io(path: &Path, op: &'static str) -> impl Fn(io::Error) -> Self {
         move |source| Self::Io { path: path.to_path_buf(), op, source }
     }

@@ -13,26 +13,26 @@ use bytes::Bytes;
 use imbl::OrdMap;
 
 pub use self::build::StateBuilder;
-use self::past::Past;
+use self::past::HistoryIndex;
 use crate::command::{ChangeEvent, Command, Proposal, Reply, TrimHistory};
 use crate::content::Md5;
 use crate::key::{Group, GroupKey, NamespaceId};
-use crate::kind::cell::{self, Cell, CellKey, Table};
-use crate::kind::cluster::ClusterFacts;
-use crate::kind::config::{self, ConfigDatum, Drafts};
-use crate::kind::gray::{self, Gray, Releases, Standing};
+use crate::kind::cell::{self, KvEntry, KvKey, Table};
+use crate::kind::cluster::ClusterMetadata;
+use crate::kind::config::{self, ConfigEntry, PreparedConfigs};
+use crate::kind::gray::{self, GrayRelease, GrayReleases, PublishedVersions};
 use crate::kind::namespace::{self, Namespace};
-use crate::kind::origin::{self, MAX_ORIGINS, Origin, Verdict};
-use crate::store::{Stub, Unreadable};
-use crate::time::{self, LogTime, Revision, Stamp, SteadyTime};
-use crate::wire::{self, exact};
+use crate::kind::origin::{self, DedupResult, DedupWindow, MAX_ORIGINS};
+use crate::store::{HistoryEntry, HistoryReadError};
+use crate::time::{self, LogTime, MonotonicTime, Revision, Timestamp};
+use crate::wire::{self, encode_exact};
 
 /// From this revision on, a cluster that has configs is considered to be in use.
-const BEGINNING_ENDS: Revision = Revision(100);
+const NEW_CLUSTER_MAX_REVISION: Revision = Revision(100);
 
 /// The metadata of the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Header {
+pub struct StateHeader {
     /// The term and index of the last applied log entry.
     pub applied: Option<(u64, u64)>,
     /// The revision of the last applied entry.
@@ -40,28 +40,28 @@ pub struct Header {
     /// The wall-clock time of the last entry. Small backward steps are ignored.
     pub time: LogTime,
     /// The monotonic cluster time of the last entry.
-    pub steady: SteadyTime,
+    pub monotonic: MonotonicTime,
     /// The cluster membership, in the raft crate's encoding.
     pub membership: Bytes,
     /// The feature level and the retired node IDs.
-    pub cluster: ClusterFacts,
+    pub cluster: ClusterMetadata,
 }
 
 /// A change to write to the on-disk store.
 #[derive(Debug, Clone)]
 pub enum RowChange {
     /// A config was written, or removed if `None`.
-    Config(GroupKey, Option<ConfigDatum>),
+    Config(GroupKey, Option<ConfigEntry>),
     /// An origin's cached replies changed, or were evicted if `None`.
-    Origin(u64, Option<Arc<Origin>>),
+    Origin(u64, Option<Arc<DedupWindow>>),
     /// The named gray release was written, or removed if `None`.
-    Gray(GroupKey, Box<str>, Option<Arc<Gray>>),
+    Gray(GroupKey, Box<str>, Option<Arc<GrayRelease>>),
     /// The history entry with this ID was added, or removed if `None`.
-    History(u64, Option<Arc<Stub>>),
+    History(u64, Option<Arc<HistoryEntry>>),
     /// A namespace was written, or removed if `None`.
     Namespace(NamespaceId, Option<Arc<Namespace>>),
     /// A KV entry was written, or removed if `None`.
-    Cell(CellKey, Option<Arc<Cell>>),
+    Kv(KvKey, Option<Arc<KvEntry>>),
 }
 
 /// The result of applying one proposal.
@@ -79,31 +79,31 @@ pub struct Applied {
 /// The replicated state. A clone is O(1) and independent.
 #[derive(Debug, Clone, Default)]
 pub struct State {
-    configs: OrdMap<GroupKey, ConfigDatum>,
-    origins: OrdMap<u64, Arc<Origin>>,
-    grays: OrdMap<GroupKey, Releases>,
+    configs: OrdMap<GroupKey, ConfigEntry>,
+    origins: OrdMap<u64, Arc<DedupWindow>>,
+    grays: OrdMap<GroupKey, GrayReleases>,
     namespaces: OrdMap<NamespaceId, Arc<Namespace>>,
-    cells: OrdMap<CellKey, Arc<Cell>>,
-    past: Past,
-    header: Header,
+    kv_entries: OrdMap<KvKey, Arc<KvEntry>>,
+    history_index: HistoryIndex,
+    header: StateHeader,
     /// The sum of all config digests, which is updated in O(1) per change.
     config_hash: u128,
     /// The count and digest sum of gray releases, history entries, namespaces and KV entries.
-    extra: Sum,
+    extra: DigestSum,
 }
 
 /// A snapshot of the KV store, used to detect later changes.
 #[derive(Debug, Clone, Default)]
-pub struct CellsSeen(OrdMap<CellKey, Arc<Cell>>);
+pub struct KvSnapshot(OrdMap<KvKey, Arc<KvEntry>>);
 
 /// Count and sum of digests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Sum {
+struct DigestSum {
     count: u64,
     hash: u128,
 }
 
-impl Sum {
+impl DigestSum {
     const fn add(&mut self, digest: u128) {
         self.count = self.count.wrapping_add(1);
         self.hash = self.hash.wrapping_add(digest);
@@ -118,7 +118,7 @@ impl Sum {
 impl State {
     /// Returns the state's metadata.
     #[must_use]
-    pub const fn header(&self) -> &Header {
+    pub const fn header(&self) -> &StateHeader {
         &self.header
     }
 
@@ -128,18 +128,19 @@ impl State {
     /// revision does not prove use either, because a new cluster can elect many leaders while it
     /// waits for its last member.
     #[must_use]
-    pub fn has_just_begun(&self, at: Revision) -> bool {
-        self.header.cluster.feature_level == 0 && (at < BEGINNING_ENDS || self.configs.is_empty())
+    pub fn is_new_cluster(&self, at: Revision) -> bool {
+        self.header.cluster.feature_level == 0
+            && (at < NEW_CLUSTER_MAX_REVISION || self.configs.is_empty())
     }
 
     /// Returns a config's formal version.
     #[must_use]
-    pub fn config(&self, key: &GroupKey) -> Option<&ConfigDatum> {
+    pub fn config(&self, key: &GroupKey) -> Option<&ConfigEntry> {
         self.configs.get(key)
     }
 
     /// Iterates over all configs, sorted by namespace, group and data ID.
-    pub fn configs(&self) -> impl Iterator<Item = (&GroupKey, &ConfigDatum)> {
+    pub fn configs(&self) -> impl Iterator<Item = (&GroupKey, &ConfigEntry)> {
         self.configs.iter()
     }
 
@@ -153,10 +154,10 @@ impl State {
     pub fn configs_in<'a>(
         &'a self,
         namespace: &NamespaceId,
-    ) -> impl Iterator<Item = (&'a GroupKey, &'a ConfigDatum)> + use<'a> {
+    ) -> impl Iterator<Item = (&'a GroupKey, &'a ConfigEntry)> + use<'a> {
         let name = namespace.clone();
         self.configs
-            .range(GroupKey::first_of(namespace)..)
+            .range(GroupKey::namespace_start(namespace)..)
             .take_while(move |(key, _)| key.namespace() == name.as_str())
     }
 
@@ -166,8 +167,9 @@ impl State {
         &'a self,
         (after, before): (Option<&GroupKey>, Option<&GroupKey>),
         within: Option<&NamespaceId>,
-    ) -> impl DoubleEndedIterator<Item = (&'a GroupKey, &'a ConfigDatum)> + use<'a> {
-        let (first, end) = (within.map(GroupKey::first_of), within.map(GroupKey::end_of));
+    ) -> impl DoubleEndedIterator<Item = (&'a GroupKey, &'a ConfigEntry)> + use<'a> {
+        let (first, end) =
+            (within.map(GroupKey::namespace_start), within.map(GroupKey::namespace_end));
         let from = after.into_iter().chain(&first).max();
         let to = before.into_iter().chain(&end).min();
         let bound = |key: Option<&GroupKey>| {
@@ -177,34 +179,34 @@ impl State {
     }
 
     /// Iterates over the configs of one group in a namespace, sorted by data ID.
-    pub fn configs_of<'a>(
+    pub fn configs_in_group<'a>(
         &'a self,
         namespace: &NamespaceId,
         group: &Group,
-    ) -> impl Iterator<Item = (&'a GroupKey, &'a ConfigDatum)> + use<'a> {
-        let first = GroupKey::first_of_group(namespace, group);
+    ) -> impl Iterator<Item = (&'a GroupKey, &'a ConfigEntry)> + use<'a> {
+        let first = GroupKey::group_start(namespace, group);
         let name = first.as_str().to_owned();
         self.configs.range(first..).take_while(move |(key, _)| key.as_str().starts_with(&name))
     }
 
     /// Returns the gray releases of a config.
     #[must_use]
-    pub fn releases(&self, key: &GroupKey) -> Option<&Releases> {
+    pub fn gray_releases(&self, key: &GroupKey) -> Option<&GrayReleases> {
         // Most clusters have no gray releases.
         if self.grays.is_empty() { None } else { self.grays.get(key) }
     }
 
     /// Iterates over all config keys that have gray releases.
-    pub fn all_releases(&self) -> impl Iterator<Item = (&GroupKey, &Releases)> {
+    pub fn all_gray_releases(&self) -> impl Iterator<Item = (&GroupKey, &GrayReleases)> {
         self.grays.iter()
     }
 
     /// Returns all published versions of a config.
     #[must_use]
-    pub fn standing(&self, key: &GroupKey) -> Standing {
-        Standing {
-            formal: self.config(key).map(|datum| datum.md5()),
-            releases: self.releases(key).cloned(),
+    pub fn published_versions(&self, key: &GroupKey) -> PublishedVersions {
+        PublishedVersions {
+            formal: self.config(key).map(|entry| entry.md5()),
+            releases: self.gray_releases(key).cloned(),
         }
     }
 
@@ -223,200 +225,203 @@ impl State {
     /// Returns whether any KV entry exists outside the auth and audit tables. Most clusters have
     /// none.
     #[must_use]
-    pub fn has_cells(&self) -> bool {
+    pub fn has_non_auth_kv_entries(&self) -> bool {
         // The auth and audit tables sort last.
-        let first = self.cells.keys().next();
-        first.is_some_and(|key| !key.table.is_of_access() && key.table != Table::Audit)
+        let first = self.kv_entries.keys().next();
+        first.is_some_and(|key| !key.table.is_auth() && key.table != Table::Audit)
     }
 
     /// Returns a KV entry, unless it has expired.
     #[must_use]
-    pub fn cell(&self, key: &CellKey) -> Option<&Arc<Cell>> {
-        self.cells.get(key).filter(|cell| cell.is_alive(self.header.steady))
+    pub fn kv_entry(&self, key: &KvKey) -> Option<&Arc<KvEntry>> {
+        self.kv_entries.get(key).filter(|kv_entry| kv_entry.is_live(self.header.monotonic))
     }
 
     /// Returns whether no KV entry has changed since the snapshot `other`. O(1).
     #[must_use]
-    pub fn has_cells_of(&self, other: &CellsSeen) -> bool {
-        self.cells.ptr_eq(&other.0)
+    pub fn is_kv_unchanged_since(&self, other: &KvSnapshot) -> bool {
+        self.kv_entries.ptr_eq(&other.0)
     }
 
     /// Returns a snapshot of the KV store. O(1).
     #[must_use]
-    pub fn cells(&self) -> CellsSeen {
-        CellsSeen(self.cells.clone())
+    pub fn kv_entries(&self) -> KvSnapshot {
+        KvSnapshot(self.kv_entries.clone())
     }
 
     /// Iterates over a table's entries whose names start with `prefix`, sorted by name. Includes
     /// expired entries.
-    pub fn cells_under<'a>(
+    pub fn kv_entries_with_prefix<'a>(
         &'a self,
         table: Table,
         prefix: &'a str,
-    ) -> impl Iterator<Item = (&'a CellKey, &'a Arc<Cell>)> {
-        self.cells
-            .range(CellKey::new(table, prefix)..)
+    ) -> impl Iterator<Item = (&'a KvKey, &'a Arc<KvEntry>)> {
+        self.kv_entries
+            .range(KvKey::new(table, prefix)..)
             .take_while(move |(key, _)| key.table == table && key.name.starts_with(prefix))
     }
 
     /// Returns the history entry with this ID.
     #[must_use]
-    pub fn history(&self, id: u64) -> Option<&Arc<Stub>> {
-        self.past.get(id)
+    pub fn history(&self, id: u64) -> Option<&Arc<HistoryEntry>> {
+        self.history_index.get(id)
     }
 
     /// Iterates over a config's history, newest first.
-    pub fn history_of<'a>(
+    pub fn config_history<'a>(
         &'a self,
         key: &GroupKey,
-    ) -> impl DoubleEndedIterator<Item = &'a Arc<Stub>> + use<'a> {
-        self.past.of(key)
+    ) -> impl DoubleEndedIterator<Item = &'a Arc<HistoryEntry>> + use<'a> {
+        self.history_index.for_key(key)
     }
 
     /// Iterates over all history entries, oldest first.
-    pub fn all_history(&self) -> impl DoubleEndedIterator<Item = &Arc<Stub>> {
-        self.past.all()
+    pub fn all_history(&self) -> impl DoubleEndedIterator<Item = &Arc<HistoryEntry>> {
+        self.history_index.all()
     }
 
     /// Iterates over the history entries with an ID below `id`, newest first.
-    pub fn history_before(&self, id: u64) -> impl Iterator<Item = &Arc<Stub>> {
-        self.past.before(id)
+    pub fn history_before(&self, id: u64) -> impl Iterator<Item = &Arc<HistoryEntry>> {
+        self.history_index.before(id)
     }
 
     /// Returns the number of history entries.
     #[must_use]
     pub fn history_count(&self) -> usize {
-        self.past.len()
+        self.history_index.len()
     }
 
-    /// Returns the total [`Stub::weight`] of the history, in bytes.
+    /// Returns the total [`HistoryEntry::weight`] of the history, in bytes.
     #[must_use]
     pub fn history_bytes(&self) -> u64 {
-        self.past.bytes()
+        self.history_index.bytes()
     }
 
     /// Returns the command that removes the oldest history records, at most `max_records` of them,
     /// until the history fits in `max_bytes`. Returns `None` if it already fits.
     #[must_use]
     pub fn history_excess(&self, max_bytes: u64, max_records: u32) -> Option<TrimHistory> {
-        self.past.excess(max_bytes, max_records)
+        self.history_index.excess(max_bytes, max_records)
     }
 
     /// Returns the cached reply to a proposal that was applied and is still in its origin's
     /// deduplication window.
     #[must_use]
-    pub fn kept_reply(&self, origin: u64, nonce: u64, sequence: u64) -> Option<Reply> {
-        self.origins.get(&origin)?.kept(nonce, sequence)
+    pub fn cached_reply(&self, origin: u64, nonce: u64, sequence: u64) -> Option<Reply> {
+        self.origins.get(&origin)?.cached_reply(nonce, sequence)
     }
 
     /// Returns the hash of all replicated state except the log position. It is equal on all
     /// replicas at the same revision.
     #[must_use]
     pub fn hash(&self) -> [u8; 16] {
-        let mut text = self.config_hash.to_be_bytes().to_vec();
-        text.extend_from_slice(&self.header.revision.0.to_be_bytes());
-        text.extend_from_slice(&self.header.time.0.to_be_bytes());
+        let mut buffer = self.config_hash.to_be_bytes().to_vec();
+        buffer.extend_from_slice(&self.header.revision.0.to_be_bytes());
+        buffer.extend_from_slice(&self.header.time.0.to_be_bytes());
         for (id, origin) in &self.origins {
-            text.extend_from_slice(&origin::row(*id, origin));
+            buffer.extend_from_slice(&origin::row(*id, origin));
         }
-        self.header.cluster.hash_into(&mut text);
-        if self.keeps_steady_time() {
-            text.extend_from_slice(&self.header.steady.0.to_be_bytes());
+        self.header.cluster.hash_into(&mut buffer);
+        if self.has_monotonic_time() {
+            buffer.extend_from_slice(&self.header.monotonic.0.to_be_bytes());
         }
         // Add nothing below level 3, to match the hash of older releases.
-        if self.past.last() > 0 || self.extra != Sum::default() {
-            text.extend_from_slice(&self.past.last().to_be_bytes());
-            text.extend_from_slice(&self.extra.count.to_be_bytes());
-            text.extend_from_slice(&self.extra.hash.to_be_bytes());
+        if self.history_index.last_id() > 0 || self.extra != DigestSum::default() {
+            buffer.extend_from_slice(&self.history_index.last_id().to_be_bytes());
+            buffer.extend_from_slice(&self.extra.count.to_be_bytes());
+            buffer.extend_from_slice(&self.extra.hash.to_be_bytes());
         }
-        Md5::of(&text).0
+        Md5::compute(&buffer).0
     }
 
     /// Recomputes the config hash from all configs, to verify a loaded state.
     #[must_use]
     pub fn recomputed_config_hash(&self) -> u128 {
-        self.configs().fold(0, |sum, (key, datum)| sum.wrapping_add(datum.digest(key)))
+        self.configs().fold(0, |sum, (key, entry)| sum.wrapping_add(entry.digest(key)))
     }
 
     /// Returns whether the incrementally maintained hash of gray releases, history, namespaces and
     /// KV entries matches a full recomputation.
     #[must_use]
-    pub fn is_extra_hash_right(&self) -> bool {
-        let mut sum = Sum::default();
-        for (key, releases) in &self.grays {
-            releases.iter().for_each(|gray| sum.add(gray.digest(key)));
+    pub fn verify_extra_hash(&self) -> bool {
+        let mut sum = DigestSum::default();
+        for (key, gray_releases) in &self.grays {
+            gray_releases.iter().for_each(|gray| sum.add(gray.digest(key)));
         }
-        self.past.all().for_each(|record| sum.add(record.digest()));
+        self.history_index.all().for_each(|record| sum.add(record.digest()));
         self.namespaces.values().for_each(|namespace| sum.add(namespace.digest()));
-        self.cells.iter().for_each(|(key, cell)| sum.add(cell.digest(key)));
+        self.kv_entries.iter().for_each(|(key, kv_entry)| sum.add(kv_entry.digest(key)));
         sum == self.extra
     }
 
     /// Applies one proposal. Never fails: a rejection is reported in the reply.
     pub fn apply(&mut self, revision: Revision, proposal: &Proposal) -> Applied {
-        self.apply_drafted(revision, proposal, Drafts::default())
+        self.apply_prepared(revision, proposal, PreparedConfigs::default())
     }
 
-    /// Applies one proposal, using the config entries prepared for it ([`super::Drafted`]).
-    pub(super) fn apply_drafted(
+    /// Applies one proposal, using the config entries prepared for it ([`super::PreparedProposal`]).
+    pub(super) fn apply_prepared(
         &mut self,
         revision: Revision,
         proposal: &Proposal,
-        mut drafts: Drafts,
+        mut prepared_configs: PreparedConfigs,
     ) -> Applied {
-        self.pass(proposal.time);
+        self.advance_time(proposal.time);
         let id = proposal.id;
         if id.sequence == 0 {
-            return self.execute(revision, &proposal.command, &mut drafts);
+            return self.execute(revision, &proposal.command, &mut prepared_configs);
         }
         let origin = Arc::make_mut(self.origins.entry(id.origin).or_default());
-        let verdict = origin.admit(id, revision);
-        let mut applied = match verdict {
-            Verdict::Apply => self.execute(revision, &proposal.command, &mut drafts),
-            Verdict::Repeat(reply) => Applied { reply, ..Applied::default() },
-            Verdict::Superseded => {
+        let dedup_result = origin.admit(id, revision);
+        let mut applied = match dedup_result {
+            DedupResult::Apply => self.execute(revision, &proposal.command, &mut prepared_configs),
+            DedupResult::Duplicate(reply) => Applied { reply, ..Applied::default() },
+            DedupResult::Superseded => {
                 Applied { reply: origin::superseded(revision), ..Applied::default() }
             }
         };
-        if verdict == Verdict::Apply
+        if dedup_result == DedupResult::Apply
             && let Some(origin) = self.origins.get_mut(&id.origin)
         {
-            Arc::make_mut(origin).keep(id.sequence, applied.reply);
+            Arc::make_mut(origin).cache_reply(id.sequence, applied.reply);
         }
         self.evict_origin(&mut applied);
         applied
     }
 
-    const fn keeps_steady_time(&self) -> bool {
+    const fn has_monotonic_time(&self) -> bool {
         self.header.cluster.feature_level >= time::LEVEL
     }
 
     /// Advances the state's clocks to a leader's timestamp.
-    fn pass(&mut self, until: Stamp) {
-        let Stamp { date, steady } = until;
-        if self.keeps_steady_time() {
-            self.header.time = self.header.time.then(date);
-            self.header.steady = self.header.steady.max(steady);
+    fn advance_time(&mut self, until: Timestamp) {
+        let Timestamp { wall: date, monotonic } = until;
+        if self.has_monotonic_time() {
+            self.header.time = self.header.time.advance(date);
+            self.header.monotonic = self.header.monotonic.max(monotonic);
         } else {
             self.header.time = self.header.time.max(date);
-            self.header.steady = SteadyTime(self.header.time.0);
+            self.header.monotonic = MonotonicTime(self.header.time.0);
         }
     }
 
     /// Dry-runs a command at the next revision. Returns the result and the resulting state. O(log
     /// n).
     #[must_use]
-    pub fn foretell(&self, command: &Command) -> (Applied, Self) {
+    pub fn dry_run(&self, command: &Command) -> (Applied, Self) {
         let mut after = self.clone();
         let next = Revision(self.header.revision.0 + 1);
-        let applied = after.execute(next, command, &mut Drafts::default());
+        let applied = after.execute(next, command, &mut PreparedConfigs::default());
         (applied, after)
     }
 
     fn evict_origin(&mut self, applied: &mut Applied) {
         if self.origins.len() > MAX_ORIGINS
-            && let Some(oldest) =
-                self.origins.iter().min_by_key(|(_, origin)| origin.seen()).map(|(id, _)| *id)
+            && let Some(oldest) = self
+                .origins
+                .iter()
+                .min_by_key(|(_, origin)| origin.last_revision())
+                .map(|(id, _)| *id)
         {
             self.origins.remove(&oldest);
             applied.changes.push(RowChange::Origin(oldest, None));
@@ -429,7 +434,7 @@ impl State {
         self.origins.get(&id).map(|origin| RowChange::Origin(id, Some(Arc::clone(origin))))
     }
 
-    pub(super) fn mark(&mut self, term: u64, index: u64, revision: Revision) {
+    pub(super) fn set_applied(&mut self, term: u64, index: u64, revision: Revision) {
         self.header.applied = Some((term, index));
         self.header.revision = revision;
     }
@@ -448,9 +453,9 @@ impl State {
     /// Encodes the header.
     #[must_use]
     pub fn header_record(&self) -> Bytes {
-        let Header { applied, revision, time, steady, membership, cluster } = &self.header;
+        let StateHeader { applied, revision, time, monotonic, membership, cluster } = &self.header;
         let (term, index) = applied.unwrap_or_default();
-        exact(&wire::StoreHeader {
+        encode_exact(&wire::StoreHeader {
             applied_term: term,
             applied_index: index,
             has_applied: applied.is_some(),
@@ -461,32 +466,31 @@ impl State {
             config_hash: Bytes::copy_from_slice(&self.config_hash.to_be_bytes()),
             feature_level: cluster.feature_level,
             retired: cluster.retired.clone(),
-            last_history: self.past.last(),
+            last_history: self.history_index.last_id(),
             extra_count: self.extra.count,
-            extra_hash: if self.extra == Sum::default() {
+            extra_hash: if self.extra == DigestSum::default() {
                 Bytes::new()
             } else {
                 Bytes::copy_from_slice(&self.extra.hash.to_be_bytes())
             },
-            steady_ms: if self.keeps_steady_time() { steady.0 } else { 0 },
+            steady_ms: if self.has_monotonic_time() { monotonic.0 } else { 0 },
         })
     }
 
     /// Encodes all rows, ordered by type and key. Blocks, because history rows are read from disk.
-    pub fn rows(&self) -> impl Iterator<Item = Result<Bytes, Unreadable>> {
-        self.rows_without_history().map(Ok).chain(self.past.all().map(|stub| stub.row()))
+    pub fn rows(&self) -> impl Iterator<Item = Result<Bytes, HistoryReadError>> {
+        self.rows_without_history().map(Ok).chain(self.history_index.all().map(|entry| entry.row()))
     }
 
     /// Encodes all rows except the history.
     pub(super) fn rows_without_history(&self) -> impl Iterator<Item = Bytes> {
-        let configs = self.configs.iter().map(|(key, datum)| config::row(key, datum));
+        let configs = self.configs.iter().map(|(key, entry)| config::row(key, entry));
         let origins = self.origins.iter().map(|(id, origin)| origin::row(*id, origin));
-        let grays = self
-            .grays
-            .iter()
-            .flat_map(|(key, releases)| releases.iter().map(move |gray| gray::row(key, gray)));
+        let grays = self.grays.iter().flat_map(|(key, gray_releases)| {
+            gray_releases.iter().map(move |gray| gray::row(key, gray))
+        });
         let namespaces = self.namespaces.values().map(|namespace| namespace::row(namespace));
-        let cells = self.cells.iter().map(|(key, cell)| cell::row(key, cell));
-        configs.chain(origins).chain(grays).chain(namespaces).chain(cells)
+        let kv_entries = self.kv_entries.iter().map(|(key, kv_entry)| cell::row(key, kv_entry));
+        configs.chain(origins).chain(grays).chain(namespaces).chain(kv_entries)
     }
 }

@@ -10,14 +10,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::disk::past::{Part, PartPlace};
+use super::disk::past::{FileRecord, RecordLocation};
 use crate::key::GroupKey;
-use crate::kind::history::{self, History, Operation};
+use crate::kind::history::{self, HistoryRecord, Operation};
 use crate::time::{LogTime, Revision};
 
 /// An error while reading a history entry's payload.
 #[derive(Debug, thiserror::Error)]
-pub enum Unreadable {
+pub enum HistoryReadError {
     /// An I/O operation failed.
     #[error("cannot read history entry {id} from the on-disk store: {source}")]
     Io {
@@ -31,7 +31,7 @@ pub enum Unreadable {
         "history entry {id} is corrupt in the on-disk store: restart this node to rebuild the \
          store"
     )]
-    Damaged {
+    Corrupt {
         /// The history entry's ID.
         id: u64,
     },
@@ -39,7 +39,7 @@ pub enum Unreadable {
 
 /// A history entry without its payload. Shared by all copies of the state.
 #[derive(Debug)]
-pub struct Stub {
+pub struct HistoryEntry {
     /// The cluster-wide sequential ID, starting at 1.
     pub id: u64,
     /// The config's key.
@@ -58,55 +58,55 @@ pub struct Stub {
     gray_metadata_bytes: u32,
     /// Stored as bytes to avoid the alignment of `u128`.
     digest: [u8; 16],
-    whole: Mutex<Whole>,
+    payload: Mutex<PayloadLocation>,
 }
 
 /// The location of the complete entry.
 #[derive(Debug, Clone)]
-enum Whole {
-    Memory(Arc<History>),
-    File(PartPlace),
+enum PayloadLocation {
+    Memory(Arc<HistoryRecord>),
+    File(RecordLocation),
 }
 
-impl Stub {
-    fn new(record: &History, whole: Whole) -> Self {
+impl HistoryEntry {
+    fn new(record: &HistoryRecord, payload: PayloadLocation) -> Self {
         Self {
             id: record.id,
             key: record.key.clone(),
             operation: record.operation,
-            gray_name: record.kept.gray_name().map(Into::into),
+            gray_name: record.payload.gray_name().map(Into::into),
             revision: record.revision,
             time: record.time,
             bytes: u32::try_from(record.bytes()).unwrap_or(u32::MAX),
             gray_metadata_bytes: u32::try_from(record.gray_metadata_bytes()).unwrap_or(u32::MAX),
             digest: record.digest().to_be_bytes(),
-            whole: Mutex::new(whole),
+            payload: Mutex::new(payload),
         }
     }
 
     /// Creates an entry whose payload is in memory.
-    pub(super) fn of(record: History) -> Self {
+    pub(super) fn in_memory(record: HistoryRecord) -> Self {
         let record = Arc::new(record);
-        Self::new(&record, Whole::Memory(Arc::clone(&record)))
+        Self::new(&record, PayloadLocation::Memory(Arc::clone(&record)))
     }
 
-    /// Creates an entry whose payload stays on disk at `place`.
-    pub(super) fn at(record: &History, place: PartPlace) -> Self {
-        Self::new(record, Whole::File(place))
+    /// Creates an entry whose payload stays on disk at `location`.
+    pub(super) fn on_disk(record: &HistoryRecord, location: RecordLocation) -> Self {
+        Self::new(record, PayloadLocation::File(location))
     }
 
     /// Returns the complete entry. Blocks if it must be read from disk.
     ///
     /// # Errors
-    /// Returns [`Unreadable`] on an I/O error or corruption.
-    pub fn read(&self) -> Result<Arc<History>, Unreadable> {
-        match self.whole() {
-            Whole::Memory(record) => Ok(record),
-            Whole::File(place) => {
-                let damaged = |_| Unreadable::Damaged { id: self.id };
-                let record = history::decode(self.row_at(&place)?).map_err(damaged)?;
+    /// Returns [`HistoryReadError`] on an I/O error or corruption.
+    pub fn read(&self) -> Result<Arc<HistoryRecord>, HistoryReadError> {
+        match self.payload() {
+            PayloadLocation::Memory(record) => Ok(record),
+            PayloadLocation::File(location) => {
+                let corrupt = |_| HistoryReadError::Corrupt { id: self.id };
+                let record = history::decode(self.row_at(&location)?).map_err(corrupt)?;
                 // Share one key string among all entries of a config.
-                Ok(Arc::new(History { key: self.key.clone(), ..record }))
+                Ok(Arc::new(HistoryRecord { key: self.key.clone(), ..record }))
             }
         }
     }
@@ -114,51 +114,56 @@ impl Stub {
     /// Returns the entry's snapshot row. Blocks if it must be read from disk.
     ///
     /// # Errors
-    /// Returns [`Unreadable`] on an I/O error or corruption.
-    pub(super) fn row(&self) -> Result<Bytes, Unreadable> {
-        match self.whole() {
-            Whole::Memory(record) => Ok(history::row(&record)),
-            Whole::File(place) => self.row_at(&place),
+    /// Returns [`HistoryReadError`] on an I/O error or corruption.
+    pub(super) fn row(&self) -> Result<Bytes, HistoryReadError> {
+        match self.payload() {
+            PayloadLocation::Memory(record) => Ok(history::row(&record)),
+            PayloadLocation::File(location) => self.row_at(&location),
         }
     }
 
-    fn row_at(&self, place: &PartPlace) -> Result<Bytes, Unreadable> {
+    fn row_at(&self, location: &RecordLocation) -> Result<Bytes, HistoryReadError> {
         let id = self.id;
-        let part = place.read().map_err(|source| {
-            let is_cut = source.kind() == io::ErrorKind::UnexpectedEof;
-            if is_cut { Unreadable::Damaged { id } } else { Unreadable::Io { id, source } }
+        let file_record = location.read().map_err(|source| {
+            let is_truncated = source.kind() == io::ErrorKind::UnexpectedEof;
+            if is_truncated {
+                HistoryReadError::Corrupt { id }
+            } else {
+                HistoryReadError::Io { id, source }
+            }
         })?;
-        let part = Part::decode(&part).filter(|part| part.id == id);
-        Ok(part.ok_or(Unreadable::Damaged { id })?.row)
+        let file_record =
+            FileRecord::decode(&file_record).filter(|file_record| file_record.id == id);
+        Ok(file_record.ok_or(HistoryReadError::Corrupt { id })?.row)
     }
 
     /// Returns the entry's record for a history file. A record already on disk is copied without
     /// validation, so that one corrupt entry does not prevent writing the others.
-    pub(super) fn part(&self, index: u64) -> io::Result<Bytes> {
-        match self.whole() {
-            Whole::Memory(record) => {
-                Part { id: self.id, index, row: history::row(&record) }.encode()
+    pub(super) fn file_record(&self, index: u64) -> io::Result<Bytes> {
+        match self.payload() {
+            PayloadLocation::Memory(record) => {
+                FileRecord { id: self.id, index, row: history::row(&record) }.encode()
             }
-            Whole::File(place) => place.read(),
+            PayloadLocation::File(location) => location.read(),
         }
     }
 
     /// Records the payload's location on disk, and releases the in-memory copy.
-    pub(super) fn is_at(&self, place: PartPlace) {
+    pub(super) fn set_location(&self, location: RecordLocation) {
         // Free the payload after the lock is released.
-        drop(std::mem::replace(&mut *self.whole.lock(), Whole::File(place)));
+        drop(std::mem::replace(&mut *self.payload.lock(), PayloadLocation::File(location)));
     }
 
     /// Returns the payload's location, or `None` if it is still in memory.
-    pub(super) fn place(&self) -> Option<PartPlace> {
-        match self.whole() {
-            Whole::Memory(_) => None,
-            Whole::File(place) => Some(place),
+    pub(super) fn location(&self) -> Option<RecordLocation> {
+        match self.payload() {
+            PayloadLocation::Memory(_) => None,
+            PayloadLocation::File(location) => Some(location),
         }
     }
 
-    fn whole(&self) -> Whole {
-        self.whole.lock().clone()
+    fn payload(&self) -> PayloadLocation {
+        self.payload.lock().clone()
     }
 
     /// Returns the size of the record's content and metadata.

@@ -10,47 +10,47 @@ use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::Instant;
 
 use super::feed::KeyFeed;
-use super::{ClientMd5, KEPT, SHARDS, WaiterId, WatchIndex};
+use super::{ClientMd5, RETAINED_CAPACITY, SHARDS, WaiterId, WatchIndex};
 use crate::key::GroupKey;
-use crate::kind::gray::{Labels, Standing};
+use crate::kind::gray::{ClientLabels, PublishedVersions};
 
 /// Listeners visited per lock acquisition before the dispatcher yields. This takes a few
 /// microseconds; woken waiters need the same lock to unregister.
-const STEP: usize = 64;
+const FAN_OUT_BATCH: usize = 64;
 
-/// Number of response formats that an [`Announcement`] caches.
-const RENDERED: usize = 4;
+/// Number of response formats that an [`Notification`] caches.
+const CACHED_FORMATS: usize = 4;
 
 /// A change notification, shared by all the waiters that it wakes.
 #[derive(Debug)]
-pub struct Announcement {
+pub struct Notification {
     /// The changed config.
     pub key: GroupKey,
     /// The config's published versions at dispatch time.
-    pub standing: Standing,
+    pub versions: PublishedVersions,
     /// The time at which the change was queued. For coalesced changes, the time of the first.
     pub at: Instant,
-    rendered: [OnceLock<Bytes>; RENDERED],
+    rendered: [OnceLock<Bytes>; CACHED_FORMATS],
 }
 
-impl Announcement {
+impl Notification {
     /// Creates a notification.
     #[must_use]
-    pub fn new(key: GroupKey, standing: Standing, at: Instant) -> Self {
-        Self { key, standing, at, rendered: Default::default() }
+    pub fn new(key: GroupKey, versions: PublishedVersions, at: Instant) -> Self {
+        Self { key, versions, at, rendered: Default::default() }
     }
 
     /// Returns whether a client with these labels and this MD5 must be notified.
     #[must_use]
-    pub fn concerns(&self, labels: &Labels, md5: ClientMd5) -> bool {
-        !md5.matches(self.standing.md5_for(labels))
+    pub fn affects(&self, labels: &ClientLabels, md5: ClientMd5) -> bool {
+        !md5.matches(self.versions.md5_for(labels))
     }
 
     /// Returns a response body, rendered once and shared. The caller assigns a format to each
     /// `slot` from 0 to 3. Higher slots are not cached.
     pub fn rendered(&self, slot: usize, make: impl FnOnce(&GroupKey) -> Bytes) -> Bytes {
         match self.rendered.get(slot) {
-            Some(kept) => kept.get_or_init(|| make(&self.key)).clone(),
+            Some(cached) => cached.get_or_init(|| make(&self.key)).clone(),
             None => make(&self.key),
         }
     }
@@ -60,14 +60,14 @@ impl Announcement {
 pub trait Waiters {
     /// Notifies a waiter, passing the tag and MD5 that it registered for the key. Returns true if
     /// it was still waiting and the change affects it. The implementation checks
-    /// [`Announcement::concerns`], because only the waiter knows its labels.
+    /// [`Notification::affects`], because only the waiter knows its labels.
     ///
     /// Called under a shard lock, so it must not access the index, and must add its waker to
     /// `wakers` rather than wake it.
     fn wake(
         &self,
         waiter: WaiterId,
-        change: &Arc<Announcement>,
+        change: &Arc<Notification>,
         registered: (u8, ClientMd5),
         wakers: &mut Vec<Waker>,
     ) -> bool;
@@ -75,38 +75,38 @@ pub trait Waiters {
 
 /// The queue of changed keys to dispatch. It holds each watched key at most once.
 #[derive(Debug)]
-pub struct AnnounceQueue {
+pub struct NotifyQueue {
     pub(super) index: Arc<WatchIndex>,
     /// The feed of changed keys for fuzzy watchers.
     feed: KeyFeed<GroupKey>,
     /// One bit per shard that has dirty keys.
-    marked: [AtomicU64; SHARDS / 64],
-    /// Signaled whenever a bit in `marked` is set.
-    news: Notify,
+    dirty_shards: [AtomicU64; SHARDS / 64],
+    /// Signaled whenever a bit in `dirty_shards` is set.
+    wakeup: Notify,
     closed: AtomicBool,
     /// Admits one dispatcher at a time, because a shard has only one cursor.
-    announcing: Mutex<()>,
-    /// The number of dispatch rounds started. `ended` holds the last completed round.
-    begun: AtomicU64,
-    ended: watch::Sender<u64>,
-    announced: AtomicU64,
+    dispatch_lock: Mutex<()>,
+    /// The number of dispatch rounds started. `last_completed_round` holds the last completed round.
+    rounds_started: AtomicU64,
+    last_completed_round: watch::Sender<u64>,
+    dispatched: AtomicU64,
     woken: AtomicU64,
 }
 
-impl AnnounceQueue {
+impl NotifyQueue {
     /// Creates an empty queue for an index.
     #[must_use]
     pub fn new(index: Arc<WatchIndex>) -> Self {
         Self {
             index,
             feed: KeyFeed::default(),
-            marked: Default::default(),
-            news: Notify::new(),
+            dirty_shards: Default::default(),
+            wakeup: Notify::new(),
             closed: AtomicBool::new(false),
-            announcing: Mutex::new(()),
-            begun: AtomicU64::new(0),
-            ended: watch::Sender::new(0),
-            announced: AtomicU64::new(0),
+            dispatch_lock: Mutex::new(()),
+            rounds_started: AtomicU64::new(0),
+            last_completed_round: watch::Sender::new(0),
+            dispatched: AtomicU64::new(0),
             woken: AtomicU64::new(0),
         }
     }
@@ -114,23 +114,23 @@ impl AnnounceQueue {
     /// Queues a key whose new state is already readable. Does not queue a key that is unwatched or
     /// already queued. `at` is the time of the change, used for logging.
     pub fn queue(&self, key: &GroupKey, at: Instant) {
-        self.feed.note(key);
+        self.feed.record(key);
         self.mark(key, at);
     }
 
     fn mark(&self, key: &GroupKey, at: Instant) {
         let Some(shard) = self.index.mark_dirty(key, at) else { return };
         let bit = 1 << (shard % 64);
-        let Some(word) = self.marked.get(shard as usize / 64) else { return };
+        let Some(word) = self.dirty_shards.get(shard as usize / 64) else { return };
         if word.fetch_or(bit, Ordering::SeqCst) & bit == 0 {
-            self.news.notify_one();
+            self.wakeup.notify_one();
         }
     }
 
     /// Queues every watched key for which `differs` returns true, after the state was replaced.
     /// Up-to-date waiters are not woken, so `|_| true` is also correct.
     pub fn queue_watched(&self, at: Instant, differs: impl Fn(&GroupKey) -> bool) {
-        self.feed.note_any();
+        self.feed.record_all();
         let mut keys = Vec::new();
         for shard in &self.index.shards {
             // A waiter that registers during this scan compares with the new state itself.
@@ -150,19 +150,23 @@ impl AnnounceQueue {
         &self.feed
     }
 
-    /// Runs the dispatcher until [`AnnounceQueue::close`]. For each dirty key, looks up the
+    /// Runs the dispatcher until [`NotifyQueue::close`]. For each dirty key, looks up the
     /// *current* state and wakes only the waiters whose MD5 differs. A second call waits for the
     /// first to return.
     ///
     /// Not cancel-safe: dropping the future loses the keys that it has taken. Close the queue
     /// instead.
-    pub async fn run(&self, lookup: impl Fn(&GroupKey) -> Standing, waiters: &impl Waiters) {
-        let _one_at_a_time = self.announcing.lock().await;
+    pub async fn run(
+        &self,
+        lookup: impl Fn(&GroupKey) -> PublishedVersions,
+        waiters: &impl Waiters,
+    ) {
+        let _one_at_a_time = self.dispatch_lock.lock().await;
         let (mut keys, mut wakers) = (Vec::new(), Vec::new());
         while !self.closed.load(Ordering::SeqCst) {
-            self.news.notified().await;
-            let round = self.begun.fetch_add(1, Ordering::SeqCst) + 1;
-            for (word, first) in self.marked.iter().zip((0..).step_by(64)) {
+            self.wakeup.notified().await;
+            let round = self.rounds_started.fetch_add(1, Ordering::SeqCst) + 1;
+            for (word, first) in self.dirty_shards.iter().zip((0..).step_by(64)) {
                 let mut bits = word.swap(0, Ordering::SeqCst);
                 while bits != 0 {
                     let shard = first + bits.trailing_zeros();
@@ -172,30 +176,37 @@ impl AnnounceQueue {
                         if self.closed.load(Ordering::SeqCst) {
                             return;
                         }
-                        self.announce(&key, at, &lookup, waiters, &mut wakers).await;
+                        self.dispatch(&key, at, &lookup, waiters, &mut wakers).await;
                     }
-                    keys.shrink_to(KEPT);
+                    keys.shrink_to(RETAINED_CAPACITY);
                 }
             }
             // Use `max`, because `close` may already have set the value to `u64::MAX`.
-            self.ended.send_modify(|ended| *ended = round.max(*ended));
+            self.last_completed_round.send_modify(|last_completed_round| {
+                *last_completed_round = round.max(*last_completed_round)
+            });
         }
     }
 
     /// Waits until all previously queued keys are dispatched or the queue is closed.
-    pub async fn settled(&self) {
+    pub async fn flush(&self) {
         // Any round that starts after this point sees all current marks.
-        let round = self.begun.load(Ordering::SeqCst) + 1;
-        self.news.notify_one();
+        let round = self.rounds_started.load(Ordering::SeqCst) + 1;
+        self.wakeup.notify_one();
         // Cannot fail, because `self` holds the sender.
-        drop(self.ended.subscribe().wait_for(|ended| *ended >= round).await);
+        drop(
+            self.last_completed_round
+                .subscribe()
+                .wait_for(|last_completed_round| *last_completed_round >= round)
+                .await,
+        );
     }
 
-    /// Stops [`AnnounceQueue::run`]. Queued keys are not dispatched.
+    /// Stops [`NotifyQueue::run`]. Queued keys are not dispatched.
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
-        self.news.notify_one();
-        self.ended.send_replace(u64::MAX);
+        self.wakeup.notify_one();
+        self.last_completed_round.send_replace(u64::MAX);
     }
 
     /// Returns the number of queued keys, which never exceeds the number of watched keys. Locks
@@ -207,8 +218,8 @@ impl AnnounceQueue {
 
     /// Returns the total number of keys dispatched.
     #[must_use]
-    pub fn announced(&self) -> u64 {
-        self.announced.load(Ordering::Relaxed)
+    pub fn dispatched(&self) -> u64 {
+        self.dispatched.load(Ordering::Relaxed)
     }
 
     /// Returns the total number of waiters woken.
@@ -217,33 +228,36 @@ impl AnnounceQueue {
         self.woken.load(Ordering::Relaxed)
     }
 
-    async fn announce(
+    async fn dispatch(
         &self,
         key: &GroupKey,
         at: Instant,
-        lookup: &impl Fn(&GroupKey) -> Standing,
+        lookup: &impl Fn(&GroupKey) -> PublishedVersions,
         waiters: &impl Waiters,
         wakers: &mut Vec<Waker>,
     ) {
-        self.announced.fetch_add(1, Ordering::Relaxed);
-        let mut change: Option<Arc<Announcement>> = None;
+        self.dispatched.fetch_add(1, Ordering::Relaxed);
+        let mut change: Option<Arc<Notification>> = None;
         let shard = self.index.start_fan_out(key);
         loop {
             // Look up again on each step, because the store can change while this task yields.
-            let standing = lookup(key);
-            if change.as_ref().is_some_and(|change| change.standing != standing) {
+            let versions = lookup(key);
+            if change.as_ref().is_some_and(|change| change.versions != versions) {
                 change = None;
             }
             let mut woken = 0;
-            let more =
-                self.index.shard(shard).lock().fan_out(&standing, STEP, |waiter, tag, md5| {
+            let more = self.index.shard(shard).lock().fan_out(
+                &versions,
+                FAN_OUT_BATCH,
+                |waiter, tag, md5| {
                     let change = change.get_or_insert_with(|| {
-                        Arc::new(Announcement::new(key.clone(), standing.clone(), at))
+                        Arc::new(Notification::new(key.clone(), versions.clone(), at))
                     });
                     let is_woken = waiters.wake(waiter, change, (tag, md5), wakers);
                     woken += u64::from(is_woken);
                     is_woken
-                });
+                },
+            );
             self.woken.fetch_add(woken, Ordering::Relaxed);
             wakers.drain(..).for_each(Waker::wake);
             if !more {

@@ -11,11 +11,11 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// Maximum number of buffered keys.
-const KEPT_KEYS: usize = 65_536;
+const MAX_BUFFERED_KEYS: usize = 65_536;
 
 /// The keys that changed since the last read of the feed.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Fed<K> {
+pub enum ChangedKeys<K> {
     /// Exactly these keys changed.
     Keys(BTreeSet<K>),
     /// Any key may have changed: the state was replaced or the buffer overflowed.
@@ -25,63 +25,67 @@ pub enum Fed<K> {
 /// A bounded, deduplicating buffer of changed keys.
 #[derive(Debug)]
 pub struct KeyFeed<K> {
-    is_on: AtomicBool,
+    is_enabled: AtomicBool,
     /// The changed keys, or `None` if any key may have changed.
-    written: Mutex<Option<BTreeSet<K>>>,
-    news: Notify,
+    changed: Mutex<Option<BTreeSet<K>>>,
+    wakeup: Notify,
 }
 
 impl<K> Default for KeyFeed<K> {
     fn default() -> Self {
-        Self { is_on: AtomicBool::new(false), written: Mutex::default(), news: Notify::new() }
+        Self {
+            is_enabled: AtomicBool::new(false),
+            changed: Mutex::default(),
+            wakeup: Notify::new(),
+        }
     }
 }
 
 impl<K: Ord + Clone> KeyFeed<K> {
     /// Starts recording keys. Read the state after this call, not before.
-    pub fn switch_on(&self) {
-        if !self.is_on.swap(true, Ordering::SeqCst) {
-            *self.written.lock() = Some(BTreeSet::new());
+    pub fn enable(&self) {
+        if !self.is_enabled.swap(true, Ordering::SeqCst) {
+            *self.changed.lock() = Some(BTreeSet::new());
         }
     }
 
     /// Stops recording and clears the buffer.
-    pub fn switch_off(&self) {
-        self.is_on.store(false, Ordering::SeqCst);
-        *self.written.lock() = Some(BTreeSet::new());
+    pub fn disable(&self) {
+        self.is_enabled.store(false, Ordering::SeqCst);
+        *self.changed.lock() = Some(BTreeSet::new());
     }
 
     /// Records a changed key. Its new state must already be readable.
-    pub fn note(&self, key: &K) {
-        if !self.is_on.load(Ordering::SeqCst) {
+    pub fn record(&self, key: &K) {
+        if !self.is_enabled.load(Ordering::SeqCst) {
             return;
         }
-        let mut written = self.written.lock();
-        if let Some(keys) = written.as_mut() {
+        let mut changed = self.changed.lock();
+        if let Some(keys) = changed.as_mut() {
             keys.insert(key.clone());
-            if keys.len() > KEPT_KEYS {
-                *written = None;
+            if keys.len() > MAX_BUFFERED_KEYS {
+                *changed = None;
             }
         }
-        drop(written);
-        self.news.notify_one();
+        drop(changed);
+        self.wakeup.notify_one();
     }
 
     /// Records that the entire state was replaced.
-    pub fn note_any(&self) {
-        if self.is_on.load(Ordering::SeqCst) {
-            *self.written.lock() = None;
-            self.news.notify_one();
+    pub fn record_all(&self) {
+        if self.is_enabled.load(Ordering::SeqCst) {
+            *self.changed.lock() = None;
+            self.wakeup.notify_one();
         }
     }
 
     /// Waits for changes, then returns and clears them. Supports only one caller.
-    pub async fn next(&self) -> Fed<K> {
+    pub async fn next(&self) -> ChangedKeys<K> {
         loop {
-            self.news.notified().await;
-            match self.written.lock().replace(BTreeSet::new()) {
-                None => return Fed::Any,
-                Some(keys) if !keys.is_empty() => return Fed::Keys(keys),
+            self.wakeup.notified().await;
+            match self.changed.lock().replace(BTreeSet::new()) {
+                None => return ChangedKeys::Any,
+                Some(keys) if !keys.is_empty() => return ChangedKeys::Keys(keys),
                 Some(_) => {}
             }
         }
@@ -99,16 +103,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn keys_are_kept_once_up_to_the_bound() {
+    async fn feed_deduplicates_keys_up_to_limit() {
         let feed = KeyFeed::default();
-        feed.note(&key(0));
-        feed.switch_on();
-        feed.note(&key(1));
-        feed.note(&key(1));
-        assert_eq!(feed.next().await, Fed::Keys(BTreeSet::from([key(1)])));
-        (0..=KEPT_KEYS).for_each(|number| feed.note(&key(number)));
-        assert_eq!(feed.next().await, Fed::Any);
-        feed.note_any();
-        assert_eq!(feed.next().await, Fed::Any);
+        feed.record(&key(0));
+        feed.enable();
+        feed.record(&key(1));
+        feed.record(&key(1));
+        assert_eq!(feed.next().await, ChangedKeys::Keys(BTreeSet::from([key(1)])));
+        (0..=MAX_BUFFERED_KEYS).for_each(|number| feed.record(&key(number)));
+        assert_eq!(feed.next().await, ChangedKeys::Any);
+        feed.record_all();
+        assert_eq!(feed.next().await, ChangedKeys::Any);
     }
 }

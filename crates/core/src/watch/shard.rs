@@ -1,7 +1,7 @@
 //! One shard of the watch index: a chained hash table from key to its list of listeners.
 //!
 //! The layout minimizes memory and cache misses from a key to its first listener: bucket (4 bytes)
-//! → [`Watched`] (24 bytes per watched key) → [`Listener`] (32 bytes per key of each waiter). A
+//! → [`WatchedKey`] (24 bytes per watched key) → [`Listener`] (32 bytes per key of each waiter). A
 //! key's listeners form a doubly linked list, so removing one is O(1) and touches only this shard.
 
 use std::collections::HashMap;
@@ -13,22 +13,22 @@ use super::slab::{NIL, Slab, slot_bytes};
 use super::{ClientMd5, WaiterId};
 use crate::content::Md5;
 use crate::key::GroupKey;
-use crate::kind::gray::Standing;
+use crate::kind::gray::PublishedVersions;
 
 /// Bits of an entry ID. The highest ID means "none".
 const ENTRY_BITS: u32 = 20;
 const NO_ENTRY: u32 = (1 << ENTRY_BITS) - 1;
 /// Bits of a listener ID within its shard. The remaining high byte is the shard number.
 pub(super) const LISTENER_BITS: u32 = 24;
-const LEAST_BUCKETS: usize = 8;
+const MIN_BUCKETS: usize = 8;
 /// Capacity that the dirty map retains after a dispatch.
-const KEPT_MARKS: usize = 32;
+const RETAINED_DIRTY_CAPACITY: usize = 32;
 
 /// A `BuildHasher` that clones an initial hasher state.
 #[derive(Debug, Clone)]
-pub(super) struct Hashing(DefaultHasher);
+pub(super) struct KeyHasher(DefaultHasher);
 
-impl Hashing {
+impl KeyHasher {
     /// Uses a random seed.
     pub(super) fn seeded() -> Self {
         Self(RandomState::new().build_hasher())
@@ -40,7 +40,7 @@ impl Hashing {
     }
 }
 
-impl BuildHasher for Hashing {
+impl BuildHasher for KeyHasher {
     type Hasher = DefaultHasher;
 
     fn build_hasher(&self) -> DefaultHasher {
@@ -48,11 +48,11 @@ impl BuildHasher for Hashing {
     }
 }
 
-const _: () = assert!(slot_bytes::<Watched>() == 24 && slot_bytes::<Listener>() == 32);
+const _: () = assert!(slot_bytes::<WatchedKey>() == 24 && slot_bytes::<Listener>() == 32);
 
 /// A watched key.
 #[derive(Debug)]
-struct Watched {
+struct WatchedKey {
     key: GroupKey,
     /// The first listener. Never [`NIL`], because an entry is removed with its last listener.
     head: u32,
@@ -61,7 +61,7 @@ struct Watched {
     link: u32,
 }
 
-impl Watched {
+impl WatchedKey {
     const fn next(&self) -> u32 {
         self.link & NO_ENTRY
     }
@@ -77,8 +77,8 @@ struct Listener {
     digest: [u8; 16],
     waiter: WaiterId,
     /// Links in the key's listener list, [`NIL`] at the ends.
-    before: u32,
-    after: u32,
+    prev: u32,
+    next: u32,
     /// Entry ID (20 bits), tag (8 bits) and [`ClientMd5`] variant (2 bits).
     packed: u32,
 }
@@ -89,13 +89,13 @@ const KIND_OTHER: u32 = 2;
 const KIND_OUTDATED: u32 = 3;
 
 impl Listener {
-    fn new(entry: u32, after: u32, md5: ClientMd5, tag: u8, waiter: WaiterId) -> Self {
-        let mut made = Self { digest: [0; 16], waiter, before: NIL, after, packed: entry };
-        made.claim(md5, tag);
-        made
+    fn new(entry: u32, next: u32, md5: ClientMd5, tag: u8, waiter: WaiterId) -> Self {
+        let mut listener = Self { digest: [0; 16], waiter, prev: NIL, next, packed: entry };
+        listener.update_md5(md5, tag);
+        listener
     }
 
-    fn claim(&mut self, md5: ClientMd5, tag: u8) {
+    fn update_md5(&mut self, md5: ClientMd5, tag: u8) {
         let (kind, digest) = match md5 {
             ClientMd5::Empty => (KIND_EMPTY, [0; 16]),
             ClientMd5::Digest(Md5(digest)) => (KIND_DIGEST, digest),
@@ -129,7 +129,7 @@ impl Listener {
 pub(super) struct Shard {
     /// The first entry of each chain. The length is a power of two, or 0 before the first key.
     buckets: Vec<u32>,
-    entries: Slab<Watched>,
+    entries: Slab<WatchedKey>,
     listeners: Slab<Listener>,
     /// Entries with undispatched changes, each with the time of the first such change. Removing an
     /// entry also removes its mark.
@@ -164,7 +164,7 @@ impl Shard {
     /// Adds a listener. Returns `None` if the shard is full.
     pub(super) fn listen(
         &mut self,
-        state: &Hashing,
+        hasher: &KeyHasher,
         hash: u64,
         key: GroupKey,
         (md5, tag): (ClientMd5, u8),
@@ -173,16 +173,16 @@ impl Shard {
         let found = self.find(hash, &key);
         let (entry, head) = match found {
             Some(entry) => (entry, self.entries.get(entry)?.head),
-            None => (self.add_entry(state, hash, key)?, NIL),
+            None => (self.add_entry(hasher, hash, key)?, NIL),
         };
         let Some(id) = self.listeners.insert(Listener::new(entry, head, md5, tag, waiter)) else {
             if found.is_none() {
-                self.remove_entry(state, entry);
+                self.remove_entry(hasher, entry);
             }
             return None;
         };
         if let Some(second) = self.listeners.get_mut(head) {
-            second.before = id;
+            second.prev = id;
         }
         if let Some(entry) = self.entries.get_mut(entry) {
             entry.head = id;
@@ -191,27 +191,27 @@ impl Shard {
     }
 
     /// Updates a listener's MD5 and tag.
-    pub(super) fn claim(&mut self, id: u32, md5: ClientMd5, tag: u8) {
+    pub(super) fn update_md5(&mut self, id: u32, md5: ClientMd5, tag: u8) {
         if let Some(listener) = self.listeners.get_mut(id) {
-            listener.claim(md5, tag);
+            listener.update_md5(md5, tag);
         }
     }
 
     /// Removes a listener, and the key's entry if it was the last one.
-    pub(super) fn unlisten(&mut self, state: &Hashing, id: u32) {
-        let Some(gone) = self.listeners.remove(id) else { return };
+    pub(super) fn unlisten(&mut self, hasher: &KeyHasher, id: u32) {
+        let Some(removed) = self.listeners.remove(id) else { return };
         if self.cursor == id {
-            self.cursor = gone.after;
+            self.cursor = removed.next;
         }
-        if let Some(after) = self.listeners.get_mut(gone.after) {
-            after.before = gone.before;
+        if let Some(next) = self.listeners.get_mut(removed.next) {
+            next.prev = removed.prev;
         }
-        if let Some(before) = self.listeners.get_mut(gone.before) {
-            before.after = gone.after;
-        } else if gone.after == NIL {
-            self.remove_entry(state, gone.entry());
-        } else if let Some(entry) = self.entries.get_mut(gone.entry()) {
-            entry.head = gone.after;
+        if let Some(before) = self.listeners.get_mut(removed.prev) {
+            before.next = removed.next;
+        } else if removed.next == NIL {
+            self.remove_entry(hasher, removed.entry());
+        } else if let Some(entry) = self.entries.get_mut(removed.entry()) {
+            entry.head = removed.next;
         }
     }
 
@@ -230,7 +230,7 @@ impl Shard {
                 into.push((entry.key.clone(), at));
             }
         }
-        self.dirty.shrink_to(KEPT_MARKS);
+        self.dirty.shrink_to(RETAINED_DIRTY_CAPACITY);
     }
 
     /// Puts the cursor on the first listener of a key.
@@ -245,7 +245,7 @@ impl Shard {
     /// remain.
     pub(super) fn fan_out(
         &mut self,
-        server: &Standing,
+        server: &PublishedVersions,
         limit: usize,
         mut wake: impl FnMut(WaiterId, u8, ClientMd5) -> bool,
     ) -> bool {
@@ -253,11 +253,11 @@ impl Shard {
         let is_gray = server.releases.is_some();
         for _ in 0..limit {
             let Some(listener) = self.listeners.get_mut(self.cursor) else { break };
-            self.cursor = listener.after;
-            let claim = listener.md5();
-            let may_differ = is_gray || !claim.matches(formal);
-            if may_differ && wake(listener.waiter, listener.tag(), claim) {
-                listener.claim(ClientMd5::Other, listener.tag());
+            self.cursor = listener.next;
+            let client_md5 = listener.md5();
+            let may_differ = is_gray || !client_md5.matches(formal);
+            if may_differ && wake(listener.waiter, listener.tag(), client_md5) {
+                listener.update_md5(ClientMd5::Other, listener.tag());
             }
         }
         self.cursor != NIL
@@ -274,7 +274,7 @@ impl Shard {
         let mut at = entry.map_or(NIL, |entry| entry.head);
         while let Some(listener) = self.listeners.get(at) {
             visit(listener.waiter, listener.md5());
-            at = listener.after;
+            at = listener.next;
         }
     }
 
@@ -316,7 +316,7 @@ impl Shard {
     fn find(&self, hash: u64, key: &GroupKey) -> Option<u32> {
         let mut at = *self.buckets.get(self.bucket(hash))?;
         while let Some(entry) = self.entries.get(at) {
-            if entry.link >> ENTRY_BITS == mark(hash) && entry.key == *key {
+            if entry.link >> ENTRY_BITS == hash_tag(hash) && entry.key == *key {
                 return Some(at);
             }
             at = entry.next();
@@ -324,12 +324,12 @@ impl Shard {
         None
     }
 
-    fn add_entry(&mut self, state: &Hashing, hash: u64, key: GroupKey) -> Option<u32> {
+    fn add_entry(&mut self, hasher: &KeyHasher, hash: u64, key: GroupKey) -> Option<u32> {
         if self.entries.len() >= 2 * self.buckets.len() {
-            self.rebuild(state, (2 * self.buckets.len()).max(LEAST_BUCKETS));
+            self.rehash(hasher, (2 * self.buckets.len()).max(MIN_BUCKETS));
         }
-        let link = (mark(hash) << ENTRY_BITS) | NO_ENTRY;
-        let id = self.entries.insert(Watched { key, head: NIL, link })?;
+        let link = (hash_tag(hash) << ENTRY_BITS) | NO_ENTRY;
+        let id = self.entries.insert(WatchedKey { key, head: NIL, link })?;
         self.chain(hash, id);
         Some(id)
     }
@@ -345,37 +345,37 @@ impl Shard {
         *first = id;
     }
 
-    fn remove_entry(&mut self, state: &Hashing, id: u32) {
-        let Some(gone) = self.entries.remove(id) else { return };
+    fn remove_entry(&mut self, hasher: &KeyHasher, id: u32) {
+        let Some(removed) = self.entries.remove(id) else { return };
         if !self.dirty.is_empty() {
             self.dirty.remove(&id);
         }
-        let bucket = self.bucket(state.hash_one(&gone.key));
+        let bucket = self.bucket(hasher.hash_one(&removed.key));
         let Some(first) = self.buckets.get_mut(bucket) else { return };
         if *first == id {
-            *first = gone.next();
+            *first = removed.next();
         } else {
             let mut at = *first;
             while let Some(entry) = self.entries.get_mut(at) {
                 if entry.next() == id {
-                    entry.set_next(gone.next());
+                    entry.set_next(removed.next());
                     break;
                 }
                 at = entry.next();
             }
         }
         let buckets = self.buckets.len();
-        if buckets > LEAST_BUCKETS && self.entries.len() < buckets / 4 {
-            self.rebuild(state, buckets / 2);
+        if buckets > MIN_BUCKETS && self.entries.len() < buckets / 4 {
+            self.rehash(hasher, buckets / 2);
         }
     }
 
-    fn rebuild(&mut self, state: &Hashing, buckets: usize) {
+    fn rehash(&mut self, hasher: &KeyHasher, buckets: usize) {
         self.buckets = vec![NO_ENTRY; buckets];
         let mut hashed = Vec::new();
         for step in 0..self.key_steps() {
             let entries = self.entries.chunk(step);
-            hashed.extend(entries.map(|(id, entry)| (state.hash_one(&entry.key), id)));
+            hashed.extend(entries.map(|(id, entry)| (hasher.hash_one(&entry.key), id)));
             for (hash, id) in hashed.drain(..) {
                 self.chain(hash, id);
             }
@@ -384,6 +384,6 @@ impl Shard {
 }
 
 /// Returns the low 12 bits of a hash, which an entry stores.
-const fn mark(hash: u64) -> u32 {
+const fn hash_tag(hash: u64) -> u32 {
     (hash & 0xfff) as u32
 }

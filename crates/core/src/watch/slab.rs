@@ -1,12 +1,12 @@
 //! A slab allocator with small integer IDs that grows without copying and releases unused memory.
 //!
-//! Values are stored in chunks of [`CHUNK`]. Growth reallocates at most one chunk, and an empty
+//! Values are stored in chunks of [`CHUNK_LEN`]. Growth reallocates at most one chunk, and an empty
 //! chunk is freed. Larger chunks are no faster and waste more memory. IDs are reused, so only a
 //! value's owner may keep its ID.
 
 /// Number of values per chunk.
-pub(crate) const CHUNK: usize = 128;
-const CHUNK_BITS: u32 = CHUNK.trailing_zeros();
+pub(crate) const CHUNK_LEN: usize = 128;
+const CHUNK_BITS: u32 = CHUNK_LEN.trailing_zeros();
 
 /// An ID that no value has.
 pub(crate) const NIL: u32 = u32::MAX;
@@ -73,7 +73,7 @@ impl<T> Slab<T> {
     }
 
     pub(crate) fn get(&self, id: u32) -> Option<&T> {
-        match self.chunks.get((id >> CHUNK_BITS) as usize)?.slots.get(id as usize % CHUNK)? {
+        match self.chunks.get((id >> CHUNK_BITS) as usize)?.slots.get(id as usize % CHUNK_LEN)? {
             Slot::Used(value) => Some(value),
             Slot::Vacant(_) => None,
         }
@@ -81,7 +81,7 @@ impl<T> Slab<T> {
 
     pub(crate) fn get_mut(&mut self, id: u32) -> Option<&mut T> {
         let chunk = self.chunks.get_mut((id >> CHUNK_BITS) as usize)?;
-        match chunk.slots.get_mut(id as usize % CHUNK)? {
+        match chunk.slots.get_mut(id as usize % CHUNK_LEN)? {
             Slot::Used(value) => Some(value),
             Slot::Vacant(_) => None,
         }
@@ -103,14 +103,14 @@ impl<T> Slab<T> {
             id
         } else {
             let id = chunk.vacant;
-            let slot = chunk.slots.get_mut(id as usize % CHUNK)?;
+            let slot = chunk.slots.get_mut(id as usize % CHUNK_LEN)?;
             if let Slot::Vacant(next) = std::mem::replace(slot, Slot::Used(value)) {
                 chunk.vacant = next;
             }
             id
         };
         chunk.used += 1;
-        if chunk.used as usize == CHUNK {
+        if chunk.used as usize == CHUNK_LEN {
             self.open.pop();
         }
         self.len += 1;
@@ -131,7 +131,7 @@ impl<T> Slab<T> {
     pub(crate) fn remove(&mut self, id: u32) -> Option<T> {
         let index = id >> CHUNK_BITS;
         let chunk = self.chunks.get_mut(index as usize)?;
-        let slot = chunk.slots.get_mut(id as usize % CHUNK)?;
+        let slot = chunk.slots.get_mut(id as usize % CHUNK_LEN)?;
         if matches!(slot, Slot::Vacant(_)) {
             return None;
         }
@@ -139,7 +139,7 @@ impl<T> Slab<T> {
             return None;
         };
         chunk.vacant = id;
-        if chunk.used as usize == CHUNK {
+        if chunk.used as usize == CHUNK_LEN {
             self.open.push(index);
         }
         chunk.used -= 1;
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_stay_below_the_limit_and_come_back() {
+    fn ids_stay_below_limit_and_are_reused() {
         let mut slab = Slab::new(130);
         let ids: Vec<u32> =
             (0..130).map(|value| slab.insert(value).expect("has capacity")).collect();
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_comes_back_when_values_leave() {
+    fn slab_frees_memory_when_values_are_removed() {
         let mut slab = Slab::new(NIL);
         let ids: Vec<u32> =
             (0..10_000).map(|value| slab.insert(value).expect("has capacity")).collect();
@@ -195,16 +195,16 @@ mod tests {
             slab.remove(*id);
         }
         assert_eq!(slab.len(), 100);
-        assert!(slab.slots_with_memory() <= 3 * CHUNK, "{}", slab.slots_with_memory());
+        assert!(slab.slots_with_memory() <= 3 * CHUNK_LEN, "{}", slab.slots_with_memory());
         for id in ids.iter().filter(|id| **id < 100) {
             slab.remove(*id);
         }
-        assert!((slab.len(), slab.chunks()) == (0, 1) && slab.slots_with_memory() <= CHUNK);
+        assert!((slab.len(), slab.chunks()) == (0, 1) && slab.slots_with_memory() <= CHUNK_LEN);
     }
 
     proptest! {
         #[test]
-        fn is_a_map(steps in prop::collection::vec((any::<bool>(), any::<u16>()), 0..2_000)) {
+        fn slab_matches_map_model(steps in prop::collection::vec((any::<bool>(), any::<u16>()), 0..2_000)) {
             let mut slab = Slab::new(NIL);
             let mut model = BTreeMap::new();
             for (add, n) in steps {

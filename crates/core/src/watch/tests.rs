@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::key::{DataId, Group, NamespaceId};
-use crate::kind::gray::Standing;
+use crate::kind::gray::PublishedVersions;
 
 fn key(number: usize) -> GroupKey {
     let data_id = DataId::parse(&format!("d{number}")).expect("valid");
@@ -16,7 +16,7 @@ fn key(number: usize) -> GroupKey {
 }
 
 fn md5(text: &str) -> Md5 {
-    Md5::of(text.as_bytes())
+    Md5::compute(text.as_bytes())
 }
 
 fn waiter(number: u32) -> WaiterId {
@@ -24,7 +24,7 @@ fn waiter(number: u32) -> WaiterId {
 }
 
 #[test]
-fn claims_match_what_they_say() {
+fn client_md5_matches_only_equal_server_md5() {
     let hello = md5("hello");
     let text = hello.to_string();
     for (sent, none, same, other) in [
@@ -33,17 +33,21 @@ fn claims_match_what_they_say() {
         (&text.to_uppercase(), false, false, false),
         ("null", false, false, false),
     ] {
-        let claim = ClientMd5::parse(sent);
+        let client_md5 = ClientMd5::parse(sent);
         assert_eq!(
             (none, same, other),
-            (claim.matches(None), claim.matches(Some(hello)), claim.matches(Some(md5("x")))),
+            (
+                client_md5.matches(None),
+                client_md5.matches(Some(hello)),
+                client_md5.matches(Some(md5("x")))
+            ),
             "{sent}"
         );
     }
 }
 
 #[test]
-fn waiter_numbers_come_back() {
+fn waiter_id_round_trips() {
     for number in [0, 1, u32::MAX - 1] {
         assert_eq!(waiter(number).number(), number);
     }
@@ -51,11 +55,14 @@ fn waiter_numbers_come_back() {
 }
 
 #[test]
-fn a_form_of_answer_is_made_once() {
-    let change = Announcement::new(key(1), Standing::default(), Instant::now());
-    let made = |slot, text: &'static str| change.rendered(slot, |_| text.into());
-    assert_eq!((made(0, "a"), made(0, "b"), made(3, "c")), ("a".into(), "a".into(), "c".into()));
-    assert_eq!((made(4, "d"), made(4, "e")), ("d".into(), "e".into()));
+fn response_format_is_rendered_once() {
+    let change = Notification::new(key(1), PublishedVersions::default(), Instant::now());
+    let render = |slot, text: &'static str| change.rendered(slot, |_| text.into());
+    assert_eq!(
+        (render(0, "a"), render(0, "b"), render(3, "c")),
+        ("a".into(), "a".into(), "c".into())
+    );
+    assert_eq!((render(4, "d"), render(4, "e")), ("d".into(), "e".into()));
 }
 
 /// Records every wake call. Waiters numbered 1000 or higher report that they were not woken.
@@ -66,7 +73,7 @@ impl Waiters for Recorder {
     fn wake(
         &self,
         waiter: WaiterId,
-        _: &Arc<Announcement>,
+        _: &Arc<Notification>,
         (tag, _): (u8, ClientMd5),
         _: &mut Vec<Waker>,
     ) -> bool {
@@ -76,71 +83,71 @@ impl Waiters for Recorder {
 }
 
 /// Dispatches all queued keys and returns the notified (waiter, tag) pairs.
-fn announce(queue: &AnnounceQueue, store: impl Fn(&GroupKey) -> Option<Md5>) -> Vec<(u32, u8)> {
-    let told = Recorder::default();
-    let mut run = std::pin::pin!(queue.run(|key| Standing::formal(store(key)), &told));
+fn dispatch(queue: &NotifyQueue, store: impl Fn(&GroupKey) -> Option<Md5>) -> Vec<(u32, u8)> {
+    let notified = Recorder::default();
+    let mut run = std::pin::pin!(queue.run(|key| PublishedVersions::formal(store(key)), &notified));
     let mut context = std::task::Context::from_waker(Waker::noop());
     while queue.queued() > 0 || queue.index.shards.iter().any(|shard| shard.lock().fanning_out()) {
         assert!(run.as_mut().poll(&mut context).is_pending());
     }
-    let mut told = std::mem::take(&mut *told.0.lock().expect("no panic"));
-    told.sort_unstable();
-    told
+    let mut notified = std::mem::take(&mut *notified.0.lock().expect("no panic"));
+    notified.sort_unstable();
+    notified
 }
 
-fn index_and_queue() -> (Arc<WatchIndex>, AnnounceQueue) {
+fn index_and_queue() -> (Arc<WatchIndex>, NotifyQueue) {
     let index = Arc::new(WatchIndex::new());
-    (Arc::clone(&index), AnnounceQueue::new(index))
+    (Arc::clone(&index), NotifyQueue::new(index))
 }
 
 #[test]
-fn only_those_who_differ_are_told() {
+fn dispatch_notifies_only_listeners_with_different_md5() {
     let (index, queue) = index_and_queue();
     let now = Instant::now();
     let (old, new) = (ClientMd5::Digest(md5("old")), ClientMd5::Digest(md5("new")));
-    let claims = [old, new, ClientMd5::Empty, ClientMd5::Other, old];
+    let client_md5s = [old, new, ClientMd5::Empty, ClientMd5::Other, old];
     let ids: Vec<_> = (0_u8..)
-        .zip(claims)
-        .map(|(n, claim)| {
-            index.listen(key(1), claim, n + 10, waiter(n.into())).expect("has capacity")
+        .zip(client_md5s)
+        .map(|(n, client_md5)| {
+            index.listen(key(1), client_md5, n + 10, waiter(n.into())).expect("has capacity")
         })
         .collect();
     let other_key = index.listen(key(2), old, 0, waiter(9)).expect("has capacity");
     queue.queue(&key(1), now);
-    assert_eq!(announce(&queue, |_| Some(md5("new"))), [(0, 10), (2, 12), (3, 13), (4, 14)]);
+    assert_eq!(dispatch(&queue, |_| Some(md5("new"))), [(0, 10), (2, 12), (3, 13), (4, 14)]);
     queue.queue(&key(1), now);
     // Notified listeners have an unknown MD5, so any further change notifies them again.
-    assert_eq!(announce(&queue, |_| None), [(0, 10), (1, 11), (2, 12), (3, 13), (4, 14)]);
+    assert_eq!(dispatch(&queue, |_| None), [(0, 10), (1, 11), (2, 12), (3, 13), (4, 14)]);
     queue.queue(&key(3), now);
-    assert_eq!((queue.queued(), announce(&queue, |_| None).len()), (0, 0));
+    assert_eq!((queue.queued(), dispatch(&queue, |_| None).len()), (0, 0));
     assert_eq!((index.watched_keys(), index.listeners()), (2, 6));
-    assert_eq!((queue.announced(), queue.woken()), (2, 9));
+    assert_eq!((queue.dispatched(), queue.woken()), (2, 9));
     ids.into_iter().for_each(|id| index.unlisten(id));
     index.unlisten(other_key);
     assert_eq!((index.watched_keys(), index.listeners()), (0, 0));
 }
 
 #[tokio::test]
-async fn settled_means_that_all_were_told() {
+async fn flush_waits_for_all_notifications() {
     let (index, queue) = index_and_queue();
     let _listener = index.listen(key(1), ClientMd5::Empty, 1, waiter(1)).expect("has capacity");
-    let told = Recorder::default();
-    let run = queue.run(|_| Standing::formal(Some(md5("new"))), &told);
-    let look = async {
+    let notified = Recorder::default();
+    let run = queue.run(|_| PublishedVersions::formal(Some(md5("new"))), &notified);
+    let check = async {
         for round in 1..=3 {
             queue.queue(&key(1), Instant::now());
-            queue.settled().await;
-            assert_eq!(told.0.lock().expect("no panic").len(), round);
+            queue.flush().await;
+            assert_eq!(notified.0.lock().expect("no panic").len(), round);
         }
-        queue.settled().await;
+        queue.flush().await;
         queue.close();
-        queue.settled().await;
+        queue.flush().await;
     };
-    tokio::join!(run, look);
+    tokio::join!(run, check);
 }
 
 #[test]
-fn the_queue_holds_each_watched_key_once() {
+fn queue_holds_each_watched_key_once() {
     let (index, queue) = index_and_queue();
     let now = Instant::now();
     let mut ids: Vec<_> = (0..100)
@@ -155,160 +162,160 @@ fn the_queue_holds_each_watched_key_once() {
     assert_eq!(queue.queued(), 99);
     ids.push(index.listen(key(99), ClientMd5::Empty, 0, waiter(0)).expect("has capacity"));
     assert_eq!(queue.queued(), 99);
-    assert_eq!(announce(&queue, |_| Some(md5("x"))).len(), 99);
-    assert_eq!((queue.queued(), queue.announced()), (0, 99));
+    assert_eq!(dispatch(&queue, |_| Some(md5("x"))).len(), 99);
+    assert_eq!((queue.queued(), queue.dispatched()), (0, 99));
 }
 
 #[test]
-fn there_and_back_again_tells_nobody() {
+fn reverted_change_notifies_no_listener() {
     let (index, queue) = index_and_queue();
-    let claim = ClientMd5::Digest(md5("A"));
-    let _id = index.listen(key(1), claim, 0, waiter(1)).expect("has capacity");
+    let client_md5 = ClientMd5::Digest(md5("A"));
+    let _id = index.listen(key(1), client_md5, 0, waiter(1)).expect("has capacity");
     for _ in ["B", "A"] {
         queue.queue(&key(1), Instant::now());
     }
-    assert_eq!(announce(&queue, |_| Some(md5("A"))), []);
-    assert_eq!((queue.announced(), queue.woken()), (1, 0));
+    assert_eq!(dispatch(&queue, |_| Some(md5("A"))), []);
+    assert_eq!((queue.dispatched(), queue.woken()), (1, 0));
 }
 
 #[test]
-fn a_change_right_after_the_lookup_is_announced_again() {
+fn change_after_lookup_is_dispatched_again() {
     let (index, queue) = index_and_queue();
-    let claim = ClientMd5::Digest(md5("A"));
-    let _id = index.listen(key(1), claim, 0, waiter(1)).expect("has capacity");
+    let client_md5 = ClientMd5::Digest(md5("A"));
+    let _id = index.listen(key(1), client_md5, 0, waiter(1)).expect("has capacity");
     queue.queue(&key(1), Instant::now());
-    let looks = Mutex::new(0);
-    let told = announce(&queue, |of| {
-        let mut looks = looks.lock().expect("no panic");
-        *looks += 1;
-        if *looks == 1 {
-            queue.queue(of, Instant::now());
+    let lookups = Mutex::new(0);
+    let notified = dispatch(&queue, |config_key| {
+        let mut lookups = lookups.lock().expect("no panic");
+        *lookups += 1;
+        if *lookups == 1 {
+            queue.queue(config_key, Instant::now());
             return Some(md5("A"));
         }
         Some(md5("B"))
     });
-    assert_eq!((told, queue.announced()), (vec![(1, 0)], 2));
+    assert_eq!((notified, queue.dispatched()), (vec![(1, 0)], 2));
 }
 
 #[test]
-fn a_new_state_queues_what_differs() {
+fn queue_watched_queues_only_changed_keys() {
     let (index, queue) = index_and_queue();
     for n in 0..1_000 {
         let number = u32::try_from(n).expect("small");
         index.listen(key(n), ClientMd5::Empty, 0, waiter(number % 900)).expect("has capacity");
     }
-    let differs = |of: &GroupKey| of.data_id().ends_with('7');
+    let differs = |config_key: &GroupKey| config_key.data_id().ends_with('7');
     queue.queue_watched(Instant::now(), differs);
     assert_eq!(queue.queued(), 100);
-    let told = announce(&queue, |of| differs(of).then(|| md5("new")));
-    assert_eq!((told.len(), queue.queued()), (100, 0));
+    let notified = dispatch(&queue, |config_key| differs(config_key).then(|| md5("new")));
+    assert_eq!((notified.len(), queue.queued()), (100, 0));
 }
 
 #[test]
-fn a_change_between_the_steps_of_a_fan_out_is_seen() {
+fn fan_out_sees_change_between_batches() {
     // During the fan-out, the store changes to the MD5 of the waiters that are visited last.
     let (index, queue) = index_and_queue();
     for number in 0..2_000 {
-        let claim = ClientMd5::Digest(md5(if number < 1_000 { "last" } else { "first" }));
-        index.listen(key(1), claim, 0, waiter(number)).expect("has capacity");
+        let client_md5 = ClientMd5::Digest(md5(if number < 1_000 { "last" } else { "first" }));
+        index.listen(key(1), client_md5, 0, waiter(number)).expect("has capacity");
     }
     queue.queue(&key(1), Instant::now());
-    let looks = Mutex::new(0);
-    let told = announce(&queue, |_| {
-        let mut looks = looks.lock().expect("no panic");
-        *looks += 1;
-        Some(md5(if *looks <= 4 { "new" } else { "last" }))
+    let lookups = Mutex::new(0);
+    let notified = dispatch(&queue, |_| {
+        let mut lookups = lookups.lock().expect("no panic");
+        *lookups += 1;
+        Some(md5(if *lookups <= 4 { "new" } else { "last" }))
     });
     // Listeners are visited newest first. Four steps compare "first" with "new". All remaining
     // listeners are compared with "last".
-    assert_eq!(told.len(), 1_000);
-    assert!((1_000..2_000).all(|number| told.contains(&(number, 0))));
+    assert_eq!(notified.len(), 1_000);
+    assert!((1_000..2_000).all(|number| notified.contains(&(number, 0))));
 }
 
 #[test]
-fn listeners_may_leave_and_come_during_a_fan_out() {
+fn fan_out_tolerates_added_and_removed_listeners() {
     let mut shard = Shard::new();
-    let state = Hashing::seeded();
+    let hasher = KeyHasher::seeded();
     let listen = |shard: &mut Shard, number| {
-        let claim = (ClientMd5::Empty, 0);
+        let client_md5 = (ClientMd5::Empty, 0);
         shard
-            .listen(&state, state.hash_one(key(1)), key(1), claim, waiter(number))
+            .listen(&hasher, hasher.hash_one(key(1)), key(1), client_md5, waiter(number))
             .expect("has capacity")
     };
     let ids: Vec<u32> = (0..10).map(|number| listen(&mut shard, number)).collect();
-    let mut told = Vec::new();
-    shard.start_fan_out(state.hash_one(key(1)), &key(1));
-    assert!(shard.fan_out(&Standing::formal(Some(md5("x"))), 3, |waiter, _, _| {
-        told.push(waiter.number());
+    let mut notified = Vec::new();
+    shard.start_fan_out(hasher.hash_one(key(1)), &key(1));
+    assert!(shard.fan_out(&PublishedVersions::formal(Some(md5("x"))), 3, |waiter, _, _| {
+        notified.push(waiter.number());
         false
     }));
     // The cursor is at 6. Remove it and its successor, then add a listener that may reuse their
     // slots.
-    shard.unlisten(&state, ids[6]);
-    shard.unlisten(&state, ids[5]);
-    shard.unlisten(&state, ids[9]);
+    shard.unlisten(&hasher, ids[6]);
+    shard.unlisten(&hasher, ids[5]);
+    shard.unlisten(&hasher, ids[9]);
     listen(&mut shard, 77);
-    assert!(!shard.fan_out(&Standing::formal(Some(md5("x"))), 100, |waiter, _, _| {
-        told.push(waiter.number());
+    assert!(!shard.fan_out(&PublishedVersions::formal(Some(md5("x"))), 100, |waiter, _, _| {
+        notified.push(waiter.number());
         false
     }));
-    assert_eq!(told, [9, 8, 7, 4, 3, 2, 1, 0]);
+    assert_eq!(notified, [9, 8, 7, 4, 3, 2, 1, 0]);
 }
 
 #[test]
-fn who_was_woken_claims_nothing_until_it_claims_again() {
+fn notified_listener_has_unknown_md5_until_updated() {
     let mut shard = Shard::new();
-    let state = Hashing::seeded();
-    let hash = state.hash_one(key(1));
+    let hasher = KeyHasher::seeded();
+    let hash = hasher.hash_one(key(1));
     let old = ClientMd5::Digest(md5("old"));
-    let id = shard.listen(&state, hash, key(1), (old, 7), waiter(1)).expect("has capacity");
-    let announce = |shard: &mut Shard, content: &str, is_woken| {
-        let mut told = Vec::new();
+    let id = shard.listen(&hasher, hash, key(1), (old, 7), waiter(1)).expect("has capacity");
+    let dispatch = |shard: &mut Shard, content: &str, is_woken| {
+        let mut notified = Vec::new();
         shard.start_fan_out(hash, &key(1));
-        shard.fan_out(&Standing::formal(Some(md5(content))), 9, |_, tag, claim| {
-            told.push((tag, claim));
+        shard.fan_out(&PublishedVersions::formal(Some(md5(content))), 9, |_, tag, client_md5| {
+            notified.push((tag, client_md5));
             is_woken
         });
-        told
+        notified
     };
-    assert_eq!(announce(&mut shard, "old", true), []);
-    assert_eq!(announce(&mut shard, "new", false), [(7, old)]);
-    assert_eq!(announce(&mut shard, "new", true), [(7, old)]);
+    assert_eq!(dispatch(&mut shard, "old", true), []);
+    assert_eq!(dispatch(&mut shard, "new", false), [(7, old)]);
+    assert_eq!(dispatch(&mut shard, "new", true), [(7, old)]);
     // The config reverts to the client's old MD5, but the client may have read the version in
     // between.
-    assert_eq!(announce(&mut shard, "old", true), [(7, ClientMd5::Other)]);
-    shard.claim(id, old, 8);
-    assert_eq!(announce(&mut shard, "old", true), []);
-    assert_eq!(announce(&mut shard, "new", true), [(8, old)]);
+    assert_eq!(dispatch(&mut shard, "old", true), [(7, ClientMd5::Other)]);
+    shard.update_md5(id, old, 8);
+    assert_eq!(dispatch(&mut shard, "old", true), []);
+    assert_eq!(dispatch(&mut shard, "new", true), [(8, old)]);
 }
 
 #[derive(Debug, Clone)]
 enum Step {
-    Listen { key: usize, claim: u8, waiter: u32 },
+    Listen { key: usize, client_md5: u8, waiter: u32 },
     Unlisten(usize),
     Change { key: usize, to: u8 },
-    Announce,
+    Dispatch,
 }
 
 fn step(keys: usize) -> impl Strategy<Value = Step> {
     prop_oneof![
         4 => (0..keys, 0_u8..4, 0_u32..50)
-            .prop_map(|(key, claim, waiter)| Step::Listen { key, claim, waiter }),
+            .prop_map(|(key, client_md5, waiter)| Step::Listen { key, client_md5, waiter }),
         3 => any::<usize>().prop_map(Step::Unlisten),
         2 => (0..keys, 0_u8..3).prop_map(|(key, to)| Step::Change { key, to }),
-        1 => Just(Step::Announce),
+        1 => Just(Step::Dispatch),
     ]
 }
 
 /// Maps 0 to no config and other numbers to digests. As a client MD5, 3 matches nothing.
-fn state_of(number: u8) -> Option<Md5> {
+fn stored_md5(number: u8) -> Option<Md5> {
     (number > 0).then(|| md5(&number.to_string()))
 }
 
-fn claim_of(number: u8) -> ClientMd5 {
+fn client_md5_for(number: u8) -> ClientMd5 {
     match number {
         3 => ClientMd5::Other,
-        number => state_of(number).map_or(ClientMd5::Empty, ClientMd5::Digest),
+        number => stored_md5(number).map_or(ClientMd5::Empty, ClientMd5::Digest),
     }
 }
 
@@ -317,19 +324,19 @@ proptest! {
 
     /// Compares with a plain list of (key, MD5, waiter) and a set of changed keys.
     #[test]
-    fn index_and_queue_act_like_a_list(steps in prop::collection::vec(step(12), 1..300)) {
+    fn index_and_queue_match_list_model(steps in prop::collection::vec(step(12), 1..300)) {
         let (index, queue) = index_and_queue();
         let mut ids = Vec::new();
         // Marks a listener that was notified and has not sent an MD5 since.
-        const CLAIMS_NOTHING: u8 = u8::MAX;
+        const MD5_UNKNOWN: u8 = u8::MAX;
         let mut model: Vec<(usize, u8, u32, u8)> = Vec::new();
         let mut store = [0_u8; 12];
         let mut dirty = std::collections::BTreeSet::new();
-        for step in steps.into_iter().chain([Step::Announce]) {
+        for step in steps.into_iter().chain([Step::Dispatch]) {
             match step {
-                Step::Listen { key: k, claim, waiter: w } => {
-                    ids.push(index.listen(key(k), claim_of(claim), claim, waiter(w)).expect("has capacity"));
-                    model.push((k, claim, w, claim));
+                Step::Listen { key: k, client_md5, waiter: w } => {
+                    ids.push(index.listen(key(k), client_md5_for(client_md5), client_md5, waiter(w)).expect("has capacity"));
+                    model.push((k, client_md5, w, client_md5));
                 }
                 Step::Unlisten(n) if !model.is_empty() => {
                     let n = n % model.len();
@@ -347,21 +354,21 @@ proptest! {
                         dirty.insert(k);
                     }
                 }
-                Step::Announce => {
+                Step::Dispatch => {
                     prop_assert_eq!(queue.queued(), dirty.len());
-                    let told = announce(&queue, |of| {
-                        (0..12).find(|n| key(*n) == *of).and_then(|n| state_of(store[n]))
+                    let notified = dispatch(&queue, |config_key| {
+                        (0..12).find(|n| key(*n) == *config_key).and_then(|n| stored_md5(store[n]))
                     });
                     let mut want: Vec<(u32, u8)> = model
                         .iter_mut()
-                        .filter(|(k, .., claim)| dirty.contains(k) && *claim != store[*k])
-                        .map(|(_, tag, w, claim)| {
-                            *claim = CLAIMS_NOTHING;
+                        .filter(|(k, .., client_md5)| dirty.contains(k) && *client_md5 != store[*k])
+                        .map(|(_, tag, w, client_md5)| {
+                            *client_md5 = MD5_UNKNOWN;
                             (*w, *tag)
                         })
                         .collect();
                     want.sort_unstable();
-                    prop_assert_eq!(told, want);
+                    prop_assert_eq!(notified, want);
                     dirty.clear();
                 }
             }
@@ -373,23 +380,23 @@ proptest! {
 
     /// Uses one shard with many keys, so that chains form and the table both grows and shrinks.
     #[test]
-    fn a_crowded_shard_finds_its_keys(
+    fn shard_finds_keys_across_rehashes(
         steps in prop::collection::vec((any::<u16>(), 0_u32..400), 1..3_000),
     ) {
         let mut shard = Shard::new();
-        let state = Hashing::seeded();
+        let hasher = KeyHasher::seeded();
         let mut model: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
         // Mostly add in the first half, and mostly remove in the second.
         let half = steps.len() / 2;
         for (at, (dice, k)) in steps.into_iter().enumerate() {
             let filling = dice % 10 < if at < half { 8 } else { 2 };
-            let hash = state.hash_one(key(k as usize));
+            let hash = hasher.hash_one(key(k as usize));
             if filling {
-                let claim = (ClientMd5::Empty, 0);
-                let id = shard.listen(&state, hash, key(k as usize), claim, waiter(k)).expect("has capacity");
+                let client_md5 = (ClientMd5::Empty, 0);
+                let id = shard.listen(&hasher, hash, key(k as usize), client_md5, waiter(k)).expect("has capacity");
                 model.entry(k).or_default().push(id);
             } else if let Some((k, mut ids)) = model.pop_first() {
-                shard.unlisten(&state, ids.swap_remove(dice as usize % ids.len()));
+                shard.unlisten(&hasher, ids.swap_remove(dice as usize % ids.len()));
                 if !ids.is_empty() {
                     model.insert(k, ids);
                 }
@@ -400,8 +407,8 @@ proptest! {
         prop_assert_eq!(shard.listeners(), model.values().map(Vec::len).sum::<usize>());
         for k in 0..400 {
             let mut found = 0;
-            shard.start_fan_out(state.hash_one(key(k as usize)), &key(k as usize));
-            shard.fan_out(&Standing::formal(Some(md5("x"))), usize::MAX, |waiter, _, _| {
+            shard.start_fan_out(hasher.hash_one(key(k as usize)), &key(k as usize));
+            shard.fan_out(&PublishedVersions::formal(Some(md5("x"))), usize::MAX, |waiter, _, _| {
                 found += usize::from(waiter.number() == k);
                 false
             });

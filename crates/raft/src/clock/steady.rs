@@ -9,23 +9,23 @@
 //!   timestamps. From its first timestamp on, it ignores the other nodes' clocks.
 //! - Every other node resets its clock to the new timeline when it applies the entry, backward if
 //!   necessary.
-//! - No entry records idle time, so nodes also exchange [`Reading`]s. A reading counts only if its
+//! - No entry records idle time, so nodes also exchange [`ClockReading`]s. A reading counts only if its
 //!   sender has applied the start of the receiver's timeline.
 
 use std::collections::BTreeMap;
 
-use quorate_core::store::Header;
-use quorate_core::time::{Revision, SteadyTime};
+use quorate_core::store::StateHeader;
+use quorate_core::time::{MonotonicTime, Revision};
 use tokio::time::Instant;
 
 use crate::types::NodeId;
 
 /// A node's monotonic cluster time at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Reading {
+pub(crate) struct ClockReading {
     /// Microseconds, because nodes that adopt each other's time would round milliseconds up
     /// repeatedly.
-    pub(crate) steady_us: u64,
+    pub(crate) monotonic_us: u64,
     /// The revision that the node had applied.
     pub(crate) applied: Revision,
 }
@@ -47,13 +47,13 @@ enum Timeline {
     Followed { term: Option<u64>, since: Revision },
 }
 
-/// Monotonic cluster time minus the time since [`SteadyClock::started`], in microseconds.
+/// Monotonic cluster time minus the time since [`MonotonicClock::started`], in microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Offset(i128);
 
 /// Monotonic cluster time as an offset from the monotonic clock.
 #[derive(Debug)]
-pub(super) struct SteadyClock {
+pub(super) struct MonotonicClock {
     started: Instant,
     offset: Offset,
     timeline: Timeline,
@@ -64,12 +64,12 @@ pub(super) struct SteadyClock {
     peers: BTreeMap<NodeId, (Revision, Offset)>,
 }
 
-impl SteadyClock {
+impl MonotonicClock {
     /// Resumes at the last timestamp of a stored state.
-    pub(super) fn new(state: &Header) -> Self {
+    pub(super) fn new(state: &StateHeader) -> Self {
         Self {
             started: Instant::now(),
-            offset: Offset(i128::from(micros(state.steady))),
+            offset: Offset(i128::from(micros(state.monotonic))),
             timeline: Timeline::Followed { term: None, since: state.revision },
             applied: state.revision,
             applied_term: state.applied.map(|(term, _)| term),
@@ -81,22 +81,22 @@ impl SteadyClock {
         i128::try_from(self.started.elapsed().as_micros()).unwrap_or_default()
     }
 
-    fn offset_of(&self, steady_us: u64) -> Offset {
-        Offset(i128::from(steady_us) - self.elapsed_us())
+    fn offset_for(&self, monotonic_us: u64) -> Offset {
+        Offset(i128::from(monotonic_us) - self.elapsed_us())
     }
 
-    pub(super) fn read(&self) -> Reading {
-        let steady_us = u64::try_from(self.offset.0 + self.elapsed_us()).unwrap_or(u64::MAX);
-        Reading { steady_us, applied: self.applied }
+    pub(super) fn read(&self) -> ClockReading {
+        let monotonic_us = u64::try_from(self.offset.0 + self.elapsed_us()).unwrap_or(u64::MAX);
+        ClockReading { monotonic_us, applied: self.applied }
     }
 
-    pub(super) fn now(&self) -> SteadyTime {
-        SteadyTime(self.read().steady_us / 1000)
+    pub(super) fn now(&self) -> MonotonicTime {
+        MonotonicTime(self.read().monotonic_us / 1000)
     }
 
     /// Follows applied entries, of which `stamped` is the last one with a timestamp. Returns whether
     /// the clock was set back.
-    pub(super) fn applied(&mut self, state: &Header, stamped: Option<StampedEntry>) -> bool {
+    pub(super) fn applied(&mut self, state: &StateHeader, stamped: Option<StampedEntry>) -> bool {
         let current = match self.timeline {
             Timeline::Own { term } => Some(term),
             Timeline::Followed { term, .. } => term,
@@ -104,34 +104,34 @@ impl SteadyClock {
         if let Some(entry) = stamped.filter(|entry| Some(entry.term) != current) {
             return self.reset(state, Some(entry.term), entry.revision);
         }
-        self.note_position(state);
-        self.offset = self.offset.max(self.offset_of(micros(state.steady)));
+        self.record_position(state);
+        self.offset = self.offset.max(self.offset_for(micros(state.monotonic)));
         false
     }
 
     /// Follows an installed snapshot. Returns whether the clock was set back.
-    pub(super) fn installed(&mut self, state: &Header) -> bool {
+    pub(super) fn on_snapshot_installed(&mut self, state: &StateHeader) -> bool {
         self.reset(state, None, state.revision)
     }
 
-    fn reset(&mut self, state: &Header, term: Option<u64>, since: Revision) -> bool {
+    fn reset(&mut self, state: &StateHeader, term: Option<u64>, since: Revision) -> bool {
         let before = self.offset;
-        self.note_position(state);
+        self.record_position(state);
         self.timeline = Timeline::Followed { term, since };
         self.peers.retain(|_, (applied, _)| *applied >= since);
         let readings = self.peers.values().map(|(_, offset)| *offset);
-        self.offset = readings.fold(self.offset_of(micros(state.steady)), Offset::max);
+        self.offset = readings.fold(self.offset_for(micros(state.monotonic)), Offset::max);
         self.offset < before
     }
 
-    fn note_position(&mut self, state: &Header) {
+    fn record_position(&mut self, state: &StateHeader) {
         self.applied = state.revision;
         self.applied_term = state.applied.map(|(term, _)| term);
     }
 
     /// Advances the clock to a peer's reading, if that reading is on this node's timeline.
-    pub(super) fn observe(&mut self, peer: NodeId, reading: Reading) {
-        let offset = self.offset_of(reading.steady_us);
+    pub(super) fn observe(&mut self, peer: NodeId, reading: ClockReading) {
+        let offset = self.offset_for(reading.monotonic_us);
         self.peers.insert(peer, (reading.applied, offset));
         if matches!(self.timeline, Timeline::Followed { since, .. } if reading.applied >= since) {
             self.offset = self.offset.max(offset);
@@ -140,7 +140,7 @@ impl SteadyClock {
 
     /// Returns the timestamp for an entry of the leader of `term`, or `None` until this node has
     /// applied an entry of that term.
-    pub(super) fn stamp(&mut self, term: u64) -> Option<SteadyTime> {
+    pub(super) fn timestamp(&mut self, term: u64) -> Option<MonotonicTime> {
         (self.applied_term == Some(term)).then(|| {
             self.timeline = Timeline::Own { term };
             self.now()
@@ -148,7 +148,7 @@ impl SteadyClock {
     }
 }
 
-const fn micros(time: SteadyTime) -> u64 {
+const fn micros(time: MonotonicTime) -> u64 {
     time.0.saturating_mul(1000)
 }
 
@@ -160,67 +160,72 @@ mod tests {
 
     use super::*;
 
-    fn state(term: u64, revision: u64, steady_ms: u64) -> Header {
-        let (applied, steady) = (Some((term, revision - 1)), SteadyTime(steady_ms));
-        Header { applied, revision: Revision(revision), steady, ..Header::default() }
+    fn state(term: u64, revision: u64, monotonic_ms: u64) -> StateHeader {
+        let (applied, monotonic) = (Some((term, revision - 1)), MonotonicTime(monotonic_ms));
+        StateHeader { applied, revision: Revision(revision), monotonic, ..StateHeader::default() }
     }
 
-    fn apply_stamped(clock: &mut SteadyClock, term: u64, revision: u64, steady_ms: u64) -> bool {
+    fn apply_stamped(
+        clock: &mut MonotonicClock,
+        term: u64,
+        revision: u64,
+        monotonic_ms: u64,
+    ) -> bool {
         let entry = StampedEntry { term, revision: Revision(revision) };
-        clock.applied(&state(term, revision, steady_ms), Some(entry))
+        clock.applied(&state(term, revision, monotonic_ms), Some(entry))
     }
 
-    fn reading(applied: u64, steady_ms: u64) -> Reading {
-        Reading { steady_us: steady_ms * 1000, applied: Revision(applied) }
+    fn reading(applied: u64, monotonic_ms: u64) -> ClockReading {
+        ClockReading { monotonic_us: monotonic_ms * 1000, applied: Revision(applied) }
     }
 
     #[tokio::test(start_paused = true)]
     async fn leader_ignores_peers_after_its_first_timestamp() {
-        let mut clock = SteadyClock::new(&state(1, 10, 1000));
-        assert_eq!(clock.stamp(2), None, "earlier entries may be unapplied");
+        let mut clock = MonotonicClock::new(&state(1, 10, 1000));
+        assert_eq!(clock.timestamp(2), None, "earlier entries may be unapplied");
         clock.applied(&state(2, 11, 1000), None);
         clock.observe(2, reading(10, 3000));
-        assert_eq!(clock.stamp(2), Some(SteadyTime(3000)));
+        assert_eq!(clock.timestamp(2), Some(MonotonicTime(3000)));
         clock.observe(3, reading(11, 20_000));
         advance(Duration::from_millis(50)).await;
         assert!(!apply_stamped(&mut clock, 2, 12, 3000));
-        assert_eq!(clock.stamp(2), Some(SteadyTime(3050)));
+        assert_eq!(clock.timestamp(2), Some(MonotonicTime(3050)));
     }
 
     #[tokio::test(start_paused = true)]
     async fn follower_ignores_peer_that_has_not_reached_its_timeline() {
-        let mut clock = SteadyClock::new(&state(1, 10, 1000));
+        let mut clock = MonotonicClock::new(&state(1, 10, 1000));
         clock.observe(3, reading(11, 20_000));
         assert!(apply_stamped(&mut clock, 2, 12, 1500));
         clock.observe(3, reading(11, 20_000));
-        assert_eq!(clock.now(), SteadyTime(1500));
+        assert_eq!(clock.now(), MonotonicTime(1500));
         clock.observe(2, reading(12, 1600));
-        assert_eq!(clock.now(), SteadyTime(1600));
+        assert_eq!(clock.now(), MonotonicTime(1600));
     }
 
     #[tokio::test(start_paused = true)]
     async fn paused_leader_is_set_back_before_it_leads_again() {
         for by_snapshot in [false, true] {
-            let mut clock = SteadyClock::new(&state(1, 10, 1000));
+            let mut clock = MonotonicClock::new(&state(1, 10, 1000));
             advance(Duration::from_secs(20)).await;
-            assert_eq!(clock.stamp(1), Some(SteadyTime(21_000)));
+            assert_eq!(clock.timestamp(1), Some(MonotonicTime(21_000)));
             assert!(if by_snapshot {
-                clock.installed(&state(2, 12, 1500))
+                clock.on_snapshot_installed(&state(2, 12, 1500))
             } else {
                 apply_stamped(&mut clock, 2, 12, 1500)
             });
             clock.applied(&state(3, 13, 1500), None);
-            assert_eq!(clock.stamp(3), Some(SteadyTime(1500)));
+            assert_eq!(clock.timestamp(3), Some(MonotonicTime(1500)));
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn idle_time_survives_log_replay_and_leader_change() {
-        let mut clock = SteadyClock::new(&state(1, 10, 1000));
+        let mut clock = MonotonicClock::new(&state(1, 10, 1000));
         clock.observe(2, reading(15, 60_000));
         assert!(!apply_stamped(&mut clock, 1, 12, 1200));
         assert!(!apply_stamped(&mut clock, 2, 15, 1500));
         clock.applied(&state(3, 16, 1500), None);
-        assert_eq!(clock.stamp(3), Some(SteadyTime(60_000)));
+        assert_eq!(clock.timestamp(3), Some(MonotonicTime(60_000)));
     }
 }

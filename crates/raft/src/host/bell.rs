@@ -9,50 +9,50 @@ use super::Host;
 
 /// A condition variable that blocks real threads, and suspends tasks in a simulation.
 #[derive(Debug)]
-pub(crate) enum Bell {
+pub(crate) enum HostCondvar {
     Thread(Condvar),
     Task(Notify),
 }
 
-impl Bell {
+impl HostCondvar {
     pub(crate) fn new(host: &Host) -> Self {
         if host.is_simulated() { Self::Task(Notify::new()) } else { Self::Thread(Condvar::new()) }
     }
 
     /// Wakes all waiters.
-    pub(crate) fn ring(&self) {
+    pub(crate) fn notify_all(&self) {
         match self {
             Self::Thread(condvar) => drop(condvar.notify_all()),
             Self::Task(notify) => notify.notify_waiters(),
         }
     }
 
-    /// Waits until `look` returns a value, for at most `limit`.
+    /// Waits until `check` returns a value, for at most `max_wait`.
     pub(crate) async fn wait<T, R>(
         &self,
         mutex: &Mutex<T>,
-        limit: Option<Duration>,
-        mut look: impl FnMut(&mut T) -> Option<R>,
+        max_wait: Option<Duration>,
+        mut check: impl FnMut(&mut T) -> Option<R>,
     ) -> Option<R> {
         let notify = match self {
-            Self::Thread(condvar) => return block(condvar, mutex, limit, look),
+            Self::Thread(condvar) => return block(condvar, mutex, max_wait, check),
             Self::Task(notify) => notify,
         };
-        let end = limit.map(|limit| tokio::time::Instant::now() + limit);
+        let deadline = max_wait.map(|max_wait| tokio::time::Instant::now() + max_wait);
         loop {
             let notified = notify.notified();
             tokio::pin!(notified);
             // Register before checking, so that no notification is lost between the check and the
             // wait.
             notified.as_mut().enable();
-            if let Some(found) = look(&mut mutex.lock()) {
+            if let Some(found) = check(&mut mutex.lock()) {
                 return Some(found);
             }
-            match end {
+            match deadline {
                 None => notified.await,
-                Some(end) => {
-                    if tokio::time::timeout_at(end, notified).await.is_err() {
-                        return look(&mut mutex.lock());
+                Some(deadline) => {
+                    if tokio::time::timeout_at(deadline, notified).await.is_err() {
+                        return check(&mut mutex.lock());
                     }
                 }
             }
@@ -63,20 +63,20 @@ impl Bell {
 fn block<T, R>(
     condvar: &Condvar,
     mutex: &Mutex<T>,
-    limit: Option<Duration>,
-    mut look: impl FnMut(&mut T) -> Option<R>,
+    max_wait: Option<Duration>,
+    mut check: impl FnMut(&mut T) -> Option<R>,
 ) -> Option<R> {
-    let end = limit.map(|limit| std::time::Instant::now() + limit);
+    let deadline = max_wait.map(|max_wait| std::time::Instant::now() + max_wait);
     let mut guard = mutex.lock();
     loop {
-        if let Some(found) = look(&mut guard) {
+        if let Some(found) = check(&mut guard) {
             return Some(found);
         }
-        match end {
+        match deadline {
             None => condvar.wait(&mut guard),
-            Some(end) => {
-                if condvar.wait_until(&mut guard, end).timed_out() {
-                    return look(&mut guard);
+            Some(deadline) => {
+                if condvar.wait_until(&mut guard, deadline).timed_out() {
+                    return check(&mut guard);
                 }
             }
         }

@@ -24,31 +24,33 @@ fn current() -> Option<Arc<dyn Simulation>> {
 }
 
 /// A task of a simulated node.
-struct Hosted<F> {
+struct SimulatedTask<F> {
     simulation: Arc<dyn Simulation>,
-    number: u64,
+    task_id: u64,
     task: Pin<Box<F>>,
 }
 
 /// A guard that restores the previous simulation, even if the task panics.
-struct Restore(Option<Arc<dyn Simulation>>);
+struct RestoreGuard(Option<Arc<dyn Simulation>>);
 
-impl Drop for Restore {
+impl Drop for RestoreGuard {
     fn drop(&mut self) {
         let before = self.0.take();
         CURRENT.with_borrow_mut(|current| *current = before);
     }
 }
 
-impl<F: Future> Future for Hosted<F> {
+impl<F: Future> Future for SimulatedTask<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        if !self.simulation.runs(self.number, context.waker()) {
+        if !self.simulation.may_run(self.task_id, context.waker()) {
             return Poll::Pending;
         }
-        let ours = Some(Arc::clone(&self.simulation));
-        let _restore = Restore(CURRENT.with_borrow_mut(|current| std::mem::replace(current, ours)));
+        let task_simulation = Some(Arc::clone(&self.simulation));
+        let _restore = RestoreGuard(
+            CURRENT.with_borrow_mut(|current| std::mem::replace(current, task_simulation)),
+        );
         self.task.as_mut().poll(context)
     }
 }
@@ -62,10 +64,10 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    let (simulation, number) = (Arc::clone(simulation), simulation.number());
-    let task = Hosted { simulation: Arc::clone(&simulation), number, task: Box::pin(task) };
+    let (simulation, task_id) = (Arc::clone(simulation), simulation.next_task_id());
+    let task = SimulatedTask { simulation: Arc::clone(&simulation), task_id, task: Box::pin(task) };
     let handle = tokio::runtime::Handle::current().spawn(task);
-    simulation.started(handle.abort_handle());
+    simulation.register_task(handle.abort_handle());
     handle
 }
 
@@ -80,7 +82,7 @@ impl AsyncRuntime for Runtime {
     type Instant = TokioInstant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
-    type ThreadLocalRng = Chance;
+    type ThreadLocalRng = HostRng;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
     type Watch = <TokioRuntime as AsyncRuntime>::Watch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
@@ -123,8 +125,8 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::is_panic(join_error)
     }
 
-    fn thread_rng() -> Chance {
-        current().map_or_else(|| Chance::Thread(TokioRuntime::thread_rng()), Chance::Simulated)
+    fn thread_rng() -> HostRng {
+        current().map_or_else(|| HostRng::Thread(TokioRuntime::thread_rng()), HostRng::Simulated)
     }
 
     fn new(threads: usize) -> Self {
@@ -141,14 +143,14 @@ impl AsyncRuntime for Runtime {
 
 /// The random number generator for openraft.
 #[derive(Debug)]
-pub enum Chance {
+pub enum HostRng {
     /// The thread-local generator.
     Thread(<TokioRuntime as AsyncRuntime>::ThreadLocalRng),
     /// The simulation's seeded generator.
     Simulated(Arc<dyn Simulation>),
 }
 
-impl TryRng for Chance {
+impl TryRng for HostRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
@@ -172,9 +174,9 @@ impl TryRng for Chance {
         match self {
             Self::Thread(thread) => thread.try_fill_bytes(bytes),
             Self::Simulated(simulation) => {
-                for piece in bytes.chunks_mut(8) {
+                for chunk in bytes.chunks_mut(8) {
                     let random = simulation.random().to_le_bytes();
-                    piece.iter_mut().zip(random).for_each(|(byte, random)| *byte = random);
+                    chunk.iter_mut().zip(random).for_each(|(byte, random)| *byte = random);
                 }
                 Ok(())
             }

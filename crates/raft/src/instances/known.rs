@@ -11,30 +11,30 @@ use quorate_core::naming::Registry;
 use quorate_core::naming::registry::set::{Delta, SetId};
 use tokio::time::{Instant, sleep};
 
-use super::Instances;
+use super::InstanceSync;
 use crate::identity::write_durably;
 
 /// Minimum interval between writes. The file is written only after a change.
-const EVERY: Duration = Duration::from_secs(1);
+const MIN_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Writing may take at most one part in this many of the elapsed time.
-const SHARE: u32 = 100;
-const NAME: &str = "instances.known";
+const IDLE_FACTOR: u32 = 100;
+const FILE_NAME: &str = "instances.known";
 /// The start of the first line, which ends with the MD5 of the rest of the file. The rest is the
 /// write time in milliseconds since 1970, and then the deltas. Each delta is preceded by the
 /// milliseconds for which its node had been unreachable, and by its length.
-const HEAD: &str = "quorate instances 1";
+const HEADER_PREFIX: &str = "quorate instances 1";
 
-impl Instances {
+impl InstanceSync {
     /// Writes the cache file periodically, until the node stops.
-    pub(crate) async fn note(self: Arc<Self>) {
-        let mut written = 0;
+    pub(crate) async fn save_periodically(self: Arc<Self>) {
+        let mut saved_change = 0;
         loop {
-            let begun = Instant::now();
+            let started = Instant::now();
             let now = self.registry.change();
-            if now != written && self.save().await {
-                written = now;
+            if now != saved_change && self.save().await {
+                saved_change = now;
             }
-            let pause = sleep(EVERY.max(begun.elapsed() * SHARE));
+            let pause = sleep(MIN_SAVE_INTERVAL.max(started.elapsed() * IDLE_FACTOR));
             if self.stop.run_until_cancelled(pause).await.is_none() {
                 return;
             }
@@ -43,14 +43,14 @@ impl Instances {
 
     /// Writes the cache file. Returns false on failure, or if the file has not been loaded yet.
     pub(crate) async fn save(&self) -> bool {
-        if !*self.settled.borrow() {
+        if !*self.initial_sync.borrow() {
             return false;
         }
         let registry = Arc::clone(&self.registry);
-        let path = self.directory.join(NAME);
+        let path = self.directory.join(FILE_NAME);
         let now_ms = self.clock.date().0;
-        let save = move || write_durably(&path, &written(&registry, now_ms));
-        match self.host().blocking(save).await {
+        let save = move || write_durably(&path, &encode_cache(&registry, now_ms));
+        match self.host().run_blocking(save).await {
             Ok(Ok(())) => true,
             Ok(Err(error)) => {
                 tracing::warn!(%error, "failed to write the ephemeral instance cache file");
@@ -60,29 +60,29 @@ impl Instances {
         }
     }
 
-    /// Loads the cache file. With a `limit`, its nodes count as unreachable since the file was
+    /// Loads the cache file. With a `max_age`, its nodes count as unreachable since the file was
     /// written, and an older file is ignored. Without one, they count as unreachable from now. A
     /// corrupt file is ignored, because the clients register again.
-    pub(super) async fn load(&self, limit: Option<Duration>) {
-        let path = self.directory.join(NAME);
-        let read = self.host().blocking(move || parts(&std::fs::read(path).ok()?)).await;
-        let Ok(Some((written_ms, parts))) = read else {
+    pub(super) async fn load(&self, max_age: Option<Duration>) {
+        let path = self.directory.join(FILE_NAME);
+        let read = self.host().run_blocking(move || decode_cache(&std::fs::read(path).ok()?)).await;
+        let Ok(Some((written_ms, decode_cache))) = read else {
             tracing::debug!("no cached ephemeral instances to load");
             return;
         };
         let age = Duration::from_millis(self.clock.date().0.saturating_sub(written_ms));
-        if limit.is_some_and(|limit| age >= limit) {
+        if max_age.is_some_and(|max_age| age >= max_age) {
             return;
         }
         let (now, registry) = (Instant::now(), &self.registry);
-        let age = limit.map_or(Duration::ZERO, |_| age);
-        for (silent, part) in parts {
+        let age = max_age.map_or(Duration::ZERO, |_| age);
+        for (orphaned_for, delta) in decode_cache {
             // The monotonic clock may not reach back that far. The instances are then retained
             // longer, never shorter.
-            let since = now.checked_sub(age + silent).unwrap_or(now);
-            registry.remember(part, since);
+            let since = now.checked_sub(age + orphaned_for).unwrap_or(now);
+            registry.restore_orphaned(delta, since);
         }
-        let records = registry.counts().silent;
+        let records = registry.counts().orphaned;
         tracing::info!(
             records,
             "loaded cached ephemeral instances; serving them until their clients reconnect"
@@ -90,42 +90,43 @@ impl Instances {
     }
 }
 
-fn written(registry: &Registry, now_ms: u64) -> Vec<u8> {
+fn encode_cache(registry: &Registry, now_ms: u64) -> Vec<u8> {
     let mut body = now_ms.to_le_bytes().to_vec();
-    let silent: BTreeMap<SetId, Instant> =
-        registry.known_sets().into_iter().filter_map(|(set, since)| Some((set, since?))).collect();
-    for part in registry.parts() {
-        let silent = silent.get(&part.set).map_or(0, |since| since.elapsed().as_millis());
-        body.extend_from_slice(&u64::try_from(silent).unwrap_or(u64::MAX).to_le_bytes());
-        let part = part.encode();
-        body.extend_from_slice(&(part.len() as u64).to_le_bytes());
-        body.extend_from_slice(&part);
+    let orphaned_for: BTreeMap<SetId, Instant> =
+        registry.peer_sets().into_iter().filter_map(|(set, since)| Some((set, since?))).collect();
+    for delta in registry.parts() {
+        let orphaned_for =
+            orphaned_for.get(&delta.set).map_or(0, |since| since.elapsed().as_millis());
+        body.extend_from_slice(&u64::try_from(orphaned_for).unwrap_or(u64::MAX).to_le_bytes());
+        let delta = delta.encode();
+        body.extend_from_slice(&(delta.len() as u64).to_le_bytes());
+        body.extend_from_slice(&delta);
     }
-    let mut written = format!("{HEAD} {}\n", Md5::of(&body)).into_bytes();
-    written.append(&mut body);
-    written
+    let mut encode_cache = format!("{HEADER_PREFIX} {}\n", Md5::compute(&body)).into_bytes();
+    encode_cache.append(&mut body);
+    encode_cache
 }
 
 /// Parses the cache file into its write time and its deltas, each with the time for which its node
 /// had been unreachable.
-fn parts(text: &[u8]) -> Option<(u64, Vec<(Duration, Delta)>)> {
+fn decode_cache(text: &[u8]) -> Option<(u64, Vec<(Duration, Delta)>)> {
     let end = text.iter().position(|byte| *byte == b'\n')?;
-    let (head, body) = (text.get(..end)?, text.get(end + 1..)?);
-    if head != format!("{HEAD} {}", Md5::of(body)).as_bytes() {
+    let (header, body) = (text.get(..end)?, text.get(end + 1..)?);
+    if header != format!("{HEADER_PREFIX} {}", Md5::compute(body)).as_bytes() {
         tracing::warn!("ignoring the corrupt ephemeral instance cache file");
         return None;
     }
     let (written_ms, mut body) = body.split_first_chunk()?;
-    let mut parts = Vec::new();
-    while let Some((silent, rest)) = body.split_first_chunk() {
-        let silent = Duration::from_millis(u64::from_le_bytes(*silent));
+    let mut decode_cache = Vec::new();
+    while let Some((orphaned_for, rest)) = body.split_first_chunk() {
+        let orphaned_for = Duration::from_millis(u64::from_le_bytes(*orphaned_for));
         let (length, rest) = rest.split_first_chunk()?;
         let length = usize::try_from(u64::from_le_bytes(*length)).ok()?;
-        let (part, rest) = rest.split_at_checked(length)?;
-        parts.push((silent, Delta::decode(part).ok()?));
+        let (delta, rest) = rest.split_at_checked(length)?;
+        decode_cache.push((orphaned_for, Delta::decode(delta).ok()?));
         body = rest;
     }
-    Some((u64::from_le_bytes(*written_ms), parts))
+    Some((u64::from_le_bytes(*written_ms), decode_cache))
 }
 
 #[cfg(test)]
@@ -136,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_and_damage_is_noticed() {
+    fn cache_file_round_trips_and_detects_corruption() {
         let registry = |epoch| Registry::new(1, epoch, WallClock::new(|| 1000));
         let (before, service) = (registry(1), ServiceKey::new("public", "G", "s").unwrap());
         let instance = Instance {
@@ -149,20 +150,20 @@ mod tests {
             metadata: [("k", "v")].into_iter().collect(),
             id: Default::default(),
         };
-        let client = ClientId::of_address("1.1.1.1", 80);
+        let client = ClientId::for_address("1.1.1.1", 80);
         before.register(&service, &client, [instance].into(), Instant::now());
-        let mut text = written(&before, 7);
+        let mut text = encode_cache(&before, 7);
         let after = registry(2);
-        let (written_ms, read) = parts(&text).unwrap();
+        let (written_ms, read) = decode_cache(&text).unwrap();
         assert_eq!(written_ms, 7);
-        for (silent, part) in read {
-            assert_eq!(silent, Duration::ZERO);
-            after.remember(part, Instant::now());
+        for (orphaned_for, delta) in read {
+            assert_eq!(orphaned_for, Duration::ZERO);
+            after.restore_orphaned(delta, Instant::now());
         }
-        assert_eq!(after.seen(&service).instances, before.seen(&service).instances);
-        assert_eq!(after.counts().silent, 1);
+        assert_eq!(after.view(&service).instances, before.view(&service).instances);
+        assert_eq!(after.counts().orphaned, 1);
         *text.last_mut().unwrap() = b'x';
-        assert_eq!(parts(&text), None);
-        assert_eq!(parts(b""), None);
+        assert_eq!(decode_cache(&text), None);
+        assert_eq!(decode_cache(b""), None);
     }
 }

@@ -44,8 +44,8 @@ impl LogDisk {
     ///
     /// # Errors
     /// Returns the file system's error.
-    pub(super) fn holding(mut self, dir: &Path) -> io::Result<Self> {
-        self.dir = Some(Arc::new(files::patiently(|| File::open(dir))?));
+    pub(super) fn with_open_dir(mut self, dir: &Path) -> io::Result<Self> {
+        self.dir = Some(Arc::new(files::retry_on_fd_exhaustion(|| File::open(dir))?));
         Ok(self)
     }
 
@@ -78,14 +78,14 @@ impl LogDisk {
     pub(super) async fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.host.sync_delay().await;
         match &self.dir {
-            Some(held) if !self.host.is_simulated() => held.sync_all(),
+            Some(open_dir) if !self.host.is_simulated() => open_dir.sync_all(),
             Some(_) | None => self.host.sync_dir(dir),
         }
     }
 }
 
 /// Returns whether the error is a lack of disk space or file descriptors, which may be temporary.
-pub(super) fn is_full(error: &io::Error) -> bool {
+pub(super) fn is_resource_exhausted(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-        || files::are_used_up(error)
+        || files::is_fd_exhausted(error)
 }

@@ -9,11 +9,11 @@ use tokio::sync::{Semaphore, oneshot};
 
 use super::LogError;
 use super::metrics::LogMetrics;
-use crate::host::{Bell, Host};
+use crate::host::{Host, HostCondvar};
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// Minimum cost of an operation, which also bounds the number of queued operations.
-const LEAST_COST: u32 = 1024;
+const MIN_COST: u32 = 1024;
 
 /// A log operation. Operations are executed in the order in which Raft requested them.
 pub(super) enum LogOperation {
@@ -33,8 +33,8 @@ pub(super) enum LogOperation {
 #[derive(Debug)]
 pub(super) struct LogQueue {
     queued: Mutex<QueuedOperations>,
-    changed: Bell,
-    room: Semaphore,
+    changed: HostCondvar,
+    permits: Semaphore,
     capacity: u32,
     metrics: LogMetrics,
 }
@@ -44,7 +44,7 @@ struct QueuedOperations {
     operations: VecDeque<(LogOperation, u32)>,
     stopping: bool,
     #[cfg(test)]
-    held: bool,
+    is_paused: bool,
 }
 
 impl std::fmt::Debug for QueuedOperations {
@@ -59,12 +59,12 @@ impl std::fmt::Debug for QueuedOperations {
 impl LogQueue {
     /// Creates a queue of `capacity` bytes.
     pub(super) fn new(capacity: u32, metrics: LogMetrics, host: &Host) -> Self {
-        let capacity = capacity.max(LEAST_COST);
-        let room = usize::try_from(capacity).unwrap_or(Semaphore::MAX_PERMITS);
+        let capacity = capacity.max(MIN_COST);
+        let permits = usize::try_from(capacity).unwrap_or(Semaphore::MAX_PERMITS);
         Self {
             queued: Mutex::default(),
-            changed: Bell::new(host),
-            room: Semaphore::new(room),
+            changed: HostCondvar::new(host),
+            permits: Semaphore::new(permits),
             capacity,
             metrics,
         }
@@ -74,17 +74,17 @@ impl LogQueue {
     ///
     /// # Errors
     /// [`LogError::Stopped`] if the queue was stopped.
-    pub(super) async fn reserve(&self, bytes: usize) -> Result<Reserved<'_>, LogError> {
-        let cost = u32::try_from(bytes).unwrap_or(u32::MAX).clamp(LEAST_COST, self.capacity);
-        let permit = self.room.acquire_many(cost).await.map_err(|_| LogError::Stopped)?;
-        Ok(Reserved { queue: self, permit, cost })
+    pub(super) async fn reserve(&self, bytes: usize) -> Result<QueueReservation<'_>, LogError> {
+        let cost = u32::try_from(bytes).unwrap_or(u32::MAX).clamp(MIN_COST, self.capacity);
+        let permit = self.permits.acquire_many(cost).await.map_err(|_| LogError::Stopped)?;
+        Ok(QueueReservation { queue: self, permit, cost })
     }
 
     /// Takes the queued operations, up to the capacity, and waits if there are none. Returns `None`
     /// when the queue is stopped and empty.
     pub(super) async fn drain(&self, into: &mut VecDeque<LogOperation>) -> Option<()> {
         let take = |queued: &mut QueuedOperations| {
-            if queued.waits() {
+            if queued.must_wait() {
                 return None;
             }
             let mut taken = 0_u32;
@@ -101,15 +101,15 @@ impl LogQueue {
             return None;
         }
         self.metrics.queue_bytes.dec_by(i64::from(taken));
-        self.room.add_permits(usize::try_from(taken).unwrap_or(0));
+        self.permits.add_permits(usize::try_from(taken).unwrap_or(0));
         Some(())
     }
 
     /// Rejects new operations. Queued operations are still drained.
     pub(super) fn stop(&self) {
         self.queued.lock().stopping = true;
-        self.room.close();
-        self.changed.ring();
+        self.permits.close();
+        self.changed.notify_all();
     }
 
     /// Returns whether [`Self::stop`] was called.
@@ -125,16 +125,16 @@ impl LogQueue {
 
     /// Suspends or resumes draining.
     #[cfg(test)]
-    pub(super) fn hold(&self, held: bool) {
-        self.queued.lock().held = held;
-        self.changed.ring();
+    pub(super) fn set_paused(&self, is_paused: bool) {
+        self.queued.lock().is_paused = is_paused;
+        self.changed.notify_all();
     }
 }
 
 impl QueuedOperations {
-    fn waits(&self) -> bool {
+    fn must_wait(&self) -> bool {
         #[cfg(test)]
-        if self.held && !self.stopping {
+        if self.is_paused && !self.stopping {
             return true;
         }
         self.operations.is_empty() && !self.stopping
@@ -143,13 +143,13 @@ impl QueuedOperations {
 
 /// Reserved capacity for one operation.
 #[derive(Debug)]
-pub(super) struct Reserved<'a> {
+pub(super) struct QueueReservation<'a> {
     queue: &'a LogQueue,
     permit: tokio::sync::SemaphorePermit<'a>,
     cost: u32,
 }
 
-impl Reserved<'_> {
+impl QueueReservation<'_> {
     /// Queues the operation.
     ///
     /// # Errors
@@ -164,7 +164,7 @@ impl Reserved<'_> {
         drop(queued);
         // The writer thread returns the permits.
         self.permit.forget();
-        self.queue.changed.ring();
+        self.queue.changed.notify_all();
         Ok(())
     }
 }

@@ -11,14 +11,14 @@ use openraft::alias::LeaderIdOf;
 use openraft::errors::LeaderChanged;
 use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult, RaftLogReader};
 
-use super::record::{self, HEAD_BYTES, Head, Kind};
-use super::state::{Plan, Spot, Stretch};
+use super::record::{self, RECORD_HEADER_BYTES, RecordHeader, RecordKind};
+use super::state::{EntryLocation, EntryRange, ReadPlan};
 use super::{LogError, SharedLog};
 use crate::host::Host;
 use crate::types::{Entry, LogIndex, TypeConfig, Vote};
 
 /// Maximum size of one read from a segment.
-const READ_BYTES: u64 = 1 << 20;
+const MAX_READ_BYTES: u64 = 1 << 20;
 
 /// A reader of the log. Any number of readers can run concurrently with the writer.
 #[derive(Debug, Clone)]
@@ -37,34 +37,36 @@ impl LogReader {
     }
 
     /// Streams the entries of `range` in chunks, so that a long range does not exhaust memory.
-    fn pieces(
+    fn stream_chunks(
         &self,
         range: Range<LogIndex>,
     ) -> impl Stream<Item = io::Result<Entry>> + Send + use<> {
         struct Cursor {
             reader: LogReader,
-            piece: std::vec::IntoIter<Entry>,
-            left: Range<LogIndex>,
+            chunk: std::vec::IntoIter<Entry>,
+            remaining: Range<LogIndex>,
         }
-        let cursor = Cursor { reader: self.clone(), piece: Vec::new().into_iter(), left: range };
+        let cursor =
+            Cursor { reader: self.clone(), chunk: Vec::new().into_iter(), remaining: range };
         stream::unfold(cursor, async |mut cursor| {
             loop {
-                if let Some(entry) = cursor.piece.next() {
+                if let Some(entry) = cursor.chunk.next() {
                     return Some((Ok(entry), cursor));
                 }
-                if cursor.left.is_empty() {
+                if cursor.remaining.is_empty() {
                     return None;
                 }
                 let limit = cursor.reader.shared.options.read_bytes;
-                match cursor.reader.read(cursor.left.clone(), Some(limit)).await {
+                match cursor.reader.read(cursor.remaining.clone(), Some(limit)).await {
                     Ok(entries) => {
                         // An empty chunk marks the end of the log.
-                        let next = entries.last().map_or(cursor.left.end, |e| e.log_id.index + 1);
-                        cursor.left.start = next;
-                        cursor.piece = entries.into_iter();
+                        let next =
+                            entries.last().map_or(cursor.remaining.end, |e| e.log_id.index + 1);
+                        cursor.remaining.start = next;
+                        cursor.chunk = entries.into_iter();
                     }
                     Err(error) => {
-                        cursor.left.start = cursor.left.end;
+                        cursor.remaining.start = cursor.remaining.end;
                         return Some((Err(error), cursor));
                     }
                 }
@@ -97,7 +99,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     where
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
-        Box::pin(self.pieces(bounds(&range)))
+        Box::pin(self.stream_chunks(bounds(&range)))
     }
 
     async fn try_get_log_entries<RB>(&mut self, range: RB) -> Result<Vec<Entry>, io::Error>
@@ -162,13 +164,13 @@ fn bounds(range: &impl RangeBounds<u64>) -> Range<LogIndex> {
     start..end
 }
 
-impl Plan {
+impl ReadPlan {
     async fn read(self, host: &Host) -> io::Result<Vec<Entry>> {
         let Self { disk, cached } = self;
         if disk.is_empty() {
             return Ok(cached);
         }
-        let mut entries = host.blocking(move || read_runs(&disk)).await??;
+        let mut entries = host.run_blocking(move || read_ranges(&disk)).await??;
         entries.extend(cached);
         let follows = |pair: &[Entry]| match pair {
             [before, after] => before.log_id.index + 1 == after.log_id.index,
@@ -182,17 +184,20 @@ impl Plan {
     }
 }
 
-fn read_runs(stretches: &[Stretch]) -> Result<Vec<Entry>, LogError> {
-    let mut entries = Vec::with_capacity(stretches.iter().map(|stretch| stretch.spots.len()).sum());
-    for stretch in stretches {
-        let mut index = stretch.first;
-        let mut rest = stretch.spots.as_slice();
+fn read_ranges(ranges: &[EntryRange]) -> Result<Vec<Entry>, LogError> {
+    let mut entries =
+        Vec::with_capacity(ranges.iter().map(|entry_range| entry_range.locations.len()).sum());
+    for entry_range in ranges {
+        let mut index = entry_range.first;
+        let mut rest = entry_range.locations.as_slice();
         while let Some(start) = rest.first() {
             let start = u64::from(start.offset);
-            let near = |spot: &&Spot| u64::from(spot.offset) + spot.bytes() <= start + READ_BYTES;
+            let near = |location: &&EntryLocation| {
+                u64::from(location.offset) + location.bytes() <= start + MAX_READ_BYTES
+            };
             let count = rest.iter().take_while(near).count().max(1);
-            let (piece, later) = rest.split_at_checked(count).unwrap_or((rest, &[]));
-            read_piece(stretch, index, piece, &mut entries)?;
+            let (chunk, later) = rest.split_at_checked(count).unwrap_or((rest, &[]));
+            read_adjacent(entry_range, index, chunk, &mut entries)?;
             index += count as u64;
             rest = later;
         }
@@ -201,40 +206,40 @@ fn read_runs(stretches: &[Stretch]) -> Result<Vec<Entry>, LogError> {
 }
 
 /// Reads adjacent entries with one system call.
-fn read_piece(
-    stretch: &Stretch,
+fn read_adjacent(
+    entry_range: &EntryRange,
     first: LogIndex,
-    spots: &[Spot],
+    locations: &[EntryLocation],
     entries: &mut Vec<Entry>,
 ) -> Result<(), LogError> {
-    let (Some(start), Some(end)) = (spots.first(), spots.last()) else { return Ok(()) };
+    let (Some(start), Some(end)) = (locations.first(), locations.last()) else { return Ok(()) };
     let start = u64::from(start.offset);
     let len = u64::from(end.offset) + end.bytes() - start;
-    let path = &stretch.segment.path;
+    let path = &entry_range.segment.path;
     let mut bytes = vec![0; usize::try_from(len).map_err(|_| LogError::Stopped)?];
-    stretch
+    entry_range
         .segment
         .file
         .read_exact_at(&mut bytes, start)
         .map_err(|e| LogError::io(path, "read", e))?;
-    for (index, spot) in (first..).zip(spots) {
-        let offset = u64::from(spot.offset);
-        let corrupt = |what| LogError::corrupt(path, offset, what);
+    for (index, location) in (first..).zip(locations) {
+        let offset = u64::from(location.offset);
+        let corrupt = |reason| LogError::corrupt(path, offset, reason);
         let at = usize::try_from(offset - start).unwrap_or(usize::MAX);
-        let (head, payload) = bytes
+        let (header, payload) = bytes
             .get(at..)
-            .and_then(|bytes| bytes.split_at_checked(HEAD_BYTES))
+            .and_then(|bytes| bytes.split_at_checked(RECORD_HEADER_BYTES))
             .ok_or_else(|| corrupt("truncated record"))?;
-        let head = Head::parse(head).ok_or_else(|| corrupt("invalid record header"))?;
-        let payload = usize::try_from(spot.len)
+        let header = RecordHeader::parse(header).ok_or_else(|| corrupt("invalid record header"))?;
+        let payload = usize::try_from(location.len)
             .ok()
             .and_then(|len| payload.get(..len))
-            .filter(|payload| head.matches(stretch.segment.seed, payload))
+            .filter(|payload| header.matches(entry_range.segment.seed, payload))
             .ok_or_else(|| corrupt("record checksum mismatch"))?;
-        if head.kind != Kind::Entry || head.index != index {
+        if header.kind != RecordKind::Entry || header.index != index {
             return Err(corrupt("unexpected record type or log index"));
         }
-        entries.push(record::entry(record::log_id(head.term, index), payload).map_err(corrupt)?);
+        entries.push(record::entry(record::log_id(header.term, index), payload).map_err(corrupt)?);
     }
     Ok(())
 }

@@ -16,10 +16,10 @@ use crate::members;
 use crate::types::{Entry, LogId, LogIndex, Record, TypeConfig, Vote};
 
 /// Size of a record header.
-pub(super) const HEAD_BYTES: usize = 29;
+pub(super) const RECORD_HEADER_BYTES: usize = 29;
 
 /// Offset of the kind byte in a header.
-pub(super) const KIND_AT: usize = 8;
+pub(super) const KIND_OFFSET: usize = 8;
 
 /// Maximum payload size. Offsets within a segment are 32 bits wide.
 pub(super) const MAX_PAYLOAD_BYTES: usize = 1 << 30;
@@ -33,7 +33,7 @@ const SOME: &[u8] = &[1];
 
 /// The type of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum RecordKind {
     /// An entry of the Raft log.
     Entry,
     /// The vote of this node.
@@ -47,10 +47,10 @@ pub(super) enum Kind {
     /// Ends the segment. The log continues in the next one.
     Seal,
     /// A type that only a newer release supports.
-    Later(u8),
+    Unknown(u8),
 }
 
-impl Kind {
+impl RecordKind {
     const fn number(self) -> u8 {
         match self {
             Self::Entry => 1,
@@ -59,7 +59,7 @@ impl Kind {
             Self::Committed => 4,
             Self::Purged => 5,
             Self::Seal => 6,
-            Self::Later(number) => number,
+            Self::Unknown(number) => number,
         }
     }
 
@@ -73,20 +73,20 @@ impl Kind {
             4 => Self::Committed,
             5 => Self::Purged,
             6 => Self::Seal,
-            later => Self::Later(later),
+            unknown => Self::Unknown(unknown),
         })
     }
 }
 
 /// The header of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct RecordHeader {
     /// Bytes of the payload.
     pub(super) len: u32,
     /// The stored checksum.
     pub(super) crc: u32,
     /// The record type.
-    pub(super) kind: Kind,
+    pub(super) kind: RecordKind,
     /// Log index, or the node ID of a vote.
     pub(super) index: u64,
     /// The term of the log ID or vote.
@@ -95,12 +95,12 @@ pub(super) struct Head {
     pub(super) synced: u32,
 }
 
-impl Head {
+impl RecordHeader {
     /// Parses a header. Returns `None` if the input is too short or its kind is zero.
     pub(super) fn parse(mut bytes: &[u8]) -> Option<Self> {
         let len = bytes.try_get_u32_le().ok()?;
         let crc = bytes.try_get_u32_le().ok()?;
-        let kind = Kind::from_number(bytes.try_get_u8().ok()?)?;
+        let kind = RecordKind::from_number(bytes.try_get_u8().ok()?)?;
         let index = bytes.try_get_u64_le().ok()?;
         let term = bytes.try_get_u64_le().ok()?;
         let synced = bytes.try_get_u32_le().ok()?;
@@ -120,7 +120,14 @@ pub(super) fn seed(sequence: u64, salt: u64) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&sequence.to_le_bytes()), &salt.to_le_bytes())
 }
 
-fn checksum(seed: u32, kind: Kind, index: u64, term: u64, synced: u32, parts: &[&[u8]]) -> u32 {
+fn checksum(
+    seed: u32,
+    kind: RecordKind,
+    index: u64,
+    term: u64,
+    synced: u32,
+    parts: &[&[u8]],
+) -> u32 {
     let mut crc = crc32c::crc32c_append(seed, &[kind.number()]);
     crc = crc32c::crc32c_append(crc, &index.to_le_bytes());
     crc = crc32c::crc32c_append(crc, &term.to_le_bytes());
@@ -130,9 +137,9 @@ fn checksum(seed: u32, kind: Kind, index: u64, term: u64, synced: u32, parts: &[
 
 /// A record that is ready to be encoded. It borrows its payload where possible.
 #[derive(Debug)]
-pub(super) struct Draft<'a> {
+pub(super) struct PendingRecord<'a> {
     /// The record type.
-    pub(super) kind: Kind,
+    pub(super) kind: RecordKind,
     /// Log index, or the node ID of a vote.
     pub(super) index: u64,
     /// The term of the log ID or vote.
@@ -156,7 +163,7 @@ impl Payload<'_> {
     }
 }
 
-impl<'a> Draft<'a> {
+impl<'a> PendingRecord<'a> {
     /// Creates the record of a log entry.
     pub(super) fn entry(entry: &'a Entry) -> Self {
         let (tag, body) = match &entry.payload {
@@ -167,18 +174,18 @@ impl<'a> Draft<'a> {
             }
         };
         let LogId { leader_id, index } = entry.log_id;
-        Self { kind: Kind::Entry, index, term: leader_id.term, tag: Some(tag), body }
+        Self { kind: RecordKind::Entry, index, term: leader_id.term, tag: Some(tag), body }
     }
 
     /// Creates the record of a vote.
     pub(super) fn vote(vote: &Vote) -> Self {
         let body = Payload::Borrowed(if vote.committed { SOME } else { NONE });
         let (index, term) = (vote.leader_id.voted_for, vote.leader_id.term);
-        Self { kind: Kind::Vote, index, term, tag: None, body }
+        Self { kind: RecordKind::Vote, index, term, tag: None, body }
     }
 
     /// Creates a control record with an optional log ID.
-    pub(super) fn about(kind: Kind, log_id: Option<&LogId>) -> Self {
+    pub(super) fn control(kind: RecordKind, log_id: Option<&LogId>) -> Self {
         let (index, term, body) = match log_id {
             Some(id) => (id.index, id.leader_id.term, SOME),
             None => (0, 0, NONE),
@@ -192,14 +199,14 @@ impl<'a> Draft<'a> {
     }
 
     /// Appends the record to `buffer`, and returns the length of its payload.
-    pub(super) fn put(&self, buffer: &mut Vec<u8>, seed: u32, synced: u32) -> u32 {
+    pub(super) fn encode_into(&self, buffer: &mut Vec<u8>, seed: u32, synced: u32) -> u32 {
         let tag = self.tag.map(|tag| [tag]);
         let tag: &[u8] = tag.as_ref().map_or(&[], |tag| tag.as_slice());
         let body = self.body.bytes();
         let crc = checksum(seed, self.kind, self.index, self.term, synced, &[tag, body]);
         let len = u32::try_from(self.payload_bytes())
             .expect("append rejects payloads larger than MAX_PAYLOAD_BYTES");
-        buffer.reserve(HEAD_BYTES + self.payload_bytes());
+        buffer.reserve(RECORD_HEADER_BYTES + self.payload_bytes());
         buffer.extend_from_slice(&len.to_le_bytes());
         buffer.extend_from_slice(&crc.to_le_bytes());
         buffer.push(self.kind.number());
@@ -214,7 +221,7 @@ impl<'a> Draft<'a> {
 
 /// A decoded record.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Meaning {
+pub(super) enum DecodedRecord {
     /// An entry of the Raft log.
     Entry(Entry),
     /// The vote of this node.
@@ -228,27 +235,29 @@ pub(super) enum Meaning {
     /// The segment ends here.
     Seal,
     /// A record from a newer release. This release must not continue the log.
-    Later,
+    Unknown,
 }
 
 /// Decodes a record whose checksum is valid.
 ///
 /// # Errors
 /// Returns a description of the malformed part.
-pub(super) fn understand(head: &Head, payload: &[u8]) -> Result<Meaning, &'static str> {
-    let log_id = log_id(head.term, head.index);
-    Ok(match head.kind {
-        Kind::Entry if payload.first().is_some_and(|tag| *tag > MEMBERSHIP) => Meaning::Later,
-        Kind::Entry => Meaning::Entry(entry(log_id, payload)?),
-        Kind::Vote => {
-            let leader_id = LeaderIdOf::<TypeConfig> { term: head.term, voted_for: head.index };
-            Meaning::Vote(Vote { leader_id, committed: flag(payload)? })
+pub(super) fn decode(header: &RecordHeader, payload: &[u8]) -> Result<DecodedRecord, &'static str> {
+    let log_id = log_id(header.term, header.index);
+    Ok(match header.kind {
+        RecordKind::Entry if payload.first().is_some_and(|tag| *tag > MEMBERSHIP) => {
+            DecodedRecord::Unknown
         }
-        Kind::TruncateAfter => Meaning::TruncateAfter(flag(payload)?.then_some(log_id)),
-        Kind::Committed => Meaning::Committed(flag(payload)?.then_some(log_id)),
-        Kind::Purged => Meaning::Purged(log_id),
-        Kind::Seal => Meaning::Seal,
-        Kind::Later(_) => Meaning::Later,
+        RecordKind::Entry => DecodedRecord::Entry(entry(log_id, payload)?),
+        RecordKind::Vote => {
+            let leader_id = LeaderIdOf::<TypeConfig> { term: header.term, voted_for: header.index };
+            DecodedRecord::Vote(Vote { leader_id, committed: flag(payload)? })
+        }
+        RecordKind::TruncateAfter => DecodedRecord::TruncateAfter(flag(payload)?.then_some(log_id)),
+        RecordKind::Committed => DecodedRecord::Committed(flag(payload)?.then_some(log_id)),
+        RecordKind::Purged => DecodedRecord::Purged(log_id),
+        RecordKind::Seal => DecodedRecord::Seal,
+        RecordKind::Unknown(_) => DecodedRecord::Unknown,
     })
 }
 
@@ -285,13 +294,13 @@ fn flag(payload: &[u8]) -> Result<bool, &'static str> {
 }
 
 /// Parses one record out of arbitrary bytes, as recovery does.
-pub(super) fn parse_any(bytes: &[u8]) -> Option<Meaning> {
-    let (head, rest) = bytes.split_at_checked(HEAD_BYTES)?;
-    let head = Head::parse(head)?;
-    let payload = rest.get(..usize::try_from(head.len).ok()?)?;
+pub(super) fn parse_any(bytes: &[u8]) -> Option<DecodedRecord> {
+    let (header, rest) = bytes.split_at_checked(RECORD_HEADER_BYTES)?;
+    let header = RecordHeader::parse(header)?;
+    let payload = rest.get(..usize::try_from(header.len).ok()?)?;
     // Decode before verifying the checksum, so that a fuzzer reaches the decoder.
-    let meaning = understand(&head, payload).ok();
-    if head.matches(seed(0, 0), payload) { meaning } else { None }
+    let decoded = decode(&header, payload).ok();
+    if header.matches(seed(0, 0), payload) { decoded } else { None }
 }
 
 #[cfg(test)]
@@ -306,33 +315,42 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_comes_back() {
+    fn every_record_kind_round_trips() {
         let entry = normal(5);
         let blank = Entry { log_id: log_id(1, 0), payload: EntryPayload::Blank };
         let vote = Vote::new_committed(4, u64::MAX);
         let id = log_id(2, 11);
         let cases = [
-            (Draft::entry(&entry), Meaning::Entry(entry.clone())),
-            (Draft::entry(&blank), Meaning::Entry(blank.clone())),
-            (Draft::vote(&vote), Meaning::Vote(vote)),
-            (Draft::about(Kind::TruncateAfter, None), Meaning::TruncateAfter(None)),
-            (Draft::about(Kind::TruncateAfter, Some(&id)), Meaning::TruncateAfter(Some(id))),
-            (Draft::about(Kind::Committed, Some(&id)), Meaning::Committed(Some(id))),
-            (Draft::about(Kind::Purged, Some(&id)), Meaning::Purged(id)),
-            (Draft::about(Kind::Seal, None), Meaning::Seal),
+            (PendingRecord::entry(&entry), DecodedRecord::Entry(entry.clone())),
+            (PendingRecord::entry(&blank), DecodedRecord::Entry(blank.clone())),
+            (PendingRecord::vote(&vote), DecodedRecord::Vote(vote)),
+            (
+                PendingRecord::control(RecordKind::TruncateAfter, None),
+                DecodedRecord::TruncateAfter(None),
+            ),
+            (
+                PendingRecord::control(RecordKind::TruncateAfter, Some(&id)),
+                DecodedRecord::TruncateAfter(Some(id)),
+            ),
+            (
+                PendingRecord::control(RecordKind::Committed, Some(&id)),
+                DecodedRecord::Committed(Some(id)),
+            ),
+            (PendingRecord::control(RecordKind::Purged, Some(&id)), DecodedRecord::Purged(id)),
+            (PendingRecord::control(RecordKind::Seal, None), DecodedRecord::Seal),
         ];
-        for (draft, meaning) in cases {
+        for (pending, decoded) in cases {
             let mut bytes = Vec::new();
-            let len = draft.put(&mut bytes, seed(0, 0), 77);
-            assert_eq!(bytes.len(), HEAD_BYTES + len as usize);
-            assert_eq!(parse_any(&bytes), Some(meaning));
+            let len = pending.encode_into(&mut bytes, seed(0, 0), 77);
+            assert_eq!(bytes.len(), RECORD_HEADER_BYTES + len as usize);
+            assert_eq!(parse_any(&bytes), Some(decoded));
         }
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn checksum_detects_every_flipped_bit() {
         let mut bytes = Vec::new();
-        Draft::entry(&normal(40)).put(&mut bytes, seed(0, 0), 1);
+        PendingRecord::entry(&normal(40)).encode_into(&mut bytes, seed(0, 0), 1);
         // The following bytes in the file must not make a wrong length valid.
         bytes.extend_from_slice(&[0; 64]);
         for bit in 0..(bytes.len() - 64) * 8 {
@@ -343,9 +361,9 @@ mod tests {
     }
 
     #[test]
-    fn a_record_belongs_to_its_segment() {
+    fn record_of_another_segment_is_rejected() {
         let mut bytes = Vec::new();
-        Draft::entry(&normal(1)).put(&mut bytes, seed(5, 0), 1);
+        PendingRecord::entry(&normal(1)).encode_into(&mut bytes, seed(5, 0), 1);
         assert_eq!(parse_any(&bytes), None);
     }
 }

@@ -15,20 +15,22 @@ use std::sync::Arc;
 use quorate_core::files::read_into;
 
 use super::disk::LogDisk;
-use super::record::{self, HEAD_BYTES, Head, KIND_AT, Kind, Meaning};
+use super::record::{
+    self, DecodedRecord, KIND_OFFSET, RECORD_HEADER_BYTES, RecordHeader, RecordKind,
+};
 use super::segment::{self, HEADER_BYTES, Segment};
-use super::state::{LogMap, Placement, Spot};
+use super::state::{EntryLocation, LogIndexState, Placement};
 use super::{LogError, LogSummary};
 use crate::types::LogIndex;
 
 /// Size of the buffer for scanning a file.
-const PIECE_BYTES: usize = 1 << 20;
+const SCAN_BUFFER_BYTES: usize = 1 << 20;
 
 /// The result of replaying the segments.
 #[derive(Debug)]
 pub(super) struct Replay {
     /// The recovered state.
-    pub(super) state: LogMap,
+    pub(super) state: LogIndexState,
     /// The end of the log, or `None` if there is no segment.
     pub(super) tail: Option<Tail>,
     /// Statistics of the scan.
@@ -57,7 +59,7 @@ pub(super) struct Tail {
 pub(super) fn replay(dir: &Path, cache_bytes: usize, writable: bool) -> Result<Replay, LogError> {
     let files = segment::list(dir)?;
     let mut replayer = Replayer {
-        state: LogMap::default(),
+        state: LogIndexState::default(),
         summary: LogSummary { segments: files.len(), ..LogSummary::default() },
         expected: None,
         cache_bytes,
@@ -82,7 +84,7 @@ pub(super) fn replay(dir: &Path, cache_bytes: usize, writable: bool) -> Result<R
         }
     }
     if let (Some((first, path)), Some(tail)) = (files.first(), &tail) {
-        replayer.check_whole(*first, path)?;
+        replayer.check_complete(*first, path)?;
         replayer.summary.torn_at =
             (tail.dirty_end > tail.end).then(|| (tail.segment.path.clone(), tail.end));
     }
@@ -105,12 +107,12 @@ impl Tail {
     pub(super) fn repair(&self, disk: &LogDisk) -> Result<(), LogError> {
         let Segment { file, path, .. } = &*self.segment;
         let wrap = |e| LogError::io(path, "repair", e);
-        let mut piece = vec![0; PIECE_BYTES];
+        let mut buffer = vec![0; SCAN_BUFFER_BYTES];
         let mut offset = self.synced;
         while offset < self.end {
-            let len =
-                usize::try_from(self.end - offset).map_or(PIECE_BYTES, |n| n.min(PIECE_BYTES));
-            let bytes = piece.get_mut(..len).unwrap_or_default();
+            let len = usize::try_from(self.end - offset)
+                .map_or(SCAN_BUFFER_BYTES, |n| n.min(SCAN_BUFFER_BYTES));
+            let bytes = buffer.get_mut(..len).unwrap_or_default();
             file.read_exact_at(bytes, offset).map_err(wrap)?;
             disk.write_at(file, bytes, offset).map_err(wrap)?;
             offset += len as u64;
@@ -121,7 +123,7 @@ impl Tail {
 }
 
 struct Replayer {
-    state: LogMap,
+    state: LogIndexState,
     summary: LogSummary,
     /// The index of the next entry; unknown before the oldest segment.
     expected: Option<LogIndex>,
@@ -138,28 +140,28 @@ struct SegmentScan {
 impl Replayer {
     fn segment(&mut self, segment: &Arc<Segment>) -> Result<SegmentScan, LogError> {
         self.state.add_segment(Arc::clone(segment));
-        let mut records = Records::new(segment)?;
-        let facts_end = HEADER_BYTES as u64 + u64::from(segment.header.facts_bytes);
+        let mut records = SegmentRecords::new(segment)?;
+        let state_end = HEADER_BYTES as u64 + u64::from(segment.header.state_bytes);
         let mut scan =
-            SegmentScan { end: HEADER_BYTES as u64, is_sealed: false, synced: facts_end };
+            SegmentScan { end: HEADER_BYTES as u64, is_sealed: false, synced: state_end };
         while !scan.is_sealed
-            && let Some((head, payload)) = records.next(segment)?
+            && let Some((header, payload)) = records.next(segment)?
         {
-            let corrupt = |what| LogError::corrupt(&segment.path, scan.end, what);
-            let meaning = record::understand(&head, payload).map_err(corrupt)?;
-            if meaning == Meaning::Later {
+            let corrupt = |reason| LogError::corrupt(&segment.path, scan.end, reason);
+            let decoded = record::decode(&header, payload).map_err(corrupt)?;
+            if decoded == DecodedRecord::Unknown {
                 let (path, offset) = (segment.path.clone(), scan.end);
                 return Err(LogError::NewerRecord { path, offset });
             }
-            scan.is_sealed = meaning == Meaning::Seal;
+            scan.is_sealed = decoded == DecodedRecord::Seal;
             let offset =
                 u32::try_from(scan.end).map_err(|_| corrupt("record offset out of range"))?;
-            self.apply(meaning, Spot { offset, len: head.len }).map_err(corrupt)?;
-            scan.synced = scan.synced.max(u64::from(head.synced));
-            scan.end += (HEAD_BYTES + payload.len()) as u64;
+            self.apply(decoded, EntryLocation { offset, len: header.len }).map_err(corrupt)?;
+            scan.synced = scan.synced.max(u64::from(header.synced));
+            scan.end += (RECORD_HEADER_BYTES + payload.len()) as u64;
             self.summary.records += 1;
         }
-        if scan.end < facts_end {
+        if scan.end < state_end {
             return Err(LogError::corrupt(&segment.path, scan.end, "invalid record"));
         }
         self.summary.bytes += scan.end;
@@ -167,10 +169,14 @@ impl Replayer {
         Ok(scan)
     }
 
-    fn apply(&mut self, meaning: Meaning, spot: Spot) -> Result<(), &'static str> {
+    fn apply(
+        &mut self,
+        decoded: DecodedRecord,
+        location: EntryLocation,
+    ) -> Result<(), &'static str> {
         let state = &mut self.state;
-        match meaning {
-            Meaning::Entry(entry) => {
+        match decoded {
+            DecodedRecord::Entry(entry) => {
                 let index = entry.log_id.index;
                 // A log can start at any index, but must then be contiguous.
                 let begins = state.last.is_none() && state.placed_entries() == 0;
@@ -179,75 +185,79 @@ impl Replayer {
                 }
                 self.expected = Some(index + 1);
                 state.append(entry);
-                state.place(&Placement::Entry(index, spot));
+                state.place(&Placement::Entry(index, location));
                 state.evict(self.cache_bytes);
             }
-            Meaning::TruncateAfter(after) => {
+            DecodedRecord::TruncateAfter(after) => {
                 let next = after.map_or(0, |id| id.index + 1);
                 state.truncate_after(after);
                 state.place(&Placement::TruncateFrom(next));
                 let floor = state.purged.map_or(0, |id| id.index + 1);
                 self.expected = self.expected.map(|expected| expected.min(next).max(floor));
             }
-            Meaning::Purged(upto) => {
+            DecodedRecord::Purged(upto) => {
                 state.purge(upto);
                 state.place(&Placement::Purge(upto.index));
                 self.expected = self.expected.max(Some(upto.index + 1));
             }
-            Meaning::Vote(vote) => state.vote = Some(vote),
-            Meaning::Committed(committed) => state.committed = committed,
-            Meaning::Seal | Meaning::Later => {}
+            DecodedRecord::Vote(vote) => state.vote = Some(vote),
+            DecodedRecord::Committed(committed) => state.committed = committed,
+            DecodedRecord::Seal | DecodedRecord::Unknown => {}
         }
         Ok(())
     }
 
     /// Checks that the segments start with the first entry that was not purged.
-    fn check_whole(&self, first: u64, path: &Path) -> Result<(), LogError> {
-        let whole = match self.state.purged {
+    fn check_complete(&self, first: u64, path: &Path) -> Result<(), LogError> {
+        let is_complete = match self.state.purged {
             None => first == 1,
             Some(purged) => {
                 let next = self.state.placed_first().or(self.expected);
                 next == Some(purged.index + 1)
             }
         };
-        if whole { Ok(()) } else { Err(LogError::corrupt(path, 20, "older segments are missing")) }
+        if is_complete {
+            Ok(())
+        } else {
+            Err(LogError::corrupt(path, 20, "older segments are missing"))
+        }
     }
 }
 
 /// A reader that yields a segment's records up to the first invalid one.
-struct Records {
+struct SegmentRecords {
     reader: BufReader<File>,
-    left: u64,
+    remaining: u64,
     payload: Vec<u8>,
 }
 
-impl Records {
+impl SegmentRecords {
     fn new(segment: &Segment) -> Result<Self, LogError> {
         let wrap = |e| LogError::io(&segment.path, "read", e);
         let mut file = segment.file.try_clone().map_err(wrap)?;
         let len = file.metadata().map_err(wrap)?.len();
         file.seek(SeekFrom::Start(HEADER_BYTES as u64)).map_err(wrap)?;
-        let left = len.saturating_sub(HEADER_BYTES as u64);
-        let reader = BufReader::with_capacity(PIECE_BYTES / 4, file);
-        Ok(Self { reader, left, payload: Vec::new() })
+        let remaining = len.saturating_sub(HEADER_BYTES as u64);
+        let reader = BufReader::with_capacity(SCAN_BUFFER_BYTES / 4, file);
+        Ok(Self { reader, remaining, payload: Vec::new() })
     }
 
-    fn next(&mut self, segment: &Segment) -> Result<Option<(Head, &[u8])>, LogError> {
+    fn next(&mut self, segment: &Segment) -> Result<Option<(RecordHeader, &[u8])>, LogError> {
         let wrap = |e| LogError::io(&segment.path, "read", e);
-        if self.left < HEAD_BYTES as u64 {
+        if self.remaining < RECORD_HEADER_BYTES as u64 {
             return Ok(None);
         }
-        let mut head = [0; HEAD_BYTES];
-        self.reader.read_exact(&mut head).map_err(wrap)?;
-        self.left -= HEAD_BYTES as u64;
-        let Some(head) = Head::parse(&head) else { return Ok(None) };
-        if u64::from(head.len) > self.left {
+        let mut header = [0; RECORD_HEADER_BYTES];
+        self.reader.read_exact(&mut header).map_err(wrap)?;
+        self.remaining -= RECORD_HEADER_BYTES as u64;
+        let Some(header) = RecordHeader::parse(&header) else { return Ok(None) };
+        if u64::from(header.len) > self.remaining {
             return Ok(None);
         }
-        self.payload.resize(usize::try_from(head.len).unwrap_or(0), 0);
+        self.payload.resize(usize::try_from(header.len).unwrap_or(0), 0);
         self.reader.read_exact(&mut self.payload).map_err(wrap)?;
-        self.left -= u64::from(head.len);
-        Ok(head.matches(segment.seed, &self.payload).then_some((head, self.payload.as_slice())))
+        self.remaining -= u64::from(header.len);
+        Ok(header.matches(segment.seed, &self.payload).then_some((header, self.payload.as_slice())))
     }
 }
 
@@ -257,27 +267,27 @@ fn find_end(segment: Arc<Segment>, scan: &SegmentScan) -> Result<Tail, LogError>
     let wrap = |e| LogError::io(&segment.path, "read", e);
     let file_end = segment.file.metadata().map_err(wrap)?.len();
     let mut dirty_end = scan.end;
-    let zeros = vec![0; PIECE_BYTES];
-    let mut piece = zeros.clone();
+    let zeros = vec![0; SCAN_BUFFER_BYTES];
+    let mut buffer = zeros.clone();
     let mut offset = scan.end;
     while offset < file_end {
-        let read = read_into(&segment.file, &mut piece, offset).map_err(wrap)?;
-        let bytes = piece.get(..read).unwrap_or_default();
+        let read = read_into(&segment.file, &mut buffer, offset).map_err(wrap)?;
+        let bytes = buffer.get(..read).unwrap_or_default();
         // Nearly all of the tail is zero, and comparing slices is much faster than testing each
         // byte.
         if zeros.get(..read) != Some(bytes)
             && let Some(last) = bytes.iter().rposition(|byte| *byte != 0)
         {
             dirty_end = offset + last as u64 + 1;
-            for (at, window) in bytes.windows(HEAD_BYTES).enumerate() {
+            for (at, window) in bytes.windows(RECORD_HEADER_BYTES).enumerate() {
                 let at = offset + at as u64;
-                if proves_damage(&segment, window, at, scan.end, file_end).map_err(wrap)? {
+                if proves_corruption(&segment, window, at, scan.end, file_end).map_err(wrap)? {
                     return Err(LogError::corrupt(&segment.path, scan.end, "invalid record"));
                 }
             }
         }
         // Overlap the chunks, so that a header that spans two of them is found.
-        let step = if read < PIECE_BYTES { read } else { read - (HEAD_BYTES - 1) };
+        let step = if read < SCAN_BUFFER_BYTES { read } else { read - (RECORD_HEADER_BYTES - 1) };
         if step == 0 {
             break;
         }
@@ -286,27 +296,27 @@ fn find_end(segment: Arc<Segment>, scan: &SegmentScan) -> Result<Tail, LogError>
     Ok(Tail { end: scan.end, is_sealed: scan.is_sealed, synced: scan.synced, dirty_end, segment })
 }
 
-/// Returns whether there is a valid record at `at` that was written after offset `bad` was durable.
-fn proves_damage(
+/// Returns whether there is a valid record at `at` that was written after offset `invalid_offset` was durable.
+fn proves_corruption(
     segment: &Segment,
-    head: &[u8],
+    header: &[u8],
     at: u64,
-    bad: u64,
+    invalid_offset: u64,
     file_end: u64,
 ) -> io::Result<bool> {
     // Fast path: the kind byte rules out most offsets.
-    let kind = head.get(KIND_AT).and_then(|kind| Kind::from_number(*kind));
-    if matches!(kind, None | Some(Kind::Later(_))) {
+    let kind = header.get(KIND_OFFSET).and_then(|kind| RecordKind::from_number(*kind));
+    if matches!(kind, None | Some(RecordKind::Unknown(_))) {
         return Ok(false);
     }
-    let Some(head) = Head::parse(head) else { return Ok(false) };
-    let (synced, body) = (u64::from(head.synced), at + HEAD_BYTES as u64);
-    if synced <= bad || synced > at || body + u64::from(head.len) > file_end {
+    let Some(header) = RecordHeader::parse(header) else { return Ok(false) };
+    let (synced, body) = (u64::from(header.synced), at + RECORD_HEADER_BYTES as u64);
+    if synced <= invalid_offset || synced > at || body + u64::from(header.len) > file_end {
         return Ok(false);
     }
-    let mut payload = vec![0; usize::try_from(head.len).unwrap_or(0)];
+    let mut payload = vec![0; usize::try_from(header.len).unwrap_or(0)];
     segment.file.read_exact_at(&mut payload, body)?;
-    Ok(head.matches(segment.seed, &payload))
+    Ok(header.matches(segment.seed, &payload))
 }
 
 /// Checks the log of a directory without changing anything.

@@ -26,21 +26,21 @@ const MAGIC: &[u8; 8] = b"QRTRLOG\0";
 const FORMAT_VERSION: u32 = 1;
 const CHECKED_BYTES: usize = HEADER_BYTES - 4;
 const EXTENSION: &str = "seg";
-const UNFINISHED: &str = "tmp";
+const TEMP_EXTENSION: &str = "tmp";
 
 /// An open segment, shared by the writer and the readers.
 #[derive(Debug)]
 pub(super) struct Segment {
     pub(super) file: Arc<File>,
     pub(super) path: PathBuf,
-    pub(super) header: Preamble,
+    pub(super) header: SegmentHeader,
     /// The seed of the record checksums.
     pub(super) seed: u32,
 }
 
 impl Segment {
     /// Creates a segment from an open file and its header.
-    pub(super) fn new(file: Arc<File>, path: PathBuf, header: Preamble) -> Self {
+    pub(super) fn new(file: Arc<File>, path: PathBuf, header: SegmentHeader) -> Self {
         let seed = record::seed(header.sequence, header.salt);
         Self { file, path, header, seed }
     }
@@ -63,7 +63,7 @@ impl Segment {
             }
             Err(e) => return Err(LogError::io(path, "read", e)),
         }
-        let header = Preamble::parse(&bytes, path)?;
+        let header = SegmentHeader::parse(&bytes, path)?;
         if header.sequence != sequence {
             return Err(LogError::corrupt(
                 path,
@@ -77,7 +77,7 @@ impl Segment {
 
 /// The header of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Preamble {
+pub(super) struct SegmentHeader {
     /// The segment number, one more than that of the previous segment.
     pub(super) sequence: u64,
     /// The next log index at the time that the segment was started.
@@ -85,10 +85,10 @@ pub(super) struct Preamble {
     /// A random checksum salt, so that clients cannot forge a record of this segment.
     pub(super) salt: u64,
     /// Bytes of the records that were durable before the segment got its name.
-    pub(super) facts_bytes: u32,
+    pub(super) state_bytes: u32,
 }
 
-impl Preamble {
+impl SegmentHeader {
     /// Creates a header with a new salt.
     ///
     /// # Errors
@@ -97,22 +97,22 @@ impl Preamble {
         disk: &LogDisk,
         sequence: u64,
         first_index: LogIndex,
-        facts_bytes: u32,
+        state_bytes: u32,
     ) -> io::Result<Self> {
         let salt = disk.host.random()?;
-        Ok(Self { sequence, first_index, salt, facts_bytes })
+        Ok(Self { sequence, first_index, salt, state_bytes })
     }
 
     /// Encodes the header.
     pub(super) fn bytes(&self) -> Vec<u8> {
-        let Self { sequence, first_index, salt, facts_bytes } = self;
+        let Self { sequence, first_index, salt, state_bytes } = self;
         let mut bytes = Vec::with_capacity(HEADER_BYTES);
         bytes.extend_from_slice(MAGIC);
         bytes.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
         bytes.extend_from_slice(&sequence.to_le_bytes());
         bytes.extend_from_slice(&first_index.to_le_bytes());
         bytes.extend_from_slice(&salt.to_le_bytes());
-        bytes.extend_from_slice(&facts_bytes.to_le_bytes());
+        bytes.extend_from_slice(&state_bytes.to_le_bytes());
         let crc = crc32c::crc32c(&bytes);
         bytes.extend_from_slice(&crc.to_le_bytes());
         bytes
@@ -121,7 +121,7 @@ impl Preamble {
     /// Decodes a header. Later formats must keep this layout, so that they can be distinguished
     /// from corruption.
     fn parse(bytes: &[u8; HEADER_BYTES], path: &Path) -> Result<Self, LogError> {
-        let corrupt = |offset, what| LogError::corrupt(path, offset, what);
+        let corrupt = |offset, reason| LogError::corrupt(path, offset, reason);
         let (checked, mut crc) = bytes.split_at(CHECKED_BYTES);
         if crc.try_get_u32_le() != Ok(crc32c::crc32c(checked)) {
             return Err(corrupt(0, "segment header checksum mismatch"));
@@ -142,14 +142,14 @@ impl Preamble {
             sequence: rest.try_get_u64_le().map_err(short)?,
             first_index: rest.try_get_u64_le().map_err(short)?,
             salt: rest.try_get_u64_le().map_err(short)?,
-            facts_bytes: rest.try_get_u32_le().map_err(short)?,
+            state_bytes: rest.try_get_u32_le().map_err(short)?,
         })
     }
 }
 
 /// A preallocated, zero-filled file that is not yet a segment.
 #[derive(Debug)]
-pub(super) struct Blank {
+pub(super) struct PreallocatedFile {
     pub(super) file: Arc<File>,
     /// The temporary path.
     pub(super) path: PathBuf,
@@ -159,25 +159,25 @@ pub(super) struct Blank {
     pub(super) bytes: u64,
 }
 
-impl Blank {
+impl PreallocatedFile {
     /// Creates and syncs a zero-filled file. Overwriting it later needs no block allocation or
     /// journal commit.
     ///
     /// # Errors
-    /// Returns the file system's error, or `Interrupted` if `go_on` returns false. The file is then
+    /// Returns the file system's error, or `Interrupted` if `should_continue` returns false. The file is then
     /// removed.
     pub(super) fn create(
         disk: &LogDisk,
         dir: &Path,
         sequence: u64,
         bytes: u64,
-        go_on: impl Fn() -> bool,
+        should_continue: impl Fn() -> bool,
     ) -> io::Result<Self> {
-        let path = dir.join(format!("{sequence:08}.{UNFINISHED}"));
+        let path = dir.join(format!("{sequence:08}.{TEMP_EXTENSION}"));
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
         disk.host.created(&path);
-        match zero(disk, &file, 0, bytes, go_on) {
+        match zero(disk, &file, 0, bytes, should_continue) {
             Ok(()) => Ok(Self { file: Arc::new(file), path, sequence, bytes }),
             Err(error) => {
                 // A partial file must not keep a full disk full.
@@ -197,22 +197,23 @@ impl Blank {
 /// for all of them.
 ///
 /// # Errors
-/// Returns the file system's error, or `Interrupted` if `go_on` returns false.
+/// Returns the file system's error, or `Interrupted` if `should_continue` returns false.
 pub(super) fn zero(
     disk: &LogDisk,
     file: &File,
     start: u64,
     end: u64,
-    go_on: impl Fn() -> bool,
+    should_continue: impl Fn() -> bool,
 ) -> io::Result<()> {
-    const PIECE: usize = 1 << 20;
-    let zeros = vec![0; PIECE];
+    const CHUNK_BYTES: usize = 1 << 20;
+    let zeros = vec![0; CHUNK_BYTES];
     let mut offset = start;
     while offset < end {
-        if !go_on() {
+        if !should_continue() {
             return Err(io::ErrorKind::Interrupted.into());
         }
-        let len = usize::try_from(end - offset).map_or(PIECE, |left| left.min(PIECE));
+        let len = usize::try_from(end - offset)
+            .map_or(CHUNK_BYTES, |remaining| remaining.min(CHUNK_BYTES));
         disk.write_at(file, zeros.get(..len).unwrap_or(&zeros), offset)?;
         disk.host.sync(file)?;
         offset += len as u64;
@@ -250,9 +251,9 @@ pub(super) fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, LogError> {
 ///
 /// # Errors
 /// [`LogError::Io`] if a file operation fails.
-pub(super) fn remove_blanks(disk: &LogDisk, dir: &Path) -> Result<(), LogError> {
+pub(super) fn remove_preallocated(disk: &LogDisk, dir: &Path) -> Result<(), LogError> {
     for path in files(dir)? {
-        if path.extension().is_some_and(|extension| extension == UNFINISHED) {
+        if path.extension().is_some_and(|extension| extension == TEMP_EXTENSION) {
             disk.host.remove(&path).map_err(|e| LogError::io(&path, "remove", e))?;
         }
     }

@@ -10,39 +10,39 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
-use quorate_core::files::are_used_up;
+use quorate_core::files::is_fd_exhausted;
 use tokio::time::Instant;
 
 /// Without a next segment, one part in this many of the current segment is reserved for control
 /// records.
-const KEPT_PART: u64 = 8;
+const RESERVE_DIVISOR: u64 = 8;
 
 /// The level of free space in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub enum Space {
+pub enum SpaceLevel {
     /// The next segment is ready, or is being preallocated.
     #[default]
     Enough,
     /// The next segment cannot be allocated, but the current one still accepts entries.
-    Little,
+    Low,
     /// The log accepts no more entries.
-    Spent,
+    Exhausted,
 }
 
 /// The resource that is exhausted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Lack {
+pub enum ExhaustedResource {
     /// Disk space.
     #[default]
-    Room,
+    DiskSpace,
     /// File descriptors, of this process or of the host.
-    Files,
+    FileDescriptors,
 }
 
 /// The space indicators that the log's threads update. They clear automatically when space is
 /// available again.
 #[derive(Debug, Default)]
-pub(super) struct Gauges {
+pub(super) struct SpaceTracker {
     /// Whether the next segment cannot be allocated.
     has_no_next: AtomicBool,
     /// Whether a write is waiting for space.
@@ -51,37 +51,41 @@ pub(super) struct Gauges {
     /// too.
     is_closed: AtomicBool,
     /// The resource that was exhausted last.
-    lack: Mutex<Lack>,
-    /// The size of the newest segment. `left` is its unwritten part.
+    exhausted_resource: Mutex<ExhaustedResource>,
+    /// The size of the newest segment. `remaining` is its unwritten part.
     capacity: AtomicU64,
-    left: AtomicU64,
+    remaining: AtomicU64,
     /// The time at which the writer started its current batch.
     busy_since: Mutex<Option<Instant>>,
     /// Greater than 0 while a resource is exhausted.
     full: Gauge,
 }
 
-impl Gauges {
+impl SpaceTracker {
     pub(super) fn new(full: Gauge) -> Self {
         Self { full, ..Self::default() }
     }
 
     /// Records the exhausted resource. Must be called before the shortage is reported.
-    pub(super) fn set_lack(&self, error: &io::Error) {
-        *self.lack.lock() = if are_used_up(error) { Lack::Files } else { Lack::Room };
+    pub(super) fn record_exhaustion(&self, error: &io::Error) {
+        *self.exhausted_resource.lock() = if is_fd_exhausted(error) {
+            ExhaustedResource::FileDescriptors
+        } else {
+            ExhaustedResource::DiskSpace
+        };
     }
 
-    pub(super) fn lack(&self) -> Lack {
-        *self.lack.lock()
+    pub(super) fn exhausted_resource(&self) -> ExhaustedResource {
+        *self.exhausted_resource.lock()
     }
 
     /// Records whether the next segment can be allocated. Returns whether that changed.
-    pub(super) fn set_next(&self, can_be_made: bool) -> bool {
-        if !can_be_made && !self.has_no_next() {
+    pub(super) fn set_next_available(&self, is_available: bool) -> bool {
+        if !is_available && !self.has_no_next() {
             // The flag referred to an earlier segment.
             self.is_closed.store(false, Ordering::SeqCst);
         }
-        self.set(&self.has_no_next, !can_be_made)
+        self.set(&self.has_no_next, !is_available)
     }
 
     /// Records whether a write is waiting for space. Returns whether that changed.
@@ -109,7 +113,7 @@ impl Gauges {
     /// Records the size and write offset of the newest segment.
     pub(super) fn set_extent(&self, capacity: u64, written: u64) {
         self.capacity.store(capacity, Ordering::Relaxed);
-        self.left.store(capacity.saturating_sub(written), Ordering::Relaxed);
+        self.remaining.store(capacity.saturating_sub(written), Ordering::Relaxed);
     }
 
     pub(super) fn set_busy(&self, is_busy: bool) {
@@ -121,20 +125,20 @@ impl Gauges {
     }
 
     /// Returns whether `bytes` of entries can be written.
-    pub(super) fn takes(&self, bytes: u64) -> bool {
-        let kept = self.capacity.load(Ordering::Relaxed) / KEPT_PART;
-        let fits = || self.left.load(Ordering::Relaxed) >= bytes.saturating_add(kept);
+    pub(super) fn has_space_for(&self, bytes: u64) -> bool {
+        let reserved = self.capacity.load(Ordering::Relaxed) / RESERVE_DIVISOR;
+        let fits = || self.remaining.load(Ordering::Relaxed) >= bytes.saturating_add(reserved);
         !self.is_waiting.load(Ordering::SeqCst)
             && (!self.has_no_next() || (!self.is_closed.load(Ordering::SeqCst) && fits()))
     }
 
-    pub(super) fn space(&self) -> Space {
-        if !self.takes(0) {
-            Space::Spent
+    pub(super) fn space(&self) -> SpaceLevel {
+        if !self.has_space_for(0) {
+            SpaceLevel::Exhausted
         } else if self.has_no_next() {
-            Space::Little
+            SpaceLevel::Low
         } else {
-            Space::Enough
+            SpaceLevel::Enough
         }
     }
 }
@@ -144,37 +148,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_part_of_the_last_segment_is_kept() {
-        let gauges = Gauges::default();
-        gauges.set_extent(800, 300);
-        assert_eq!((gauges.space(), gauges.takes(10_000)), (Space::Enough, true));
-        assert!(gauges.set_next(false) && !gauges.set_next(false));
+    fn end_of_last_segment_is_reserved() {
+        let tracker = SpaceTracker::default();
+        tracker.set_extent(800, 300);
+        assert_eq!((tracker.space(), tracker.has_space_for(10_000)), (SpaceLevel::Enough, true));
+        assert!(tracker.set_next_available(false) && !tracker.set_next_available(false));
         assert_eq!(
-            (gauges.space(), gauges.takes(400), gauges.takes(401)),
-            (Space::Little, true, false)
+            (tracker.space(), tracker.has_space_for(400), tracker.has_space_for(401)),
+            (SpaceLevel::Low, true, false)
         );
-        gauges.set_extent(800, 701);
-        assert_eq!((gauges.space(), gauges.takes(0)), (Space::Spent, false));
-        gauges.set_next(true);
-        assert_eq!(gauges.space(), Space::Enough);
+        tracker.set_extent(800, 701);
+        assert_eq!((tracker.space(), tracker.has_space_for(0)), (SpaceLevel::Exhausted, false));
+        tracker.set_next_available(true);
+        assert_eq!(tracker.space(), SpaceLevel::Enough);
     }
 
     #[test]
-    fn what_follows_an_entry_that_does_not_fit_waits_with_it() {
-        let gauges = Gauges::default();
-        gauges.set_extent(800, 0);
+    fn entries_are_rejected_after_one_does_not_fit() {
+        let tracker = SpaceTracker::default();
+        tracker.set_extent(800, 0);
         // Closing has no effect while a next segment is available.
-        gauges.close();
-        assert!(gauges.takes(1));
-        gauges.set_next(false);
-        assert!(gauges.takes(1), "the flag belonged to an earlier segment");
-        gauges.close();
-        assert_eq!(gauges.space(), Space::Spent);
-        gauges.set_next(true);
-        assert!(gauges.takes(1));
-        gauges.set_waiting(true);
-        assert_eq!((gauges.space(), gauges.full.get()), (Space::Spent, 1));
-        gauges.set_waiting(false);
-        assert_eq!(gauges.full.get(), 0);
+        tracker.close();
+        assert!(tracker.has_space_for(1));
+        tracker.set_next_available(false);
+        assert!(tracker.has_space_for(1), "the flag belonged to an earlier segment");
+        tracker.close();
+        assert_eq!(tracker.space(), SpaceLevel::Exhausted);
+        tracker.set_next_available(true);
+        assert!(tracker.has_space_for(1));
+        tracker.set_waiting(true);
+        assert_eq!((tracker.space(), tracker.full.get()), (SpaceLevel::Exhausted, 1));
+        tracker.set_waiting(false);
+        assert_eq!(tracker.full.get(), 0);
     }
 }

@@ -16,46 +16,46 @@ use quorate_core::removal;
 use super::LogError;
 use super::disk::{self, LogDisk};
 use super::metrics::LogMetrics;
-use super::segment::{Blank, Segment};
-use super::space::Gauges;
-use crate::host::Bell;
+use super::segment::{PreallocatedFile, Segment};
+use super::space::SpaceTracker;
+use crate::host::HostCondvar;
 
 /// Pause after each MiB of zeros and each step of a deletion, so that the log's fsyncs are not
 /// delayed.
-const PACE: Duration = Duration::from_millis(20);
+const THROTTLE_DELAY: Duration = Duration::from_millis(20);
 /// Delay before retrying on a full disk.
-pub(super) const FULL_PAUSE: Duration = Duration::from_millis(200);
+pub(super) const DISK_FULL_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The handle of the preallocation thread.
 #[derive(Debug)]
-pub(super) struct Spares {
-    desk: Arc<Desk>,
+pub(super) struct Preallocator {
+    state: Arc<PreallocatorState>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug)]
-struct Desk {
+struct PreallocatorState {
     dir: PathBuf,
     bytes: u64,
     disk: LogDisk,
-    gauges: Arc<Gauges>,
+    gauges: Arc<SpaceTracker>,
     metrics: LogMetrics,
-    work: Mutex<Work>,
-    changed: Bell,
+    work: Mutex<PreallocatorQueue>,
+    changed: HostCondvar,
     stopping: AtomicBool,
     /// Whether the writer is waiting for a preallocated file.
     awaited: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-struct Work {
-    wanted: Option<u64>,
-    ready: Option<Blank>,
-    doomed: Vec<Arc<Segment>>,
+struct PreallocatorQueue {
+    requested: Option<u64>,
+    ready: Option<PreallocatedFile>,
+    to_delete: Vec<Arc<Segment>>,
     failed: Option<(PathBuf, &'static str, io::Error)>,
 }
 
-impl Spares {
+impl Preallocator {
     /// Starts the thread, which reports in `gauges` whether the next segment can be allocated.
     ///
     /// # Errors
@@ -64,13 +64,13 @@ impl Spares {
         dir: &Path,
         bytes: u64,
         disk: LogDisk,
-        gauges: Arc<Gauges>,
+        gauges: Arc<SpaceTracker>,
         metrics: LogMetrics,
     ) -> io::Result<Self> {
-        let desk = Arc::new(Desk {
+        let state = Arc::new(PreallocatorState {
             dir: dir.to_owned(),
             bytes,
-            changed: Bell::new(&disk.host),
+            changed: HostCondvar::new(&disk.host),
             disk,
             gauges,
             metrics,
@@ -78,62 +78,66 @@ impl Spares {
             stopping: AtomicBool::new(false),
             awaited: AtomicBool::new(false),
         });
-        let theirs = Arc::clone(&desk);
-        let host = desk.disk.host.clone();
-        let thread = host.thread("raft-log-spare", async move { theirs.run().await })?;
-        Ok(Self { desk, thread })
+        let thread_state = Arc::clone(&state);
+        let host = state.disk.host.clone();
+        let thread =
+            host.spawn_thread("raft-log-spare", async move { thread_state.run().await })?;
+        Ok(Self { state, thread })
     }
 
     /// Requests preallocation of the segment with this number.
-    pub(super) fn want(&self, sequence: u64) {
-        self.desk.work.lock().wanted = Some(sequence);
-        self.desk.changed.ring();
+    pub(super) fn request(&self, sequence: u64) {
+        self.state.work.lock().requested = Some(sequence);
+        self.state.changed.notify_all();
     }
 
     /// Queues segments for deletion, oldest first. Their purge must already be durable.
-    pub(super) fn doom(&self, segments: Vec<Arc<Segment>>) {
-        self.desk.work.lock().doomed.extend(segments);
-        self.desk.changed.ring();
+    pub(super) fn delete_later(&self, segments: Vec<Arc<Segment>>) {
+        self.state.work.lock().to_delete.extend(segments);
+        self.state.changed.notify_all();
     }
 
-    /// Waits for the requested file. On a full disk, keeps waiting only while `go_on` returns true.
+    /// Waits for the requested file. On a full disk, keeps waiting only while `should_continue` returns true.
     ///
     /// # Errors
     /// [`LogError::Io`], or [`LogError::Stopped`] if the wait was abandoned.
-    pub(super) async fn take(&self, go_on: impl Fn() -> bool + Send) -> Result<Blank, LogError> {
-        let look = |work: &mut Work| {
+    pub(super) async fn take(
+        &self,
+        should_continue: impl Fn() -> bool + Send,
+    ) -> Result<PreallocatedFile, LogError> {
+        let check = |work: &mut PreallocatorQueue| {
             if let Some((path, op, source)) = work.failed.take() {
                 return Some(Err(LogError::Io { path, op, source }));
             }
-            if let Some(blank) = work.ready.take() {
-                return Some(Ok(blank));
+            if let Some(preallocated) = work.ready.take() {
+                return Some(Ok(preallocated));
             }
-            if !self.desk.gauges.has_no_next() {
+            if !self.state.gauges.has_no_next() {
                 return None;
             }
-            self.desk.gauges.close();
-            (!go_on()).then_some(Err(LogError::Stopped))
+            self.state.gauges.close();
+            (!should_continue()).then_some(Err(LogError::Stopped))
         };
-        self.desk.awaited.store(true, Ordering::Relaxed);
+        self.state.awaited.store(true, Ordering::Relaxed);
         loop {
             // Wake periodically, because stopping the log does not notify this condition variable.
             if let Some(taken) =
-                self.desk.changed.wait(&self.desk.work, Some(FULL_PAUSE), look).await
+                self.state.changed.wait(&self.state.work, Some(DISK_FULL_RETRY_DELAY), check).await
             {
-                self.desk.awaited.store(false, Ordering::Relaxed);
+                self.state.awaited.store(false, Ordering::Relaxed);
                 return taken;
             }
         }
     }
 }
 
-impl Drop for Spares {
+impl Drop for Preallocator {
     /// Deletes the queued segments, and then stops the thread.
     fn drop(&mut self) {
-        self.desk.stopping.store(true, Ordering::Relaxed);
+        self.state.stopping.store(true, Ordering::Relaxed);
         // Take the lock, so that the thread cannot miss the flag between its check and its wait.
-        drop(self.desk.work.lock());
-        self.desk.changed.ring();
+        drop(self.state.work.lock());
+        self.state.changed.notify_all();
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
@@ -143,99 +147,101 @@ impl Drop for Spares {
 }
 
 /// The thread's next task.
-enum Chore {
+enum PreallocatorTask {
     Delete(Vec<Arc<Segment>>),
     Prepare(u64),
-    End,
+    Stop,
 }
 
-impl Desk {
+impl PreallocatorState {
     async fn run(&self) {
         loop {
             match self.changed.wait(&self.work, None, |work| self.next(work)).await {
-                Some(Chore::Delete(doomed)) => {
-                    if let Err(failure) = self.delete(doomed).await {
+                Some(PreallocatorTask::Delete(to_delete)) => {
+                    if let Err(failure) = self.delete(to_delete).await {
                         self.work.lock().failed = Some(failure);
                     }
                 }
-                Some(Chore::Prepare(sequence)) => {
-                    let blank = self.prepare(sequence);
-                    self.take_in(blank).await;
+                Some(PreallocatorTask::Prepare(sequence)) => {
+                    let preallocated = self.prepare(sequence);
+                    self.handle_result(preallocated).await;
                 }
-                Some(Chore::End) | None => return,
+                Some(PreallocatorTask::Stop) | None => return,
             }
         }
     }
 
-    fn next(&self, work: &mut Work) -> Option<Chore> {
-        if !work.doomed.is_empty() {
-            Some(Chore::Delete(std::mem::take(&mut work.doomed)))
+    fn next(&self, work: &mut PreallocatorQueue) -> Option<PreallocatorTask> {
+        if !work.to_delete.is_empty() {
+            Some(PreallocatorTask::Delete(std::mem::take(&mut work.to_delete)))
         } else if self.stopping.load(Ordering::Relaxed) {
-            Some(Chore::End)
+            Some(PreallocatorTask::Stop)
         } else {
-            work.wanted.map(Chore::Prepare)
+            work.requested.map(PreallocatorTask::Prepare)
         }
     }
 
-    fn prepare(&self, sequence: u64) -> io::Result<Blank> {
-        let begun = self.metrics.appended_bytes.get();
-        let pieces = Cell::new(0);
-        let go_on = || {
+    fn prepare(&self, sequence: u64) -> io::Result<PreallocatedFile> {
+        let appended_at_start = self.metrics.appended_bytes.get();
+        let chunks = Cell::new(0);
+        let should_continue = || {
             // Zero at least twice as fast as the log grows, so that the file is ready by the time
             // that the log has written half a segment.
-            let appended = self.metrics.appended_bytes.get() - begun;
-            if pieces.replace(pieces.get() + 1) << 20 > 2 * appended {
+            let appended = self.metrics.appended_bytes.get() - appended_at_start;
+            if chunks.replace(chunks.get() + 1) << 20 > 2 * appended {
                 self.pause();
             }
             !self.stopping.load(Ordering::Relaxed)
         };
-        Blank::create(&self.disk, &self.dir, sequence, self.bytes, go_on)
+        PreallocatedFile::create(&self.disk, &self.dir, sequence, self.bytes, should_continue)
     }
 
     fn pause(&self) {
-        let hurries = self.awaited.load(Ordering::Relaxed)
+        let is_urgent = self.awaited.load(Ordering::Relaxed)
             || self.stopping.load(Ordering::Relaxed)
             || self.gauges.has_no_next();
-        if !hurries {
-            self.disk.host.pause(PACE);
+        if !is_urgent {
+            self.disk.host.pause(THROTTLE_DELAY);
         }
     }
 
-    async fn take_in(&self, blank: io::Result<Blank>) {
-        match blank {
-            Ok(blank) => {
-                self.gauges.set_next(true);
-                self.metrics.disk_bytes.inc_by(i64::try_from(blank.bytes).unwrap_or(i64::MAX));
+    async fn handle_result(&self, preallocated: io::Result<PreallocatedFile>) {
+        match preallocated {
+            Ok(preallocated) => {
+                self.gauges.set_next_available(true);
+                self.metrics
+                    .disk_bytes
+                    .inc_by(i64::try_from(preallocated.bytes).unwrap_or(i64::MAX));
                 let mut work = self.work.lock();
-                work.wanted = None;
-                work.ready = Some(blank);
+                work.requested = None;
+                work.ready = Some(preallocated);
             }
-            Err(error) if disk::is_full(&error) => {
-                self.gauges.set_lack(&error);
-                if self.gauges.set_next(false) {
+            Err(error) if disk::is_resource_exhausted(&error) => {
+                self.gauges.record_exhaustion(&error);
+                if self.gauges.set_next_available(false) {
                     tracing::debug!(%error, "cannot preallocate the next Raft log segment; retrying");
                 }
-                let hurry = |work: &mut Work| {
+                let should_wake = |work: &mut PreallocatorQueue| {
                     let stopping = self.stopping.load(Ordering::Relaxed);
-                    (stopping || !work.doomed.is_empty()).then_some(())
+                    (stopping || !work.to_delete.is_empty()).then_some(())
                 };
-                self.changed.wait(&self.work, Some(FULL_PAUSE), hurry).await;
+                self.changed.wait(&self.work, Some(DISK_FULL_RETRY_DELAY), should_wake).await;
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => {
                 let mut work = self.work.lock();
-                work.wanted = None;
+                work.requested = None;
                 work.failed = Some((self.dir.clone(), "preallocate a segment in", error));
             }
         }
-        self.changed.ring();
+        self.changed.notify_all();
     }
 
     async fn delete(
         &self,
-        doomed: Vec<Arc<Segment>>,
+        to_delete: Vec<Arc<Segment>>,
     ) -> Result<(), (PathBuf, &'static str, io::Error)> {
-        for segment in doomed {
+        for segment in to_delete {
             let path = segment.path.clone();
             let wrap = |e| (path.clone(), "delete the purged segment", e);
             let bytes = segment.file.metadata().map_err(wrap)?.len();
@@ -245,14 +251,14 @@ impl Desk {
             self.disk.sync_dir(&self.dir).await.map_err(wrap)?;
             self.metrics.disk_bytes.dec_by(i64::try_from(bytes).unwrap_or(i64::MAX));
             // Free the file's blocks gradually, unless a reader still has it open.
-            let mut pace = || {
+            let mut throttle = || {
                 self.pause();
                 // If the writer is waiting for this thread, free the rest at once.
                 let is_awaited = self.awaited.load(Ordering::Relaxed);
                 if is_awaited { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
             };
             if let Some(segment) = Arc::into_inner(segment)
-                && let Err(error) = removal::free(&segment.file, bytes, &mut pace)
+                && let Err(error) = removal::truncate_in_steps(&segment.file, bytes, &mut throttle)
             {
                 tracing::debug!(%error, "stopped freeing a purged segment gradually; freeing the rest at once");
             }

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::LogError;
-use super::record::HEAD_BYTES;
+use super::record::RECORD_HEADER_BYTES;
 use super::segment::Segment;
 use crate::types::{Entry, LogId, LogIndex, Record, Vote};
 use openraft::EntryPayload;
@@ -21,7 +21,7 @@ const ENTRY_OVERHEAD: usize = 128;
 
 /// The in-memory state of the log.
 #[derive(Debug, Default)]
-pub(super) struct LogMap {
+pub(super) struct LogIndexState {
     /// The last log ID that was purged.
     pub(super) purged: Option<LogId>,
     /// The last log ID, or the purged one if no entry is left.
@@ -34,7 +34,7 @@ pub(super) struct LogMap {
     pub(super) failed: Option<Arc<LogError>>,
     cache: VecDeque<Entry>,
     cache_bytes: usize,
-    segments: VecDeque<Placed>,
+    segments: VecDeque<SegmentEntries>,
     truncations: u64,
     truncations_placed: u64,
     purge_placed: bool,
@@ -42,26 +42,26 @@ pub(super) struct LogMap {
 
 /// The entries of one segment.
 #[derive(Debug)]
-struct Placed {
+struct SegmentEntries {
     segment: Arc<Segment>,
     first: LogIndex,
-    spots: VecDeque<Spot>,
+    locations: VecDeque<EntryLocation>,
     bytes: u64,
 }
 
 /// The location of an entry in its segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Spot {
+pub(super) struct EntryLocation {
     /// The offset of the record.
     pub(super) offset: u32,
     /// The size of the payload.
     pub(super) len: u32,
 }
 
-impl Spot {
+impl EntryLocation {
     /// Returns the size of the record, including its header.
     pub(super) fn bytes(self) -> u64 {
-        u64::from(self.len) + HEAD_BYTES as u64
+        u64::from(self.len) + RECORD_HEADER_BYTES as u64
     }
 }
 
@@ -69,7 +69,7 @@ impl Spot {
 #[derive(Debug)]
 pub(super) enum Placement {
     /// An entry was written at this location in the newest segment.
-    Entry(LogIndex, Spot),
+    Entry(LogIndex, EntryLocation),
     /// The entries from this index on were removed.
     TruncateFrom(LogIndex),
     /// The entries up to this index were removed.
@@ -78,25 +78,25 @@ pub(super) enum Placement {
 
 /// A consistent view of a range of entries, of which the uncached ones must still be read.
 #[derive(Debug, Default)]
-pub(super) struct Plan {
+pub(super) struct ReadPlan {
     /// The older entries, on disk.
-    pub(super) disk: Vec<Stretch>,
+    pub(super) disk: Vec<EntryRange>,
     /// The newer entries, from the cache.
     pub(super) cached: Vec<Entry>,
 }
 
 /// A run of adjacent entries in one segment.
 #[derive(Debug)]
-pub(super) struct Stretch {
+pub(super) struct EntryRange {
     /// The segment. It stays readable after its file was deleted.
     pub(super) segment: Arc<Segment>,
     /// The index of the first entry.
     pub(super) first: LogIndex,
     /// The location of each entry.
-    pub(super) spots: Vec<Spot>,
+    pub(super) locations: Vec<EntryLocation>,
 }
 
-impl LogMap {
+impl LogIndexState {
     /// Returns the index of the next entry.
     pub(super) fn next_index(&self) -> LogIndex {
         self.last.map_or(0, |last| last.index + 1)
@@ -115,7 +115,7 @@ impl LogMap {
     /// Adds an entry.
     pub(super) fn append(&mut self, entry: Entry) {
         self.last = Some(entry.log_id);
-        self.cache_bytes += weight(&entry);
+        self.cache_bytes += cache_cost(&entry);
         self.cache.push_back(entry);
     }
 
@@ -129,7 +129,7 @@ impl LogMap {
         while let Some(entry) = self.cache.back()
             && after.is_none_or(|id| entry.log_id.index > id.index)
         {
-            self.cache_bytes -= weight(entry);
+            self.cache_bytes -= cache_cost(entry);
             self.cache.pop_back();
         }
         self.last = after;
@@ -144,7 +144,7 @@ impl LogMap {
         while let Some(entry) = self.cache.front()
             && entry.log_id.index <= upto.index
         {
-            self.cache_bytes -= weight(entry);
+            self.cache_bytes -= cache_cost(entry);
             self.cache.pop_front();
         }
         if self.last.is_none_or(|last| last.index < upto.index) {
@@ -162,35 +162,40 @@ impl LogMap {
             && let Some(entry) = self.cache.front()
             && entry.log_id.index < placed
         {
-            self.cache_bytes -= weight(entry);
+            self.cache_bytes -= cache_cost(entry);
             self.cache.pop_front();
         }
     }
 
     /// Adds a new, empty segment.
     pub(super) fn add_segment(&mut self, segment: Arc<Segment>) {
-        self.segments.push_back(Placed { segment, first: 0, spots: VecDeque::new(), bytes: 0 });
+        self.segments.push_back(SegmentEntries {
+            segment,
+            first: 0,
+            locations: VecDeque::new(),
+            bytes: 0,
+        });
     }
 
     /// Applies a written change to the placed view.
     pub(super) fn place(&mut self, change: &Placement) {
         match *change {
-            Placement::Entry(index, spot) => {
+            Placement::Entry(index, location) => {
                 if let Some(placed) = self.segments.back_mut() {
-                    if placed.spots.is_empty() {
+                    if placed.locations.is_empty() {
                         placed.first = index;
                     }
-                    placed.bytes += spot.bytes();
-                    placed.spots.push_back(spot);
+                    placed.bytes += location.bytes();
+                    placed.locations.push_back(location);
                 }
             }
             Placement::TruncateFrom(index) => {
                 self.truncations_placed += 1;
                 for placed in self.segments.iter_mut().rev() {
                     while placed.end() > index
-                        && let Some(spot) = placed.spots.pop_back()
+                        && let Some(location) = placed.locations.pop_back()
                     {
-                        placed.bytes -= spot.bytes();
+                        placed.bytes -= location.bytes();
                     }
                 }
             }
@@ -198,9 +203,9 @@ impl LogMap {
                 self.purge_placed = true;
                 for placed in &mut self.segments {
                     while placed.first <= index
-                        && let Some(spot) = placed.spots.pop_front()
+                        && let Some(location) = placed.locations.pop_front()
                     {
-                        placed.bytes -= spot.bytes();
+                        placed.bytes -= location.bytes();
                         placed.first += 1;
                     }
                 }
@@ -216,7 +221,7 @@ impl LogMap {
         while self.purge_placed
             && self.segments.len() > 1
             && let Some(oldest) = self.segments.front()
-            && oldest.spots.is_empty()
+            && oldest.locations.is_empty()
         {
             emptied.extend(self.segments.pop_front().map(|placed| placed.segment));
         }
@@ -225,17 +230,17 @@ impl LogMap {
 
     /// Returns the index of the oldest placed entry.
     pub(super) fn placed_first(&self) -> Option<LogIndex> {
-        self.segments.iter().find(|placed| !placed.spots.is_empty()).map(|placed| placed.first)
+        self.segments.iter().find(|placed| !placed.locations.is_empty()).map(|placed| placed.first)
     }
 
     fn placed_end(&self) -> LogIndex {
-        let newest = self.segments.iter().rev().find(|placed| !placed.spots.is_empty());
-        newest.map_or(0, Placed::end)
+        let newest = self.segments.iter().rev().find(|placed| !placed.locations.is_empty());
+        newest.map_or(0, SegmentEntries::end)
     }
 
     /// Returns the number of placed entries.
     pub(super) fn placed_entries(&self) -> usize {
-        self.segments.iter().map(|placed| placed.spots.len()).sum()
+        self.segments.iter().map(|placed| placed.locations.len()).sum()
     }
 
     /// Returns the size on disk of the placed entries in `range`.
@@ -246,25 +251,25 @@ impl LogMap {
                 if range.start <= placed.first && placed.end() <= range.end {
                     return placed.bytes;
                 }
-                placed.between(range).map(|(_, spot)| spot.bytes()).sum()
+                placed.between(range).map(|(_, location)| location.bytes()).sum()
             })
             .sum()
     }
 
     /// Returns the lowest index from which the placed entries take at most `bytes`.
-    pub(super) fn index_keeping(&self, bytes: u64) -> LogIndex {
-        let mut left = bytes;
+    pub(super) fn first_index_within(&self, bytes: u64) -> LogIndex {
+        let mut remaining = bytes;
         let mut keep = self.next_index();
-        for placed in self.segments.iter().rev().filter(|placed| !placed.spots.is_empty()) {
-            if let Some(rest) = left.checked_sub(placed.bytes) {
-                left = rest;
+        for placed in self.segments.iter().rev().filter(|placed| !placed.locations.is_empty()) {
+            if let Some(rest) = remaining.checked_sub(placed.bytes) {
+                remaining = rest;
                 keep = placed.first;
                 continue;
             }
             let newest_first = (placed.first..placed.end()).rev();
-            for (index, spot) in newest_first.zip(placed.spots.iter().rev()) {
-                let Some(rest) = left.checked_sub(spot.bytes()) else { return keep };
-                left = rest;
+            for (index, location) in newest_first.zip(placed.locations.iter().rev()) {
+                let Some(rest) = remaining.checked_sub(location.bytes()) else { return keep };
+                remaining = rest;
                 keep = index;
             }
         }
@@ -279,28 +284,31 @@ impl LogMap {
 
     /// Plans a read of `range`. With a `limit`, includes only the first entries that fit in that
     /// many bytes, but at least one.
-    pub(super) fn plan(&self, range: Range<LogIndex>, limit: Option<u64>) -> Plan {
+    pub(super) fn plan(&self, range: Range<LogIndex>, limit: Option<u64>) -> ReadPlan {
         let end = range.end.min(self.next_index());
         let live = self.purged.map_or(0, |purged| purged.index + 1);
         let start = range.start.max(live);
-        let mut plan = Plan::default();
-        let mut budget = Budget { left: limit, taken: false };
+        let mut plan = ReadPlan::default();
+        let mut budget = ReadBudget { remaining: limit, taken: false };
         let cached = self.cache.front().map_or(end, |entry| entry.log_id.index);
         let older = start..end.min(cached);
         for placed in &self.segments {
-            let mut stretch =
-                Stretch { segment: Arc::clone(&placed.segment), first: 0, spots: Vec::new() };
-            for (index, spot) in placed.between(&older) {
-                if !budget.take(spot.bytes()) {
+            let mut entry_range = EntryRange {
+                segment: Arc::clone(&placed.segment),
+                first: 0,
+                locations: Vec::new(),
+            };
+            for (index, location) in placed.between(&older) {
+                if !budget.take(location.bytes()) {
                     break;
                 }
-                if stretch.spots.is_empty() {
-                    stretch.first = index;
+                if entry_range.locations.is_empty() {
+                    entry_range.first = index;
                 }
-                stretch.spots.push(spot);
+                entry_range.locations.push(location);
             }
-            if !stretch.spots.is_empty() {
-                plan.disk.push(stretch);
+            if !entry_range.locations.is_empty() {
+                plan.disk.push(entry_range);
             }
         }
         let skip = usize::try_from(start.saturating_sub(cached)).unwrap_or(usize::MAX);
@@ -308,49 +316,49 @@ impl LogMap {
             .cache
             .iter()
             .skip(skip)
-            .take_while(|entry| entry.log_id.index < end && budget.take(weight(entry) as u64))
+            .take_while(|entry| entry.log_id.index < end && budget.take(cache_cost(entry) as u64))
             .cloned()
             .collect();
         plan
     }
 }
 
-impl Placed {
+impl SegmentEntries {
     fn end(&self) -> LogIndex {
-        if self.spots.is_empty() { 0 } else { self.first + self.spots.len() as u64 }
+        if self.locations.is_empty() { 0 } else { self.first + self.locations.len() as u64 }
     }
 
-    fn between(&self, range: &Range<LogIndex>) -> impl Iterator<Item = (LogIndex, Spot)> {
+    fn between(&self, range: &Range<LogIndex>) -> impl Iterator<Item = (LogIndex, EntryLocation)> {
         let within = |index: LogIndex| {
             let past = usize::try_from(index.saturating_sub(self.first)).unwrap_or(usize::MAX);
-            past.min(self.spots.len())
+            past.min(self.locations.len())
         };
         let (start, end) = (within(range.start), within(range.end));
         let first = self.first + start as u64;
-        (first..).zip(self.spots.range(start..end.max(start)).copied())
+        (first..).zip(self.locations.range(start..end.max(start)).copied())
     }
 }
 
 /// The remaining byte budget of a read.
-struct Budget {
-    left: Option<u64>,
+struct ReadBudget {
+    remaining: Option<u64>,
     taken: bool,
 }
 
-impl Budget {
+impl ReadBudget {
     /// Consumes `bytes` and returns whether they fit. The first call always succeeds. After one
     /// failure, all calls fail.
     fn take(&mut self, bytes: u64) -> bool {
-        let Some(left) = self.left else { return true };
-        let rest = left.checked_sub(bytes);
+        let Some(remaining) = self.remaining else { return true };
+        let rest = remaining.checked_sub(bytes);
         let fits = rest.is_some() || !self.taken;
-        self.left = Some(if fits { rest.unwrap_or(0) } else { 0 });
+        self.remaining = Some(if fits { rest.unwrap_or(0) } else { 0 });
         self.taken = true;
         fits
     }
 }
 
-fn weight(entry: &Entry) -> usize {
+fn cache_cost(entry: &Entry) -> usize {
     ENTRY_OVERHEAD
         + match &entry.payload {
             EntryPayload::Blank => 0,

@@ -9,10 +9,10 @@ use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use tokio::sync::oneshot;
 
-use super::queue::{LogOperation, Reserved};
+use super::queue::{LogOperation, QueueReservation};
 use super::reader::LogReader;
-use super::record::{HEAD_BYTES, MAX_PAYLOAD_BYTES};
-use super::{LogError, Running, SharedLog};
+use super::record::{MAX_PAYLOAD_BYTES, RECORD_HEADER_BYTES};
+use super::{LogError, SharedLog, WriterThread};
 use crate::types::{Entry, LogId, Record, TypeConfig, Vote};
 
 /// Minimum queue cost of an entry, in addition to its payload.
@@ -22,27 +22,27 @@ const ENTRY_COST: usize = 64;
 #[derive(Debug)]
 pub struct LogStore {
     pub(super) shared: Arc<SharedLog>,
-    pub(super) _running: Arc<Running>,
+    pub(super) _running: Arc<WriterThread>,
 }
 
 impl LogStore {
     /// Reserves queue capacity. If the log has failed, returns that failure.
-    async fn room(&self, bytes: usize) -> io::Result<Reserved<'_>> {
-        let room = self.shared.queue.reserve(bytes).await;
+    async fn reserve(&self, bytes: usize) -> io::Result<QueueReservation<'_>> {
+        let reserve = self.shared.queue.reserve(bytes).await;
         drop(self.shared.state()?);
-        Ok(room?)
+        Ok(reserve?)
     }
 
     /// Removes the entries after `after`. The returned receiver resolves when the truncation is
     /// durable.
-    pub(super) async fn cut(
+    pub(super) async fn queue_truncation(
         &self,
         after: Option<LogId>,
     ) -> io::Result<oneshot::Receiver<io::Result<()>>> {
         let (done, durable) = oneshot::channel();
-        let room = self.room(HEAD_BYTES).await?;
+        let reserve = self.reserve(RECORD_HEADER_BYTES).await?;
         self.shared.state()?.truncate_after(after);
-        room.push(LogOperation::TruncateAfter(after, done))?;
+        reserve.push(LogOperation::TruncateAfter(after, done))?;
         Ok(durable)
     }
 
@@ -52,7 +52,7 @@ impl LogStore {
     ///
     /// # Errors
     /// Fails like [`RaftLogStorage::truncate_after`].
-    pub(crate) async fn cut_contradicted(&mut self, applied: Option<LogId>) -> io::Result<()> {
+    pub(crate) async fn truncate_conflicting(&mut self, applied: Option<LogId>) -> io::Result<()> {
         let last = self.shared.state()?.last;
         let is_behind = |last: LogId| applied.is_some_and(|applied| last.index >= applied.index);
         if last >= applied || !last.is_some_and(is_behind) {
@@ -82,14 +82,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let (done, durable) = oneshot::channel();
-        self.room(HEAD_BYTES).await?.push(LogOperation::Vote(*vote, done))?;
+        self.reserve(RECORD_HEADER_BYTES).await?.push(LogOperation::Vote(*vote, done))?;
         durable.await.map_err(|_| LogError::Stopped)?
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        let room = self.room(HEAD_BYTES).await?;
+        let reserve = self.reserve(RECORD_HEADER_BYTES).await?;
         self.shared.state()?.committed = committed;
-        Ok(room.push(LogOperation::Committed(committed))?)
+        Ok(reserve.push(LogOperation::Committed(committed))?)
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
@@ -107,7 +107,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let bytes = check(&entries)?;
-        let room = self.room(bytes).await?;
+        let reserve = self.reserve(bytes).await?;
         // No await from here on: readers see the entries if and only if they are queued.
         let mut state = self.shared.state()?;
         if let Some(first) = entries.first().map(|entry| entry.log_id.index)
@@ -121,19 +121,19 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         for entry in &entries {
             state.append(entry.clone());
         }
-        Ok(room.push(LogOperation::Append(entries, callback))?)
+        Ok(reserve.push(LogOperation::Append(entries, callback))?)
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         // Wait for durability: Raft may next install a snapshot or vote for a shorter log, which
         // both depend on this truncation.
-        self.cut(last_log_id).await?.await.map_err(|_| LogError::Stopped)?
+        self.queue_truncation(last_log_id).await?.await.map_err(|_| LogError::Stopped)?
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        let room = self.room(HEAD_BYTES).await?;
+        let reserve = self.reserve(RECORD_HEADER_BYTES).await?;
         self.shared.state()?.purge(log_id);
-        Ok(room.push(LogOperation::Purge(log_id))?)
+        Ok(reserve.push(LogOperation::Purge(log_id))?)
     }
 }
 
@@ -161,6 +161,6 @@ fn check(entries: &[Entry]) -> io::Result<usize> {
     Ok(bytes)
 }
 
-fn invalid(what: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidInput, what)
+fn invalid(message: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, message)
 }

@@ -23,7 +23,7 @@ mod suite;
 type Flushed = <OneshotOf<TypeConfig> as Oneshot>::Receiver<io::Result<()>>;
 
 /// A log in a directory of its own.
-struct Log {
+struct TestLog {
     dir: TempDir,
     options: LogOptions,
     disk: LogDisk,
@@ -55,7 +55,7 @@ fn entries(range: Range<u64>, len: usize) -> Vec<Entry> {
     range.map(|index| entry(1, index, len)).collect()
 }
 
-impl Log {
+impl TestLog {
     async fn new(options: LogOptions) -> Self {
         Self::open(tempfile::tempdir().unwrap(), options).await.unwrap()
     }
@@ -101,18 +101,18 @@ impl Log {
     }
 }
 
-/// Polls until `holds` is true, because the writer's counters send no notifications.
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
+/// Polls until `condition` is true, because the writer's counters send no notifications.
+fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
     let end = Instant::now() + Duration::from_secs(10);
-    while !holds() {
-        assert!(Instant::now() < end, "{what}");
+    while !condition() {
+        assert!(Instant::now() < end, "{description}");
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
 #[tokio::test]
-async fn an_empty_log_has_nothing() {
-    let mut log = Log::new(LogOptions::default()).await.reopen().await;
+async fn new_log_is_empty() {
+    let mut log = TestLog::new(LogOptions::default()).await.reopen().await;
     assert_eq!(log.all().await, []);
     assert_eq!(log.handle.last_log_id(), None);
     assert_eq!(log.reader.read_vote().await.unwrap(), None);
@@ -120,8 +120,8 @@ async fn an_empty_log_has_nothing() {
 }
 
 #[tokio::test]
-async fn everything_survives_a_restart() {
-    let mut log = Log::new(small()).await;
+async fn entries_vote_and_commit_survive_restart() {
+    let mut log = TestLog::new(small()).await;
     let vote = Vote::new(7, 0xdead_beef_0000_0001);
     log.append(entries(0..50, 100)).await.unwrap();
     log.store.save_vote(&vote).await.unwrap();
@@ -145,8 +145,8 @@ async fn everything_survives_a_restart() {
 }
 
 #[tokio::test]
-async fn a_truncated_log_stays_truncated() {
-    let mut log = Log::new(small()).await;
+async fn truncation_survives_restart() {
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..200, 100)).await.unwrap();
     log.store.truncate_after(Some(id(1, 9))).await.unwrap();
     assert_eq!(log.all().await, entries(0..10, 100));
@@ -162,7 +162,7 @@ async fn a_truncated_log_stays_truncated() {
 
 #[tokio::test]
 async fn segments_roll_and_purge_deletes_them() {
-    let mut log = Log::new(small()).await;
+    let mut log = TestLog::new(small()).await;
     let vote = Vote::new_committed(2, 9);
     log.store.save_vote(&vote).await.unwrap();
     for index in 0..300 {
@@ -172,20 +172,20 @@ async fn segments_roll_and_purge_deletes_them() {
     let all = log.segments();
     assert!(all.len() > 5, "{all:?}");
     let live = log.handle.live_bytes();
-    assert_eq!(live, 300 * (record::HEAD_BYTES as u64 + 101));
+    assert_eq!(live, 300 * (record::RECORD_HEADER_BYTES as u64 + 101));
     assert_eq!(log.handle.bytes_between(10..20), 10 * 130);
-    assert_eq!(log.handle.index_keeping(130 * 7 + 1), 293);
-    assert_eq!(log.handle.index_keeping(130 * 100), 200);
-    assert_eq!(log.handle.index_keeping(u64::MAX), 0);
+    assert_eq!(log.handle.first_index_within(130 * 7 + 1), 293);
+    assert_eq!(log.handle.first_index_within(130 * 100), 200);
+    assert_eq!(log.handle.first_index_within(u64::MAX), 0);
 
     log.store.purge(id(1, 249)).await.unwrap();
-    until("old segments are deleted", || log.segments().len() == 2);
+    wait_until("old segments are deleted", || log.segments().len() == 2);
     assert_eq!(log.handle.live_bytes(), 50 * 130);
-    let left = log.segments();
-    assert_eq!(left.last(), all.last());
+    let remaining = log.segments();
+    assert_eq!(remaining.last(), all.last());
 
     let mut log = log.reopen().await;
-    assert_eq!(log.segments(), left);
+    assert_eq!(log.segments(), remaining);
     assert_eq!(log.all().await, entries(250..300, 100));
     assert_eq!(log.handle.purged(), Some(id(1, 249)));
     assert_eq!(log.reader.read_vote().await.unwrap(), Some(vote));
@@ -195,7 +195,7 @@ async fn segments_roll_and_purge_deletes_them() {
     log.store.purge(id(5, 1000)).await.unwrap();
     assert_eq!(log.handle.last_log_id(), Some(id(5, 1000)));
     log.append(vec![entry(5, 1001, 1)]).await.unwrap();
-    until("all but the newest segment are deleted", || log.segments().len() == 1);
+    wait_until("all but the newest segment are deleted", || log.segments().len() == 1);
     let mut log = log.reopen().await;
     assert_eq!(log.all().await, [entry(5, 1001, 1)]);
     assert_eq!(log.handle.purged(), Some(id(5, 1000)));
@@ -204,7 +204,7 @@ async fn segments_roll_and_purge_deletes_them() {
 
 #[tokio::test]
 async fn disk_use_is_bounded_by_purging() {
-    let mut log = Log::new(small()).await;
+    let mut log = TestLog::new(small()).await;
     for index in 0..1000 {
         log.append(vec![entry(1, index, 200)]).await.unwrap();
         if index % 20 == 19 {
@@ -212,8 +212,8 @@ async fn disk_use_is_bounded_by_purging() {
         }
     }
     log.store.save_vote(&Vote::new(1, 1)).await.unwrap();
-    until("old segments are deleted", || log.segments().len() <= 2);
-    until("the gauge matches the file sizes", || {
+    wait_until("old segments are deleted", || log.segments().len() <= 2);
+    wait_until("the gauge matches the file sizes", || {
         let files = fs::read_dir(log.dir.path()).unwrap();
         let bytes: u64 = files.map(|file| file.unwrap().metadata().unwrap().len()).sum();
         log.handle.metrics().disk_bytes.get() == i64::try_from(bytes).unwrap()
@@ -222,16 +222,16 @@ async fn disk_use_is_bounded_by_purging() {
 
 #[tokio::test]
 async fn queued_appends_share_one_fsync() {
-    let mut log = Log::new(LogOptions::default()).await;
+    let mut log = TestLog::new(LogOptions::default()).await;
     let before = log.fsyncs();
-    log.store.shared.queue.hold(true);
+    log.store.shared.queue.set_paused(true);
     let mut waiting = Vec::new();
     for index in 0..500 {
         waiting.push(log.submit(vec![entry(1, index, 128)]).await.unwrap());
     }
     assert_eq!(log.all().await.len(), 500, "readable before it is durable");
     assert_eq!(log.fsyncs(), before);
-    log.store.shared.queue.hold(false);
+    log.store.shared.queue.set_paused(false);
     for flushed in waiting {
         flushed.await.unwrap().unwrap();
     }
@@ -240,13 +240,13 @@ async fn queued_appends_share_one_fsync() {
     let written = log.handle.metrics().appended_bytes.clone();
     let total = written.get();
     log.store.save_committed(Some(id(1, 3))).await.unwrap();
-    until("the commit index is written", || written.get() > total);
+    wait_until("the commit index is written", || written.get() > total);
     assert_eq!(log.fsyncs(), before + 1);
 }
 
 #[tokio::test]
-async fn a_truncation_is_durable_before_raft_goes_on() {
-    let mut log = Log::new(small()).await;
+async fn truncation_is_durable_before_it_returns() {
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..9, 10)).await.unwrap();
     let before = log.fsyncs();
     log.store.truncate_after(Some(id(1, 4))).await.unwrap();
@@ -256,8 +256,8 @@ async fn a_truncation_is_durable_before_raft_goes_on() {
 }
 
 #[tokio::test]
-async fn a_tail_that_the_state_contradicts_is_cut() {
-    for (applied, left) in [
+async fn tail_conflicting_with_applied_state_is_truncated() {
+    for (applied, remaining) in [
         (None, 9),
         (Some(id(1, 4)), 9),
         (Some(id(1, 20)), 9),
@@ -265,18 +265,18 @@ async fn a_tail_that_the_state_contradicts_is_cut() {
         (Some(id(2, 8)), 0),
         (Some(id(2, 4)), 0),
     ] {
-        let mut log = Log::new(small()).await;
+        let mut log = TestLog::new(small()).await;
         log.append(entries(0..9, 10)).await.unwrap();
-        log.store.cut_contradicted(applied).await.unwrap();
-        assert_eq!(log.all().await.len(), left, "{applied:?}");
-        assert_eq!(log.reopen().await.all().await.len(), left, "{applied:?}");
+        log.store.truncate_conflicting(applied).await.unwrap();
+        assert_eq!(log.all().await.len(), remaining, "{applied:?}");
+        assert_eq!(log.reopen().await.all().await.len(), remaining, "{applied:?}");
     }
 }
 
 #[tokio::test]
 async fn append_waits_while_the_queue_is_full() {
-    let mut log = Log::new(LogOptions { queue_bytes: 10_000, ..LogOptions::default() }).await;
-    log.store.shared.queue.hold(true);
+    let mut log = TestLog::new(LogOptions { queue_bytes: 10_000, ..LogOptions::default() }).await;
+    log.store.shared.queue.set_paused(true);
     log.submit(vec![entry(1, 0, 8000)]).await.unwrap();
     let mut second = Box::pin(log.submit(vec![entry(1, 1, 8000)]));
     let early = tokio::time::timeout(Duration::from_millis(20), &mut second).await;
@@ -284,14 +284,14 @@ async fn append_waits_while_the_queue_is_full() {
     drop(second);
     // The canceled append had no effect.
     assert_eq!(log.handle.last_log_id(), Some(id(1, 0)));
-    log.store.shared.queue.hold(false);
+    log.store.shared.queue.set_paused(false);
     log.append(vec![entry(1, 1, 30_000)]).await.unwrap();
     assert_eq!(log.handle.metrics().queue_bytes.get(), 0);
 }
 
 #[tokio::test]
-async fn reads_go_past_the_memory() {
-    let mut log = Log::new(small()).await;
+async fn reads_fall_back_to_disk_beyond_cache() {
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..500, 100)).await.unwrap();
     assert!(log.handle.shared.state.lock().cache_bytes() <= 2048);
     assert_eq!(log.all().await, entries(0..500, 100));
@@ -315,17 +315,17 @@ async fn reads_go_past_the_memory() {
 
 #[tokio::test]
 async fn rewritten_entries_stay_in_memory_until_they_are_written() {
-    let mut log = Log::new(small()).await;
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..100, 100)).await.unwrap();
-    log.store.shared.queue.hold(true);
-    let cut = log.store.cut(Some(id(1, 9))).await.unwrap();
+    log.store.shared.queue.set_paused(true);
+    let truncation = log.store.queue_truncation(Some(id(1, 9))).await.unwrap();
     let new: Vec<_> = (10..60).map(|index| entry(2, index, 100)).collect();
     let flushed = log.submit(new.clone()).await.unwrap();
     // The disk still has the old entries at these indexes.
     log.handle.shared.state.lock().evict(0);
     assert_eq!(log.all().await[10..], new);
-    log.store.shared.queue.hold(false);
-    cut.await.unwrap().unwrap();
+    log.store.shared.queue.set_paused(false);
+    truncation.await.unwrap().unwrap();
     flushed.await.unwrap().unwrap();
     log.handle.shared.state.lock().evict(0);
     assert_eq!(log.handle.shared.state.lock().cache_bytes(), 0);
@@ -333,8 +333,8 @@ async fn rewritten_entries_stay_in_memory_until_they_are_written() {
 }
 
 #[tokio::test]
-async fn a_limited_read_gives_at_least_one() {
-    let mut log = Log::new(LogOptions { cache_bytes: 200_000, ..small() }).await;
+async fn limited_read_returns_at_least_one_entry() {
+    let mut log = TestLog::new(LogOptions { cache_bytes: 200_000, ..small() }).await;
     log.append(vec![entry(1, 0, 100_000), entry(1, 1, 100_000), entry(1, 2, 1)]).await.unwrap();
     for (start, lens) in [(0, vec![100_000]), (1, vec![100_000]), (2, vec![1])] {
         let read = log.reader.limited_get_log_entries(start, 3).await.unwrap();
@@ -346,8 +346,8 @@ async fn a_limited_read_gives_at_least_one() {
 }
 
 #[tokio::test]
-async fn an_entry_may_be_larger_than_a_segment() {
-    let mut log = Log::new(small()).await;
+async fn append_accepts_entry_larger_than_segment() {
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..3, 100)).await.unwrap();
     log.append(vec![entry(1, 3, 10 << 20)]).await.unwrap();
     log.append(entries(4..60, 100)).await.unwrap();
@@ -358,12 +358,12 @@ async fn an_entry_may_be_larger_than_a_segment() {
     assert!(limited == [entry(1, 3, 10 << 20)]);
     log.store.purge(id(1, 3)).await.unwrap();
     log.append(entries(60..61, 100)).await.unwrap();
-    until("the large segment is deleted", || log.handle.metrics().disk_bytes.get() < 1 << 20);
+    wait_until("the large segment is deleted", || log.handle.metrics().disk_bytes.get() < 1 << 20);
 }
 
 #[tokio::test]
-async fn a_hole_is_refused() {
-    let mut log = Log::new(small()).await;
+async fn append_rejects_index_gap() {
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..3, 1)).await.unwrap();
     let error = log.append(entries(4..5, 1)).await.unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
@@ -371,13 +371,13 @@ async fn a_hole_is_refused() {
 }
 
 #[tokio::test]
-async fn two_processes_do_not_share_a_log() {
-    let log = Log::new(small()).await;
+async fn open_fails_while_log_is_locked() {
+    let log = TestLog::new(small()).await;
     let second = LogStore::open(log.dir.path(), small());
     assert!(matches!(second, Err(LogError::Locked { .. })), "{second:?}");
     assert!(matches!(verify(log.dir.path()), Err(LogError::Locked { .. })));
     // Dropping the last owner releases the lock without a shutdown.
-    let Log { dir, store, handle, reader, .. } = log;
+    let TestLog { dir, store, handle, reader, .. } = log;
     drop(handle);
     drop(store);
     let _keeps_no_lock = reader;
@@ -385,9 +385,9 @@ async fn two_processes_do_not_share_a_log() {
 }
 
 #[tokio::test]
-async fn a_closed_log_refuses() {
-    let mut log = Log::new(small()).await;
-    log.store.shared.queue.hold(true);
+async fn closed_log_rejects_operations() {
+    let mut log = TestLog::new(small()).await;
+    log.store.shared.queue.set_paused(true);
     let flushed = log.submit(entries(0..3, 1)).await.unwrap();
     log.handle.shutdown();
     flushed.await.unwrap().unwrap();
@@ -398,14 +398,14 @@ async fn a_closed_log_refuses() {
 }
 
 #[tokio::test]
-async fn a_failed_fsync_is_final() {
-    let mut log = Log::new(small()).await;
+async fn fsync_failure_is_permanent() {
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..3, 1)).await.unwrap();
-    log.store.shared.queue.hold(true);
+    log.store.shared.queue.set_paused(true);
     let first = log.submit(entries(3..4, 1)).await.unwrap();
     let second = log.submit(entries(4..5, 1)).await.unwrap();
     log.disk.faults.sync.store(true, Ordering::SeqCst);
-    log.store.shared.queue.hold(false);
+    log.store.shared.queue.set_paused(false);
     assert!(first.await.unwrap().is_err());
     assert!(second.await.unwrap().is_err());
     assert!(matches!(log.handle.failure().as_deref(), Some(LogError::Io { op: "fsync", .. })));
@@ -423,21 +423,21 @@ async fn a_failed_fsync_is_final() {
 }
 
 #[tokio::test]
-async fn a_full_disk_delays_and_loses_nothing() {
-    let mut log = Log::new(small()).await;
+async fn full_disk_delays_appends_without_loss() {
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..3, 1)).await.unwrap();
     log.disk.faults.full.store(true, Ordering::SeqCst);
     let fsyncs = log.fsyncs();
     let flushed = log.submit(entries(3..200, 100)).await.unwrap();
-    until("disk space is exhausted", || log.handle.space() == Space::Spent);
-    until("the writer is blocked", || log.handle.busy_for() > Duration::from_millis(300));
+    wait_until("disk space is exhausted", || log.handle.space() == SpaceLevel::Exhausted);
+    wait_until("the writer is blocked", || log.handle.busy_for() > Duration::from_millis(300));
     assert_eq!(log.all().await.len(), 200);
     assert_eq!(log.fsyncs(), fsyncs);
     assert!(log.handle.metrics().full.get() > 0);
     log.disk.faults.full.store(false, Ordering::SeqCst);
     flushed.await.unwrap().unwrap();
-    until("disk space is available", || log.handle.space() == Space::Enough);
-    until("the writer is idle", || log.handle.busy_for() == Duration::ZERO);
+    wait_until("disk space is available", || log.handle.space() == SpaceLevel::Enough);
+    wait_until("the writer is idle", || log.handle.busy_for() == Duration::ZERO);
     assert_eq!(log.handle.metrics().full.get(), 0);
     let mut log = log.reopen().await;
     assert_eq!(log.all().await.len(), 200);
@@ -445,7 +445,7 @@ async fn a_full_disk_delays_and_loses_nothing() {
     // Shutdown drops the operations that cannot be written.
     log.disk.faults.full.store(true, Ordering::SeqCst);
     let flushed = log.submit(entries(200..201, 100)).await.unwrap();
-    until("disk space is exhausted", || log.handle.space() == Space::Spent);
+    wait_until("disk space is exhausted", || log.handle.space() == SpaceLevel::Exhausted);
     log.handle.shutdown();
     assert!(flushed.await.unwrap().is_err());
     assert_eq!(log.reopen().await.all().await.len(), 200);
@@ -453,7 +453,7 @@ async fn a_full_disk_delays_and_loses_nothing() {
 
 #[tokio::test]
 async fn metrics_are_registered() {
-    let log = Log::new(small()).await;
+    let log = TestLog::new(small()).await;
     let mut registry = prometheus_client::registry::Registry::default();
     log.handle.metrics().register(&mut registry);
     let mut text = String::new();

@@ -16,15 +16,15 @@ use tokio::sync::oneshot;
 
 use super::disk::{self, LogDisk};
 use super::queue::LogOperation;
-use super::record::{Draft, HEAD_BYTES, Kind};
-use super::segment::{Blank, HEADER_BYTES, Preamble, Segment};
-use super::spare::{FULL_PAUSE, Spares};
-use super::state::{Placement, Spot};
+use super::record::{PendingRecord, RECORD_HEADER_BYTES, RecordKind};
+use super::segment::{HEADER_BYTES, PreallocatedFile, Segment, SegmentHeader};
+use super::spare::{DISK_FULL_RETRY_DELAY, Preallocator};
+use super::state::{EntryLocation, Placement};
 use super::{LogError, SharedLog};
 use crate::types::{LogId, LogIndex, TypeConfig, Vote};
 
 /// The write buffer's allocation that is kept between batches.
-const KEPT_BUFFER_BYTES: usize = 1 << 20;
+const RETAINED_BUFFER_BYTES: usize = 1 << 20;
 
 /// The state of the writer thread.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub(super) struct LogWriter {
     pub(super) shared: Arc<SharedLog>,
     pub(super) disk: LogDisk,
     pub(super) dir: PathBuf,
-    pub(super) spares: Spares,
+    pub(super) preallocator: Preallocator,
     /// Held until the thread exits, so that no other process opens the directory earlier.
     pub(super) _lock: File,
     pub(super) segment: Arc<Segment>,
@@ -43,14 +43,14 @@ pub(super) struct LogWriter {
     /// The offset up to which the segment is durable.
     pub(super) synced: u64,
     /// The state with which the next segment starts.
-    pub(super) head: Facts,
+    pub(super) segment_state: SegmentState,
     pub(super) next_index: LogIndex,
-    pub(super) batch: Unfinished,
+    pub(super) batch: WriteBatch,
 }
 
 /// The state that every segment repeats at its start, so that earlier segments can be deleted.
 #[derive(Debug, Default, Clone)]
-pub(super) struct Facts {
+pub(super) struct SegmentState {
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     pub(super) purged: Option<LogId>,
@@ -58,16 +58,16 @@ pub(super) struct Facts {
 
 /// The batch in progress.
 #[derive(Default)]
-pub(super) struct Unfinished {
+pub(super) struct WriteBatch {
     operations: VecDeque<LogOperation>,
     buffer: Vec<u8>,
     changes: Vec<Placement>,
-    waiting: Vec<Callback>,
+    callbacks: Vec<Callback>,
     needs_sync: bool,
     may_free: bool,
 }
 
-impl std::fmt::Debug for Unfinished {
+impl std::fmt::Debug for WriteBatch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Batch").field("buffer", &self.buffer.len()).finish_non_exhaustive()
     }
@@ -116,13 +116,13 @@ impl LogWriter {
 
     /// Prepares a newly opened log for writing.
     async fn begin(&mut self, is_sealed: bool) -> Result<(), LogError> {
-        self.spares.want(self.segment.header.sequence + 1);
+        self.preallocator.request(self.segment.header.sequence + 1);
         if is_sealed {
-            let blank = self.spares.take(|| !self.shared.queue.is_stopping()).await?;
-            self.install(&blank).await?;
+            let preallocated = self.preallocator.take(|| !self.shared.queue.is_stopping()).await?;
+            self.install(&preallocated).await?;
         }
         let emptied = self.shared.state.lock().take_emptied();
-        self.spares.doom(emptied);
+        self.preallocator.delete_later(emptied);
         Ok(())
     }
 
@@ -149,7 +149,7 @@ impl LogWriter {
         if !emptied.is_empty() {
             crash::point("log-purge-recorded");
         }
-        self.spares.doom(emptied);
+        self.preallocator.delete_later(emptied);
         self.finish();
         Ok(())
     }
@@ -157,67 +157,69 @@ impl LogWriter {
     async fn encode(&mut self, operation: LogOperation) -> Result<(), LogError> {
         match operation {
             LogOperation::Append(entries, done) => {
-                self.batch.waiting.push(Callback::Append(done));
+                self.batch.callbacks.push(Callback::Append(done));
                 self.batch.needs_sync = true;
                 for entry in &entries {
-                    self.put(&Draft::entry(entry)).await?;
+                    self.put(&PendingRecord::entry(entry)).await?;
                     self.next_index = entry.log_id.index + 1;
                 }
             }
             LogOperation::Vote(vote, done) => {
-                self.batch.waiting.push(Callback::Vote(vote, done));
+                self.batch.callbacks.push(Callback::Vote(vote, done));
                 self.batch.needs_sync = true;
-                self.put(&Draft::vote(&vote)).await?;
-                self.head.vote = Some(vote);
+                self.put(&PendingRecord::vote(&vote)).await?;
+                self.segment_state.vote = Some(vote);
             }
             LogOperation::TruncateAfter(after, done) => {
-                self.batch.waiting.push(Callback::Truncation(done));
+                self.batch.callbacks.push(Callback::Truncation(done));
                 self.batch.needs_sync = true;
-                self.put(&Draft::about(Kind::TruncateAfter, after.as_ref())).await?;
+                self.put(&PendingRecord::control(RecordKind::TruncateAfter, after.as_ref()))
+                    .await?;
                 let next = after.map_or(0, |id| id.index + 1);
-                let floor = self.head.purged.map_or(0, |id| id.index + 1);
+                let floor = self.segment_state.purged.map_or(0, |id| id.index + 1);
                 self.next_index = self.next_index.min(next).max(floor);
                 self.batch.changes.push(Placement::TruncateFrom(next));
             }
             LogOperation::Purge(upto) => {
-                self.put(&Draft::about(Kind::Purged, Some(&upto))).await?;
-                self.head.purged = self.head.purged.max(Some(upto));
+                self.put(&PendingRecord::control(RecordKind::Purged, Some(&upto))).await?;
+                self.segment_state.purged = self.segment_state.purged.max(Some(upto));
                 self.next_index = self.next_index.max(upto.index + 1);
                 self.batch.changes.push(Placement::Purge(upto.index));
                 self.batch.may_free = true;
             }
             LogOperation::Committed(committed) => {
-                self.put(&Draft::about(Kind::Committed, committed.as_ref())).await?;
-                self.head.committed = committed;
+                self.put(&PendingRecord::control(RecordKind::Committed, committed.as_ref()))
+                    .await?;
+                self.segment_state.committed = committed;
             }
         }
         Ok(())
     }
 
     /// Encodes a record into the buffer, and first rolls to the next segment if this one is full.
-    async fn put(&mut self, draft: &Draft<'_>) -> Result<(), LogError> {
-        let record_bytes = (HEAD_BYTES + draft.payload_bytes()) as u64;
+    async fn put(&mut self, record: &PendingRecord<'_>) -> Result<(), LogError> {
+        let record_bytes = (RECORD_HEADER_BYTES + record.payload_bytes()) as u64;
         let end = self.offset + self.batch.buffer.len() as u64;
         // An entry larger than a segment gets one of its own, which grows.
-        if end + record_bytes + HEAD_BYTES as u64 > self.capacity && !self.is_fresh(end) {
+        if end + record_bytes + RECORD_HEADER_BYTES as u64 > self.capacity && !self.is_fresh(end) {
             self.roll().await?;
         }
         let offset = self.offset + self.batch.buffer.len() as u64;
-        let (offset, synced) = (self.narrow(offset)?, self.narrow(self.synced)?);
-        let len = draft.put(&mut self.batch.buffer, self.segment.seed, synced);
-        if draft.kind == Kind::Entry {
-            self.batch.changes.push(Placement::Entry(draft.index, Spot { offset, len }));
+        let (offset, synced) = (self.offset_to_u32(offset)?, self.offset_to_u32(self.synced)?);
+        let len = record.encode_into(&mut self.batch.buffer, self.segment.seed, synced);
+        if record.kind == RecordKind::Entry {
+            self.batch.changes.push(Placement::Entry(record.index, EntryLocation { offset, len }));
         }
         Ok(())
     }
 
     /// Returns whether the segment holds no more than its header and initial state records.
     fn is_fresh(&self, end: u64) -> bool {
-        const FACTS: usize = 3;
-        end <= (HEADER_BYTES + FACTS * (HEAD_BYTES + 1)) as u64
+        const STATE_RECORDS: usize = 3;
+        end <= (HEADER_BYTES + STATE_RECORDS * (RECORD_HEADER_BYTES + 1)) as u64
     }
 
-    fn narrow(&self, offset: u64) -> Result<u32, LogError> {
+    fn offset_to_u32(&self, offset: u64) -> Result<u32, LogError> {
         u32::try_from(offset).map_err(|_| {
             self.io_error(
                 "write",
@@ -242,7 +244,7 @@ impl LogWriter {
                 .batch_bytes
                 .observe(f64::from(u32::try_from(len).unwrap_or(u32::MAX)));
             self.batch.buffer.clear();
-            if self.batch.buffer.capacity() > KEPT_BUFFER_BYTES {
+            if self.batch.buffer.capacity() > RETAINED_BUFFER_BYTES {
                 self.batch.buffer = Vec::new();
             }
         }
@@ -269,31 +271,36 @@ impl LogWriter {
     async fn roll(&mut self) -> Result<(), LogError> {
         self.write().await?;
         // Get the next file before sealing, so that this segment stays open while the disk is full.
-        let blank = self.spares.take(|| !self.shared.queue.is_stopping()).await?;
-        let synced = self.narrow(self.synced)?;
-        let seal = Draft::about(Kind::Seal, None);
-        seal.put(&mut self.batch.buffer, self.segment.seed, synced);
+        let preallocated = self.preallocator.take(|| !self.shared.queue.is_stopping()).await?;
+        let synced = self.offset_to_u32(self.synced)?;
+        let seal = PendingRecord::control(RecordKind::Seal, None);
+        seal.encode_into(&mut self.batch.buffer, self.segment.seed, synced);
         self.write().await?;
         self.sync().await?;
         crash::point("log-roll-sealed");
-        self.install(&blank).await
+        self.install(&preallocated).await
     }
 
-    async fn install(&mut self, blank: &Blank) -> Result<(), LogError> {
-        let Found { segment, bytes } =
-            Found::new(&self.disk, &self.dir, blank, self.next_index, &self.head)?;
-        let wrap = |op| move |e| LogError::io(&blank.path, op, e);
+    async fn install(&mut self, preallocated: &PreallocatedFile) -> Result<(), LogError> {
+        let PreparedSegment { segment, bytes } = PreparedSegment::new(
+            &self.disk,
+            &self.dir,
+            preallocated,
+            self.next_index,
+            &self.segment_state,
+        )?;
+        let wrap = |op| move |e| LogError::io(&preallocated.path, op, e);
         self.retry("write", || self.disk.write_at(&segment.file, &bytes, 0)).await?;
         self.disk.sync(&segment.file).await.map_err(wrap("fsync"))?;
-        self.retry("rename", || self.disk.host.rename(&blank.path, &segment.path)).await?;
+        self.retry("rename", || self.disk.host.rename(&preallocated.path, &segment.path)).await?;
         crash::point("log-roll-named");
         self.disk.sync_dir(&self.dir).await.map_err(wrap("fsync the directory of"))?;
         crash::point("log-roll-done");
         let offset = bytes.len() as u64;
         self.shared.state.lock().add_segment(Arc::clone(&segment));
-        self.spares.want(segment.header.sequence + 1);
+        self.preallocator.request(segment.header.sequence + 1);
         self.segment = segment;
-        self.capacity = blank.bytes;
+        self.capacity = preallocated.bytes;
         // The previous segment may have been purged completely while it was the newest.
         self.batch.may_free = true;
         self.offset = offset;
@@ -314,15 +321,15 @@ impl LogWriter {
                     self.shared.gauges.set_waiting(false);
                     return Ok(());
                 }
-                Err(error) if disk::is_full(&error) => {
-                    self.shared.gauges.set_lack(&error);
+                Err(error) if disk::is_resource_exhausted(&error) => {
+                    self.shared.gauges.record_exhaustion(&error);
                     if self.shared.gauges.set_waiting(true) {
                         tracing::debug!(%error, "cannot write to the Raft log; retrying");
                     }
                     if self.shared.queue.is_stopping() {
                         return Err(LogError::Stopped);
                     }
-                    self.shared.queue.pause(FULL_PAUSE).await;
+                    self.shared.queue.pause(DISK_FULL_RETRY_DELAY).await;
                 }
                 Err(error) => return Err(self.io_error(op, error)),
             }
@@ -331,11 +338,11 @@ impl LogWriter {
 
     /// Notifies the batch's waiters of success.
     fn finish(&mut self) {
-        for waiting in self.batch.waiting.drain(..) {
-            if let Callback::Vote(vote, _) = &waiting {
+        for callback in self.batch.callbacks.drain(..) {
+            if let Callback::Vote(vote, _) = &callback {
                 self.shared.state.lock().vote = Some(*vote);
             }
-            waiting.finish(Ok(()));
+            callback.finish(Ok(()));
         }
     }
 
@@ -348,18 +355,18 @@ impl LogWriter {
         while self.shared.queue.drain(&mut self.batch.operations).await.is_some() {}
         for operation in self.batch.operations.drain(..) {
             match operation {
-                LogOperation::Append(_, done) => self.batch.waiting.push(Callback::Append(done)),
+                LogOperation::Append(_, done) => self.batch.callbacks.push(Callback::Append(done)),
                 LogOperation::Vote(vote, done) => {
-                    self.batch.waiting.push(Callback::Vote(vote, done));
+                    self.batch.callbacks.push(Callback::Vote(vote, done));
                 }
                 LogOperation::TruncateAfter(_, done) => {
-                    self.batch.waiting.push(Callback::Truncation(done));
+                    self.batch.callbacks.push(Callback::Truncation(done));
                 }
                 LogOperation::Purge(_) | LogOperation::Committed(_) => {}
             }
         }
-        for waiting in self.batch.waiting.drain(..) {
-            waiting.finish(Err(LogError::shared(&error)));
+        for callback in self.batch.callbacks.drain(..) {
+            callback.finish(Err(LogError::shared(&error)));
         }
     }
 
@@ -370,42 +377,44 @@ impl LogWriter {
 
 /// The header and initial state records that turn a preallocated file into a segment. They must be
 /// synced before the file is renamed.
-pub(super) struct Found {
+pub(super) struct PreparedSegment {
     segment: Arc<Segment>,
     bytes: Vec<u8>,
 }
 
-impl Found {
+impl PreparedSegment {
     /// # Errors
     /// [`LogError::Io`] if a file operation fails.
     pub(super) fn new(
         disk: &LogDisk,
         dir: &Path,
-        blank: &Blank,
+        preallocated: &PreallocatedFile,
         first_index: LogIndex,
-        facts: &Facts,
+        segment_state: &SegmentState,
     ) -> Result<Self, LogError> {
-        let wrap = |op| move |e| LogError::io(&blank.path, op, e);
-        let Facts { vote, committed, purged } = facts;
-        let about = |kind, id: &Option<LogId>| id.as_ref().map(|id| Draft::about(kind, Some(id)));
-        let drafts: Vec<_> = [
-            vote.as_ref().map(Draft::vote),
-            about(Kind::Committed, committed),
-            about(Kind::Purged, purged),
+        let wrap = |op| move |e| LogError::io(&preallocated.path, op, e);
+        let SegmentState { vote, committed, purged } = segment_state;
+        let control =
+            |kind, id: &Option<LogId>| id.as_ref().map(|id| PendingRecord::control(kind, Some(id)));
+        let records: Vec<_> = [
+            vote.as_ref().map(PendingRecord::vote),
+            control(RecordKind::Committed, committed),
+            control(RecordKind::Purged, purged),
         ]
         .into_iter()
         .flatten()
         .collect();
-        let facts_bytes: usize =
-            drafts.iter().map(|draft| HEAD_BYTES + draft.payload_bytes()).sum();
-        let facts_bytes = u32::try_from(facts_bytes).unwrap_or(0);
-        let header = Preamble::new(disk, blank.sequence, first_index, facts_bytes)
+        let state_bytes: usize =
+            records.iter().map(|record| RECORD_HEADER_BYTES + record.payload_bytes()).sum();
+        let state_bytes = u32::try_from(state_bytes).unwrap_or(0);
+        let header = SegmentHeader::new(disk, preallocated.sequence, first_index, state_bytes)
             .map_err(wrap("generate a salt for"))?;
         // Share the descriptor, because the process may have none left.
-        let segment = Segment::new(Arc::clone(&blank.file), blank.final_path(dir), header);
+        let segment =
+            Segment::new(Arc::clone(&preallocated.file), preallocated.final_path(dir), header);
         let mut bytes = header.bytes();
-        for draft in drafts {
-            draft.put(&mut bytes, segment.seed, 0);
+        for record in records {
+            record.encode_into(&mut bytes, segment.seed, 0);
         }
         Ok(Self { segment: Arc::new(segment), bytes })
     }
@@ -415,17 +424,17 @@ impl Found {
     ///
     /// # Errors
     /// [`LogError::Io`] if a file operation fails.
-    pub(super) fn name(
+    pub(super) fn publish(
         self,
         disk: &LogDisk,
         dir: &Path,
-        blank: &Blank,
+        preallocated: &PreallocatedFile,
     ) -> Result<(Arc<Segment>, u64), LogError> {
-        let wrap = |op| move |e| LogError::io(&blank.path, op, e);
+        let wrap = |op| move |e| LogError::io(&preallocated.path, op, e);
         let Self { segment, bytes } = self;
         disk.write_at(&segment.file, &bytes, 0).map_err(wrap("write"))?;
         disk.sync_now(&segment.file).map_err(wrap("fsync"))?;
-        disk.host.rename(&blank.path, &segment.path).map_err(wrap("rename"))?;
+        disk.host.rename(&preallocated.path, &segment.path).map_err(wrap("rename"))?;
         disk.host.sync_dir(dir).map_err(wrap("fsync the directory of"))?;
         Ok((segment, bytes.len() as u64))
     }

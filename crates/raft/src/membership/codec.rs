@@ -1,26 +1,28 @@
 //! Conversion of membership changes and their outcomes to and from peer messages.
 
-use super::change::{Change, ChangeOutcome};
+use super::change::{ChangeOutcome, MembershipChange};
 use crate::peer::wire;
 
-impl From<Change> for wire::administer_request::Change {
-    fn from(change: Change) -> Self {
+impl From<MembershipChange> for wire::administer_request::Change {
+    fn from(change: MembershipChange) -> Self {
         match change {
-            Change::Add { address, stays_learner } => {
+            MembershipChange::Add { address, stays_learner } => {
                 Self::Add(wire::Add { address, stays_learner })
             }
             // A joining node contacts the leader directly, so this variant is never sent.
-            Change::Admit { member, .. } => {
+            MembershipChange::Admit { member, .. } => {
                 Self::Add(wire::Add { address: member.peer, stays_learner: false })
             }
-            Change::Remove { ids } => Self::Remove(wire::Remove { ids: ids.into_iter().collect() }),
-            Change::Replace { old, new } => Self::Replace(wire::Replace { old, new }),
-            Change::Transfer { to } => Self::Transfer(wire::Transfer { to }),
+            MembershipChange::Remove { ids } => {
+                Self::Remove(wire::Remove { ids: ids.into_iter().collect() })
+            }
+            MembershipChange::Replace { old, new } => Self::Replace(wire::Replace { old, new }),
+            MembershipChange::Transfer { to } => Self::Transfer(wire::Transfer { to }),
         }
     }
 }
 
-impl From<wire::administer_request::Change> for Change {
+impl From<wire::administer_request::Change> for MembershipChange {
     fn from(change: wire::administer_request::Change) -> Self {
         use wire::administer_request::Change as In;
         match change {
@@ -33,13 +35,13 @@ impl From<wire::administer_request::Change> for Change {
 }
 
 impl From<ChangeOutcome> for wire::AdministerReply {
-    fn from(done: ChangeOutcome) -> Self {
+    fn from(outcome: ChangeOutcome) -> Self {
         use wire::administer_reply::Result as Out;
-        let result = match done {
-            ChangeOutcome::Made(what) => Out::Done(what),
-            ChangeOutcome::Refused(why) => Out::Refused(why),
-            ChangeOutcome::Moved => Out::Moved(true),
-            ChangeOutcome::Failed(why) => Out::Failed(why),
+        let result = match outcome {
+            ChangeOutcome::Applied(description) => Out::Done(description),
+            ChangeOutcome::Rejected(reason) => Out::Refused(reason),
+            ChangeOutcome::NotLeader => Out::Moved(true),
+            ChangeOutcome::Unknown(reason) => Out::Failed(reason),
         };
         Self { result: Some(result) }
     }

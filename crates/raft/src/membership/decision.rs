@@ -6,23 +6,23 @@ use tokio_util::sync::CancellationToken;
 
 /// The flags that keep a node from serving during a cluster ID conflict.
 #[derive(Debug, Default)]
-pub(crate) struct Decision {
+pub(crate) struct ConflictState {
     /// Whether an operator must decide, or `peers` has not been checked yet.
-    is_open: AtomicBool,
+    is_unresolved: AtomicBool,
     /// Whether an operator has decided to set this node's data aside.
     is_leaving: AtomicBool,
     /// Canceled when the node must restart.
-    pub(super) anew: CancellationToken,
+    pub(super) restart: CancellationToken,
 }
 
-impl Decision {
+impl ConflictState {
     /// Returns whether a conflict is unresolved, or `peers` has not been checked yet.
-    pub(super) fn is_open(&self) -> bool {
-        self.is_open.load(Ordering::Relaxed)
+    pub(super) fn is_unresolved(&self) -> bool {
+        self.is_unresolved.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_open(&self, is_open: bool) {
-        self.is_open.store(is_open, Ordering::Relaxed);
+    pub(super) fn set_unresolved(&self, is_unresolved: bool) {
+        self.is_unresolved.store(is_unresolved, Ordering::Relaxed);
     }
 
     /// Returns whether this node is leaving its cluster.
@@ -36,6 +36,6 @@ impl Decision {
 
     /// Returns whether clients may access this node's data.
     pub(crate) fn may_serve(&self) -> bool {
-        !self.is_open() && !self.is_leaving()
+        !self.is_unresolved() && !self.is_leaving()
     }
 }

@@ -11,188 +11,198 @@ use std::time::Duration;
 
 use openraft::errors::{InitializeError, RaftError};
 
-use super::Myself;
+use super::LocalNode;
 use super::join::JoinObstacle;
-use crate::identity::{Identity, IdentityError, Target};
-use crate::inner::Inner;
-use crate::peer::codec::member_in;
+use crate::identity::{Identity, IdentityError, JoinTarget};
+use crate::inner::NodeState;
+use crate::peer::codec::member_from_wire;
 use crate::peer::wire::HelloReply;
 use crate::peer::wrong_port;
-use crate::problem::{About, Problem, listed};
+use crate::problem::{Alarm, AlarmKind, join_names};
 use crate::types::{Member, NodeId};
 
-const FOUNDING_PAUSE: Duration = Duration::from_millis(200);
+const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(200);
 /// Alarm delay while waiting for peers, which may be started one after another.
-const FOUNDING_PATIENCE: Duration = Duration::from_secs(15);
+const WAIT_ALARM_DELAY: Duration = Duration::from_secs(15);
 /// Alarm delay for conditions that need an operator. They can also occur briefly while other nodes
 /// join and leave.
-const PATIENCE: Duration = Duration::from_secs(2);
+const ALARM_DELAY: Duration = Duration::from_secs(2);
 
 /// The result of one round of hellos.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Round {
+pub(super) enum BootstrapStep {
     /// These peers did not respond.
-    Silent(Vec<String>),
+    PeersUnreachable(Vec<String>),
     /// This peer has a different `peers` list, or is join-only.
-    Differs(String),
+    PeersMismatch(String),
     /// This peer belongs to a cluster.
-    Exists(String),
+    JoinExisting(String),
     /// These peers belong to different clusters, and no cluster has more of the peers than every
     /// other.
-    Torn(Vec<String>),
+    Ambiguous(Vec<String>),
     /// This other node has the lowest ID and bootstraps the cluster.
-    Other(NodeId),
+    OtherBootstraps(NodeId),
     /// This node is join-only, and none of its peers belongs to a cluster yet.
-    Waits,
+    WaitToJoin,
     /// No member of the cluster to join responds. Holds the address that the operator gave.
-    Seeks(String),
+    TargetUnreachable(String),
     /// This node bootstraps the cluster with these members.
-    Found(BTreeMap<NodeId, Member>),
+    Bootstrap(BTreeMap<NodeId, Member>),
 }
 
-type Greeting = Result<HelloReply, tonic::Status>;
+type HelloResult = Result<HelloReply, tonic::Status>;
 
-impl Inner {
+impl NodeState {
     /// Runs until this node belongs to a cluster.
-    pub(crate) async fn found_or_wait(self: Arc<Self>) {
-        let mut told = None;
+    pub(crate) async fn bootstrap_or_join(self: Arc<Self>) {
+        let mut last_logged = None;
         while !self.is_initialized().await {
-            let pause = tokio::time::sleep(FOUNDING_PAUSE);
-            let round = self.round().await;
-            if told.as_ref() != Some(&round) {
-                tell(&round);
+            let pause = tokio::time::sleep(BOOTSTRAP_INTERVAL);
+            let step = self.step().await;
+            if last_logged.as_ref() != Some(&step) {
+                log_step(&step);
             }
-            let (mut refused, mut leaderless) = (None, None);
-            match &round {
-                Round::Found(members) => {
-                    if let Err(error) = self.found(members.clone()).await {
-                        let what = format!(
+            let (mut rejected, mut leaderless) = (None, None);
+            match &step {
+                BootstrapStep::Bootstrap(members) => {
+                    if let Err(error) = self.bootstrap(members.clone()).await {
+                        let condition = format!(
                             "cannot bootstrap the cluster, so this node is not ready: {error}"
                         );
-                        refused = Some(Problem::new(what, "check the disk of the data directory"));
+                        rejected =
+                            Some(Alarm::new(condition, "check the disk of the data directory"));
                     }
                 }
-                Round::Exists(peer) => match self.ask_to_join(peer).await {
-                    Some(JoinObstacle::Refused(problem)) => refused = Some(problem),
-                    Some(JoinObstacle::NoLeader(problem)) => leaderless = Some(problem),
+                BootstrapStep::JoinExisting(peer) => match self.request_join(peer).await {
+                    Some(JoinObstacle::Rejected(alarm)) => rejected = Some(alarm),
+                    Some(JoinObstacle::NoLeader(alarm)) => leaderless = Some(alarm),
                     None => {}
                 },
-                Round::Silent(_)
-                | Round::Differs(_)
-                | Round::Torn(_)
-                | Round::Other(_)
-                | Round::Waits
-                | Round::Seeks(_) => {}
+                BootstrapStep::PeersUnreachable(_)
+                | BootstrapStep::PeersMismatch(_)
+                | BootstrapStep::Ambiguous(_)
+                | BootstrapStep::OtherBootstraps(_)
+                | BootstrapStep::WaitToJoin
+                | BootstrapStep::TargetUnreachable(_) => {}
             }
-            if matches!(round, Round::Silent(_) | Round::Waits) {
-                refused = self.wrong_port_problem();
+            if matches!(step, BootstrapStep::PeersUnreachable(_) | BootstrapStep::WaitToJoin) {
+                rejected = self.wrong_port_alarm();
             }
-            let is_ordinary = refused.is_none()
+            let is_ordinary = rejected.is_none()
                 && (leaderless.is_some()
-                    || matches!(round, Round::Silent(_) | Round::Waits | Round::Seeks(_)));
-            let patience = if is_ordinary { FOUNDING_PATIENCE } else { PATIENCE };
-            let hindrance = refused.or(leaderless).or_else(|| self.myself.hindrance(&round));
-            self.problems.set(About::Founding, hindrance, patience);
-            told = Some(round);
+                    || matches!(
+                        step,
+                        BootstrapStep::PeersUnreachable(_)
+                            | BootstrapStep::WaitToJoin
+                            | BootstrapStep::TargetUnreachable(_)
+                    ));
+            let delay = if is_ordinary { WAIT_ALARM_DELAY } else { ALARM_DELAY };
+            let blocking_alarm =
+                rejected.or(leaderless).or_else(|| self.local.blocking_alarm(&step));
+            self.alarms.set(AlarmKind::Bootstrap, blocking_alarm, delay);
+            last_logged = Some(step);
             tokio::select! {
                 biased;
                 () = self.stop.cancelled() => return,
                 () = pause => {}
             }
         }
-        self.problems.set(About::Founding, None, Duration::ZERO);
+        self.alarms.set(AlarmKind::Bootstrap, None, Duration::ZERO);
     }
 
     /// Returns an alarm if `peers` lists HTTP or client gRPC ports.
-    fn wrong_port_problem(&self) -> Option<Problem> {
-        let peers = self.myself.peers.iter();
-        let wrong: Vec<_> = peers.filter(|peer| self.hearing.of(peer).is_wrong_port).collect();
+    fn wrong_port_alarm(&self) -> Option<Alarm> {
+        let peers = self.local.peers.iter();
+        let wrong: Vec<_> =
+            peers.filter(|peer| self.peer_statuses.get(peer).is_wrong_port).collect();
         (!wrong.is_empty()).then(|| {
-            let what = format!(
+            let condition = format!(
                 "bootstrap is incomplete, so this node is not ready: `peers` lists addresses that \
                  are not peer ports ({})",
-                listed(&wrong)
+                join_names(&wrong)
             );
-            Problem::new(what, wrong_port::REMEDY)
+            Alarm::new(condition, wrong_port::REMEDY)
         })
     }
 
-    async fn round(&self) -> Round {
+    async fn step(&self) -> BootstrapStep {
         let target = self.identity.lock().await.target().cloned();
         if let Some(target) = target {
-            return self.seek(&target).await;
+            return self.find_join_target(&target).await;
         }
-        let Myself { peers, join_only, me, .. } = &*self.myself;
+        let LocalNode { peers, join_only, member: me, .. } = &*self.local;
         match (peers.is_empty(), join_only) {
-            (true, false) => Round::Found(BTreeMap::from([(self.id, me.clone())])),
-            (true, true) => Round::Waits,
-            (false, true) => existing(&self.ask_peers(None).await).unwrap_or(Round::Waits),
-            (false, false) => self.judge(self.ask_peers(None).await),
+            (true, false) => BootstrapStep::Bootstrap(BTreeMap::from([(self.id, me.clone())])),
+            (true, true) => BootstrapStep::WaitToJoin,
+            (false, true) => {
+                existing_cluster(&self.hello_peers(None).await).unwrap_or(BootstrapStep::WaitToJoin)
+            }
+            (false, false) => self.decide_bootstrap(self.hello_peers(None).await),
         }
     }
 
-    /// Sends a hello to all other `peers`, and to the address `more`.
-    async fn ask_peers(&self, more: Option<&String>) -> Vec<(String, Greeting)> {
-        let all: BTreeSet<&String> = self.myself.peers.iter().chain(more).collect();
-        let others = all.into_iter().filter(|peer| **peer != self.myself.me.peer);
-        let asked = others.map(|peer| async move { (peer.clone(), self.hello(peer).await) });
-        futures_util::future::join_all(asked).await
+    /// Sends a hello to all other `peers`, and to the address `extra`.
+    async fn hello_peers(&self, extra: Option<&String>) -> Vec<(String, HelloResult)> {
+        let all: BTreeSet<&String> = self.local.peers.iter().chain(extra).collect();
+        let others = all.into_iter().filter(|peer| **peer != self.local.member.peer);
+        let requests = others.map(|peer| async move { (peer.clone(), self.hello(peer).await) });
+        futures_util::future::join_all(requests).await
     }
 
     /// Looks for a member of the cluster that this node was told to join.
-    async fn seek(&self, target: &Target) -> Round {
-        let replies = self.ask_peers(Some(&target.address)).await;
-        let is_there = |reply: &Greeting| {
+    async fn find_join_target(&self, target: &JoinTarget) -> BootstrapStep {
+        let replies = self.hello_peers(Some(&target.address)).await;
+        let is_target = |reply: &HelloResult| {
             reply.as_ref().is_ok_and(|reply| reply.cluster_id == Some(target.cluster))
         };
-        match replies.into_iter().find(|(_, reply)| is_there(reply)) {
-            Some((peer, _)) => Round::Exists(peer),
-            None => Round::Seeks(target.address.clone()),
+        match replies.into_iter().find(|(_, reply)| is_target(reply)) {
+            Some((peer, _)) => BootstrapStep::JoinExisting(peer),
+            None => BootstrapStep::TargetUnreachable(target.address.clone()),
         }
     }
 
-    fn judge(&self, replies: Vec<(String, Greeting)>) -> Round {
-        if let Some(round) = existing(&replies) {
-            return round;
+    fn decide_bootstrap(&self, replies: Vec<(String, HelloResult)>) -> BootstrapStep {
+        if let Some(step) = existing_cluster(&replies) {
+            return step;
         }
-        let mut members = BTreeMap::from([(self.id, self.myself.me.clone())]);
-        let mut silent = Vec::new();
+        let mut members = BTreeMap::from([(self.id, self.local.member.clone())]);
+        let mut unreachable = Vec::new();
         for (peer, reply) in replies {
             let reply = match reply {
                 Ok(reply) => reply,
                 Err(status) => {
                     tracing::debug!(%peer, %status, "hello failed");
-                    silent.push(peer);
+                    unreachable.push(peer);
                     continue;
                 }
             };
-            let member = member_in(reply.member);
+            let member = member_from_wire(reply.member);
             if reply.join_only
-                || reply.peers != self.myself.peers
+                || reply.peers != self.local.peers
                 || member.peer != peer
                 || members.contains_key(&reply.node_id)
             {
-                return Round::Differs(peer);
+                return BootstrapStep::PeersMismatch(peer);
             }
             members.insert(reply.node_id, member);
         }
-        if !silent.is_empty() {
-            return Round::Silent(silent);
+        if !unreachable.is_empty() {
+            return BootstrapStep::PeersUnreachable(unreachable);
         }
         match members.first_key_value() {
-            Some((lowest, _)) if *lowest != self.id => Round::Other(*lowest),
-            _ => Round::Found(members),
+            Some((lowest, _)) if *lowest != self.id => BootstrapStep::OtherBootstraps(*lowest),
+            _ => BootstrapStep::Bootstrap(members),
         }
     }
 
-    async fn found(&self, members: BTreeMap<NodeId, Member>) -> Result<(), FoundError> {
+    async fn bootstrap(&self, members: BTreeMap<NodeId, Member>) -> Result<(), BootstrapError> {
         // Persist the ID before writing to the log, so that a crash in between bootstraps the same
         // cluster.
         let cluster = match self.peers.cluster.get() {
             Some(cluster) => *cluster,
             None => {
-                let drawn = self.host().random()?.max(1);
-                self.join_cluster(drawn).await?
+                let generated = self.host().random()?.max(1);
+                self.join_cluster(generated).await?
             }
         };
         let voters: BTreeSet<_> = members.keys().copied().collect();
@@ -207,7 +217,7 @@ impl Inner {
             }
             // An earlier attempt, or a leader's call, has already initialized Raft.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(error) => Err(FoundError::Refused(error.to_string())),
+            Err(error) => Err(BootstrapError::Initialize(error.to_string())),
         }
     }
 
@@ -217,9 +227,9 @@ impl Inner {
             Some(_) => Ok(()),
             None => identity.set_cluster(cluster),
         };
-        self.rewrite(set).await?;
-        let held = self.identity.lock().await.cluster_id().unwrap_or(cluster);
-        Ok(*self.peers.cluster.get_or_init(|| held))
+        self.update_identity(set).await?;
+        let stored = self.identity.lock().await.cluster_id().unwrap_or(cluster);
+        Ok(*self.peers.cluster.get_or_init(|| stored))
     }
 
     pub(crate) async fn is_initialized(&self) -> bool {
@@ -228,40 +238,40 @@ impl Inner {
     }
 }
 
-/// Returns the first peer of the cluster to which most responding peers belong, or `Torn` in a tie.
+/// Returns the first peer of the cluster to which most responding peers belong, or `Ambiguous` in a tie.
 /// Returns `None` if no peer has a cluster.
-fn existing(replies: &[(String, Greeting)]) -> Option<Round> {
+fn existing_cluster(replies: &[(String, HelloResult)]) -> Option<BootstrapStep> {
     let mut clusters: BTreeMap<u64, Vec<&String>> = BTreeMap::new();
     for (peer, reply) in replies {
         if let Some(cluster) = reply.as_ref().ok().and_then(|reply| reply.cluster_id) {
             clusters.entry(cluster).or_default().push(peer);
         }
     }
-    let most = clusters.values().map(Vec::len).max()?;
-    let mut largest = clusters.values().filter(|peers| peers.len() == most);
+    let max_peers = clusters.values().map(Vec::len).max()?;
+    let mut largest = clusters.values().filter(|peers| peers.len() == max_peers);
     let first = (*largest.next()?.first()?).clone();
     if largest.next().is_none() {
-        return Some(Round::Exists(first));
+        return Some(BootstrapStep::JoinExisting(first));
     }
     let firsts = clusters.values().filter_map(|peers| peers.first());
-    Some(Round::Torn(firsts.map(|peer| (*peer).clone()).collect()))
+    Some(BootstrapStep::Ambiguous(firsts.map(|peer| (*peer).clone()).collect()))
 }
 
-impl Myself {
+impl LocalNode {
     /// Returns the alarm for a round that keeps this node from bootstrapping or joining.
-    fn hindrance(&self, round: &Round) -> Option<Problem> {
-        let add = format!("quorate cluster add {}", self.me.peer);
-        let (what, todo) = match round {
-            Round::Silent(peers) => (
+    fn blocking_alarm(&self, step: &BootstrapStep) -> Option<Alarm> {
+        let add = format!("quorate cluster add {}", self.member.peer);
+        let (condition, remedy) = match step {
+            BootstrapStep::PeersUnreachable(peers) => (
                 format!(
                     "bootstrap is incomplete: no response from {}. This node is not ready until \
                      all `peers` respond",
-                    listed(peers)
+                    join_names(peers)
                 ),
                 "start those nodes with the same `peers` and cluster secret, or correct `peers`"
                     .to_owned(),
             ),
-            Round::Differs(peer) => (
+            BootstrapStep::PeersMismatch(peer) => (
                 format!(
                     "bootstrap is incomplete, so this node is not ready: {peer} has a different \
                      `peers` list, advertises another address, or has `join_only` set"
@@ -270,21 +280,21 @@ impl Myself {
                  in the list"
                     .to_owned(),
             ),
-            Round::Torn(peers) => (
+            BootstrapStep::Ambiguous(peers) => (
                 format!(
                     "this node cannot choose a cluster and is not ready: `peers` lists nodes of \
                      different clusters ({})",
-                    listed(peers)
+                    join_names(peers)
                 ),
                 format!("choose the cluster to join with `{}`", self.command("join HOST:PORT")),
             ),
-            Round::Waits => (
+            BootstrapStep::WaitToJoin => (
                 "this node is not ready: it is waiting to join a cluster, and none of its \
                  `peers` is in one"
                     .to_owned(),
                 format!("run `{add}` on a member of the cluster"),
             ),
-            Round::Seeks(address) => (
+            BootstrapStep::TargetUnreachable(address) => (
                 format!(
                     "this node is not ready: it is waiting to join the cluster of {address}, but \
                      no member responds"
@@ -294,65 +304,67 @@ impl Myself {
                     self.command("join HOST:PORT")
                 ),
             ),
-            Round::Exists(_) | Round::Other(_) | Round::Found(_) => return None,
+            BootstrapStep::JoinExisting(_)
+            | BootstrapStep::OtherBootstraps(_)
+            | BootstrapStep::Bootstrap(_) => return None,
         };
-        Some(Problem::new(what, todo))
+        Some(Alarm::new(condition, remedy))
     }
 }
 
 /// Logs the normal steps of bootstrapping and joining.
-fn tell(round: &Round) {
-    match round {
-        Round::Silent(peers) => {
+fn log_step(step: &BootstrapStep) {
+    match step {
+        BootstrapStep::PeersUnreachable(peers) => {
             tracing::info!(peers = peers.join(","), "waiting for peers to bootstrap the cluster");
         }
-        Round::Exists(peer) => {
+        BootstrapStep::JoinExisting(peer) => {
             tracing::info!(peer, "requesting to join an existing cluster")
         }
-        Round::Waits => tracing::info!("waiting for a cluster to join"),
-        Round::Seeks(address) => {
+        BootstrapStep::WaitToJoin => tracing::info!("waiting for a cluster to join"),
+        BootstrapStep::TargetUnreachable(address) => {
             tracing::info!(address, "waiting for a member of the cluster to join")
         }
-        Round::Other(id) => tracing::info!(
+        BootstrapStep::OtherBootstraps(id) => tracing::info!(
             node = format!("{id:016x}"),
             "waiting for another node to bootstrap the cluster"
         ),
-        Round::Found(members) => {
+        BootstrapStep::Bootstrap(members) => {
             tracing::info!(members = members.len(), "bootstrapping the cluster")
         }
         // These results are reported as alarms instead.
-        Round::Differs(_) | Round::Torn(_) => {}
+        BootstrapStep::PeersMismatch(_) | BootstrapStep::Ambiguous(_) => {}
     }
 }
 
 #[derive(Debug, thiserror::Error)]
-enum FoundError {
+enum BootstrapError {
     #[error("cannot save the cluster ID")]
     Identity(#[from] IdentityError),
     #[error("cannot generate a random cluster ID")]
     Random(#[from] std::io::Error),
     #[error("Raft initialization failed: {0}")]
-    Refused(String),
+    Initialize(String),
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn replies(clusters: &[Option<u64>]) -> Vec<(String, Greeting)> {
+    fn replies(clusters: &[Option<u64>]) -> Vec<(String, HelloResult)> {
         let reply = |cluster_id| Ok(HelloReply { cluster_id, ..HelloReply::default() });
         let named = clusters.iter().enumerate().map(|(at, it)| (format!("n{at}"), reply(*it)));
         named.collect()
     }
 
     #[test]
-    fn an_empty_node_joins_the_cluster_of_most_of_its_peers() {
-        let exists = |peer: &str| Some(Round::Exists(peer.to_owned()));
-        assert_eq!(existing(&replies(&[None, None])), None);
-        assert_eq!(existing(&replies(&[None, Some(1)])), exists("n1"));
+    fn empty_node_joins_cluster_of_most_peers() {
+        let exists = |peer: &str| Some(BootstrapStep::JoinExisting(peer.to_owned()));
+        assert_eq!(existing_cluster(&replies(&[None, None])), None);
+        assert_eq!(existing_cluster(&replies(&[None, Some(1)])), exists("n1"));
         // The first address of an outdated list now belongs to another cluster.
-        assert_eq!(existing(&replies(&[Some(1), Some(2), Some(2)])), exists("n1"));
-        let torn = Round::Torn(vec!["n0".to_owned(), "n1".to_owned()]);
-        assert_eq!(existing(&replies(&[Some(1), Some(2)])), Some(torn));
+        assert_eq!(existing_cluster(&replies(&[Some(1), Some(2), Some(2)])), exists("n1"));
+        let torn = BootstrapStep::Ambiguous(vec!["n0".to_owned(), "n1".to_owned()]);
+        assert_eq!(existing_cluster(&replies(&[Some(1), Some(2)])), Some(torn));
     }
 }

@@ -12,13 +12,13 @@ use crate::types::NodeId;
 
 /// Time for which a caller with a different secret is reported after its last call. Nodes call
 /// every two seconds.
-const CALLS_PAUSE: Duration = Duration::from_secs(10);
+const MISMATCH_TTL: Duration = Duration::from_secs(10);
 /// Maximum number of tracked callers with a different secret.
-const MAX_STRANGE: usize = 16;
+const MAX_UNAUTHENTICATED: usize = 16;
 
 /// The summary of a node from its hello response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Neighbour {
+pub(crate) struct PeerInfo {
     pub(crate) id: NodeId,
     /// The node's cluster ID, once it has a cluster.
     pub(crate) cluster: Option<u64>,
@@ -30,7 +30,7 @@ pub(crate) struct Neighbour {
     pub(crate) is_ready: bool,
 }
 
-impl From<&wire::HelloReply> for Neighbour {
+impl From<&wire::HelloReply> for PeerInfo {
     fn from(reply: &wire::HelloReply) -> Self {
         Self {
             id: reply.node_id,
@@ -44,20 +44,20 @@ impl From<&wire::HelloReply> for Neighbour {
 
 /// The hello status of one address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Heard {
+pub(crate) struct PeerStatus {
     /// The node that last responded there, retained while the address is unreachable.
-    pub(crate) neighbour: Option<Neighbour>,
+    pub(crate) peer_info: Option<PeerInfo>,
     /// Whether the last hello succeeded.
-    pub(crate) answers: bool,
+    pub(crate) is_reachable: bool,
     /// Whether the last hello failed because of a secret mismatch.
-    pub(crate) refuses_secret: bool,
+    pub(crate) has_secret_mismatch: bool,
     /// Whether the last hello reached an HTTP or client gRPC port instead of a peer port.
     pub(crate) is_wrong_port: bool,
 }
 
 /// A caller with a different cluster secret.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Stranger {
+pub(crate) enum UnauthenticatedPeer {
     /// The address of a member or of one of the `peers`.
     Known(String),
     /// A description of an unidentified caller.
@@ -66,77 +66,87 @@ pub(crate) enum Stranger {
 
 /// The hello status of all addresses, and the callers that failed authentication.
 #[derive(Debug, Default)]
-pub(crate) struct Hearing {
-    addresses: Mutex<BTreeMap<String, Heard>>,
+pub(crate) struct PeerStatuses {
+    addresses: Mutex<BTreeMap<String, PeerStatus>>,
     /// The callers with a different secret, and the time of each one's last call.
-    strange: Mutex<BTreeMap<Stranger, Instant>>,
+    secret_mismatches: Mutex<BTreeMap<UnauthenticatedPeer, Instant>>,
     /// The last time that a mismatch was attributed to a known address.
-    named: Mutex<Option<Instant>>,
+    last_identified: Mutex<Option<Instant>>,
     /// The number of calls that failed peer authentication.
-    pub(crate) refused: Counter,
+    pub(crate) rejected_calls: Counter,
 }
 
-impl Hearing {
+impl PeerStatuses {
     /// Records the result of a hello.
-    pub(crate) fn note(&self, address: &str, reply: &Result<wire::HelloReply, tonic::Status>) {
+    pub(crate) fn record_hello(
+        &self,
+        address: &str,
+        reply: &Result<wire::HelloReply, tonic::Status>,
+    ) {
         let mut addresses = self.addresses.lock();
-        let heard = addresses.entry(address.to_owned()).or_default();
-        heard.answers = reply.is_ok();
-        heard.refuses_secret =
+        let peer_status = addresses.entry(address.to_owned()).or_default();
+        peer_status.is_reachable = reply.is_ok();
+        peer_status.has_secret_mismatch =
             reply.as_ref().is_err_and(|status| status.code() == tonic::Code::Unauthenticated);
-        heard.is_wrong_port = reply.as_ref().is_err_and(wrong_port::is_cause_of);
+        peer_status.is_wrong_port = reply.as_ref().is_err_and(wrong_port::is_cause_of);
         if let Ok(reply) = reply {
-            heard.neighbour = Some(Neighbour::from(reply));
+            peer_status.peer_info = Some(PeerInfo::from(reply));
         }
     }
 
-    /// Forgets all addresses except `wanted`.
-    pub(crate) fn keep_only(&self, wanted: &BTreeSet<String>) {
-        self.addresses.lock().retain(|address, _| wanted.contains(address));
+    /// Forgets all addresses except `keep`.
+    pub(crate) fn retain(&self, keep: &BTreeSet<String>) {
+        self.addresses.lock().retain(|address, _| keep.contains(address));
     }
 
     /// Returns the status of an address.
-    pub(crate) fn of(&self, address: &str) -> Heard {
+    pub(crate) fn get(&self, address: &str) -> PeerStatus {
         self.addresses.lock().get(address).cloned().unwrap_or_default()
     }
 
     /// Returns the addresses whose last hello failed.
-    pub(crate) fn silent(&self) -> Vec<String> {
+    pub(crate) fn unreachable(&self) -> Vec<String> {
         let addresses = self.addresses.lock();
-        addresses.iter().filter(|(_, heard)| !heard.answers).map(|(it, _)| it.clone()).collect()
+        addresses
+            .iter()
+            .filter(|(_, peer_status)| !peer_status.is_reachable)
+            .map(|(it, _)| it.clone())
+            .collect()
     }
 
     /// Records a call with a different cluster secret.
-    pub(crate) fn note_strange(&self, caller: Stranger) {
-        let mut strange = self.strange.lock();
-        if strange.len() < MAX_STRANGE || strange.contains_key(&caller) {
-            strange.insert(caller, Instant::now());
+    pub(crate) fn record_secret_mismatch(&self, caller: UnauthenticatedPeer) {
+        let mut secret_mismatches = self.secret_mismatches.lock();
+        if secret_mismatches.len() < MAX_UNAUTHENTICATED || secret_mismatches.contains_key(&caller)
+        {
+            secret_mismatches.insert(caller, Instant::now());
         }
     }
 
     /// Returns the addresses with a recent secret mismatch in either direction. Unidentified
     /// callers are returned only if no known address mismatches, because they are probably the same
     /// nodes.
-    pub(crate) fn strange(&self) -> BTreeSet<String> {
-        let mut strange = self.strange.lock();
-        strange.retain(|_, at| at.elapsed() < CALLS_PAUSE);
+    pub(crate) fn secret_mismatches(&self) -> BTreeSet<String> {
+        let mut secret_mismatches = self.secret_mismatches.lock();
+        secret_mismatches.retain(|_, at| at.elapsed() < MISMATCH_TTL);
         let addresses = self.addresses.lock();
-        let refusing = addresses.iter().filter(|(_, heard)| heard.refuses_secret);
-        let mut known: BTreeSet<_> = refusing.map(|(address, _)| address.clone()).collect();
+        let mismatching =
+            addresses.iter().filter(|(_, peer_status)| peer_status.has_secret_mismatch);
+        let mut known: BTreeSet<_> = mismatching.map(|(address, _)| address.clone()).collect();
         let mut unknown = BTreeSet::new();
-        for stranger in strange.keys().cloned() {
-            match stranger {
-                Stranger::Known(address) => known.insert(address),
-                Stranger::Unknown(caller) => unknown.insert(caller),
+        for peer in secret_mismatches.keys().cloned() {
+            match peer {
+                UnauthenticatedPeer::Known(address) => known.insert(address),
+                UnauthenticatedPeer::Unknown(caller) => unknown.insert(caller),
             };
         }
-        let mut named = self.named.lock();
+        let mut last_identified = self.last_identified.lock();
         if !known.is_empty() {
-            *named = Some(Instant::now());
+            *last_identified = Some(Instant::now());
             return known;
         }
         // Unidentified calls may come from a known node, from before its secret was corrected.
-        if named.is_some_and(|named| named.elapsed() < CALLS_PAUSE) {
+        if last_identified.is_some_and(|last_identified| last_identified.elapsed() < MISMATCH_TTL) {
             BTreeSet::new()
         } else {
             unknown
@@ -149,42 +159,47 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn secrets_are_found_to_differ_from_both_sides() {
-        let hearing = Hearing::default();
-        let refused = Err(tonic::Status::unauthenticated("wrong cluster secret"));
-        hearing.note("a:1", &refused);
-        hearing.note_strange(Stranger::Known("b:1".to_owned()));
-        hearing.note_strange(Stranger::Unknown("a peer at ::1".to_owned()));
+    async fn secret_mismatch_is_detected_in_both_directions() {
+        let statuses = PeerStatuses::default();
+        let rejected = Err(tonic::Status::unauthenticated("wrong cluster secret"));
+        statuses.record_hello("a:1", &rejected);
+        statuses.record_secret_mismatch(UnauthenticatedPeer::Known("b:1".to_owned()));
+        statuses.record_secret_mismatch(UnauthenticatedPeer::Unknown("a peer at ::1".to_owned()));
         let both = BTreeSet::from(["a:1".to_owned(), "b:1".to_owned()]);
-        assert_eq!(hearing.strange(), both);
-        tokio::time::advance(CALLS_PAUSE).await;
-        hearing.note("a:1", &Ok(wire::HelloReply::default()));
-        hearing.note_strange(Stranger::Unknown("a peer at ::1".to_owned()));
-        assert_eq!(hearing.strange().len(), 1);
-        hearing.note_strange(Stranger::Known("b:1".to_owned()));
-        assert_eq!(hearing.strange().len(), 1);
-        hearing.strange.lock().remove(&Stranger::Known("b:1".to_owned()));
+        assert_eq!(statuses.secret_mismatches(), both);
+        tokio::time::advance(MISMATCH_TTL).await;
+        statuses.record_hello("a:1", &Ok(wire::HelloReply::default()));
+        statuses.record_secret_mismatch(UnauthenticatedPeer::Unknown("a peer at ::1".to_owned()));
+        assert_eq!(statuses.secret_mismatches().len(), 1);
+        statuses.record_secret_mismatch(UnauthenticatedPeer::Known("b:1".to_owned()));
+        assert_eq!(statuses.secret_mismatches().len(), 1);
+        statuses.secret_mismatches.lock().remove(&UnauthenticatedPeer::Known("b:1".to_owned()));
         assert_eq!(
-            hearing.strange(),
+            statuses.secret_mismatches(),
             BTreeSet::new(),
             "the unidentified caller is attributed to b"
         );
-        tokio::time::advance(CALLS_PAUSE).await;
-        assert_eq!(hearing.strange(), BTreeSet::new());
-        (0..100).for_each(|at| hearing.note_strange(Stranger::Unknown(format!("c:{at}"))));
-        assert_eq!(hearing.strange().len(), MAX_STRANGE);
+        tokio::time::advance(MISMATCH_TTL).await;
+        assert_eq!(statuses.secret_mismatches(), BTreeSet::new());
+        (0..100).for_each(|at| {
+            statuses.record_secret_mismatch(UnauthenticatedPeer::Unknown(format!("c:{at}")))
+        });
+        assert_eq!(statuses.secret_mismatches().len(), MAX_UNAUTHENTICATED);
     }
 
     #[test]
-    fn who_was_there_is_remembered_while_nobody_answers() {
-        let hearing = Hearing::default();
+    fn peer_info_is_retained_while_unreachable() {
+        let statuses = PeerStatuses::default();
         let reply = wire::HelloReply { node_id: 7, cluster_id: Some(9), ..Default::default() };
-        hearing.note("a:1", &Ok(reply));
-        hearing.note("a:1", &Err(tonic::Status::unavailable("gone")));
-        let heard = hearing.of("a:1");
-        assert_eq!((heard.neighbour.map(|it| it.id), heard.answers), (Some(7), false));
-        assert_eq!(hearing.silent(), ["a:1"]);
-        hearing.keep_only(&BTreeSet::new());
-        assert_eq!(hearing.of("a:1"), Heard::default());
+        statuses.record_hello("a:1", &Ok(reply));
+        statuses.record_hello("a:1", &Err(tonic::Status::unavailable("gone")));
+        let peer_status = statuses.get("a:1");
+        assert_eq!(
+            (peer_status.peer_info.map(|it| it.id), peer_status.is_reachable),
+            (Some(7), false)
+        );
+        assert_eq!(statuses.unreachable(), ["a:1"]);
+        statuses.retain(&BTreeSet::new());
+        assert_eq!(statuses.get("a:1"), PeerStatus::default());
     }
 }

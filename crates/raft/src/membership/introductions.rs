@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::Notified, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::met::{Introduction, Run};
-use crate::peer::codec::{id_in, id_out, member_in, member_out};
+use crate::met::{Incarnation, PeerHello};
+use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_from_wire, member_to_wire};
 use crate::peer::{Credentials, client, wire, wrong_port};
 use crate::release::{FEATURE_LEVEL, RELEASE};
 use crate::types::{LogId, Member, NodeId};
@@ -19,8 +19,8 @@ const MAX_CALLERS: usize = 64;
 
 /// The identity and settings that this node presents to its peers.
 #[derive(Debug)]
-pub(crate) struct Myself {
-    pub(crate) me: Member,
+pub(crate) struct LocalNode {
+    pub(crate) member: Member,
     /// `--peers`, sorted.
     pub(crate) peers: Vec<String>,
     pub(crate) join_only: bool,
@@ -31,15 +31,19 @@ pub(crate) struct Myself {
     pub(crate) last: Option<LogId>,
 }
 
-impl Myself {
-    pub(crate) fn run_out(&self) -> wire::Run {
-        let run = self.credentials.run;
-        wire::Run { starts: run.starts, nonce: run.nonce, last: self.last.as_ref().map(id_out) }
+impl LocalNode {
+    pub(crate) fn incarnation_to_wire(&self) -> wire::Run {
+        let incarnation = self.credentials.incarnation;
+        wire::Run {
+            starts: incarnation.starts,
+            nonce: incarnation.nonce,
+            last: self.last.as_ref().map(log_id_to_wire),
+        }
     }
 
     /// Returns the command line that runs a `cluster` subcommand against this node.
-    pub(crate) fn command(&self, words: &str) -> String {
-        format!("{} {words}", self.command)
+    pub(crate) fn command(&self, subcommand: &str) -> String {
+        format!("{} {subcommand}", self.command)
     }
 
     /// Sends a hello to an address.
@@ -51,10 +55,10 @@ impl Myself {
         let request = wire::HelloRequest {
             node_id: self.credentials.node_id,
             cluster_id,
-            member: Some(member_out(&self.me)),
+            member: Some(member_to_wire(&self.member)),
             peers: self.peers.clone(),
             join_only: self.join_only,
-            run: Some(self.run_out()),
+            run: Some(self.incarnation_to_wire()),
             feature_level: FEATURE_LEVEL,
             release: RELEASE.to_owned(),
         };
@@ -77,7 +81,7 @@ impl Myself {
     ) -> tonic::Status {
         // With a secret, the TLS handshake has already classified the failure.
         let is_plaintext =
-            self.credentials.secure.is_none() && !self.credentials.host.is_simulated();
+            self.credentials.security.is_none() && !self.credentials.host.is_simulated();
         let may_be_http = is_plaintext && status.code() != tonic::Code::Unauthenticated;
         // Every release implements the hello RPC on its peer port.
         let is_wrong_port = status.code() == tonic::Code::Unimplemented
@@ -103,67 +107,68 @@ pub(super) fn explain_failed_hello(address: &str, status: &tonic::Status, remedy
     }
 }
 
-pub(crate) fn introduction(
+pub(crate) fn peer_hello_from_wire(
     id: NodeId,
     member: Option<wire::Member>,
-    run: Option<wire::Run>,
+    incarnation: Option<wire::Run>,
     (release, feature_level): (String, u32),
-) -> Introduction {
-    let last = run.and_then(|run| run.last).map(id_in);
-    let run = run.map(|run| Run { starts: run.starts, nonce: run.nonce });
-    let (member, feature_level) = (member_in(member), feature_level.max(1));
-    Introduction { id, run, last, member, release, feature_level }
+) -> PeerHello {
+    let last = incarnation.and_then(|incarnation| incarnation.last).map(log_id_from_wire);
+    let incarnation = incarnation
+        .map(|incarnation| Incarnation { starts: incarnation.starts, nonce: incarnation.nonce });
+    let (member, feature_level) = (member_from_wire(member), feature_level.max(1));
+    PeerHello { id, incarnation, last, member, release, feature_level }
 }
 
 /// The state of this process's handshakes.
 #[derive(Debug)]
-pub(crate) struct Introductions {
+pub(crate) struct Handshakes {
     /// The incarnation of each peer that has accepted this process.
-    introduced: Mutex<BTreeMap<NodeId, Run>>,
+    completed: Mutex<BTreeMap<NodeId, Incarnation>>,
     /// The addresses of callers that still need a hello.
     callers: Mutex<BTreeSet<String>>,
     /// The members whose last hello succeeded.
     reachable: Mutex<BTreeSet<NodeId>>,
     /// Wakes the task that sends hellos.
-    wanted: Arc<Notify>,
+    hello_needed: Arc<Notify>,
     /// The reason why the cluster rejected this process, if it has.
-    refused: watch::Sender<Option<String>>,
+    rejection: watch::Sender<Option<String>>,
 }
 
-impl Introductions {
-    /// Creates the initial state. Notifying `wanted` triggers hellos ahead of schedule.
-    pub(crate) fn new(wanted: Arc<Notify>) -> Self {
+impl Handshakes {
+    /// Creates the initial state. Notifying `hello_needed` triggers hellos ahead of schedule.
+    pub(crate) fn new(hello_needed: Arc<Notify>) -> Self {
         Self {
-            introduced: Mutex::default(),
+            completed: Mutex::default(),
             callers: Mutex::default(),
             reachable: Mutex::default(),
-            wanted,
-            refused: watch::Sender::new(None),
+            hello_needed,
+            rejection: watch::Sender::new(None),
         }
     }
 
     /// Returns whether a calling process has had the chance to reject this node.
-    pub(crate) fn has(&self, id: NodeId, run: Option<Run>) -> bool {
-        run.is_none_or(|run| self.introduced.lock().get(&id) == Some(&run))
+    pub(crate) fn is_completed(&self, id: NodeId, incarnation: Option<Incarnation>) -> bool {
+        incarnation.is_none_or(|incarnation| self.completed.lock().get(&id) == Some(&incarnation))
     }
 
     /// Triggers a round of hellos.
-    pub(crate) fn repeat(&self) {
-        self.wanted.notify_one();
+    pub(crate) fn request_hellos(&self) {
+        self.hello_needed.notify_one();
     }
 
     /// Triggers a round of hellos that includes a caller's address.
-    pub(crate) fn repeat_to(&self, address: Option<&str>) {
+    pub(crate) fn request_hello_to(&self, address: Option<&str>) {
         let mut callers = self.callers.lock();
         if let Some(address) = address.filter(|_| callers.len() < MAX_CALLERS) {
             callers.insert(address.to_owned());
         }
-        self.repeat();
+        self.request_hellos();
     }
 
     /// Resolves when hellos are needed ahead of schedule.
-    pub(super) fn wanted(&self) -> Notified<'_> {
-        self.wanted.notified()
+    pub(super) fn hello_needed(&self) -> Notified<'_> {
+        self.hello_needed.notified()
     }
 
     /// Removes and returns the callers that need a hello.
@@ -172,12 +177,12 @@ impl Introductions {
     }
 
     /// Records that a peer's incarnation accepted this node.
-    pub(super) fn has_met(&self, id: NodeId, run: Run) {
-        self.introduced.lock().insert(id, run);
+    pub(super) fn record_completed(&self, id: NodeId, incarnation: Incarnation) {
+        self.completed.lock().insert(id, incarnation);
     }
 
     /// Replaces the set of reachable members.
-    pub(super) fn have_answered(&self, members: BTreeSet<NodeId>) {
+    pub(super) fn set_reachable(&self, members: BTreeSet<NodeId>) {
         *self.reachable.lock() = members;
     }
 
@@ -187,16 +192,16 @@ impl Introductions {
     }
 
     /// Returns a receiver for the reason why the cluster rejected this process.
-    pub(crate) fn refused(&self) -> watch::Receiver<Option<String>> {
-        self.refused.subscribe()
+    pub(crate) fn rejection(&self) -> watch::Receiver<Option<String>> {
+        self.rejection.subscribe()
     }
 
     /// Records that the cluster rejected this process, which stops the node.
-    pub(super) fn give_up(&self, why: String) {
-        tracing::error!(%why, "the cluster rejected this node");
-        self.refused.send_if_modified(|refused| {
-            let is_first = refused.is_none();
-            refused.get_or_insert(why);
+    pub(super) fn record_rejection(&self, reason: String) {
+        tracing::error!(why = %reason, "the cluster rejected this node");
+        self.rejection.send_if_modified(|rejection| {
+            let is_first = rejection.is_none();
+            rejection.get_or_insert(reason);
             is_first
         });
     }

@@ -7,30 +7,30 @@ use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::vote::RaftLeaderId;
 
 use super::wire;
-use crate::log::{Lack, Space};
+use crate::log::{ExhaustedResource, SpaceLevel};
 use crate::members;
 use crate::types::{Entry, LogId, Member, Record, TypeConfig, Vote, log_id, term_of};
 
 /// A peer message in which the named field is missing or invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("malformed peer message: missing or invalid {0}")]
-pub(crate) struct Garbled(pub(crate) &'static str);
+pub(crate) struct MalformedMessage(pub(crate) &'static str);
 
-impl From<Garbled> for tonic::Status {
-    fn from(garbled: Garbled) -> Self {
-        Self::invalid_argument(garbled.to_string())
+impl From<MalformedMessage> for tonic::Status {
+    fn from(error: MalformedMessage) -> Self {
+        Self::invalid_argument(error.to_string())
     }
 }
 
-pub(crate) fn id_out(id: &LogId) -> wire::LogId {
+pub(crate) fn log_id_to_wire(id: &LogId) -> wire::LogId {
     wire::LogId { term: term_of(id), index: id.index }
 }
 
-pub(crate) fn id_in(id: wire::LogId) -> LogId {
+pub(crate) fn log_id_from_wire(id: wire::LogId) -> LogId {
     log_id(id.term, id.index)
 }
 
-pub(crate) fn vote_out(vote: &Vote) -> wire::Vote {
+pub(crate) fn vote_to_wire(vote: &Vote) -> wire::Vote {
     wire::Vote {
         term: vote.leader_id.term,
         node_id: vote.leader_id.voted_for,
@@ -38,22 +38,22 @@ pub(crate) fn vote_out(vote: &Vote) -> wire::Vote {
     }
 }
 
-pub(crate) fn vote_in(vote: Option<wire::Vote>) -> Result<Vote, Garbled> {
-    let vote = vote.ok_or(Garbled("vote"))?;
+pub(crate) fn vote_from_wire(vote: Option<wire::Vote>) -> Result<Vote, MalformedMessage> {
+    let vote = vote.ok_or(MalformedMessage("vote"))?;
     Ok(Vote { leader_id: RaftLeaderId::new(vote.term, vote.node_id), committed: vote.committed })
 }
 
-pub(crate) fn member_out(member: &Member) -> wire::Member {
+pub(crate) fn member_to_wire(member: &Member) -> wire::Member {
     let Member { peer, http, grpc, stays_learner } = member.clone();
     wire::Member { peer, http, grpc, stays_learner }
 }
 
-pub(crate) fn member_in(member: Option<wire::Member>) -> Member {
+pub(crate) fn member_from_wire(member: Option<wire::Member>) -> Member {
     let wire::Member { peer, http, grpc, stays_learner } = member.unwrap_or_default();
     Member { peer, http, grpc, stays_learner }
 }
 
-fn entry_out(entry: Entry) -> wire::Entry {
+fn entry_to_wire(entry: Entry) -> wire::Entry {
     let payload = match entry.payload {
         EntryPayload::Blank => wire::entry::Payload::Blank(true),
         EntryPayload::Normal(Record(bytes)) => wire::entry::Payload::Record(bytes),
@@ -61,43 +61,43 @@ fn entry_out(entry: Entry) -> wire::Entry {
             wire::entry::Payload::Membership(members::encode(&membership).into())
         }
     };
-    wire::Entry { id: Some(id_out(&entry.log_id)), payload: Some(payload) }
+    wire::Entry { id: Some(log_id_to_wire(&entry.log_id)), payload: Some(payload) }
 }
 
-fn entry_in(entry: wire::Entry) -> Result<Entry, Garbled> {
-    let log_id = id_in(entry.id.ok_or(Garbled("entry id"))?);
-    let payload = match entry.payload.ok_or(Garbled("entry payload"))? {
+fn entry_from_wire(entry: wire::Entry) -> Result<Entry, MalformedMessage> {
+    let log_id = log_id_from_wire(entry.id.ok_or(MalformedMessage("entry id"))?);
+    let payload = match entry.payload.ok_or(MalformedMessage("entry payload"))? {
         wire::entry::Payload::Blank(_) => EntryPayload::Blank,
         // The bytes are a slice of the receive buffer: copied once, so that they do not pin it.
         wire::entry::Payload::Record(bytes) => {
             EntryPayload::Normal(Record(Bytes::copy_from_slice(&bytes)))
         }
-        wire::entry::Payload::Membership(json) => {
-            EntryPayload::Membership(members::decode(&json).map_err(|_| Garbled("membership"))?)
-        }
+        wire::entry::Payload::Membership(json) => EntryPayload::Membership(
+            members::decode(&json).map_err(|_| MalformedMessage("membership"))?,
+        ),
     };
     Ok(Entry { log_id, payload })
 }
 
-pub(crate) fn append_out(request: AppendEntriesRequest<TypeConfig>) -> wire::AppendRequest {
+pub(crate) fn append_to_wire(request: AppendEntriesRequest<TypeConfig>) -> wire::AppendRequest {
     let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
     wire::AppendRequest {
-        vote: Some(vote_out(&vote)),
-        prev: prev_log_id.as_ref().map(id_out),
-        leader_commit: leader_commit.as_ref().map(id_out),
-        entries: entries.into_iter().map(entry_out).collect(),
+        vote: Some(vote_to_wire(&vote)),
+        prev: prev_log_id.as_ref().map(log_id_to_wire),
+        leader_commit: leader_commit.as_ref().map(log_id_to_wire),
+        entries: entries.into_iter().map(entry_to_wire).collect(),
     }
 }
 
-pub(crate) fn append_in(
+pub(crate) fn append_from_wire(
     request: wire::AppendRequest,
-) -> Result<AppendEntriesRequest<TypeConfig>, Garbled> {
+) -> Result<AppendEntriesRequest<TypeConfig>, MalformedMessage> {
     let wire::AppendRequest { vote, prev, leader_commit, entries } = request;
     Ok(AppendEntriesRequest {
-        vote: vote_in(vote)?,
-        prev_log_id: prev.map(id_in),
-        leader_commit: leader_commit.map(id_in),
-        entries: entries.into_iter().map(entry_in).collect::<Result<_, _>>()?,
+        vote: vote_from_wire(vote)?,
+        prev_log_id: prev.map(log_id_from_wire),
+        leader_commit: leader_commit.map(log_id_from_wire),
+        entries: entries.into_iter().map(entry_from_wire).collect::<Result<_, _>>()?,
     })
 }
 
@@ -110,109 +110,115 @@ pub(crate) fn content_bytes(entries: &[Entry]) -> usize {
     contents.sum()
 }
 
-impl From<Space> for wire::Space {
-    fn from(space: Space) -> Self {
+impl From<SpaceLevel> for wire::Space {
+    fn from(space: SpaceLevel) -> Self {
         match space {
-            Space::Enough => Self::Enough,
-            Space::Little => Self::Little,
-            Space::Spent => Self::Spent,
+            SpaceLevel::Enough => Self::Enough,
+            SpaceLevel::Low => Self::Little,
+            SpaceLevel::Exhausted => Self::Spent,
         }
     }
 }
 
-impl From<wire::Space> for Space {
+impl From<wire::Space> for SpaceLevel {
     fn from(space: wire::Space) -> Self {
         match space {
             wire::Space::Enough => Self::Enough,
-            wire::Space::Little => Self::Little,
-            wire::Space::Spent => Self::Spent,
+            wire::Space::Little => Self::Low,
+            wire::Space::Spent => Self::Exhausted,
         }
     }
 }
 
-pub(crate) fn append_reply_out(
+pub(crate) fn append_reply_to_wire(
     result: &StreamAppendResult<TypeConfig>,
-    (space, lack): (Space, Lack),
+    (space, resource): (SpaceLevel, ExhaustedResource),
 ) -> wire::AppendReply {
     let result = match result {
-        Ok(last) => {
-            wire::append_reply::Result::Accepted(wire::Accepted { last: last.as_ref().map(id_out) })
+        Ok(last) => wire::append_reply::Result::Accepted(wire::Accepted {
+            last: last.as_ref().map(log_id_to_wire),
+        }),
+        Err(StreamAppendError::Conflict(id)) => {
+            wire::append_reply::Result::Conflict(log_id_to_wire(id))
         }
-        Err(StreamAppendError::Conflict(id)) => wire::append_reply::Result::Conflict(id_out(id)),
         Err(StreamAppendError::HigherVote(vote)) => {
-            wire::append_reply::Result::HigherVote(vote_out(vote))
+            wire::append_reply::Result::HigherVote(vote_to_wire(vote))
         }
     };
-    let lacks_files = space != Space::Enough && lack == Lack::Files;
+    let lacks_files = space != SpaceLevel::Enough && resource == ExhaustedResource::FileDescriptors;
     wire::AppendReply { result: Some(result), space: wire::Space::from(space).into(), lacks_files }
 }
 
-pub(crate) fn append_reply_in(
+pub(crate) fn append_reply_from_wire(
     reply: wire::AppendReply,
-) -> Result<StreamAppendResult<TypeConfig>, Garbled> {
-    Ok(match reply.result.ok_or(Garbled("append result"))? {
-        wire::append_reply::Result::Accepted(accepted) => Ok(accepted.last.map(id_in)),
-        wire::append_reply::Result::Conflict(id) => Err(StreamAppendError::Conflict(id_in(id))),
+) -> Result<StreamAppendResult<TypeConfig>, MalformedMessage> {
+    Ok(match reply.result.ok_or(MalformedMessage("append result"))? {
+        wire::append_reply::Result::Accepted(accepted) => Ok(accepted.last.map(log_id_from_wire)),
+        wire::append_reply::Result::Conflict(id) => {
+            Err(StreamAppendError::Conflict(log_id_from_wire(id)))
+        }
         wire::append_reply::Result::HigherVote(vote) => {
-            Err(StreamAppendError::HigherVote(vote_in(Some(vote))?))
+            Err(StreamAppendError::HigherVote(vote_from_wire(Some(vote))?))
         }
     })
 }
 
-pub(crate) fn vote_request_out(
+pub(crate) fn vote_request_to_wire(
     request: &VoteRequest<TypeConfig>,
     is_pre_vote: bool,
 ) -> wire::VoteRequest {
     wire::VoteRequest {
-        vote: Some(vote_out(&request.vote)),
-        last_log_id: request.last_log_id.as_ref().map(id_out),
+        vote: Some(vote_to_wire(&request.vote)),
+        last_log_id: request.last_log_id.as_ref().map(log_id_to_wire),
         leadership_transfer: request.leadership_transfer,
         is_pre_vote,
     }
 }
 
-pub(crate) fn vote_request_in(
+pub(crate) fn vote_request_from_wire(
     request: wire::VoteRequest,
-) -> Result<VoteRequest<TypeConfig>, Garbled> {
+) -> Result<VoteRequest<TypeConfig>, MalformedMessage> {
     Ok(VoteRequest {
-        vote: vote_in(request.vote)?,
-        last_log_id: request.last_log_id.map(id_in),
+        vote: vote_from_wire(request.vote)?,
+        last_log_id: request.last_log_id.map(log_id_from_wire),
         leadership_transfer: request.leadership_transfer,
     })
 }
 
-pub(crate) fn vote_reply_out(reply: &VoteResponse<TypeConfig>) -> wire::VoteReply {
+pub(crate) fn vote_reply_to_wire(reply: &VoteResponse<TypeConfig>) -> wire::VoteReply {
     wire::VoteReply {
-        vote: Some(vote_out(&reply.vote)),
+        vote: Some(vote_to_wire(&reply.vote)),
         granted: reply.vote_granted,
-        last_log_id: reply.last_log_id.as_ref().map(id_out),
+        last_log_id: reply.last_log_id.as_ref().map(log_id_to_wire),
     }
 }
 
-pub(crate) fn vote_reply_in(reply: wire::VoteReply) -> Result<VoteResponse<TypeConfig>, Garbled> {
+pub(crate) fn vote_reply_from_wire(
+    reply: wire::VoteReply,
+) -> Result<VoteResponse<TypeConfig>, MalformedMessage> {
     Ok(VoteResponse {
-        vote: vote_in(reply.vote)?,
+        vote: vote_from_wire(reply.vote)?,
         vote_granted: reply.granted,
-        last_log_id: reply.last_log_id.map(id_in),
+        last_log_id: reply.last_log_id.map(log_id_from_wire),
     })
 }
 
-pub(crate) fn transfer_out(
+pub(crate) fn transfer_to_wire(
     request: &TransferLeaderRequest<TypeConfig>,
 ) -> wire::TransferLeaderRequest {
     wire::TransferLeaderRequest {
-        from_leader: Some(vote_out(request.from_leader())),
+        from_leader: Some(vote_to_wire(request.from_leader())),
         to_node_id: *request.to_node_id(),
-        last_log_id: request.last_log_id().map(id_out),
+        last_log_id: request.last_log_id().map(log_id_to_wire),
     }
 }
 
-pub(crate) fn transfer_in(
+pub(crate) fn transfer_from_wire(
     request: wire::TransferLeaderRequest,
-) -> Result<TransferLeaderRequest<TypeConfig>, Garbled> {
+) -> Result<TransferLeaderRequest<TypeConfig>, MalformedMessage> {
     Ok(TransferLeaderRequest::new(
-        vote_in(request.from_leader)?,
+        vote_from_wire(request.from_leader)?,
         request.to_node_id,
-        request.last_log_id.map(id_in),
+        request.last_log_id.map(log_id_from_wire),
     ))
 }

@@ -14,7 +14,7 @@ use crate::types::NodeId;
 
 /// A client, with the address and cluster ID that it was created for.
 #[derive(Debug)]
-struct Cached {
+struct CachedClient {
     address: String,
     cluster: Option<u64>,
     client: Client,
@@ -22,14 +22,14 @@ struct Cached {
 
 /// The control connections of this node.
 #[derive(Debug)]
-pub(crate) struct Control {
+pub(crate) struct ControlConnections {
     credentials: Credentials,
     cluster: Arc<OnceLock<u64>>,
-    clients: Mutex<BTreeMap<NodeId, Cached>>,
+    clients: Mutex<BTreeMap<NodeId, CachedClient>>,
     are_heartbeats_suspended: AtomicBool,
 }
 
-impl Control {
+impl ControlConnections {
     pub(super) fn new(credentials: Credentials, cluster: Arc<OnceLock<u64>>) -> Self {
         let (clients, are_heartbeats_suspended) = Default::default();
         Self { credentials, cluster, clients, are_heartbeats_suspended }
@@ -48,7 +48,10 @@ impl Control {
             return Ok(cached.client.clone());
         }
         let client = client(address, &self.credentials, cluster, Some(id))?;
-        clients.insert(id, Cached { address: address.to_owned(), cluster, client: client.clone() });
+        clients.insert(
+            id,
+            CachedClient { address: address.to_owned(), cluster, client: client.clone() },
+        );
         Ok(client)
     }
 

@@ -13,86 +13,89 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-use super::secure::{self, HANDSHAKE, Refused};
-use crate::inner::Inner;
-use crate::room::{Room, Seat, Who, accept};
+use super::secure::{self, PeerConnectError, TLS_HANDSHAKE_BYTE};
+use crate::inner::NodeState;
+use crate::room::{ConnectionClass, ConnectionLimiter, ConnectionPermit, accept};
 
 /// Timeout for the first byte of a connection.
-const FIRST_BYTE: Duration = Duration::from_secs(10);
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent TLS handshakes. An idle one times out within seconds.
-const MOST_HANDSHAKES: usize = 1024;
+const MAX_HANDSHAKES: usize = 1024;
 
 /// Returns the endless stream of accepted peer connections. Accept errors are retried.
 pub(crate) fn incoming(
     listener: TcpListener,
-    room: Room,
-    inner: Arc<Inner>,
+    limiter: ConnectionLimiter,
+    inner: Arc<NodeState>,
 ) -> impl Stream<Item = io::Result<Connection>> {
-    accepted(listener, room)
-        .map(move |arrival| arrival.secured(Arc::clone(&inner)))
-        .buffer_unordered(MOST_HANDSHAKES)
+    accepted(listener, limiter)
+        .map(move |accepted_stream| accepted_stream.authenticate(Arc::clone(&inner)))
+        .buffer_unordered(MAX_HANDSHAKES)
         .filter_map(async |connection| connection.map(Ok))
 }
 
-struct Arrival {
+struct AcceptedStream {
     stream: TcpStream,
     from: SocketAddr,
-    place: Seat,
+    permit: ConnectionPermit,
 }
 
-fn accepted(listener: TcpListener, room: Room) -> impl Stream<Item = Arrival> {
-    stream::unfold((listener, room, false), |(listener, room, mut is_full)| async move {
+fn accepted(
+    listener: TcpListener,
+    limiter: ConnectionLimiter,
+) -> impl Stream<Item = AcceptedStream> {
+    stream::unfold((listener, limiter, false), |(listener, limiter, mut is_full)| async move {
         loop {
             let (stream, from) = accept(&listener).await;
-            let place = room.place(Who::Peer);
-            match (&place, is_full) {
+            let permit = limiter.try_acquire(ConnectionClass::Peer);
+            match (&permit, is_full) {
                 (None, false) => {
                     tracing::warn!(%from, "connection limit reached; rejecting peer connections")
                 }
                 (Some(_), true) => tracing::info!("accepting peer connections again"),
                 (None, true) | (Some(_), false) => {}
             }
-            is_full = place.is_none();
-            let Some(place) = place else { continue };
+            is_full = permit.is_none();
+            let Some(permit) = permit else { continue };
             if let Err(error) = stream.set_nodelay(true) {
                 tracing::debug!(%error, "failed to set TCP_NODELAY");
             }
-            return Some((Arrival { stream, from, place }, (listener, room, is_full)));
+            return Some((AcceptedStream { stream, from, permit }, (listener, limiter, is_full)));
         }
     })
 }
 
-impl Arrival {
+impl AcceptedStream {
     /// Authenticates the connection. If a cluster secret is configured, the peer must have it too.
-    async fn secured(self, inner: Arc<Inner>) -> Option<Connection> {
-        let Self { stream, from, place } = self;
-        let stream = match &inner.myself.credentials.secure {
+    async fn authenticate(self, inner: Arc<NodeState>) -> Option<Connection> {
+        let Self { stream, from, permit } = self;
+        let stream = match &inner.local.credentials.security {
             None => {
                 // A peer that starts a TLS handshake has a secret, and this node has none.
                 let mut first = [0];
-                let begun = timeout(FIRST_BYTE, stream.peek(&mut first)).await;
-                if matches!(begun, Ok(Ok(1))) && first == [HANDSHAKE] {
-                    inner.refuse_secret(None, Some(from.ip().to_canonical()));
+                let peeked = timeout(FIRST_BYTE_TIMEOUT, stream.peek(&mut first)).await;
+                if matches!(peeked, Ok(Ok(1))) && first == [TLS_HANDSHAKE_BYTE] {
+                    inner.record_secret_mismatch(None, Some(from.ip().to_canonical()));
                     return None;
                 }
                 secure::Stream::Left(stream)
             }
-            Some(secure) => match secure.accept(stream).await {
+            Some(security) => match security.accept(stream).await {
                 Ok(stream) => stream,
                 Err(error) => {
                     tracing::debug!(%from, %error, "peer TLS handshake failed");
                     match error {
-                        Refused::Stranger => {
-                            inner.refuse_secret(None, Some(from.ip().to_canonical()));
+                        PeerConnectError::SecretMismatch => {
+                            inner.record_secret_mismatch(None, Some(from.ip().to_canonical()));
                         }
-                        Refused::Uncertified => inner.refuse_call(),
-                        Refused::WrongPort | Refused::Io(_) => {}
+                        PeerConnectError::MissingCertificate => inner.count_rejected_call(),
+                        PeerConnectError::WrongPort | PeerConnectError::Io(_) => {}
                     }
                     return None;
                 }
             },
         };
-        Some(Connection { stream, from, _place: place })
+        Some(Connection { stream, from, _permit: permit })
     }
 }
 
@@ -102,7 +105,7 @@ pub(crate) struct Connection {
     stream: secure::Stream,
     from: SocketAddr,
     /// The connection permit, released when the stream closes.
-    _place: Seat,
+    _permit: ConnectionPermit,
 }
 
 impl Connected for Connection {

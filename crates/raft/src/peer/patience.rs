@@ -16,54 +16,56 @@ use super::codec::content_bytes;
 use crate::types::TypeConfig;
 
 /// Maximum time between two responses, excluding transmission time.
-pub(super) const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The lowest bandwidth, in bytes per second, at which large entries do not time out.
-const SLOWEST_LINK: u64 = 256 << 10;
+const MIN_BYTES_PER_SECOND: u64 = 256 << 10;
 /// Interval of the timeout check.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The requests in flight on one stream. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Unanswered(Arc<Mutex<Waiting>>);
+pub(super) struct InflightAppends(Arc<Mutex<InflightState>>);
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct InflightState {
     /// The timeout of each request.
-    limits: VecDeque<Duration>,
+    timeouts: VecDeque<Duration>,
     /// The time at which the wait for the oldest request started.
     since: Option<Instant>,
 }
 
-impl Unanswered {
+impl InflightAppends {
     /// Wraps a request stream to record each request as it is sent.
-    pub(super) fn count<S>(&self, requests: S) -> impl Stream<Item = S::Item> + use<S>
+    pub(super) fn track<S>(&self, requests: S) -> impl Stream<Item = S::Item> + use<S>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>>,
     {
-        let unanswered = self.clone();
+        let inflight = self.clone();
         requests.inspect(move |request| {
             let bytes = content_bytes(&request.entries) as u64;
-            let mut waiting = unanswered.0.lock();
-            waiting.limits.push_back(ANSWERED_WITHIN + Duration::from_secs(bytes / SLOWEST_LINK));
+            let mut waiting = inflight.0.lock();
+            waiting
+                .timeouts
+                .push_back(RESPONSE_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND));
             waiting.since.get_or_insert_with(Instant::now);
         })
     }
 
     /// Wraps the response stream, which has one response per request. The stream ends with an error
     /// when a response is overdue.
-    pub(super) fn limit<S, T>(&self, answers: S) -> impl Stream<Item = S::Item> + use<S, T>
+    pub(super) fn with_timeout<S, T>(&self, responses: S) -> impl Stream<Item = S::Item> + use<S, T>
     where
         S: Stream<Item = Result<T, Status>> + Unpin,
     {
-        stream::unfold(Some((answers, self.clone())), async |state| {
-            let (mut answers, unanswered) = state?;
+        stream::unfold(Some((responses, self.clone())), async |state| {
+            let (mut responses, inflight) = state?;
             loop {
-                match timeout(LOOK_EVERY, answers.next()).await {
-                    Ok(answer) => {
-                        unanswered.answered();
-                        return Some((answer?, Some((answers, unanswered))));
+                match timeout(CHECK_INTERVAL, responses.next()).await {
+                    Ok(response) => {
+                        inflight.record_response();
+                        return Some((response?, Some((responses, inflight))));
                     }
-                    Err(_) if unanswered.is_overdue() => {
+                    Err(_) if inflight.is_overdue() => {
                         return Some((
                             Err(Status::unavailable("timed out waiting for an append response")),
                             None,
@@ -75,16 +77,18 @@ impl Unanswered {
         })
     }
 
-    fn answered(&self) {
+    fn record_response(&self) {
         let mut waiting = self.0.lock();
-        waiting.limits.pop_front();
-        waiting.since = (!waiting.limits.is_empty()).then(Instant::now);
+        waiting.timeouts.pop_front();
+        waiting.since = (!waiting.timeouts.is_empty()).then(Instant::now);
     }
 
     fn is_overdue(&self) -> bool {
         let waiting = self.0.lock();
-        let (since, limit) = (waiting.since, waiting.limits.front());
-        since.zip(limit).is_some_and(|(since, limit)| since.elapsed() > *limit)
+        let (since, request_timeout) = (waiting.since, waiting.timeouts.front());
+        since
+            .zip(request_timeout)
+            .is_some_and(|(since, request_timeout)| since.elapsed() > *request_timeout)
     }
 }
 
@@ -111,29 +115,29 @@ mod tests {
     /// Sends requests, and responds after each of the `pauses` in seconds. Returns the number of
     /// responses, whether the stream timed out, and the elapsed time.
     async fn stream(requests: &[usize], pauses: &[u64]) -> (usize, bool, Duration) {
-        let unanswered = Unanswered::default();
+        let inflight = InflightAppends::default();
         let requests = stream::iter(requests.iter().map(|bytes| request(*bytes)));
-        unanswered.count(requests).for_each(async |_| ()).await;
-        let (answer, answers) = mpsc::channel(1);
+        inflight.track(requests).for_each(async |_| ()).await;
+        let (response, responses) = mpsc::channel(1);
         let pauses = pauses.to_vec();
         let begin = Instant::now();
         let follower = async move {
             for pause in pauses {
                 tokio::time::sleep(Duration::from_secs(pause)).await;
-                answer.send(Ok(())).await.unwrap();
+                response.send(Ok(())).await.unwrap();
             }
-            answer.closed().await;
+            response.closed().await;
         };
         let leader = async move {
-            unanswered.limit(ReceiverStream::new(answers)).take(3).collect::<Vec<_>>().await
+            inflight.with_timeout(ReceiverStream::new(responses)).take(3).collect::<Vec<_>>().await
         };
         let (got, ()) = tokio::join!(leader, follower);
-        let came = got.iter().filter(|answer| answer.is_ok()).count();
-        (came, got.len() > came, begin.elapsed())
+        let received = got.iter().filter(|response| response.is_ok()).count();
+        (received, got.len() > received, begin.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn each_answer_has_its_own_deadline() {
+    async fn each_response_has_its_own_deadline() {
         let seconds = Duration::from_secs;
         assert_eq!(stream(&[1, 1, 1], &[9, 9, 9]).await, (3, false, seconds(27)));
         assert_eq!(stream(&[1, 1], &[9]).await, (1, true, seconds(20)));
@@ -141,9 +145,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_is_asked_nothing_owes_no_answer() {
-        let idle = Unanswered::default();
-        let mut answers = Box::pin(idle.limit(stream::pending::<Result<(), Status>>()));
-        timeout(Duration::from_secs(3600), answers.next()).await.unwrap_err();
+    async fn idle_stream_never_times_out() {
+        let idle = InflightAppends::default();
+        let mut responses = Box::pin(idle.with_timeout(stream::pending::<Result<(), Status>>()));
+        timeout(Duration::from_secs(3600), responses.next()).await.unwrap_err();
     }
 }

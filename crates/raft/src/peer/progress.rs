@@ -18,20 +18,20 @@ use crate::types::TypeConfig;
 
 /// Number of identical empty requests that indicates a stall. Normally, each one has a new commit
 /// index.
-const REPEATS: u32 = 3;
+const MAX_REPEATS: u32 = 3;
 
 /// The reason for ending a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Why {
-    Circles,
+enum StallReason {
+    Repeating,
     NoSpace,
 }
 
 /// A guard that ends a stalled stream and records the reason.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Ended(Arc<OnceLock<Why>>);
+pub(super) struct StallGuard(Arc<OnceLock<StallReason>>);
 
-impl Ended {
+impl StallGuard {
     /// Passes requests through until they only repeat, or carry payloads while the follower has no
     /// space. A new leader's first entry has no payload, so it still gets through.
     pub(super) fn watch<S, F>(
@@ -43,36 +43,36 @@ impl Ended {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>>,
         F: Fn() -> bool,
     {
-        let (why, mut last, mut repeats) = (Arc::clone(&self.0), None, 0);
+        let (reason, mut last, mut repeats) = (Arc::clone(&self.0), None, 0);
         requests.take_while(move |request| {
             let now = (request.prev_log_id, request.leader_commit);
             let is_same = request.entries.is_empty() && last == Some(now);
             last = request.entries.is_empty().then_some(now);
             repeats = if is_same { repeats + 1 } else { 0 };
-            let ends = if repeats >= REPEATS {
-                Some(Why::Circles)
+            let stall = if repeats >= MAX_REPEATS {
+                Some(StallReason::Repeating)
             } else if content_bytes(&request.entries) > 0 && !has_space() {
-                Some(Why::NoSpace)
+                Some(StallReason::NoSpace)
             } else {
                 None
             };
-            if let Some(cause) = ends {
-                why.get_or_init(|| cause);
+            if let Some(cause) = stall {
+                reason.get_or_init(|| cause);
             }
-            ready(ends.is_none())
+            ready(stall.is_none())
         })
     }
 
     /// Returns the error to report after the last response, which makes openraft plan the
     /// replication again.
     pub(super) fn error(&self) -> Option<RpcError> {
-        self.0.get().map(|why| match why {
-            Why::Circles => {
+        self.0.get().map(|reason| match reason {
+            StallReason::Repeating => {
                 let text = "the entries that the follower needs were purged";
                 RpcError::Network(NetworkError::from_string(text))
             }
             // openraft backs off after an `Unreachable` error.
-            Why::NoSpace => {
+            StallReason::NoSpace => {
                 RpcError::Unreachable(Unreachable::from_string("the follower's disk is full"))
             }
         })
@@ -99,24 +99,24 @@ mod tests {
     }
 
     async fn passed(requests: Vec<AppendEntriesRequest<TypeConfig>>) -> (usize, bool) {
-        let ended = Ended::default();
-        let count = ended.watch(stream::iter(requests), || true).count().await;
-        (count, ended.error().is_some())
+        let guard = StallGuard::default();
+        let count = guard.watch(stream::iter(requests), || true).count().await;
+        (count, guard.error().is_some())
     }
 
     #[tokio::test]
-    async fn only_what_repeats_itself_without_entries_is_ended() {
+    async fn stream_ends_only_on_repeated_empty_requests() {
         assert_eq!(passed(vec![request(28, 90, 0); 9]).await, (3, true));
         assert_eq!(passed(vec![request(28, 90, 1); 9]).await, (9, false));
         assert_eq!(passed((28..40).map(|at| request(28, at, 0)).collect()).await, (12, false));
     }
     #[tokio::test]
-    async fn without_space_only_what_has_no_content_is_sent() {
+    async fn stream_sends_no_payload_to_full_follower() {
         let mut full = request(3, 3, 1);
         full.entries[0].payload = EntryPayload::Normal(Record(Bytes::from_static(b"content")));
-        let ended = Ended::default();
+        let guard = StallGuard::default();
         let requests = stream::iter([request(1, 1, 1), request(2, 2, 0), full, request(4, 4, 0)]);
-        assert_eq!(ended.watch(requests, || false).count().await, 2);
-        assert!(matches!(ended.error(), Some(RpcError::Unreachable(_))));
+        assert_eq!(guard.watch(requests, || false).count().await, 2);
+        assert!(matches!(guard.error(), Some(RpcError::Unreachable(_))));
     }
 }

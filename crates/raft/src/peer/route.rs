@@ -13,13 +13,13 @@ use tonic::codegen::{BoxFuture, Service, StdError, http};
 use tonic::transport::channel::ResponseFuture;
 use tonic::transport::{Channel, Error};
 
-use super::secure::Refused;
+use super::secure::PeerConnectError;
 use super::{WRONG_SECRET, wrong_port};
 use crate::host::Simulation;
 
 /// The destination of a client's calls.
 #[derive(Debug, Clone)]
-pub(crate) enum Route {
+pub(crate) enum PeerTransport {
     /// A TCP connection.
     Connection(Channel),
     /// An address in the simulated network.
@@ -29,16 +29,18 @@ pub(crate) enum Route {
 type Mapped = MapErr<ResponseFuture, fn(Error) -> StdError>;
 
 /// Converts a transport error caused by a secret mismatch or a wrong port into the matching status.
-fn told(error: Error) -> StdError {
+fn classify_error(error: Error) -> StdError {
     let mut causes = successors(error.source(), |&cause| std::error::Error::source(cause));
-    match causes.find_map(|cause| cause.downcast_ref::<Refused>()) {
-        Some(Refused::Stranger) => Box::new(Status::unauthenticated(WRONG_SECRET)),
-        Some(Refused::WrongPort) => Box::new(wrong_port::status()),
-        Some(Refused::Uncertified | Refused::Io(_)) | None => Box::new(error),
+    match causes.find_map(|cause| cause.downcast_ref::<PeerConnectError>()) {
+        Some(PeerConnectError::SecretMismatch) => Box::new(Status::unauthenticated(WRONG_SECRET)),
+        Some(PeerConnectError::WrongPort) => Box::new(wrong_port::status()),
+        Some(PeerConnectError::MissingCertificate | PeerConnectError::Io(_)) | None => {
+            Box::new(error)
+        }
     }
 }
 
-impl Service<http::Request<Body>> for Route {
+impl Service<http::Request<Body>> for PeerTransport {
     type Response = http::Response<Body>;
     type Error = StdError;
     type Future = Either<Mapped, BoxFuture<http::Response<Body>, StdError>>;
@@ -53,7 +55,7 @@ impl Service<http::Request<Body>> for Route {
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         match self {
             Self::Connection(channel) => {
-                Either::Left(channel.call(request).map_err(told as fn(Error) -> StdError))
+                Either::Left(channel.call(request).map_err(classify_error as fn(Error) -> StdError))
             }
             Self::Simulated(network, address) => Either::Right(network.call(address, request)),
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use hyper_util::rt::TokioIo;
-use quorate_core::kind::cell::ACCESS_LEVEL;
+use quorate_core::kind::cell::AUTH_LEVEL;
 use quorate_core::store::Store;
 use rustls::client::AlwaysResolvesClientRawPublicKeys;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -36,16 +36,17 @@ use super::wrong_port;
 use crate::certificates::{self, Certificates};
 
 /// Timeout of a TLS handshake.
-const PATIENCE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first byte of a TLS connection. Plaintext HTTP/2 starts with a letter.
-pub(super) const HANDSHAKE: u8 = 0x16;
+pub(super) const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 /// The PKCS #8 encoding of an Ed25519 key, up to its seed.
-const KEY_HEAD: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
+const PKCS8_PREFIX: [u8; 16] =
+    [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
 /// Derives the key pair from a secret. The public key is in the form presented in the handshake.
-fn pair(secret: &str) -> Result<(Arc<dyn SigningKey>, CertificateDer<'static>), Error> {
+fn derive_key_pair(secret: &str) -> Result<(Arc<dyn SigningKey>, CertificateDer<'static>), Error> {
     let seed = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), b"peer");
-    let key = PrivatePkcs8KeyDer::from([&KEY_HEAD, seed.as_ref()].concat());
+    let key = PrivatePkcs8KeyDer::from([&PKCS8_PREFIX, seed.as_ref()].concat());
     let key = any_eddsa_type(&key)?;
     let public = key
         .public_key()
@@ -56,14 +57,14 @@ fn pair(secret: &str) -> Result<(Arc<dyn SigningKey>, CertificateDer<'static>), 
 
 /// A verifier that accepts only public keys derived from this node's secrets.
 #[derive(Debug)]
-struct SharedKey {
-    known: Vec<CertificateDer<'static>>,
+struct SharedKeyVerifier {
+    trusted_keys: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
 }
 
-impl SharedKey {
-    fn check(&self, shown: &CertificateDer<'_>) -> Result<(), Error> {
-        if self.known.contains(shown) {
+impl SharedKeyVerifier {
+    fn check(&self, presented: &CertificateDer<'_>) -> Result<(), Error> {
+        if self.trusted_keys.contains(presented) {
             Ok(())
         } else {
             Err(Error::General("cluster secret mismatch".to_owned()))
@@ -77,26 +78,26 @@ impl SharedKey {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let key = SubjectPublicKeyInfoDer::from(key.as_ref());
-        let known = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature_with_raw_key(message, &key, signed, known)
+        let algorithms = &self.provider.signature_verification_algorithms;
+        verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
     }
 
     /// Returns the error for TLS 1.2, which is never offered.
-    fn only_newest<T>() -> Result<T, Error> {
+    fn tls12_unsupported<T>() -> Result<T, Error> {
         Err(Error::General("peer connections require TLS 1.3".to_owned()))
     }
 }
 
-impl ServerCertVerifier for SharedKey {
+impl ServerCertVerifier for SharedKeyVerifier {
     fn verify_server_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         _: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.check(shown).map(|()| ServerCertVerified::assertion())
+        self.check(presented).map(|()| ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -105,7 +106,7 @@ impl ServerCertVerifier for SharedKey {
         _: &CertificateDer<'_>,
         _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Self::only_newest()
+        Self::tls12_unsupported()
     }
 
     fn verify_tls13_signature(
@@ -126,18 +127,18 @@ impl ServerCertVerifier for SharedKey {
     }
 }
 
-impl ClientCertVerifier for SharedKey {
+impl ClientCertVerifier for SharedKeyVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
 
     fn verify_client_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         _: &[CertificateDer<'_>],
         _: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.check(shown).map(|()| ClientCertVerified::assertion())
+        self.check(presented).map(|()| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -146,7 +147,7 @@ impl ClientCertVerifier for SharedKey {
         _: &CertificateDer<'_>,
         _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Self::only_newest()
+        Self::tls12_unsupported()
     }
 
     fn verify_tls13_signature(
@@ -169,14 +170,14 @@ impl ClientCertVerifier for SharedKey {
 
 /// The reason why a peer connection failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Refused {
+pub(crate) enum PeerConnectError {
     /// The peer has a different cluster secret, or none.
     #[error("cluster secret mismatch")]
-    Stranger,
+    SecretMismatch,
     /// The peer presented a secret-derived key, but a certificate is required. It is either a node
     /// that has not switched yet, or not a node.
     #[error("the peer presented no node certificate")]
-    Uncertified,
+    MissingCertificate,
     /// The address is an HTTP or client gRPC port.
     #[error("not a peer port")]
     WrongPort,
@@ -189,23 +190,23 @@ pub(crate) type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
 /// The TLS configuration for peer connections.
 #[derive(Clone)]
-pub(crate) struct Secure {
+pub(crate) struct PeerSecurity {
     connector: TlsConnector,
     server: Arc<ServerConfig>,
     certificates: Option<Certificates>,
     /// Whether a release without peer TLS created this data directory.
-    is_old: bool,
+    predates_tls: bool,
     /// The store, which provides the feature level. Set once the node has started.
     store: Arc<OnceLock<Arc<Store>>>,
 }
 
-impl std::fmt::Debug for Secure {
+impl std::fmt::Debug for PeerSecurity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Secure(..)")
+        f.write_str("PeerSecurity(..)")
     }
 }
 
-impl Secure {
+impl PeerSecurity {
     /// Creates the configuration from the secrets and optional node certificates. The node presents
     /// the first secret's key and accepts all of them.
     ///
@@ -214,36 +215,38 @@ impl Secure {
     pub(crate) fn new(
         secrets: &[String],
         certificates: Option<Certificates>,
-        is_old: bool,
+        predates_tls: bool,
     ) -> Result<Self, Error> {
         let provider = Arc::new(default_provider());
-        let pairs: Vec<_> = secrets.iter().map(|secret| pair(secret)).collect::<Result<_, _>>()?;
-        let known = pairs.iter().map(|(_, public)| public.clone()).collect();
+        let pairs: Vec<_> =
+            secrets.iter().map(|secret| derive_key_pair(secret)).collect::<Result<_, _>>()?;
+        let trusted_keys = pairs.iter().map(|(_, public)| public.clone()).collect();
         let (key, public) = pairs
             .into_iter()
             .next()
             .ok_or(Error::General("no cluster secret is configured".to_owned()))?;
-        let shown = Arc::new(CertifiedKey::new(vec![public], key));
-        let same = Arc::new(SharedKey { known, provider: Arc::clone(&provider) });
+        let presented = Arc::new(CertifiedKey::new(vec![public], key));
+        let verifier =
+            Arc::new(SharedKeyVerifier { trusted_keys, provider: Arc::clone(&provider) });
         let versions = &[&version::TLS13];
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(versions)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::<SharedKey>::clone(&same))
+            .with_custom_certificate_verifier(Arc::<SharedKeyVerifier>::clone(&verifier))
             .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(
-                Arc::clone(&shown),
+                Arc::clone(&presented),
             )));
         client.alpn_protocols = vec![b"h2".to_vec()];
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)?
-            .with_client_cert_verifier(same)
-            .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(shown)));
+            .with_client_cert_verifier(verifier)
+            .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(presented)));
         server.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Self {
             connector: Arc::new(client).into(),
             server: Arc::new(server),
             certificates,
-            is_old,
+            predates_tls,
             store: Arc::default(),
         })
     }
@@ -253,48 +256,48 @@ impl Secure {
     }
 
     /// Provides the store, from which the cluster's feature level is read.
-    pub(crate) fn started(&self, store: &Arc<Store>) {
+    pub(crate) fn set_store(&self, store: &Arc<Store>) {
         self.store.get_or_init(|| Arc::clone(store));
     }
 
     /// Returns whether plaintext connections are allowed, because a member may run a release
     /// without peer TLS.
-    fn may_be_plain(&self) -> bool {
+    fn allows_plaintext(&self) -> bool {
         let level = self.store.get().map_or(0, |store| store.feature_level());
         let is_strict = self.certificates.as_ref().is_some_and(Certificates::is_required);
-        self.is_old && level < ACCESS_LEVEL && !is_strict
+        self.predates_tls && level < AUTH_LEVEL && !is_strict
     }
 
     /// Returns a connector for `HOST:PORT`.
-    pub(crate) fn to(&self, address: &str) -> Dialer {
-        Dialer { secure: self.clone(), address: address.into() }
+    pub(crate) fn dialer(&self, address: &str) -> Dialer {
+        Dialer { security: self.clone(), address: address.into() }
     }
 
     /// Connects to `HOST:PORT`.
     ///
     /// # Errors
-    /// [`Refused`] if the connection or the handshake fails.
-    pub(crate) async fn connect(&self, address: &str) -> Result<Stream, Refused> {
-        match self.shake(address).await {
+    /// [`PeerConnectError`] if the connection or the handshake fails.
+    pub(crate) async fn connect(&self, address: &str) -> Result<Stream, PeerConnectError> {
+        match self.handshake(address).await {
             Ok(stream) => Ok(Stream::Right(Box::new(stream))),
-            Err(_) if self.may_be_plain() => Ok(Stream::Left(dial(address).await?)),
-            Err(error) if wrong_port::failed_handshake(&error) => Err(Refused::WrongPort),
-            Err(error) if is_strange(&error) => Err(Refused::Stranger),
+            Err(_) if self.allows_plaintext() => Ok(Stream::Left(dial(address).await?)),
+            Err(error) if wrong_port::failed_handshake(&error) => Err(PeerConnectError::WrongPort),
+            Err(error) if is_tls_error(&error) => Err(PeerConnectError::SecretMismatch),
             Err(error) => Err(error.into()),
         }
     }
 
     /// Presents the secret's key, and falls back to the certificate if the key is rejected. The
     /// choice is not cached, because a peer may reject a certificate only after the handshake.
-    async fn shake(&self, address: &str) -> io::Result<TlsStream<TcpStream>> {
-        let by_secret = || shake(&self.connector, address);
-        let Some(own) = &self.certificates else { return by_secret().await };
-        let by_certificate = || async { shake(&own.connector(), address).await };
-        if own.is_required() {
+    async fn handshake(&self, address: &str) -> io::Result<TlsStream<TcpStream>> {
+        let by_secret = || handshake(&self.connector, address);
+        let Some(certificates) = &self.certificates else { return by_secret().await };
+        let by_certificate = || async { handshake(&certificates.connector(), address).await };
+        if certificates.is_required() {
             return by_certificate().await;
         }
         match by_secret().await {
-            Err(error) if is_strange(&error) => by_certificate().await,
+            Err(error) if is_tls_error(&error) => by_certificate().await,
             done => done,
         }
     }
@@ -302,41 +305,51 @@ impl Secure {
     /// Performs the server side of the handshake.
     ///
     /// # Errors
-    /// [`Refused`] if the peer fails authentication or the handshake times out.
-    pub(crate) async fn accept(&self, stream: TcpStream) -> Result<Stream, Refused> {
-        let shaken = async {
+    /// [`PeerConnectError`] if the peer fails authentication or the handshake times out.
+    pub(crate) async fn accept(&self, stream: TcpStream) -> Result<Stream, PeerConnectError> {
+        let handshake = async {
             let mut first = [0];
-            if stream.peek(&mut first).await? > 0 && first != [HANDSHAKE] {
-                let may = self.may_be_plain();
-                return if may { Ok(Stream::Left(stream)) } else { Err(Refused::Stranger) };
+            if stream.peek(&mut first).await? > 0 && first != [TLS_HANDSHAKE_BYTE] {
+                let is_allowed = self.allows_plaintext();
+                return if is_allowed {
+                    Ok(Stream::Left(stream))
+                } else {
+                    Err(PeerConnectError::SecretMismatch)
+                };
             }
             let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
             let types = hello.client_hello().server_cert_types();
             let has_key = types.is_some_and(|types| types.contains(&CertificateType::RawPublicKey));
-            let (config, is_late) = match &self.certificates {
-                Some(own) if own.is_required() || !has_key => (own.server(), has_key),
+            let (config, lacks_certificate) = match &self.certificates {
+                Some(certificates) if certificates.is_required() || !has_key => {
+                    (certificates.server(), has_key)
+                }
                 Some(_) | None => (Arc::clone(&self.server), false),
             };
             match hello.into_stream(config).await {
                 Ok(stream) => Ok(Stream::Right(Box::new(stream.into()))),
                 // The peer receives an alert, and retries with its certificate if it has one.
-                Err(error) if is_late && is_strange(&error) => Err(Refused::Uncertified),
+                Err(error) if lacks_certificate && is_tls_error(&error) => {
+                    Err(PeerConnectError::MissingCertificate)
+                }
                 Err(error) => Err(error.into()),
             }
         };
-        match timeout(PATIENCE, shaken).await {
-            Err(late) => Err(io::Error::from(late).into()),
-            Ok(Err(Refused::Io(error))) if is_strange(&error) => Err(Refused::Stranger),
+        match timeout(HANDSHAKE_TIMEOUT, handshake).await {
+            Err(elapsed) => Err(io::Error::from(elapsed).into()),
+            Ok(Err(PeerConnectError::Io(error))) if is_tls_error(&error) => {
+                Err(PeerConnectError::SecretMismatch)
+            }
             Ok(done) => done,
         }
     }
 }
 
 /// Connects to an address and performs the TLS handshake.
-async fn shake(connector: &TlsConnector, address: &str) -> io::Result<TlsStream<TcpStream>> {
+async fn handshake(connector: &TlsConnector, address: &str) -> io::Result<TlsStream<TcpStream>> {
     let stream = dial(address).await?;
-    let name = certificates::name().map_err(io::Error::other)?;
-    Ok(timeout(PATIENCE, connector.connect(name, stream)).await??.into())
+    let name = certificates::peer_server_name().map_err(io::Error::other)?;
+    Ok(timeout(HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await??.into())
 }
 
 async fn dial(address: &str) -> io::Result<TcpStream> {
@@ -346,29 +359,29 @@ async fn dial(address: &str) -> io::Result<TcpStream> {
 }
 
 /// Returns whether the error comes from the TLS protocol rather than from the connection.
-fn is_strange(error: &io::Error) -> bool {
+fn is_tls_error(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<Error>())
 }
 
 /// A gRPC connector for one address.
 #[derive(Debug, Clone)]
 pub(crate) struct Dialer {
-    secure: Secure,
+    security: PeerSecurity,
     address: Arc<str>,
 }
 
 impl Service<Uri> for Dialer {
     type Response = TokioIo<Stream>;
-    type Error = Refused;
-    type Future = BoxFuture<Self::Response, Refused>;
+    type Error = PeerConnectError;
+    type Future = BoxFuture<Self::Response, PeerConnectError>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Refused>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), PeerConnectError>> {
         Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let Self { secure, address } = self.clone();
-        Box::pin(async move { secure.connect(&address).await.map(TokioIo::new) })
+        let Self { security, address } = self.clone();
+        Box::pin(async move { security.connect(&address).await.map(TokioIo::new) })
     }
 }
 

@@ -15,42 +15,42 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use openraft::errors::{NetworkError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
-use quorate_core::files::read_part;
+use quorate_core::files::read_range;
 use quorate_core::removal;
 use tonic::{Code, Status};
 
-use self::sender::{Put, Sender};
+use self::sender::{PutFuture, SnapshotSender};
 pub(super) use self::stream::receive;
-use super::codec::{Garbled, id_in, id_out, vote_out};
-use super::{Link, STRANGER, wire};
+use super::codec::{MalformedMessage, log_id_from_wire, log_id_to_wire, vote_to_wire};
+use super::{HANDSHAKE_REQUIRED, PeerConnection, wire};
 use crate::members;
 use crate::snapshot::RaftSnapshot;
 use crate::types::{SnapshotMeta, TypeConfig, Vote};
 
-type Failure = StreamingError<TypeConfig>;
+type TransferError = StreamingError<TypeConfig>;
 
 /// Size of each read when computing the checksum of a file prefix.
-const COMPARED_BYTES: usize = 1 << 20;
+const CHECKSUM_READ_BYTES: usize = 1 << 20;
 
-fn network(error: impl ToString) -> Failure {
+fn network(error: impl ToString) -> TransferError {
     StreamingError::Network(NetworkError::from_string(error))
 }
 
 /// Returns the snapshot metadata that is sent ahead of the data.
-fn head_out(vote: &Vote, snapshot: &RaftSnapshot) -> wire::SnapshotHead {
+fn header_to_wire(vote: &Vote, snapshot: &RaftSnapshot) -> wire::SnapshotHead {
     wire::SnapshotHead {
-        vote: Some(vote_out(vote)),
-        last_log_id: snapshot.meta.last_log_id.as_ref().map(id_out),
+        vote: Some(vote_to_wire(vote)),
+        last_log_id: snapshot.meta.last_log_id.as_ref().map(log_id_to_wire),
         membership: members::encode_stored(&snapshot.meta.last_membership).into(),
         size_bytes: snapshot.snapshot.size_bytes(),
     }
 }
 
-fn meta_in(head: &wire::SnapshotHead) -> Result<SnapshotMeta, Garbled> {
+fn meta_from_wire(header: &wire::SnapshotHead) -> Result<SnapshotMeta, MalformedMessage> {
     Ok(SnapshotMeta {
-        last_log_id: head.last_log_id.map(id_in),
-        last_membership: members::decode_stored(&head.membership)
-            .map_err(|_| Garbled("membership"))?,
+        last_log_id: header.last_log_id.map(log_id_from_wire),
+        last_membership: members::decode_stored(&header.membership)
+            .map_err(|_| MalformedMessage("membership"))?,
     })
 }
 
@@ -64,20 +64,20 @@ struct Prefix {
 
 impl Prefix {
     /// Returns the prefix extended by `next`.
-    fn and(self, next: &[u8]) -> Self {
+    fn extended_by(self, next: &[u8]) -> Self {
         let checksum = crc32c::crc32c_append(self.checksum, next);
         Self { bytes: self.bytes + next.len() as u64, checksum }
     }
 
     /// Extends the prefix by reading `file` up to offset `end` or its end. Blocking.
-    fn up_to(mut self, file: &File, end: u64) -> io::Result<Self> {
+    fn extended_to(mut self, file: &File, end: u64) -> io::Result<Self> {
         while self.bytes < end {
-            let left = usize::try_from(end - self.bytes).unwrap_or(usize::MAX);
-            let part = read_part(file, self.bytes, left.min(COMPARED_BYTES))?;
-            if part.is_empty() {
+            let remaining = usize::try_from(end - self.bytes).unwrap_or(usize::MAX);
+            let chunk = read_range(file, self.bytes, remaining.min(CHECKSUM_READ_BYTES))?;
+            if chunk.is_empty() {
                 break;
             }
-            self = self.and(&part);
+            self = self.extended_by(&chunk);
         }
         Ok(self)
     }
@@ -85,27 +85,31 @@ impl Prefix {
 
 /// Sends a snapshot and waits until the peer has installed it.
 pub(super) async fn send(
-    link: &mut Link,
+    connection: &mut PeerConnection,
     vote: Vote,
     snapshot: RaftSnapshot,
     cancel: impl Future<Output = ReplicationClosed>,
-) -> Result<SnapshotResponse<TypeConfig>, Failure> {
-    let host = link.network.credentials.host.clone();
-    let head = head_out(&vote, &snapshot);
+) -> Result<SnapshotResponse<TypeConfig>, TransferError> {
+    let host = connection.network.credentials.host.clone();
+    let header = header_to_wire(&vote, &snapshot);
     let index = snapshot.meta.last_log_id.as_ref().map_or(0, |id| id.index);
-    let node = format!("{:016x}", link.target);
-    tracing::info!(node, index, size_bytes = head.size_bytes, "sending a snapshot");
+    let node = format!("{:016x}", connection.target);
+    tracing::info!(node, index, size_bytes = header.size_bytes, "sending a snapshot");
     let sending = async {
-        let hold = link.network.underway.begin(link.target, index, head.size_bytes);
+        let hold = connection.network.snapshot_transfers.begin(
+            connection.target,
+            index,
+            header.size_bytes,
+        );
         let path = snapshot.snapshot.path().to_owned();
         // The open file stays intact until the transfer ends, even if the snapshot is discarded.
-        let file = Arc::new(host.blocking(move || removal::open(&path)).await??);
-        let mut sender = Sender::new(&host, Arc::clone(&file), head.clone(), &hold);
-        match sender.run(|message| put(link, message)).await {
+        let file = Arc::new(host.run_blocking(move || removal::open(&path)).await??);
+        let mut sender = SnapshotSender::new(&host, Arc::clone(&file), header.clone(), &hold);
+        match sender.run(|message| put_chunk(connection, message)).await {
             Err(status) if status.code() == Code::Unimplemented => {
                 let client =
-                    link.client().map_err(|error| Status::unavailable(error.to_string()))?;
-                stream::send(client, &host, file, head, &hold).await
+                    connection.client().map_err(|error| Status::unavailable(error.to_string()))?;
+                stream::send(client, &host, file, header, &hold).await
             }
             sent => sent,
         }
@@ -118,7 +122,7 @@ pub(super) async fn send(
     if sent.as_ref().is_err_and(|status| status.code() == Code::Aborted) {
         // The snapshot became outdated while the peer could not take it. The link did not fail, so
         // the newer snapshot must not wait for a backoff.
-        link.failures = 0;
+        connection.failures = 0;
     }
     let vote = sent.map_err(|status: Status| {
         tracing::info!(node, index, why = status.message(), "snapshot transfer aborted");
@@ -133,14 +137,15 @@ pub(super) async fn send(
 }
 
 /// Sends one chunk to the peer's current address.
-fn put(link: &mut Link, message: wire::SnapshotPut) -> Put {
-    let (client, introduce) = (link.client(), Arc::clone(&link.network.introduce));
+fn put_chunk(connection: &mut PeerConnection, message: wire::SnapshotPut) -> PutFuture {
+    let (client, hello_needed) =
+        (connection.client(), Arc::clone(&connection.network.hello_needed));
     async move {
         let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
-        let told = client.put_snapshot(message).await;
-        told.map(tonic::Response::into_inner).inspect_err(|status| {
-            if status.message() == STRANGER {
-                introduce.notify_one();
+        let response = client.put_snapshot(message).await;
+        response.map(tonic::Response::into_inner).inspect_err(|status| {
+            if status.message() == HANDSHAKE_REQUIRED {
+                hello_needed.notify_one();
             }
         })
     }

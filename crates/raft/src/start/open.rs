@@ -10,9 +10,9 @@ use std::sync::{Arc, OnceLock};
 
 use quorate_core::removal;
 use quorate_core::store::State;
-use quorate_core::store::disk::{Disk, DiskOptions, Loaded};
+use quorate_core::store::disk::{DiskOptions, DiskStore, LoadResult};
 
-use crate::config::NodeConfig;
+use crate::config::NodeSettings;
 use crate::identity::{Identity, IdentityError};
 use crate::layout::SecretSource;
 use crate::log::{LogError, LogHandle, LogOptions, LogStore};
@@ -33,10 +33,10 @@ pub enum StartError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// A file or socket operation failed.
-    #[error("cannot {what}")]
+    #[error("cannot {operation}")]
     Io {
         /// The failed operation.
-        what: &'static str,
+        operation: &'static str,
         /// The underlying error.
         #[source]
         source: io::Error,
@@ -58,7 +58,7 @@ pub enum StartError {
         "the cluster is at feature level {0}, but this release supports levels up to \
          {FEATURE_LEVEL}: run the release that the other members run"
     )]
-    Newer(u32),
+    NewerFeatureLevel(u32),
     /// The system's random number generator failed.
     #[error("cannot generate a random number: {0}")]
     Random(io::Error),
@@ -70,8 +70,8 @@ pub enum StartError {
     Raft(String),
 }
 
-pub(super) fn io_error(what: &'static str) -> impl FnOnce(io::Error) -> StartError {
-    move |source| StartError::Io { what, source }
+pub(super) fn io_error(operation: &'static str) -> impl FnOnce(io::Error) -> StartError {
+    move |source| StartError::Io { operation, source }
 }
 
 /// The opened contents of a data directory.
@@ -83,7 +83,7 @@ pub(super) struct Opened {
     pub(super) handle: LogHandle,
     pub(super) snapshots: Arc<SnapshotDir>,
     pub(super) state: State,
-    pub(super) disk: Disk,
+    pub(super) disk: DiskStore,
     /// Whether the on-disk store differs from `state` and must be rewritten.
     pub(super) rebuild: bool,
 }
@@ -111,52 +111,56 @@ pub(crate) fn lock(data_dir: &Path) -> Result<std::fs::File, StartError> {
 }
 
 /// Opens the data directory and recovers the state. Blocking.
-pub(super) fn open(config: &NodeConfig) -> Result<Opened, StartError> {
-    let lock = lock(&config.data_dir)?;
-    let secret =
-        if config.secrets.is_empty() { SecretSource::Generated } else { SecretSource::Configured };
-    let identity = Identity::open_on(&config.host, &config.data_dir, secret)?;
+pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
+    let lock = lock(&settings.data_dir)?;
+    let secret = if settings.secrets.is_empty() {
+        SecretSource::Generated
+    } else {
+        SecretSource::Configured
+    };
+    let identity = Identity::open_on(&settings.host, &settings.data_dir, secret)?;
     let cluster = Arc::new(OnceLock::new());
     if let Some(id) = identity.cluster_id() {
         cluster.get_or_init(|| id);
     }
-    let log_options = LogOptions { segment_bytes: config.segment_bytes, ..LogOptions::default() };
+    let log_options = LogOptions { segment_bytes: settings.segment_bytes, ..LogOptions::default() };
     // A cache larger than one segment gains little when segments are small.
-    let segment_bytes = usize::try_from(config.segment_bytes).unwrap_or(usize::MAX);
+    let segment_bytes = usize::try_from(settings.segment_bytes).unwrap_or(usize::MAX);
     let cache_bytes = log_options.cache_bytes.min(segment_bytes);
     let log_options = LogOptions { cache_bytes, ..log_options };
-    let raft = config.data_dir.join("raft");
-    let (log, handle) = LogStore::open_on(&config.host, &raft, log_options)?;
-    let snapshot_dir = config.data_dir.join("snapshot");
+    let raft = settings.data_dir.join("raft");
+    let (log, handle) = LogStore::open_on(&settings.host, &raft, log_options)?;
+    let snapshot_dir = settings.data_dir.join("snapshot");
     let snapshots = SnapshotDir::open(&snapshot_dir, Arc::clone(&cluster))
         .map_err(io_error("open the snapshot directory"))?;
     // Purging relies on the snapshot's file name, which a killed process may not have made durable.
-    for dir in [&snapshot_dir, &config.data_dir] {
-        config.host.sync_dir(dir).map_err(io_error("fsync the snapshot directory"))?;
+    for dir in [&snapshot_dir, &settings.data_dir] {
+        settings.host.sync_dir(dir).map_err(io_error("fsync the snapshot directory"))?;
     }
-    crate::backup::sweep(&config.data_dir.join("backup"))
+    crate::backup::discard_leftovers(&settings.data_dir.join("backup"))
         .map_err(io_error("delete leftover backup files"))?;
-    let folder = config.data_dir.join("sled");
+    let sled_root = settings.data_dir.join("sled");
     // The store is only a copy, possibly on a separate disk that is full, broken or unmounted. The
     // node can start without it.
-    let sled = Disk::settle(&folder).unwrap_or_else(|error| {
+    let sled = DiskStore::prepare_dir(&sled_root).unwrap_or_else(|error| {
         tracing::warn!(%error, "failed to prepare the sled/ directory; using its current layout");
-        Disk::place(&folder)
+        DiskStore::store_dir(&sled_root)
     });
-    if let Err(error) = Disk::claim(&sled, &format!("{:016x}", identity.node_id())) {
+    if let Err(error) = DiskStore::claim_ownership(&sled, &format!("{:016x}", identity.node_id())) {
         tracing::warn!(%error, "failed to record this node as the owner of the on-disk store");
     }
     let options = DiskOptions::default();
-    let (state, rebuild) = load_state(config, &handle, &snapshots, &sled, &options)?;
+    let (state, rebuild) = load_state(settings, &handle, &snapshots, &sled, &options)?;
     if state.header().cluster.feature_level > FEATURE_LEVEL {
-        return Err(StartError::Newer(state.header().cluster.feature_level));
+        return Err(StartError::NewerFeatureLevel(state.header().cluster.feature_level));
     }
     snapshots.adopt_newest(handle.purged()).map_err(io_error("read the newest snapshot"))?;
-    let disk = if config.host.is_simulated() {
+    let disk = if settings.host.is_simulated() {
         // The store has its own thread and files, and nothing depends on it.
-        Disk::absent()
+        DiskStore::disabled()
     } else {
-        Disk::open(&sled, &options, &state).map_err(io_error("start the on-disk store thread"))?
+        DiskStore::open(&sled, &options, &state)
+            .map_err(io_error("start the on-disk store thread"))?
     };
     Ok(Opened {
         lock,
@@ -174,7 +178,7 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, StartError> {
 /// Returns why a store at `applied` is inconsistent with the snapshot and the log, if it is.
 /// Compares complete log IDs, because a shorter log of a later term is ahead of a longer one of an
 /// earlier term.
-fn unfit(
+fn store_inconsistency(
     applied: Option<LogId>,
     snapshot: Option<LogId>,
     last: Option<LogId>,
@@ -189,7 +193,7 @@ fn unfit(
 }
 
 fn load_state(
-    config: &NodeConfig,
+    settings: &NodeSettings,
     log: &LogHandle,
     snapshots: &SnapshotDir,
     sled: &Path,
@@ -198,39 +202,44 @@ fn load_state(
     // Data from a newer release may look corrupt, but must not be set aside.
     let level = snapshots.newest_level().map_err(io_error("list the snapshots"))?;
     if level > FEATURE_LEVEL {
-        return Err(StartError::Newer(level));
+        return Err(StartError::NewerFeatureLevel(level));
     }
     let snapshot = snapshots.newest_position().map_err(io_error("list the snapshots"))?;
     let last = log.last_log_id().max(log.purged());
-    let mut loaded = Disk::load(sled, options);
-    if matches!(loaded, Loaded::Unusable { is_lack: true, .. }) {
+    let mut loaded = DiskStore::load(sled, options);
+    if matches!(loaded, LoadResult::Unusable { is_resource_exhausted: true, .. }) {
         // Discarded files may be filling the disk. Delete them unthrottled, since the log is not
         // syncing yet.
-        for folder in ["", "snapshot", "sled"] {
-            if let Err(error) = removal::clear(&config.data_dir.join(folder), &mut || Ok(())) {
+        for dir_name in ["", "snapshot", "sled"] {
+            if let Err(error) =
+                removal::delete_discarded(&settings.data_dir.join(dir_name), &mut || Ok(()))
+            {
                 tracing::warn!(%error, "failed to delete discarded files");
             }
         }
-        loaded = Disk::load(sled, options);
+        loaded = DiskStore::load(sled, options);
     }
-    let is_damaged = !matches!(loaded, Loaded::Unusable { is_lack: true, .. });
-    let why = match loaded {
-        Loaded::Good(state) => {
+    let is_corrupt = !matches!(loaded, LoadResult::Unusable { is_resource_exhausted: true, .. });
+    let reason = match loaded {
+        LoadResult::Valid(state) => {
             let applied = state.header().applied.map(|(term, index)| log_id(term, index));
-            match unfit(applied, snapshot, last) {
-                Some(why) => Some(why.to_owned()),
+            match store_inconsistency(applied, snapshot, last) {
+                Some(reason) => Some(reason.to_owned()),
                 None => return Ok((state, false)),
             }
         }
-        Loaded::Empty => None,
-        Loaded::Unusable { why, .. } => Some(why),
+        LoadResult::Empty => None,
+        LoadResult::Unusable { reason, .. } => Some(reason),
     };
-    if let Some(why) = why {
-        tracing::error!(%why, "rebuilding the on-disk store from the snapshot and the Raft log");
+    if let Some(reason) = reason {
+        tracing::error!(why = %reason, "rebuilding the on-disk store from the snapshot and the Raft log");
         if sled.exists() {
             // Keep a corrupt store for diagnosis, but discard one that only ran out of space.
-            let moved =
-                if is_damaged { Disk::set_aside(sled).map(drop) } else { removal::discard(sled) };
+            let moved = if is_corrupt {
+                DiskStore::quarantine(sled).map(drop)
+            } else {
+                removal::discard(sled)
+            };
             if let Err(error) = moved {
                 // The store stays suspended until it can be rebuilt.
                 tracing::warn!(%error, "failed to move the unusable on-disk store aside");
@@ -242,7 +251,7 @@ fn load_state(
     let applied = state.header().applied.map(|(_, index)| index);
     match log.purged() {
         Some(purged) if applied < Some(purged.index) => {
-            Err(StartError::StateLost { purged: purged.index, data_dir: config.data_dir.clone() })
+            Err(StartError::StateLost { purged: purged.index, data_dir: settings.data_dir.clone() })
         }
         _ => Ok((state, true)),
     }
@@ -256,69 +265,69 @@ mod tests {
     use openraft::storage::{IOFlushed, RaftLogStorage};
     use prometheus_client::registry::Registry;
     use quorate_core::command::{Command, Proposal, ProposalId};
-    use quorate_core::poll::Capacity;
+    use quorate_core::poll::PollLimits;
     use quorate_core::store::Store;
-    use quorate_core::time::{Revision, Stamp, WallClock};
+    use quorate_core::time::{Revision, Timestamp, WallClock};
 
     use super::*;
     use crate::host::Host;
     use crate::members;
     use crate::node::Node;
-    use crate::room::Room;
+    use crate::room::ConnectionLimiter;
     use crate::snapshot::file_name;
     use crate::types::{Entry, Member, StoredMembership};
 
-    fn config(data_dir: &Path) -> NodeConfig {
-        NodeConfig {
+    fn settings(data_dir: &Path) -> NodeSettings {
+        NodeSettings {
             data_dir: data_dir.to_owned(),
-            me: Member::default(),
+            local_member: Member::default(),
             peers: Vec::new(),
             join_only: false,
             command: "quorate cluster".to_owned(),
             auto_replace: false,
-            history: crate::trim::HistoryBounds::default(),
+            history: crate::trim::HistoryRetention::default(),
             auto_replace_after: Duration::ZERO,
             secrets: Vec::new(),
             certificates: None,
             heartbeat: Duration::ZERO,
             election_min: Duration::ZERO,
             election_max: Duration::ZERO,
-            snapshot_every_bytes: 0,
-            snapshot_every: Duration::ZERO,
+            snapshot_threshold_bytes: 0,
+            snapshot_interval: Duration::ZERO,
             log_keep_bytes: 0,
             segment_bytes: 65_536,
-            capacity: Capacity { polls: 0, keys: 0 },
-            now_ms: WallClock::new(|| 0),
-            held_back_percent: 50,
+            poll_limits: PollLimits { polls: 0, keys: 0 },
+            wall_clock: WallClock::new(|| 0),
+            orphan_protect_percent: 50,
             host: Host::default(),
         }
     }
 
     /// Returns a data directory as left by a release with this feature level.
-    fn left_by(level: u32) -> tempfile::TempDir {
-        let home = tempfile::tempdir().unwrap();
-        Identity::open(home.path()).unwrap();
+    fn data_dir_at_level(level: u32) -> tempfile::TempDir {
+        let temp_dir = tempfile::tempdir().unwrap();
+        Identity::open(temp_dir.path()).unwrap();
         let store = Store::default();
         {
             let mut apply = store.apply();
             let id = ProposalId { origin: 1, nonce: 1, sequence: 1, floor: 0 };
-            let command = Command::Raise { level };
-            apply.proposal(Revision(2), &Proposal { id, time: Stamp::at(1), command });
+            let command = Command::RaiseLevel { level };
+            apply.proposal(Revision(2), &Proposal { id, time: Timestamp::at(1), command });
             let members = members::encode_stored(&StoredMembership::default());
             apply.set_membership(members.into());
-            apply.mark(1, 1, Revision(2));
+            apply.set_applied(1, 1, Revision(2));
         }
-        let dir = home.path().join("snapshot");
+        let dir = temp_dir.path().join("snapshot");
         std::fs::create_dir_all(&dir).unwrap();
         let path = dir.join(file_name(&log_id(1, 1)));
-        quorate_core::store::dump::write(&store.freeze(), 1, &path, |_| Ok(())).unwrap();
-        home
+        quorate_core::store::dump::write(&store.snapshot(), 1, &path, |_| Ok(())).unwrap();
+        temp_dir
     }
 
     #[test]
-    fn a_store_is_judged_by_whole_log_ids() {
+    fn store_consistency_compares_complete_log_ids() {
         let id = |term, index| Some(log_id(term, index));
-        for (applied, snapshot, last, is_fit) in [
+        for (applied, snapshot, last, is_consistent) in [
             (id(1, 5), None, id(1, 5), true),
             (id(1, 5), None, id(1, 9), true),
             (id(1, 9), None, id(1, 5), false),
@@ -330,57 +339,62 @@ mod tests {
             (None, id(1, 1), None, false),
             (None, None, None, true),
         ] {
-            let why = unfit(applied, snapshot, last);
-            assert_eq!(why.is_none(), is_fit, "{applied:?} {snapshot:?} {last:?}: {why:?}");
+            let reason = store_inconsistency(applied, snapshot, last);
+            assert_eq!(
+                reason.is_none(),
+                is_consistent,
+                "{applied:?} {snapshot:?} {last:?}: {reason:?}"
+            );
         }
     }
 
     #[tokio::test]
-    async fn a_log_whose_tail_a_snapshot_contradicts_is_mended() {
+    async fn start_truncates_log_tail_conflicting_with_snapshot() {
         // A snapshot of term 1 was installed, and a power loss undid the preceding truncation.
-        let home = left_by(FEATURE_LEVEL);
-        let raft = home.path().join("raft");
+        let temp_dir = data_dir_at_level(FEATURE_LEVEL);
+        let raft = temp_dir.path().join("raft");
         let (mut log, handle) = LogStore::open(&raft, LogOptions::default()).unwrap();
         let entry = |index| Entry { log_id: log_id(0, index), payload: EntryPayload::Blank };
         log.append((0..5).map(entry), IOFlushed::noop()).await.unwrap();
         handle.shutdown();
-        let config = NodeConfig {
+        let settings = NodeSettings {
             heartbeat: Duration::from_millis(100),
             election_min: Duration::from_millis(500),
             election_max: Duration::from_secs(1),
-            snapshot_every: Duration::from_hours(1),
-            ..config(home.path())
+            snapshot_interval: Duration::from_hours(1),
+            ..settings(temp_dir.path())
         };
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let room = Room::new(16, 16);
-        let node = Node::start(config, listener, room, &mut Registry::default()).await.unwrap();
+        let limiter = ConnectionLimiter::new(16, 16);
+        let node =
+            Node::start(settings, listener, limiter, &mut Registry::default()).await.unwrap();
         // Raft publishes its metrics shortly after it is created.
-        let told = |metrics: &openraft::RaftMetrics<_>| metrics.last_applied.is_some();
+        let has_applied = |metrics: &openraft::RaftMetrics<_>| metrics.last_applied.is_some();
         let wait = node.inner.raft.wait(Some(Duration::from_secs(10)));
-        wait.metrics(told, "an entry is applied").await.unwrap();
+        wait.metrics(has_applied, "an entry is applied").await.unwrap();
         let status = node.status();
         assert_eq!((status.applied_index, status.last_index), (Some(1), Some(1)));
         node.stop().await;
     }
 
     #[test]
-    fn what_a_newer_release_wrote_is_refused() {
+    fn open_rejects_data_of_newer_release() {
         // Simulate rows of an unknown type by making the data after the header unreadable.
-        let unreadable = |home: &Path| {
-            let path = home.join("snapshot").join(file_name(&log_id(1, 1)));
+        let corrupt = |temp_dir: &Path| {
+            let path = temp_dir.join("snapshot").join(file_name(&log_id(1, 1)));
             let mut bytes = std::fs::read(&path).unwrap();
             *bytes.last_mut().unwrap() ^= 1;
             std::fs::write(path, bytes).unwrap();
         };
         let opened = |level, change: &dyn Fn(&Path)| {
-            let home = left_by(level);
-            change(home.path());
-            open(&config(home.path())).map(drop).map_err(|error| error.to_string())
+            let temp_dir = data_dir_at_level(level);
+            change(temp_dir.path());
+            open(&settings(temp_dir.path())).map(drop).map_err(|error| error.to_string())
         };
-        let changes: [&dyn Fn(&Path); 2] = [&|_| (), &unreadable];
+        let changes: [&dyn Fn(&Path); 2] = [&|_| (), &corrupt];
         for change in changes {
-            let refused = opened(FEATURE_LEVEL + 1, change).unwrap_err();
-            assert!(refused.contains("run the release that the other members run"), "{refused}");
+            let message = opened(FEATURE_LEVEL + 1, change).unwrap_err();
+            assert!(message.contains("run the release that the other members run"), "{message}");
         }
         assert_eq!(opened(FEATURE_LEVEL, &|_| ()), Ok(()));
     }

@@ -9,20 +9,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::denial::{DenialReason, MissingPermission};
-use super::proof::{Allowed, Doing, Resource};
-use super::refusals::Refusals;
-use super::rules::{Action, Area, Place, Rights};
+use super::proof::{ActionMarker, Allowed, Resource};
+use super::refusals::Denials;
+use super::rules::{Action, Area, PermissionSet, ResourcePath};
 
 /// Maximum number of groups for which one list request records a denial.
-const NOTED_GROUPS: usize = 100;
+const MAX_RECORDED_GROUPS: usize = 100;
 /// Maximum length of an author's name, in UTF-16 code units.
-pub(crate) const LONGEST_WRITER: usize = 128;
+pub(crate) const MAX_AUTHOR_UNITS: usize = 128;
 
-/// Truncates a string to at most `room` UTF-16 code units.
-pub(super) fn shortened(text: &str, mut room: usize) -> String {
-    let fits = |letter: &char| {
-        let left = room.checked_sub(letter.len_utf16());
-        room = left.unwrap_or_default();
+/// Truncates a string to at most `max_units` UTF-16 code units.
+pub(super) fn truncate_utf16(text: &str, mut max_units: usize) -> String {
+    let fits = |character: &char| {
+        let left = max_units.checked_sub(character.len_utf16());
+        max_units = left.unwrap_or_default();
         left.is_some()
     };
     text.chars().take_while(fits).collect()
@@ -36,58 +36,58 @@ pub(crate) struct Session {
     /// The ID of the password or API token, or the reserved name for an unauthenticated caller. If
     /// it is empty, the session is valid for the life of the process.
     pub(super) credential: Box<str>,
-    pub(super) rights: Arc<Rights>,
+    pub(super) permissions: Arc<PermissionSet>,
     /// Expiry of the credential, in Unix seconds.
-    pub(super) until: u64,
+    pub(super) expires_at: u64,
     /// Whether the session has all of the user's permissions. Some tokens have a subset.
-    pub(super) is_whole: bool,
+    pub(super) is_unrestricted: bool,
     /// The reason authentication failed, if `user` is empty.
-    pub(super) fault: &'static str,
+    pub(super) auth_error: &'static str,
     /// Time of the last use, in Unix seconds.
-    pub(super) used: AtomicU64,
+    pub(super) last_used: AtomicU64,
 }
 
 impl Session {
     pub(super) fn is_used_since(&self, then: u64) -> bool {
-        self.used.load(Ordering::Relaxed) > then
+        self.last_used.load(Ordering::Relaxed) > then
     }
 
-    pub(super) fn use_at(&self, now: u64) {
-        self.used.store(now, Ordering::Relaxed);
+    pub(super) fn mark_used(&self, now: u64) {
+        self.last_used.store(now, Ordering::Relaxed);
     }
 }
 
 /// The source of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Origin<'a> {
+pub(crate) struct RequestOrigin<'a> {
     pub(crate) address: IpAddr,
     /// The client's self-reported name.
     pub(crate) client: &'a str,
     /// Whether the request comes directly from this host. Evaluated only for the operator key.
-    pub(crate) is_here: bool,
+    pub(crate) is_local: bool,
 }
 
 /// The access that a route requires. It is checked before any parameter is parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Need {
+pub(crate) enum RequiredAccess {
     /// None: probes, keepalives, and responses that are the same for every caller.
-    Open,
+    Public,
     /// Any authenticated user, for requests about the caller's own account.
-    Known(Action),
+    Authenticated(Action),
     /// Read access to some key. Each row of the list is then authorized separately.
-    Rows,
+    List,
     /// The action on some key. Each requested key is then authorized separately.
     Keys(Action),
     /// The action in a cluster area.
     Area(Area, Action),
 }
 
-impl Need {
+impl RequiredAccess {
     /// Returns whether the route modifies state.
-    pub(crate) const fn changes(self) -> bool {
+    pub(crate) const fn is_write(self) -> bool {
         match self {
-            Self::Open | Self::Rows => false,
-            Self::Known(action) | Self::Keys(action) | Self::Area(_, action) => {
+            Self::Public | Self::List => false,
+            Self::Authenticated(action) | Self::Keys(action) | Self::Area(_, action) => {
                 !matches!(action, Action::Read)
             }
         }
@@ -116,8 +116,8 @@ impl Denied {
     }
 
     #[cold]
-    fn explained(self, judged: &Judged, missing: MissingPermission) -> Self {
-        let session = Arc::clone(&judged.session);
+    fn with_reason(self, context: &CallerContext, missing: MissingPermission) -> Self {
+        let session = Arc::clone(&context.session);
         Self(self.0, Some(Box::new(DenialReason { session, missing })))
     }
 }
@@ -126,7 +126,7 @@ impl fmt::Display for Denied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             "" => f.write_str("Code: 403, Message: authorization failed!."),
-            fault => write!(f, "Code: 401, Message: {fault}."),
+            auth_error => write!(f, "Code: 401, Message: {auth_error}."),
         }
     }
 }
@@ -134,36 +134,36 @@ impl fmt::Display for Denied {
 /// The caller of a request. While access control is off it has no identity, and all checks pass.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Caller {
-    judged: Option<Arc<Judged>>,
-    is_proven: bool,
+    context: Option<Arc<CallerContext>>,
+    has_permission: bool,
 }
 
 #[derive(Debug)]
-struct Judged {
+struct CallerContext {
     session: Arc<Session>,
     address: IpAddr,
     client: Box<str>,
-    refusals: Arc<Refusals>,
+    denials: Arc<Denials>,
     /// If false (observe mode), denials are only recorded.
     is_enforced: bool,
     /// The group and action pairs for which a denial has already been recorded.
     groups: Mutex<BTreeSet<String>>,
 }
 
-impl Judged {
+impl CallerContext {
     /// Records a denial, and returns an error if access control is enforced.
-    fn refuse(&self, resource: &str, action: Action) -> Result<(), Denied> {
-        let Session { user, fault, .. } = &*self.session;
-        let reason = if user.is_empty() { fault } else { "authorization failed!" };
-        let who = (&**user, self.address, &*self.client);
-        self.refusals.note(who, (resource, action), (reason, self.is_enforced));
+    fn deny(&self, resource: &str, action: Action) -> Result<(), Denied> {
+        let Session { user, auth_error, .. } = &*self.session;
+        let reason = if user.is_empty() { auth_error } else { "authorization failed!" };
+        let actor = (&**user, self.address, &*self.client);
+        self.denials.record(actor, (resource, action), (reason, self.is_enforced));
         self.outcome()
     }
 
     fn outcome(&self) -> Result<(), Denied> {
-        let Session { user, fault, .. } = &*self.session;
+        let Session { user, auth_error, .. } = &*self.session;
         match self.is_enforced {
-            true if user.is_empty() => Err(Denied(fault, None)),
+            true if user.is_empty() => Err(Denied(auth_error, None)),
             true => Err(Denied::FORBIDDEN),
             false => Ok(()),
         }
@@ -172,93 +172,106 @@ impl Judged {
     /// Returns whether a list includes a row that the caller may not read. Only observe mode does,
     /// and it records the denial. A caller with no read permission at all was recorded on
     /// admission.
-    fn shows(&self, place: Place<'_>) -> bool {
+    fn shows_denied_row(&self, path: ResourcePath<'_>) -> bool {
         !self.is_enforced
-            && (!self.session.rights.may_some(Action::Read)
-                || self.refuse_group(place, Action::Read).is_ok())
+            && (!self.session.permissions.allows_any(Action::Read)
+                || self.deny_group(path, Action::Read).is_ok())
     }
 
-    /// Like [`Self::refuse_key`], but records only one denial per group.
-    fn refuse_group(&self, place: Place<'_>, action: Action) -> Result<(), Denied> {
-        let group = format!("{}:{} {}", place.namespace, place.group, action.letter());
+    /// Like [`Self::deny_key`], but records only one denial per group.
+    fn deny_group(&self, path: ResourcePath<'_>, action: Action) -> Result<(), Denied> {
+        let group = format!("{}:{} {}", path.namespace, path.group, action.letter());
         let mut groups = self.groups.lock();
-        let is_noted = groups.len() < NOTED_GROUPS && groups.insert(group);
+        let is_new = groups.len() < MAX_RECORDED_GROUPS && groups.insert(group);
         drop(groups);
-        if is_noted { self.refuse_key(place, action) } else { self.outcome() }
+        if is_new { self.deny_key(path, action) } else { self.outcome() }
     }
 
-    fn refuse_key(&self, place: Place<'_>, action: Action) -> Result<(), Denied> {
-        self.refuse(&format!("{}:{}", place.namespace, place.group), action)
+    fn deny_key(&self, path: ResourcePath<'_>, action: Action) -> Result<(), Denied> {
+        self.deny(&format!("{}:{}", path.namespace, path.group), action)
     }
 }
 
 impl Caller {
     pub(super) fn new(
         session: Arc<Session>,
-        origin: Origin<'_>,
-        refusals: Arc<Refusals>,
+        origin: RequestOrigin<'_>,
+        denials: Arc<Denials>,
         is_enforced: bool,
     ) -> Self {
-        let Origin { address, client, is_here: _ } = origin;
+        let RequestOrigin { address, client, is_local: _ } = origin;
         let (client, groups) = (client.into(), Mutex::default());
-        let judged = Judged { session, address, client, refusals, is_enforced, groups };
-        Self { judged: Some(Arc::new(judged)), is_proven: false }
+        let context = CallerContext { session, address, client, denials, is_enforced, groups };
+        Self { context: Some(Arc::new(context)), has_permission: false }
     }
 
     /// Returns a caller that passes all checks.
-    pub(crate) fn anybody() -> Self {
+    pub(crate) fn unrestricted() -> Self {
         Self::default()
     }
 
-    /// Checks the access that a route requires. [`Caller::may`] authorizes individual keys.
+    /// Checks the access that a route requires. [`Caller::authorize`] authorizes individual keys.
     ///
     /// # Errors
     /// [`Denied`].
     #[inline]
-    pub(crate) fn admitted(mut self, need: Need) -> Result<Self, Denied> {
-        let Some(judged) = &self.judged else { return Ok(self) };
-        let rights = &judged.session.rights;
-        let (may, resource, action) = match need {
-            Need::Open => return Ok(self),
-            Need::Known(action) => (!judged.session.user.is_empty(), "*", action),
-            Need::Rows => (rights.may_some(Action::Read), "*", Action::Read),
-            Need::Keys(action) => (rights.may_some(action), "*", action),
-            Need::Area(area, action) => (rights.may_in(area, action), area.name(), action),
+    pub(crate) fn authorize_route(mut self, required: RequiredAccess) -> Result<Self, Denied> {
+        let Some(context) = &self.context else { return Ok(self) };
+        let permissions = &context.session.permissions;
+        let (is_allowed, resource, action) = match required {
+            RequiredAccess::Public => return Ok(self),
+            RequiredAccess::Authenticated(action) => {
+                (!context.session.user.is_empty(), "*", action)
+            }
+            RequiredAccess::List => (permissions.allows_any(Action::Read), "*", Action::Read),
+            RequiredAccess::Keys(action) => (permissions.allows_any(action), "*", action),
+            RequiredAccess::Area(area, action) => {
+                (permissions.allows_area(area, action), area.name(), action)
+            }
         };
-        if may {
-            self.is_proven = true;
-        } else if judged.is_enforced || !matches!(need, Need::Keys(_)) {
-            let missing = match need {
-                Need::Open | Need::Known(_) => MissingPermission::Authentication,
-                Need::Rows | Need::Keys(_) => MissingPermission::AnyResource(action),
-                Need::Area(area, _) => MissingPermission::Area(action, area),
+        if is_allowed {
+            self.has_permission = true;
+        } else if context.is_enforced || !matches!(required, RequiredAccess::Keys(_)) {
+            let missing = match required {
+                RequiredAccess::Public | RequiredAccess::Authenticated(_) => {
+                    MissingPermission::Authentication
+                }
+                RequiredAccess::List | RequiredAccess::Keys(_) => {
+                    MissingPermission::AnyResource(action)
+                }
+                RequiredAccess::Area(area, _) => MissingPermission::Area(action, area),
             };
-            judged.refuse(resource, action).map_err(|denied| denied.explained(judged, missing))?;
+            context
+                .deny(resource, action)
+                .map_err(|denied| denied.with_reason(context, missing))?;
         }
         // In observe mode the key check records the denial, so that a request is counted only once.
         Ok(self)
     }
 
     /// Returns whether a permission admitted the caller, who then need not be on this host.
-    pub(crate) const fn is_proven(&self) -> bool {
-        self.is_proven
+    pub(crate) const fn has_permission(&self) -> bool {
+        self.has_permission
     }
 
     /// Returns whether access control is enforced for this caller.
-    pub(crate) fn is_judged(&self) -> bool {
-        self.judged.as_ref().is_some_and(|judged| judged.is_enforced)
+    pub(crate) fn is_enforced(&self) -> bool {
+        self.context.as_ref().is_some_and(|context| context.is_enforced)
     }
 
     /// Returns whether access control is enforced and the caller is unauthenticated.
-    pub(crate) fn is_unknown(&self) -> bool {
-        self.is_judged() && self.user().is_none()
+    pub(crate) fn is_unauthenticated(&self) -> bool {
+        self.is_enforced() && self.user().is_none()
     }
 
     /// Authorizes an action on a key.
     ///
     /// # Errors
     /// [`Denied`].
-    pub(crate) fn may<A: Doing, K: Resource>(&self, key: K) -> Result<Allowed<A, K>, Denied> {
+    pub(crate) fn authorize<A: ActionMarker, K: Resource>(
+        &self,
+        key: K,
+    ) -> Result<Allowed<A, K>, Denied> {
         self.check::<A>(&key)?;
         Ok(Allowed::new(key))
     }
@@ -267,7 +280,7 @@ impl Caller {
     ///
     /// # Errors
     /// [`Denied`] if any key is denied.
-    pub(crate) fn may_each<A: Doing, K: Resource>(
+    pub(crate) fn authorize_all<A: ActionMarker, K: Resource>(
         &self,
         keys: Vec<K>,
     ) -> Result<Allowed<A, Vec<K>>, Denied> {
@@ -279,31 +292,31 @@ impl Caller {
     ///
     /// # Errors
     /// [`Denied`] if every key is denied.
-    pub(crate) fn may_some<K>(
+    pub(crate) fn authorize_readable<K>(
         &self,
         mut keys: Vec<K>,
-        place: impl Fn(&K) -> Place<'_>,
+        path: impl Fn(&K) -> ResourcePath<'_>,
     ) -> Result<Allowed<super::Read, Vec<K>>, Denied> {
-        if let Some(judged) = &self.judged {
-            let (mut denied, mut noted) = (None, None);
+        if let Some(context) = &self.context {
+            let (mut denied, mut last_group) = (None, None);
             keys.retain(|key| {
-                let place = place(key);
-                let action = place.needed(Action::Read);
-                if judged.session.rights.may(action, place) {
+                let path = path(key);
+                let action = path.required_action(Action::Read);
+                if context.session.permissions.allows(action, path) {
                     return true;
                 }
                 // A client can have thousands of keys in a few groups, so record one denial per run
                 // of a group.
-                let group = format!("{}:{}", place.namespace, place.group);
-                let refused = if noted.as_ref() == Some(&group) {
-                    judged.outcome()
+                let group = format!("{}:{}", path.namespace, path.group);
+                let result = if last_group.as_ref() == Some(&group) {
+                    context.outcome()
                 } else {
-                    judged.refuse(&group, action)
+                    context.deny(&group, action)
                 };
-                noted = Some(group);
-                let Err(why) = refused else { return true };
+                last_group = Some(group);
+                let Err(denial) = result else { return true };
                 denied.get_or_insert_with(|| {
-                    why.explained(judged, MissingPermission::on(place, action))
+                    denial.with_reason(context, MissingPermission::on(path, action))
                 });
                 false
             });
@@ -314,96 +327,103 @@ impl Caller {
         Ok(Allowed::new(keys))
     }
 
-    fn check<A: Doing>(&self, key: &impl Resource) -> Result<(), Denied> {
-        let Some(judged) = &self.judged else { return Ok(()) };
-        let place = key.place();
-        let action = place.needed(A::ACTION);
-        if judged.session.rights.may(action, place) {
+    fn check<A: ActionMarker>(&self, key: &impl Resource) -> Result<(), Denied> {
+        let Some(context) = &self.context else { return Ok(()) };
+        let path = key.resource_path();
+        let action = path.required_action(A::ACTION);
+        if context.session.permissions.allows(action, path) {
             Ok(())
         } else {
-            let refused = judged.refuse_key(place, action);
-            refused.map_err(|denied| denied.explained(judged, MissingPermission::on(place, action)))
+            let result = context.deny_key(path, action);
+            result
+                .map_err(|denied| denied.with_reason(context, MissingPermission::on(path, action)))
         }
     }
 
-    fn rights(&self) -> Option<&Rights> {
-        let judged = self.judged.as_ref().filter(|judged| judged.is_enforced)?;
-        Some(&judged.session.rights)
+    fn permissions(&self) -> Option<&PermissionSet> {
+        let context = self.context.as_ref().filter(|context| context.is_enforced)?;
+        Some(&context.session.permissions)
     }
 
     /// Returns whether a list may show a key to the caller.
-    pub(crate) fn sees(&self, key: &impl Resource) -> bool {
-        self.judged.as_ref().is_none_or(|judged| {
-            let place = key.place();
-            let (rights, action) = (&judged.session.rights, place.needed(Action::Read));
+    pub(crate) fn can_list(&self, key: &impl Resource) -> bool {
+        self.context.as_ref().is_none_or(|context| {
+            let path = key.resource_path();
+            let (permissions, action) =
+                (&context.session.permissions, path.required_action(Action::Read));
             // Listing the migration state in observe mode must not record a denial, which would
             // block `auth enforce`.
-            rights.may(action, place)
-                || !judged.is_enforced && rights.may(Action::Read, place)
-                || judged.shows(place)
+            permissions.allows(action, path)
+                || !context.is_enforced && permissions.allows(Action::Read, path)
+                || context.shows_denied_row(path)
         })
     }
 
     /// Returns whether an action is still allowed on one of many keys. Records one denial per
     /// group.
-    pub(crate) fn keeps<A: Doing>(&self, key: &impl Resource) -> bool {
-        let Some(judged) = &self.judged else { return true };
-        let place = key.place();
-        let action = place.needed(A::ACTION);
-        judged.session.rights.may(action, place) || judged.refuse_group(place, action).is_ok()
+    pub(crate) fn is_still_allowed<A: ActionMarker>(&self, key: &impl Resource) -> bool {
+        let Some(context) = &self.context else { return true };
+        let path = key.resource_path();
+        let action = path.required_action(A::ACTION);
+        context.session.permissions.allows(action, path) || context.deny_group(path, action).is_ok()
     }
 
     /// Returns whether the caller was created while access control was off.
-    pub(crate) const fn is_anybody(&self) -> bool {
-        self.judged.is_none()
+    pub(crate) const fn is_unrestricted(&self) -> bool {
+        self.context.is_none()
     }
 
     /// Returns the expiry of the caller's credential, in Unix seconds.
-    pub(crate) fn until(&self) -> u64 {
-        self.judged.as_ref().map_or(u64::MAX, |judged| judged.session.until)
+    pub(crate) fn expires_at(&self) -> u64 {
+        self.context.as_ref().map_or(u64::MAX, |context| context.session.expires_at)
     }
 
     /// Returns whether an action is allowed in a cluster area. Records no denial.
-    pub(crate) fn may_in(&self, area: Area, action: Action) -> bool {
-        self.rights().is_none_or(|rights| rights.may_in(area, action))
+    pub(crate) fn can_in_area(&self, area: Area, action: Action) -> bool {
+        self.permissions().is_none_or(|permissions| permissions.allows_area(area, action))
     }
 
     /// Returns whether an action is allowed on some key of a namespace. Records no denial.
-    pub(crate) fn may_some_in(&self, namespace: &str, action: Action) -> bool {
-        self.rights().is_none_or(|rights| rights.may_some_in(action, namespace))
+    pub(crate) fn can_in_namespace(&self, namespace: &str, action: Action) -> bool {
+        self.permissions().is_none_or(|permissions| permissions.allows_any_in(action, namespace))
     }
 
     /// Returns whether an action is allowed on a key. Records no denial.
     pub(crate) fn can(&self, key: &impl Resource, action: Action) -> bool {
-        let place = key.place();
-        self.rights().is_none_or(|rights| rights.may(place.needed(action), place))
+        let path = key.resource_path();
+        self.permissions()
+            .is_none_or(|permissions| permissions.allows(path.required_action(action), path))
     }
 
     /// Returns whether the caller may read some spelling of a key in upper and lower case. Records no denial.
     pub(crate) fn can_read_ignoring_case(&self, key: &impl Resource) -> bool {
-        self.rights().is_none_or(|rights| rights.may_ignoring_case(Action::Read, key.place()))
+        self.permissions().is_none_or(|permissions| {
+            permissions.allows_ignoring_case(Action::Read, key.resource_path())
+        })
     }
 
     /// Returns whether the caller may write a key. Records no denial.
-    pub(crate) fn may_write(&self, key: &impl Resource) -> bool {
+    pub(crate) fn can_write(&self, key: &impl Resource) -> bool {
         self.can(key, Action::Write)
     }
 
     /// Returns whether the caller has any permission in a namespace.
-    pub(crate) fn knows(&self, namespace: &str) -> bool {
-        self.rights().is_none_or(|rights| rights.knows(namespace))
+    pub(crate) fn can_access_namespace(&self, namespace: &str) -> bool {
+        self.permissions().is_none_or(|permissions| permissions.has_any_in(namespace))
     }
 
     /// Authorizes reading a namespace's usage.
     ///
     /// # Errors
     /// [`Denied`]: the caller has no permission in the namespace.
-    pub(crate) fn may_know(&self, namespace: &str) -> Result<(), Denied> {
-        match &self.judged {
-            Some(judged) if !judged.session.rights.knows(namespace) => {
-                judged.refuse(namespace, Action::Read).map_err(|denied| {
-                    denied
-                        .explained(judged, MissingPermission::NamespaceAccess(namespace.to_owned()))
+    pub(crate) fn authorize_namespace(&self, namespace: &str) -> Result<(), Denied> {
+        match &self.context {
+            Some(context) if !context.session.permissions.has_any_in(namespace) => {
+                context.deny(namespace, Action::Read).map_err(|denied| {
+                    denied.with_reason(
+                        context,
+                        MissingPermission::NamespaceAccess(namespace.to_owned()),
+                    )
                 })
             }
             _ => Ok(()),
@@ -414,12 +434,12 @@ impl Caller {
     ///
     /// # Errors
     /// [`Denied`].
-    pub(crate) fn administers(&self, namespace: &str) -> Result<(), Denied> {
-        match &self.judged {
-            Some(judged) if !judged.session.rights.administers(namespace) => {
-                judged.refuse(namespace, Action::Administer).map_err(|denied| {
+    pub(crate) fn authorize_namespace_admin(&self, namespace: &str) -> Result<(), Denied> {
+        match &self.context {
+            Some(context) if !context.session.permissions.administers(namespace) => {
+                context.deny(namespace, Action::Administer).map_err(|denied| {
                     let missing = MissingPermission::NamespaceAdministration(namespace.to_owned());
-                    denied.explained(judged, missing)
+                    denied.with_reason(context, missing)
                 })
             }
             _ => Ok(()),
@@ -431,30 +451,30 @@ impl Caller {
     ///
     /// # Errors
     /// [`Denied`].
-    pub(crate) fn may_speak_for(&self, name: &str) -> Result<(), Denied> {
-        let Some(judged) = &self.judged else { return Ok(()) };
-        let Session { user, rights, is_whole, .. } = &*judged.session;
-        let is_nobody = user.is_empty() && !judged.is_enforced;
-        if is_nobody || rights.is_admin() || *is_whole && **user == *name {
+    pub(crate) fn authorize_account_change(&self, name: &str) -> Result<(), Denied> {
+        let Some(context) = &self.context else { return Ok(()) };
+        let Session { user, permissions, is_unrestricted, .. } = &*context.session;
+        let is_anonymous = user.is_empty() && !context.is_enforced;
+        if is_anonymous || permissions.is_admin() || *is_unrestricted && **user == *name {
             Ok(())
         } else {
-            Err(Denied::FORBIDDEN.explained(judged, MissingPermission::PasswordChange))
+            Err(Denied::FORBIDDEN.with_reason(context, MissingPermission::PasswordChange))
         }
     }
 
-    /// Returns the author name for a write. The self-reported name `said` is used only for an
+    /// Returns the author name for a write. The self-reported name `reported` is used only for an
     /// unauthenticated caller while access control is not enforced.
-    pub(crate) fn writes_as(&self, said: Option<String>) -> String {
+    pub(crate) fn author_name(&self, reported: Option<String>) -> String {
         // An OIDC user name can exceed the stored length.
-        let known = self.user().map(|user| shortened(user, LONGEST_WRITER));
-        known.or(said.filter(|_| !self.is_judged())).unwrap_or_default()
+        let authenticated = self.user().map(|user| truncate_utf16(user, MAX_AUTHOR_UNITS));
+        authenticated.or(reported.filter(|_| !self.is_enforced())).unwrap_or_default()
     }
 
     /// Returns the authenticated user name and the credential ID. Each is empty if there is none.
     pub(crate) fn identity(&self) -> (&str, &str) {
-        match &self.judged {
-            Some(judged) if !judged.session.user.is_empty() => {
-                let Session { user, credential, .. } = &*judged.session;
+        match &self.context {
+            Some(context) if !context.session.user.is_empty() => {
+                let Session { user, credential, .. } = &*context.session;
                 // OIDC and LDAP credentials have no ID.
                 (user, if credential.starts_with('{') { "" } else { credential })
             }
@@ -465,25 +485,25 @@ impl Caller {
     /// Returns the authenticated user name.
     #[inline]
     pub(crate) fn user(&self) -> Option<&str> {
-        let judged = self.judged.as_ref()?;
-        Some(&*judged.session.user).filter(|user| !user.is_empty())
+        let context = self.context.as_ref()?;
+        Some(&*context.session.user).filter(|user| !user.is_empty())
     }
 
     /// Returns the session and origin of the caller's last authentication.
     #[inline]
-    pub(super) fn judged_as(&self) -> Option<(&Arc<Session>, Origin<'_>)> {
-        let judged = self.judged.as_deref()?;
-        let (address, client) = (judged.address, &*judged.client);
-        Some((&judged.session, Origin { address, client, is_here: false }))
+    pub(super) fn session_and_origin(&self) -> Option<(&Arc<Session>, RequestOrigin<'_>)> {
+        let context = self.context.as_deref()?;
+        let (address, client) = (context.address, &*context.client);
+        Some((&context.session, RequestOrigin { address, client, is_local: false }))
     }
 
     /// Returns whether `other` is a clone of this caller.
     #[inline]
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        self.judged.as_ref().map(Arc::as_ptr) == other.judged.as_ref().map(Arc::as_ptr)
+        self.context.as_ref().map(Arc::as_ptr) == other.context.as_ref().map(Arc::as_ptr)
     }
 
     pub(crate) fn is_admin(&self) -> bool {
-        self.judged.as_ref().is_some_and(|judged| judged.session.rights.is_admin())
+        self.context.as_ref().is_some_and(|context| context.session.permissions.is_admin())
     }
 }

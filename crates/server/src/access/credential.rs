@@ -1,38 +1,46 @@
 //! Resolves tokens and credential IDs to sessions against one snapshot of the access records.
 
-use quorate_core::kind::cell::Cell;
+use quorate_core::kind::cell::KvEntry;
 use quorate_core::store::State;
 use subtle::ConstantTimeEq;
 
 use super::issuers::IssuerClaims;
 use super::records::{self, ApiToken, User};
 use super::tokens::{self, Claims};
-use super::{Access, NOBODY, Session, View};
+use super::{Auth, AuthSnapshot, Session, USER_NOT_FOUND};
 use crate::clock;
 
 /// The credential ID used for tokens that Nacos issued, which carry none.
-const OF_NACOS: &str = "nacos-token";
+const NACOS_CREDENTIAL_ID: &str = "nacos-token";
 
-impl Access {
-    pub(super) fn read_token(&self, view: &View, token: &str) -> Result<Session, &'static str> {
+impl Auth {
+    pub(super) fn read_token(
+        &self,
+        snapshot: &AuthSnapshot,
+        token: &str,
+    ) -> Result<Session, &'static str> {
         if let Some(id) = tokens::api_token_id(token) {
-            let (held, until) = self.api_token(&view.state, id, token).ok_or("token invalid!")?;
-            return self.session(view, (&held.user, id), held.roles.as_ref(), until);
+            let (record, expires_at) =
+                self.api_token(&snapshot.state, id, token).ok_or("token invalid!")?;
+            return self.session(snapshot, (&record.user, id), record.roles.as_ref(), expires_at);
         }
-        if let Some(said) = self.said_by_issuer(&view.state, token) {
-            return said?.session(&view.state, u64::MAX);
+        if let Some(claims) = self.verify_oidc_token(&snapshot.state, token) {
+            return claims?.session(&snapshot.state, u64::MAX);
         }
         let now = clock::unix_ms() / 1000;
-        match (tokens::read(&self.keys(&view.state), token, now), &self.settings.token_key) {
-            (Err(tokens::STRANGE), Some(key)) => {
+        match (
+            tokens::verify(&self.signing_keys(&snapshot.state), token, now),
+            &self.settings.token_key,
+        ) {
+            (Err(tokens::INVALID_SIGNATURE), Some(key)) => {
                 // Ignore `cid`: the holder of the Nacos key must not be able to name a local
                 // credential.
-                let Claims { sub: name, exp, cid: _ } = key.read(token, now)?;
-                self.of_credential(view, &name, OF_NACOS, exp)
+                let Claims { sub: name, exp, cid: _ } = key.verify(token, now)?;
+                self.session_for_credential(snapshot, &name, NACOS_CREDENTIAL_ID, exp)
             }
             (read, _) => {
                 let Claims { sub: name, exp, cid } = read?;
-                self.of_credential(view, &name, &cid, exp)
+                self.session_for_credential(snapshot, &name, &cid, exp)
             }
         }
     }
@@ -44,63 +52,67 @@ impl Access {
         id: &str,
         token: &str,
     ) -> Option<(ApiToken, u64)> {
-        let held: ApiToken = records::read(state, &records::token_cell(id))?;
-        let is_right = tokens::digest_of(token).as_bytes().ct_eq(held.digest.as_bytes());
-        let until = self.end_of(state.cell(&records::token_cell(id))?)?;
-        bool::from(is_right).then_some((held, until))
+        let record: ApiToken = records::read(state, &records::token_key(id))?;
+        let is_valid = tokens::token_digest(token).as_bytes().ct_eq(record.digest.as_bytes());
+        let expires_at = self.entry_expiry(state.kv_entry(&records::token_key(id))?)?;
+        bool::from(is_valid).then_some((record, expires_at))
     }
 
     /// Returns an API token's expiry in Unix seconds, or `None` if it never expires or has expired.
-    pub(crate) fn end_of_token(&self, id: &str) -> Option<u64> {
-        let end = |state: &State| self.end_of(state.cell(&records::token_cell(id))?);
-        self.node.store().look(end).filter(|end| *end < u64::MAX)
+    pub(crate) fn token_expiry(&self, id: &str) -> Option<u64> {
+        let end = |state: &State| self.entry_expiry(state.kv_entry(&records::token_key(id))?);
+        self.node.store().with_state(end).filter(|end| *end < u64::MAX)
     }
 
     /// Returns a KV entry's expiry in Unix seconds. Returns `None` if it has expired, even if no
     /// write has advanced the state's time since.
-    fn end_of(&self, cell: &Cell) -> Option<u64> {
-        let Some(expires) = cell.expires else { return Some(u64::MAX) };
-        let left_ms = expires.0.checked_sub(self.node.steady_time().0).filter(|left| *left > 0)?;
-        Some((clock::unix_ms() + left_ms) / 1000)
+    fn entry_expiry(&self, entry: &KvEntry) -> Option<u64> {
+        let Some(expires) = entry.expires else { return Some(u64::MAX) };
+        let remaining_ms =
+            expires.0.checked_sub(self.node.monotonic_time().0).filter(|left| *left > 0)?;
+        Some((clock::unix_ms() + remaining_ms) / 1000)
     }
 
     /// Creates a session from the ID of a credential that the user presented earlier.
-    pub(super) fn of_credential(
+    pub(super) fn session_for_credential(
         &self,
-        view: &View,
+        snapshot: &AuthSnapshot,
         name: &str,
         id: &str,
-        until: u64,
+        expires_at: u64,
     ) -> Result<Session, &'static str> {
-        let state = &view.state;
-        if id == OF_NACOS {
+        let state = &snapshot.state;
+        if id == NACOS_CREDENTIAL_ID {
             // Nacos may still have a default password, so its tokens never grant administrator
             // access and cannot create lasting credentials.
-            let session = self.session(view, (name, id), None, until)?;
-            let is_admin = session.rights.is_admin();
+            let session = self.session(snapshot, (name, id), None, expires_at)?;
+            let is_admin = session.permissions.is_admin();
             return if is_admin {
                 Err("token invalid!")
             } else {
-                Ok(Session { is_whole: false, ..session })
+                Ok(Session { is_unrestricted: false, ..session })
             };
         }
-        if let Some(said) = IssuerClaims::of_credential(id) {
-            return said.session(state, until);
+        if let Some(claims) = IssuerClaims::from_credential(id) {
+            return claims.session(state, expires_at);
         }
-        let user: User = records::read(state, &records::user_cell(name)).ok_or("token invalid!")?;
+        let user: User = records::read(state, &records::user_key(name)).ok_or("token invalid!")?;
         if user.is_disabled {
-            return Err(NOBODY);
+            return Err(USER_NOT_FOUND);
         }
         let now = clock::unix_ms();
-        if let Some(held) = user.credentials.iter().find(|it| it.id == id && it.counts(now)) {
-            let until = until.min(held.until_ms.map_or(u64::MAX, |until_ms| until_ms / 1000));
-            return self.session(view, (name, id), None, until);
+        if let Some(record) = user.credentials.iter().find(|it| it.id == id && it.is_valid_at(now))
+        {
+            let expires_at =
+                expires_at.min(record.until_ms.map_or(u64::MAX, |until_ms| until_ms / 1000));
+            return self.session(snapshot, (name, id), None, expires_at);
         }
-        let cell = state.cell(&records::token_cell(id)).and_then(|cell| self.end_of(cell));
-        let held: Option<ApiToken> = records::read(state, &records::token_cell(id));
-        match held.filter(|held| held.user == name).zip(cell) {
-            Some((held, end)) => {
-                self.session(view, (name, id), held.roles.as_ref(), until.min(end))
+        let entry =
+            state.kv_entry(&records::token_key(id)).and_then(|entry| self.entry_expiry(entry));
+        let record: Option<ApiToken> = records::read(state, &records::token_key(id));
+        match record.filter(|record| record.user == name).zip(entry) {
+            Some((record, end)) => {
+                self.session(snapshot, (name, id), record.roles.as_ref(), expires_at.min(end))
             }
             None => Err("token expired!"),
         }

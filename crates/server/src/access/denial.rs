@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::Session;
-use super::rules::{Action, Area, Kind, Place};
+use super::rules::{Action, Area, ResourceKind, ResourcePath};
 
 /// The permission that a denied request needed.
 #[derive(Debug, Clone)]
@@ -14,7 +14,7 @@ pub(super) enum MissingPermission {
     /// The route needs the action on at least one resource.
     AnyResource(Action),
     /// The action on one config, service or lock.
-    Resource(Action, Kind, String),
+    Resource(Action, ResourceKind, String),
     /// The action on a config whose name the caller did not send and must not learn.
     UnnamedConfig(Action),
     Area(Action, Area),
@@ -25,11 +25,11 @@ pub(super) enum MissingPermission {
 }
 
 impl MissingPermission {
-    pub(super) fn on(place: Place<'_>, action: Action) -> Self {
-        let Place { namespace, group, kind, name } = place;
+    pub(super) fn on(path: ResourcePath<'_>, action: Action) -> Self {
+        let ResourcePath { namespace, group, kind, name } = path;
         let name = match kind {
-            Kind::Config | Kind::Naming => format!("{namespace}:{group}:{name}"),
-            Kind::Lock => name.to_owned(),
+            ResourceKind::Config | ResourceKind::Naming => format!("{namespace}:{group}:{name}"),
+            ResourceKind::Lock => name.to_owned(),
         };
         Self::Resource(action, kind, name)
     }
@@ -40,24 +40,24 @@ impl fmt::Display for MissingPermission {
         match self {
             Self::Authentication => f.write_str("access to this route, which requires a login"),
             Self::AnyResource(action) => {
-                write!(f, "{} permission on any config, service or lock", action.word())
+                write!(f, "{} permission on any config, service or lock", action.as_str())
             }
             Self::Resource(action, kind, name) => {
                 let kind = match kind {
-                    Kind::Config => "config",
-                    Kind::Naming => "service",
-                    Kind::Lock => "lock",
+                    ResourceKind::Config => "config",
+                    ResourceKind::Naming => "service",
+                    ResourceKind::Lock => "lock",
                 };
-                write!(f, "{} permission on {kind} {name:?}", action.word())
+                write!(f, "{} permission on {kind} {name:?}", action.as_str())
             }
             Self::UnnamedConfig(action) => {
-                write!(f, "{} permission on one of the affected configs", action.word())
+                write!(f, "{} permission on one of the affected configs", action.as_str())
             }
             Self::Area(_, Area::Access) => f.write_str(
                 "administrator privileges, which are required to view or change access control",
             ),
             Self::Area(action, area) => {
-                write!(f, "{} permission on \"cluster/{}\"", action.word(), area.name())
+                write!(f, "{} permission on \"cluster/{}\"", action.as_str(), area.name())
             }
             Self::NamespaceAccess(id) => write!(f, "any permission in namespace {id:?}"),
             Self::NamespaceAdministration(id) => {
@@ -88,7 +88,7 @@ impl DenialReason {
 
 impl fmt::Display for DenialReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Session { user, credential, is_whole, .. } = &*self.session;
+        let Session { user, credential, is_unrestricted: is_whole, .. } = &*self.session;
         // Sessions from identity providers and from Nacos tokens have no alphanumeric credential ID.
         let has_id = credential.bytes().all(|byte| byte.is_ascii_alphanumeric());
         match (user.is_empty(), credential.is_empty()) {

@@ -17,17 +17,17 @@ use quorate_core::store::State;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
-pub(crate) use self::settings::{BindAccount, DirectorySettings};
+pub(crate) use self::settings::{BindAccount, LdapSettings};
 pub(super) use self::tokens::user_name;
 
 use self::account::AccountStatus;
-use self::search::{DirectoryError, Membership, Searcher};
-use self::tokens::{DirectoryTokens, TokenSubject};
+use self::search::{LdapRequestError, Membership, Searcher};
+use self::tokens::{LdapTokens, TokenSubject};
 use super::dn::{is_dn, normalize};
-use super::issuers::{DIRECTORY, GROUPS};
-use super::passwords::Tag;
-use super::{Access, Busy, records};
-use crate::text::pattern::covers;
+use super::issuers::{GROUPS, LDAP_ISSUER};
+use super::passwords::PasswordTag;
+use super::{Auth, AuthUnavailable, records};
+use crate::text::pattern::matches;
 use crate::tls::explain_handshake_error;
 
 /// Time limit for all LDAP requests about one user. Nacos clients give up on a login after three seconds.
@@ -45,46 +45,50 @@ const REJECTION_TTL: Duration = Duration::from_mins(1);
 const BIND_REJECTIONS: [u32; 3] = [49, 19, 53];
 
 /// A user whose password the LDAP server accepted.
-struct DirectoryUser {
+struct LdapUser {
     name: String,
     groups: Membership,
 }
 
 /// `None` means that the login was rejected.
-type LoginResult = Option<Arc<DirectoryUser>>;
+type LoginResult = Option<Arc<LdapUser>>;
 
 /// The LDAP client and its caches.
-pub(super) struct Directory {
-    settings: DirectorySettings,
+pub(super) struct LdapClient {
+    settings: LdapSettings,
     /// Login results and when they expire.
-    cache: Mutex<HashMap<Tag, (Instant, LoginResult)>>,
-    tokens: DirectoryTokens,
+    cache: Mutex<HashMap<PasswordTag, (Instant, LoginResult)>>,
+    tokens: LdapTokens,
     logins: Semaphore,
 }
 
-impl Directory {
-    pub(super) fn new(settings: DirectorySettings) -> Self {
-        let (tokens, logins) = (DirectoryTokens::default(), Semaphore::new(MAX_CONCURRENT_LOGINS));
+impl LdapClient {
+    pub(super) fn new(settings: LdapSettings) -> Self {
+        let (tokens, logins) = (LdapTokens::default(), Semaphore::new(MAX_CONCURRENT_LOGINS));
         Self { settings, cache: Mutex::default(), tokens, logins }
     }
 
-    fn cached(&self, tag: &Tag) -> Option<LoginResult> {
+    fn cached(&self, tag: &PasswordTag) -> Option<LoginResult> {
         let cache = self.cache.lock();
         let (until, result) = cache.get(tag)?;
         (Instant::now() < *until).then(|| result.clone())
     }
 
-    async fn authenticate(&self, login: &str, password: &str) -> Result<LoginResult, Busy> {
-        let _permit = self.logins.try_acquire().map_err(|_| Busy)?;
+    async fn authenticate(
+        &self,
+        login: &str,
+        password: &str,
+    ) -> Result<LoginResult, AuthUnavailable> {
+        let _permit = self.logins.try_acquire().map_err(|_| AuthUnavailable)?;
         let result = timeout(TIMEOUT, self.search_and_bind(login, password)).await;
         result.unwrap_or_else(|elapsed| Err(elapsed.into())).or_else(|error| {
             // Retrying does not help against a rejected certificate.
-            if self.log_failure(&error) { Ok(None) } else { Err(Busy) }
+            if self.log_failure(&error) { Ok(None) } else { Err(AuthUnavailable) }
         })
     }
 
     /// Logs a failed request, and returns whether a certificate was the cause.
-    fn log_failure(&self, error: &DirectoryError) -> bool {
+    fn log_failure(&self, error: &LdapRequestError) -> bool {
         let url = self.settings.url.as_str();
         let reason = explain_handshake_error(error);
         match &reason {
@@ -95,11 +99,11 @@ impl Directory {
     }
 
     /// Runs `work` on a new connection that is bound as the search account.
-    async fn connected<T>(
+    async fn with_connection<T>(
         &self,
-        work: impl AsyncFnOnce(Searcher<'_>) -> Result<T, DirectoryError>,
-    ) -> Result<T, DirectoryError> {
-        let DirectorySettings { url, is_here, tls, bind, .. } = &self.settings;
+        work: impl AsyncFnOnce(Searcher<'_>) -> Result<T, LdapRequestError>,
+    ) -> Result<T, LdapRequestError> {
+        let LdapSettings { url, is_loopback: is_here, tls, bind, .. } = &self.settings;
         let settings = LdapConnSettings::new().set_conn_timeout(TIMEOUT);
         let settings = settings.set_starttls(!is_here).set_config(Arc::clone(tls));
         let (connection, mut ldap) = LdapConnAsync::with_settings(settings, url).await?;
@@ -107,7 +111,7 @@ impl Directory {
             if let Some(account) = bind {
                 let password = account.password().await;
                 let bound = ldap.with_timeout(TIMEOUT).simple_bind(&account.dn, &password).await?;
-                bound.success().map_err(|source| DirectoryError::Bind {
+                bound.success().map_err(|source| LdapRequestError::Bind {
                     dn: account.dn.clone(),
                     source: Box::new(source),
                 })?;
@@ -124,8 +128,8 @@ impl Directory {
         &self,
         login: &str,
         password: &str,
-    ) -> Result<LoginResult, DirectoryError> {
-        self.connected(async |mut searcher| {
+    ) -> Result<LoginResult, LdapRequestError> {
+        self.with_connection(async |mut searcher| {
             let Some(user) = searcher.user_by_login(login).await? else { return Ok(None) };
             if let AccountStatus::Disabled(attribute) = user.status {
                 tracing::debug!(dn = user.dn, attribute, "LDAP account is locked or disabled");
@@ -139,23 +143,23 @@ impl Directory {
                 return Ok(None);
             }
             bound.success()?;
-            Ok(Some(Arc::new(DirectoryUser { name: user.name, groups })))
+            Ok(Some(Arc::new(LdapUser { name: user.name, groups })))
         })
         .await
     }
 
     /// Returns a counter that grows whenever a credential is revoked or restored.
-    pub(super) fn changes(&self) -> u64 {
-        self.tokens.changes()
+    pub(super) fn version(&self) -> u64 {
+        self.tokens.version()
     }
 
     /// Rechecks the users of tokens, periodically and on request.
-    async fn follow(&self) {
-        let mut rounds = interval(self.settings.ask_every);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    async fn run_rechecks(&self) {
+        let mut ticks = interval(self.settings.revalidation_interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let subjects = tokio::select! {
-                _ = rounds.tick() => self.tokens.subjects(),
+                _ = ticks.tick() => self.tokens.subjects(),
                 subjects = self.tokens.early_subjects() => subjects,
             };
             // Tokens keep their state while the server is unavailable.
@@ -167,8 +171,8 @@ impl Directory {
         }
     }
 
-    async fn recheck(&self, subjects: &BTreeSet<TokenSubject>) -> Result<(), DirectoryError> {
-        self.connected(async |mut searcher| {
+    async fn recheck(&self, subjects: &BTreeSet<TokenSubject>) -> Result<(), LdapRequestError> {
+        self.with_connection(async |mut searcher| {
             let mut failures = 0;
             for subject in subjects {
                 let found = timeout(TIMEOUT, current_groups(&mut searcher, subject)).await;
@@ -201,7 +205,7 @@ impl Directory {
 async fn current_groups(
     searcher: &mut Searcher<'_>,
     subject: &TokenSubject,
-) -> Result<Option<Membership>, DirectoryError> {
+) -> Result<Option<Membership>, LdapRequestError> {
     let user = match subject {
         TokenSubject::Name(name) => searcher.user_by_name(name).await?,
         TokenSubject::Login(login) => searcher.user_by_login(login).await?,
@@ -222,41 +226,42 @@ struct GroupPatterns {
 impl GroupPatterns {
     fn read(state: &State) -> Self {
         let mappings = records::issuers(state).map(|(_, mapping, _)| mapping);
-        let patterns =
-            mappings.filter(|it| it.url == DIRECTORY).filter_map(|mut it| it.claims.remove(GROUPS));
+        let patterns = mappings
+            .filter(|it| it.url == LDAP_ISSUER)
+            .filter_map(|mut it| it.claims.remove(GROUPS));
         let (dns, names): (Vec<String>, Vec<String>) = patterns.partition(|it| is_dn(it));
         Self { names, dns: dns.iter().map(|it| normalize(it)).collect() }
     }
 }
 
 fn is_mapped(patterns: &[String], group: &str) -> bool {
-    patterns.iter().any(|pattern| covers(pattern, group))
+    patterns.iter().any(|pattern| matches(pattern, group))
 }
 
-impl Access {
+impl Auth {
     /// Rechecks LDAP users who hold tokens, for as long as the server runs.
-    pub(crate) async fn follow_directory(&self) {
-        if let Some(directory) = &self.directory {
-            directory.follow().await;
+    pub(crate) async fn run_ldap_rechecks(&self) {
+        if let Some(ldap) = &self.ldap {
+            ldap.run_rechecks().await;
         }
     }
 
     /// Returns whether a credential belongs to an LDAP user who is deleted, locked, disabled or no longer in
     /// one of its groups.
-    pub(super) fn is_taken_back(&self, credential: &str) -> bool {
-        let directory = self.directory.as_ref().filter(|_| credential.starts_with('{'));
-        directory.is_some_and(|directory| directory.tokens.is_revoked(credential))
+    pub(super) fn is_revoked(&self, credential: &str) -> bool {
+        let ldap = self.ldap.as_ref().filter(|_| credential.starts_with('{'));
+        ldap.is_some_and(|ldap| ldap.tokens.is_revoked(credential))
     }
 
     /// Returns the credential for a cached LDAP login, `Some(None)` for a cached rejection, and `None` if the
     /// server must be queried.
-    pub(super) fn credential_there(
+    pub(super) fn cached_ldap_credential(
         &self,
         state: &State,
         login: &str,
         password: &str,
     ) -> Option<Option<String>> {
-        let result = self.directory.as_ref()?.cached(&self.passwords.tag(login, password, ""))?;
+        let result = self.ldap.as_ref()?.cached(&self.passwords.tag(login, password, ""))?;
         Some(result.map(|user| {
             // A user can be in hundreds of groups, so tokens carry only those that have a role.
             let (patterns, groups) = (GroupPatterns::read(state), &user.groups);
@@ -268,33 +273,33 @@ impl Access {
     }
 
     /// Authenticates a login with the LDAP server and caches the result.
-    pub(super) async fn ask_directory(
+    pub(super) async fn authenticate_ldap(
         &self,
-        directory: &Directory,
+        ldap: &LdapClient,
         (login, from): (&str, IpAddr),
         password: &str,
-    ) -> Result<(), Busy> {
+    ) -> Result<(), AuthUnavailable> {
         let tag = self.passwords.tag(login, password, "");
         // A bind with an empty password is anonymous and succeeds.
-        if password.is_empty() || directory.cached(&tag).is_some() {
+        if password.is_empty() || ldap.cached(&tag).is_some() {
             return Ok(());
         }
         // LDAP ignores case and extra spaces, so these spellings share one limit on guesses.
         let folded = login.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
-        if self.passwords.guesses_too_much(&folded, from) {
+        if self.passwords.is_blocked(&folded, from) {
             sleep(Duration::from_secs(1)).await;
             return Ok(());
         }
-        let result = directory.authenticate(login, password).await?;
+        let result = ldap.authenticate(login, password).await?;
         let ttl = if let Some(user) = &result {
-            directory.tokens.update(&TokenSubject::Name(user.name.clone()), Some(&user.groups));
+            ldap.tokens.update(&TokenSubject::Name(user.name.clone()), Some(&user.groups));
             self.warn_about_ambiguous_groups(user);
-            directory.settings.ask_every
+            ldap.settings.revalidation_interval
         } else {
-            self.passwords.note_guess(&folded, from, tag);
+            self.passwords.record_failure(&folded, from, tag);
             REJECTION_TTL
         };
-        let mut cache = directory.cache.lock();
+        let mut cache = ldap.cache.lock();
         if cache.len() >= MAX_CACHED {
             cache.clear();
         }
@@ -303,8 +308,8 @@ impl Access {
     }
 
     /// Logs each role mapping by name that does not apply to a user because several groups have that name.
-    fn warn_about_ambiguous_groups(&self, user: &DirectoryUser) {
-        let patterns = self.node.store().look(GroupPatterns::read);
+    fn warn_about_ambiguous_groups(&self, user: &LdapUser) {
+        let patterns = self.node.store().with_state(GroupPatterns::read);
         for (group, other) in &user.groups.ambiguous {
             if is_mapped(&patterns.names, group) {
                 tracing::warn!(

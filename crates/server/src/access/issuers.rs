@@ -31,45 +31,45 @@ use serde_json::Value;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use self::browser::{MOST_CHANGED, NoLogin};
+use self::browser::{MAX_CODE_EXCHANGES, OidcLoginError};
 use self::fetch::{Discovery, Keys};
 use self::files::IssuerFiles;
 pub(crate) use self::parameters::RESERVED_PARAMETERS;
-pub(crate) use self::place::WebAddress;
+pub(crate) use self::place::ProviderUrl;
 pub(super) use self::said::IssuerClaims;
 use super::records::{self, Issuer};
-use super::{Access, Busy};
+use super::{Auth, AuthUnavailable};
 
 /// Maximum age of cached keys.
-const KEEP: Duration = Duration::from_hours(24);
+const KEY_TTL: Duration = Duration::from_hours(24);
 /// Age at which the use of cached keys triggers a background refresh.
-const FRESH: Duration = Duration::from_hours(1);
+const REFRESH_AFTER: Duration = Duration::from_hours(1);
 /// Minimum interval between fetches from one provider.
-const ASK_EVERY: Duration = Duration::from_mins(1);
+const MIN_FETCH_INTERVAL: Duration = Duration::from_mins(1);
 /// Maximum time that a request waits for keys. Clients time out after three seconds.
-const PATIENCE: Duration = Duration::from_secs(2);
+const KEY_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for fetching a provider's metadata and keys in the background.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of keys tried for one token, which bounds the work for an unauthenticated request.
 const MAX_CANDIDATE_KEYS: usize = 10;
 /// Maximum length of the `sub` claim (OpenID Connect Core §2).
-const LONGEST_SUBJECT: usize = 255;
+const MAX_SUBJECT_BYTES: usize = 255;
 
 /// The issuer URL of LDAP role mappings and tokens.
-pub(crate) const DIRECTORY: &str = "ldap";
+pub(crate) const LDAP_ISSUER: &str = "ldap";
 /// The claim that lists a user's groups.
 pub(crate) const GROUPS: &str = "groups";
 
 /// The error for a token whose signing key is not cached. The provider may have rotated its keys.
-pub(super) const NO_KEY: &str = "token signing key not found in the issuer's key set";
+pub(super) const KEY_NOT_FOUND: &str = "token signing key not found in the issuer's key set";
 
 /// The state of a key fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Asking {
+enum FetchState {
     #[default]
-    No,
-    Wanted,
-    Open,
+    Idle,
+    Requested,
+    InFlight,
 }
 
 /// The cached keys and metadata of one provider.
@@ -79,29 +79,31 @@ struct IssuerKeys {
     /// Time of the last successful fetch.
     fetched: Option<Instant>,
     /// Time at which a fetch was last requested.
-    asked: Option<Instant>,
-    asking: Asking,
+    requested_at: Option<Instant>,
+    fetch_state: FetchState,
     /// Whether the last fetch succeeded.
-    is_well: bool,
+    last_fetch_ok: bool,
     /// The error of the last fetch, or empty.
-    fault: String,
+    last_error: String,
     /// The discovery document from the last successful fetch.
-    about: Arc<Discovery>,
+    discovery: Arc<Discovery>,
 }
 
 impl IssuerKeys {
     /// Requests a fetch unless that is rate limited. Returns whether a fetch is pending.
-    fn want(&mut self, now: Instant) -> bool {
-        let is_early = self.asked.is_some_and(|asked| now.duration_since(asked) < ASK_EVERY);
-        if self.asking == Asking::No && !is_early {
-            (self.asking, self.asked) = (Asking::Wanted, Some(now));
+    fn request_fetch(&mut self, now: Instant) -> bool {
+        let is_early = self
+            .requested_at
+            .is_some_and(|requested_at| now.duration_since(requested_at) < MIN_FETCH_INTERVAL);
+        if self.fetch_state == FetchState::Idle && !is_early {
+            (self.fetch_state, self.requested_at) = (FetchState::Requested, Some(now));
         }
-        self.asking != Asking::No
+        self.fetch_state != FetchState::Idle
     }
 
-    fn take(&mut self, fetched: Result<Keys, ()>, now: Instant) {
-        self.asking = Asking::No;
-        self.is_well = fetched.is_ok();
+    fn finish_fetch(&mut self, fetched: Result<Keys, ()>, now: Instant) {
+        self.fetch_state = FetchState::Idle;
+        self.last_fetch_ok = fetched.is_ok();
         if let Ok(keys) = fetched {
             (self.keys, self.fetched) = (keys, Some(now));
         }
@@ -114,28 +116,28 @@ struct IssuerClaim {
 }
 
 /// The key cache for all OIDC providers.
-pub(crate) struct Issuers {
+pub(crate) struct OidcKeyCache {
     /// Keys by issuer URL. Contains only configured issuers.
-    held: Mutex<HashMap<Box<str>, IssuerKeys>>,
+    cache: Mutex<HashMap<Box<str>, IssuerKeys>>,
     /// Wakes the fetch task.
-    wanted: Notify,
+    fetch_requested: Notify,
     /// Counts completed fetches.
-    answers: watch::Sender<u64>,
+    completed_fetches: watch::Sender<u64>,
     files: Arc<IssuerFiles>,
     /// Limits concurrent authorization code exchanges.
-    changed: Semaphore,
+    exchange_permits: Semaphore,
     failures: Counter,
 }
 
-impl Issuers {
+impl OidcKeyCache {
     pub(super) fn new(files: Arc<IssuerFiles>, failures: Counter) -> Self {
-        let (held, wanted, answers) = Default::default();
-        let changed = Semaphore::new(MOST_CHANGED);
-        Self { held, wanted, answers, files, changed, failures }
+        let (cache, fetch_requested, completed_fetches) = Default::default();
+        let exchange_permits = Semaphore::new(MAX_CODE_EXCHANGES);
+        Self { cache, fetch_requested, completed_fetches, files, exchange_permits, failures }
     }
 
     /// Returns whether a token is a JWT signed with an algorithm that is accepted from providers.
-    pub(super) fn is_theirs(token: &str) -> bool {
+    pub(super) fn is_provider_token(token: &str) -> bool {
         let algorithm = decode_header(token).ok().map(|header| header.alg);
         algorithm.is_some_and(|it| [Algorithm::RS256, Algorithm::ES256].contains(&it))
     }
@@ -143,19 +145,19 @@ impl Issuers {
     /// Verifies a token from one of `issuers` and returns its claims.
     ///
     /// # Errors
-    /// The reason the token is invalid. After [`NO_KEY`], call [`Issuers::learn`] and try again.
-    pub(super) fn read(
+    /// The reason the token is invalid. After [`KEY_NOT_FOUND`], call [`OidcKeyCache::fetch_keys_for_token`] and try again.
+    pub(super) fn verify(
         &self,
         token: &str,
         issuers: &[Issuer],
         now: Instant,
     ) -> Result<IssuerClaims, &'static str> {
-        let (Ok(header), Some(iss)) = (decode_header(token), named_by(token)) else {
+        let (Ok(header), Some(iss)) = (decode_header(token), unverified_issuer(token)) else {
             return Err("token invalid!");
         };
         let audiences: Vec<_> = issuers
             .iter()
-            .filter(|it| it.url == iss && iss != DIRECTORY)
+            .filter(|it| it.url == iss && iss != LDAP_ISSUER)
             .map(|it| &*it.audience)
             .collect();
         if audiences.is_empty() {
@@ -168,28 +170,28 @@ impl Issuers {
             );
         }
         // Without a key ID, a bad signature looks the same as a key that the issuer has just added.
-        let mut rejection = NO_KEY;
+        let mut rejection = KEY_NOT_FOUND;
         for key in keys {
             // The key determines the algorithm, never the token.
-            let mut rules = Validation::new(key.algorithm);
-            rules.validate_nbf = true;
-            rules.set_required_spec_claims(&["exp", "iss", "aud"]);
-            rules.set_issuer(&[&iss]);
-            rules.set_audience(&audiences);
-            match decode::<Value>(token, &key.key, &rules) {
+            let mut validation = Validation::new(key.algorithm);
+            validation.validate_nbf = true;
+            validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+            validation.set_issuer(&[&iss]);
+            validation.set_audience(&audiences);
+            match decode::<Value>(token, &key.key, &validation) {
                 Ok(decoded) => {
-                    let said = IssuerClaims(decoded.claims);
-                    let subject = said.subject();
-                    if subject.len() > LONGEST_SUBJECT || subject.chars().any(char::is_control) {
+                    let claims = IssuerClaims(decoded.claims);
+                    let subject = claims.subject();
+                    if subject.len() > MAX_SUBJECT_BYTES || subject.chars().any(char::is_control) {
                         return Err("token invalid!");
                     }
-                    return Ok(said);
+                    return Ok(claims);
                 }
                 Err(error) if !matches!(error.kind(), ErrorKind::InvalidSignature) => {
-                    return Err(fault(error.kind()));
+                    return Err(error_message(error.kind()));
                 }
                 Err(error) if header.kid.is_some() && key.id.is_some() => {
-                    rejection = fault(error.kind());
+                    rejection = error_message(error.kind());
                 }
                 Err(_) => {}
             }
@@ -200,170 +202,180 @@ impl Issuers {
     /// Returns the cached keys that may have signed a token with this header: those with its key ID or,
     /// if there are none, those of its algorithm where the token or the key has no ID.
     fn candidate_keys(&self, issuer: &str, header: &Header, now: Instant) -> Keys {
-        let candidates = |held: &IssuerKeys| {
-            let named = held.keys.iter().filter(|key| key.id.is_some() && key.id == header.kid);
+        let candidates = |cache: &IssuerKeys| {
+            let named = cache.keys.iter().filter(|key| key.id.is_some() && key.id == header.kid);
             let mut keys: Keys = named.cloned().collect();
             // Keys of different types may share an ID (RFC 7517 §4.5), so try the token's type first.
             keys.sort_by_key(|key| key.algorithm != header.alg);
             if keys.is_empty() {
                 let unnamed =
-                    held.keys.iter().filter(|key| key.id.is_none() || header.kid.is_none());
+                    cache.keys.iter().filter(|key| key.id.is_none() || header.kid.is_none());
                 keys.extend(unnamed.filter(|key| key.algorithm == header.alg).cloned());
             }
             Some(keys)
         };
-        self.look(issuer, now, candidates).unwrap_or_default()
+        self.with_cached(issuer, now, candidates).unwrap_or_default()
     }
 
     /// Reads a provider's cache entry unless it has expired. Requests a refresh if it is stale.
-    fn look<T>(
+    fn with_cached<T>(
         &self,
         issuer: &str,
         now: Instant,
-        look: impl Fn(&IssuerKeys) -> Option<T>,
+        with_cached: impl Fn(&IssuerKeys) -> Option<T>,
     ) -> Option<T> {
-        let mut held = self.held.lock();
-        let held = held.get_mut(issuer)?;
-        let age = now.duration_since(held.fetched?);
-        if age > FRESH && held.want(now) {
-            self.wanted.notify_one();
+        let mut cache = self.cache.lock();
+        let cache = cache.get_mut(issuer)?;
+        let age = now.duration_since(cache.fetched?);
+        if age > REFRESH_AFTER && cache.request_fetch(now) {
+            self.fetch_requested.notify_one();
         }
-        if age <= KEEP { look(held) } else { None }
+        if age <= KEY_TTL { with_cached(cache) } else { None }
     }
 
     /// Returns a provider's discovery document, fetching it if necessary.
     ///
     /// # Errors
     /// The provider is unreachable or its response is invalid.
-    async fn about(&self, issuer: &str) -> Result<Arc<Discovery>, NoLogin> {
-        let about = || self.look(issuer, Instant::now(), |held| Some(Arc::clone(&held.about)));
-        if let Some(about) = about() {
-            return Ok(about);
+    async fn discovery(&self, issuer: &str) -> Result<Arc<Discovery>, OidcLoginError> {
+        let discovery =
+            || self.with_cached(issuer, Instant::now(), |cache| Some(Arc::clone(&cache.discovery)));
+        if let Some(discovery) = discovery() {
+            return Ok(discovery);
         }
-        let learnt = self.learn_of(issuer, browser::PATIENCE).await;
-        about().ok_or_else(|| {
-            let fault = self.held.lock().get(issuer).map(|held| held.fault.clone());
+        let result = self.fetch_keys(issuer, browser::PROVIDER_TIMEOUT).await;
+        discovery().ok_or_else(|| {
+            let last_error = self.cache.lock().get(issuer).map(|cache| cache.last_error.clone());
             // If the fetch was rate limited, report the error of the previous one.
-            let fault = fault.filter(|fault| !fault.is_empty());
-            fault.map_or_else(|| learnt.err().unwrap_or(Busy).into(), NoLogin::Issuer)
+            let last_error = last_error.filter(|last_error| !last_error.is_empty());
+            last_error.map_or_else(
+                || result.err().unwrap_or(AuthUnavailable).into(),
+                OidcLoginError::Provider,
+            )
         })
     }
 
-    /// Fetches the keys of a token's issuer after [`NO_KEY`], and waits for them.
+    /// Fetches the keys of a token's issuer after [`KEY_NOT_FOUND`], and waits for them.
     ///
     /// # Errors
-    /// [`Busy`]: the fetch failed, timed out or was rate limited.
-    pub(super) async fn learn(&self, token: &str, known: &[Issuer]) -> Result<(), Busy> {
-        let issuer = &*named_by(token).unwrap_or_default();
-        if known.iter().all(|known| known.url != issuer) {
+    /// [`AuthUnavailable`]: the fetch failed, timed out or was rate limited.
+    pub(super) async fn fetch_keys_for_token(
+        &self,
+        token: &str,
+        mappings: &[Issuer],
+    ) -> Result<(), AuthUnavailable> {
+        let issuer = &*unverified_issuer(token).unwrap_or_default();
+        if mappings.iter().all(|mappings| mappings.url != issuer) {
             return Ok(());
         }
-        self.held.lock().retain(|url, _| known.iter().any(|issuer| *issuer.url == **url));
-        self.learn_of(issuer, PATIENCE).await
+        self.cache.lock().retain(|url, _| mappings.iter().any(|issuer| *issuer.url == **url));
+        self.fetch_keys(issuer, KEY_WAIT_TIMEOUT).await
     }
 
-    /// Fetches the keys for an issuer URL, and waits up to `patience` for them.
-    async fn learn_of(&self, issuer: &str, patience: Duration) -> Result<(), Busy> {
-        if !self.held.lock().entry(issuer.into()).or_default().want(Instant::now()) {
-            return Err(Busy);
+    /// Fetches the keys for an issuer URL, and waits up to `max_wait` for them.
+    async fn fetch_keys(&self, issuer: &str, max_wait: Duration) -> Result<(), AuthUnavailable> {
+        if !self.cache.lock().entry(issuer.into()).or_default().request_fetch(Instant::now()) {
+            return Err(AuthUnavailable);
         }
-        let mut answers = self.answers.subscribe();
-        self.wanted.notify_one();
-        let is_over =
-            |_: &u64| self.held.lock().get(issuer).is_none_or(|held| held.asking == Asking::No);
-        let is_answered = timeout(patience, answers.wait_for(is_over)).await.is_ok();
-        let is_well = self.held.lock().get(issuer).is_some_and(|held| held.is_well);
-        if is_answered && is_well { Ok(()) } else { Err(Busy) }
+        let mut completed_fetches = self.completed_fetches.subscribe();
+        self.fetch_requested.notify_one();
+        let is_idle = |_: &u64| {
+            self.cache.lock().get(issuer).is_none_or(|cache| cache.fetch_state == FetchState::Idle)
+        };
+        let is_finished = timeout(max_wait, completed_fetches.wait_for(is_idle)).await.is_ok();
+        let last_fetch_ok = self.cache.lock().get(issuer).is_some_and(|cache| cache.last_fetch_ok);
+        if is_finished && last_fetch_ok { Ok(()) } else { Err(AuthUnavailable) }
     }
 
     /// Performs the requested fetches until the server stops.
-    pub(crate) async fn tend(&self) {
-        let mut open = FuturesUnordered::new();
+    pub(crate) async fn run_fetches(&self) {
+        let mut in_flight = FuturesUnordered::new();
         loop {
             tokio::select! {
-                () = self.wanted.notified() => open.extend(self.begin().map(|it| self.ask(it))),
+                () = self.fetch_requested.notified() => in_flight.extend(self.start_fetches().map(|it| self.fetch_provider(it))),
                 () = self.files.trust_changed() => self.allow_retries(),
-                Some(()) = open.next() => {}
+                Some(()) = in_flight.next() => {}
             }
         }
     }
 
     /// Lifts the rate limit for providers whose last fetch failed, perhaps for lack of a CA certificate.
     fn allow_retries(&self) {
-        for held in self.held.lock().values_mut().filter(|held| !held.is_well) {
-            held.asked = None;
+        for cache in self.cache.lock().values_mut().filter(|cache| !cache.last_fetch_ok) {
+            cache.requested_at = None;
         }
     }
 
-    fn begin(&self) -> impl Iterator<Item = Box<str>> + use<> {
-        let mut held = self.held.lock();
-        let wanted = held.iter_mut().filter(|(_, held)| held.asking == Asking::Wanted);
-        let wanted = wanted.map(|(url, held)| {
-            held.asking = Asking::Open;
+    fn start_fetches(&self) -> impl Iterator<Item = Box<str>> + use<> {
+        let mut cache = self.cache.lock();
+        let requested =
+            cache.iter_mut().filter(|(_, cache)| cache.fetch_state == FetchState::Requested);
+        let requested = requested.map(|(url, cache)| {
+            cache.fetch_state = FetchState::InFlight;
             url.clone()
         });
-        wanted.collect::<Vec<_>>().into_iter()
+        requested.collect::<Vec<_>>().into_iter()
     }
 
-    async fn ask(&self, issuer: Box<str>) {
-        let fetched = fetch::all(&issuer, &self.files, FETCH_TIMEOUT).await;
+    async fn fetch_provider(&self, issuer: Box<str>) {
+        let fetched = fetch::fetch_keys_and_metadata(&issuer, &self.files, FETCH_TIMEOUT).await;
         if let Err(error) = &fetched {
             self.failures.inc();
             tracing::warn!(%issuer, %error, "cannot fetch OIDC signing keys; cached keys stay valid for 24 hours");
         }
-        if let Some(held) = self.held.lock().get_mut(&issuer) {
-            held.fault = fetched.as_ref().err().map(ToString::to_string).unwrap_or_default();
-            let keys = fetched.map(|(keys, about)| {
-                held.about = about.into();
+        if let Some(cache) = self.cache.lock().get_mut(&issuer) {
+            cache.last_error = fetched.as_ref().err().map(ToString::to_string).unwrap_or_default();
+            let keys = fetched.map(|(keys, discovery)| {
+                cache.discovery = discovery.into();
                 keys
             });
-            held.take(keys.map_err(drop), Instant::now());
+            cache.finish_fetch(keys.map_err(drop), Instant::now());
         }
-        self.answers.send_modify(|count| *count += 1);
+        self.completed_fetches.send_modify(|count| *count += 1);
     }
 }
 
-impl Access {
+impl Auth {
     /// Verifies a provider's token. Returns `None` if no issuers are configured or the token does
     /// not look like a provider's token.
-    pub(super) fn said_by_issuer(
+    pub(super) fn verify_oidc_token(
         &self,
         state: &State,
         token: &str,
     ) -> Option<Result<IssuerClaims, &'static str>> {
-        let mut known = records::issuers(state).map(|(_, issuer, _)| issuer).peekable();
-        if !Issuers::is_theirs(token) || known.peek().is_none() {
+        let mut mappings = records::issuers(state).map(|(_, issuer, _)| issuer).peekable();
+        if !OidcKeyCache::is_provider_token(token) || mappings.peek().is_none() {
             return None;
         }
-        let known: Vec<_> = known.collect();
-        Some(self.issuers.read(token, &known, Instant::now()).and_then(|said| {
-            said.check_groups(&known)?;
-            Ok(said)
+        let mappings: Vec<_> = mappings.collect();
+        Some(self.oidc_keys.verify(token, &mappings, Instant::now()).and_then(|claims| {
+            claims.check_groups(&mappings)?;
+            Ok(claims)
         }))
     }
 
     /// Fetches the keys of a token's issuer if the token's signing key is not cached.
-    pub(super) async fn learn_keys(&self, token: &str) -> Result<(), Busy> {
-        if self.of_token(token).err() != Some(NO_KEY) {
+    pub(super) async fn fetch_missing_keys(&self, token: &str) -> Result<(), AuthUnavailable> {
+        if self.session_for_token(token).err() != Some(KEY_NOT_FOUND) {
             return Ok(());
         }
-        let known: Vec<Issuer> =
-            self.node.store().look(|state| records::issuers(state).map(|it| it.1).collect());
-        self.issuers.learn(token, &known).await
+        let mappings: Vec<Issuer> =
+            self.node.store().with_state(|state| records::issuers(state).map(|it| it.1).collect());
+        self.oidc_keys.fetch_keys_for_token(token, &mappings).await
     }
 
     /// Fetches providers' keys on demand until the server stops.
-    pub(crate) async fn ask_issuers(&self) {
-        self.issuers.tend().await;
+    pub(crate) async fn run_oidc_key_fetches(&self) {
+        self.oidc_keys.run_fetches().await;
     }
 }
 
 /// Returns a token's `iss` claim without verifying the token.
-fn named_by(token: &str) -> Option<String> {
+fn unverified_issuer(token: &str) -> Option<String> {
     insecure_decode_claims::<IssuerClaim>(token).ok().map(|named| named.iss)
 }
 
-fn fault(kind: &ErrorKind) -> &'static str {
+fn error_message(kind: &ErrorKind) -> &'static str {
     if matches!(kind, ErrorKind::ExpiredSignature) {
         "token expired!"
     } else if matches!(kind, ErrorKind::InvalidSignature) {

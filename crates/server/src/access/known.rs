@@ -5,48 +5,48 @@ use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 
 use super::Session;
-use super::rules::Rights;
+use super::rules::PermissionSet;
 
 /// Maximum number of entries in each map.
-const KNOWN: usize = 100_000;
+const MAX_ENTRIES: usize = 100_000;
 /// Maximum total size of the cached keys and credentials.
-const KNOWN_BYTES: usize = 64 << 20;
+const MAX_BYTES: usize = 64 << 20;
 
 /// The cached sessions and permissions.
 #[derive(Default)]
 pub(super) struct SessionCache {
-    /// The [`quorate_core::store::Store::access_changes`] value that the cache is valid for.
-    pub(super) at: u64,
+    /// The [`quorate_core::store::Store::auth_generation`] value that the cache is valid for.
+    pub(super) version: u64,
     /// Sessions by client token.
-    tokens: HashMap<Box<str>, Arc<Session>, BuildHasherDefault<ByEnd>>,
+    tokens: HashMap<Box<str>, Arc<Session>, BuildHasherDefault<SuffixHasher>>,
     /// Sessions by internal key. They are separate because a client can send any string as a token.
     others: HashMap<Box<str>, Arc<Session>>,
     /// Permissions by user name.
-    pub(super) rights: HashMap<Box<str>, Arc<Rights>>,
+    pub(super) permissions: HashMap<Box<str>, Arc<PermissionSet>>,
     /// Size of the cached keys and credentials. An OIDC token takes several KiB.
     bytes: usize,
 }
 
 impl SessionCache {
     /// Clears the cache if the access records have changed or the cache is full.
-    pub(super) fn renew(&mut self, at: u64) {
-        let most = self.tokens.len().max(self.others.len()).max(self.rights.len());
-        if self.at != at || most >= KNOWN || self.bytes >= KNOWN_BYTES {
-            *self = Self { at, ..Self::default() };
+    pub(super) fn clear_if_stale(&mut self, version: u64) {
+        let entries = self.tokens.len().max(self.others.len()).max(self.permissions.len());
+        if self.version != version || entries >= MAX_ENTRIES || self.bytes >= MAX_BYTES {
+            *self = Self { version, ..Self::default() };
         }
     }
 
     /// Looks up a session by token or internal key.
-    pub(super) fn session(&self, (text, is_token): (&str, bool)) -> Option<&Arc<Session>> {
-        if is_token { self.tokens.get(text) } else { self.others.get(text) }
+    pub(super) fn session(&self, (key, is_token): (&str, bool)) -> Option<&Arc<Session>> {
+        if is_token { self.tokens.get(key) } else { self.others.get(key) }
     }
 
-    pub(super) fn remember(&mut self, (text, is_token): (&str, bool), session: Arc<Session>) {
-        self.bytes += text.len() + session.credential.len();
+    pub(super) fn insert(&mut self, (key, is_token): (&str, bool), session: Arc<Session>) {
+        self.bytes += key.len() + session.credential.len();
         if is_token {
-            self.tokens.insert(text.into(), session);
+            self.tokens.insert(key.into(), session);
         } else {
-            self.others.insert(text.into(), session);
+            self.others.insert(key.into(), session);
         }
     }
 }
@@ -55,11 +55,11 @@ impl SessionCache {
 /// valid tokens are cached, so clients cannot force collisions. Hashing the whole token would cost
 /// more than the rest of a read's authorization.
 #[derive(Debug, Default)]
-pub(super) struct ByEnd(u64);
+pub(super) struct SuffixHasher(u64);
 
-impl Hasher for ByEnd {
-    fn write(&mut self, text: &[u8]) {
-        let end = text
+impl Hasher for SuffixHasher {
+    fn write(&mut self, key: &[u8]) {
+        let end = key
             .iter()
             .rev()
             .take(16)
@@ -82,10 +82,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_spread_by_their_ends() {
-        let hasher = BuildHasherDefault::<ByEnd>::default();
+    fn suffix_hasher_spreads_tokens() {
+        let hasher = BuildHasherDefault::<SuffixHasher>::default();
         let hashes = (0..10_000_u64).map(|number| {
-            let md5 = quorate_core::content::Md5::of(&number.to_be_bytes());
+            let md5 = quorate_core::content::Md5::compute(&number.to_be_bytes());
             hasher.hash_one(format!("always.the.same.{md5}").as_str())
         });
         // `HashMap` uses the low bits and the top seven bits of a hash.

@@ -7,11 +7,11 @@ use std::net::IpAddr;
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq;
 
-use super::{Access, Caller, Credentials, Origin};
+use super::{Auth, Caller, Credentials, RequestOrigin};
 use crate::clock;
 
 /// Maximum cached size of the token and client name. OIDC tokens are larger and are not cached.
-const KEPT_BYTES: usize = 512;
+const MAX_CACHED_BYTES: usize = 512;
 
 /// The last token used on a connection, and its caller.
 #[derive(Default)]
@@ -29,64 +29,70 @@ struct TokenUse {
     texts: Box<[u8]>,
     token_bytes: usize,
     address: IpAddr,
-    /// [`Access::changes`] and the Unix time in seconds, both read before authentication.
-    moment: (u64, u64),
+    /// [`Auth::permissions_version`] and the Unix time in seconds, both read before authentication.
+    time: (u64, u64),
     caller: Caller,
 }
 
 impl TokenUse {
-    fn new(token: &str, origin: Origin<'_>, moment: (u64, u64), caller: Caller) -> Self {
+    fn new(token: &str, origin: RequestOrigin<'_>, time: (u64, u64), caller: Caller) -> Self {
         let texts = [token.as_bytes(), origin.client.as_bytes()].concat().into();
-        Self { texts, token_bytes: token.len(), address: origin.address, moment, caller }
+        Self { texts, token_bytes: token.len(), address: origin.address, time, caller }
     }
 
     #[inline]
-    fn is_of(&self, token: &str, origin: Origin<'_>) -> bool {
-        let Origin { address, client, is_here } = origin;
-        let (kept_token, kept_client) = self.texts.split_at(self.token_bytes);
+    fn matches(&self, token: &str, origin: RequestOrigin<'_>) -> bool {
+        let RequestOrigin { address, client, is_local: is_here } = origin;
+        let (cached_token, cached_client) = self.texts.split_at(self.token_bytes);
         // Avoid `==` on an empty slice: its dangling pointer costs about 200 ns on some processors.
-        let is_client = kept_client.len() == client.len()
-            && (client.is_empty() || kept_client == client.as_bytes());
-        !is_here && self.address == address && is_client && is_same(kept_token, token.as_bytes())
+        let is_client = cached_client.len() == client.len()
+            && (client.is_empty() || cached_client == client.as_bytes());
+        !is_here
+            && self.address == address
+            && is_client
+            && constant_time_eq(cached_token, token.as_bytes())
     }
 }
 
 /// Compares two tokens in constant time, sixteen bytes at a time.
 #[inline]
-fn is_same(one: &[u8], other: &[u8]) -> bool {
+fn constant_time_eq(one: &[u8], other: &[u8]) -> bool {
     let ((words, rest), (other_words, other_rest)) = (one.as_chunks(), other.as_chunks());
-    let is_same = words.iter().zip(other_words).fold(rest.ct_eq(other_rest), |is_same, (a, b)| {
-        is_same & u128::from_ne_bytes(*a).ct_eq(&u128::from_ne_bytes(*b))
-    });
-    one.len() == other.len() && is_same.into()
+    let is_equal =
+        words.iter().zip(other_words).fold(rest.ct_eq(other_rest), |is_equal, (a, b)| {
+            is_equal & u128::from_ne_bytes(*a).ct_eq(&u128::from_ne_bytes(*b))
+        });
+    one.len() == other.len() && is_equal.into()
 }
 
-impl Access {
-    /// Calls [`Access::caller_now`] through a connection's cache. Behind a proxy, consecutive
+impl Auth {
+    /// Calls [`Auth::authenticate_cached`] through a connection's cache. Behind a proxy, consecutive
     /// requests can come from different callers.
     #[inline]
-    pub(crate) fn caller_over(
+    pub(crate) fn authenticate_on_connection(
         &self,
         last: &LastCaller,
-        given: &Credentials<'_>,
-        origin: Origin<'_>,
+        credentials: &Credentials<'_>,
+        origin: RequestOrigin<'_>,
     ) -> Option<Caller> {
-        let Credentials::Token(token) = given else { return self.caller_now(given, origin) };
-        let moment = (self.changes(), clock::unix_ms() / 1000);
+        let Credentials::Token(token) = credentials else {
+            return self.authenticate_cached(credentials, origin);
+        };
+        let time = (self.permissions_version(), clock::unix_ms() / 1000);
         if let Some(last) = &*last.0.lock()
-            && last.moment == moment
-            && last.is_of(token, origin)
+            && last.time == time
+            && last.matches(token, origin)
         {
             return Some(last.caller.clone());
         }
-        let caller = self.caller_now(given, origin)?;
+        let caller = self.authenticate_cached(credentials, origin)?;
         // The operator key depends on each request's origin, and observe mode records each request.
-        let is_kept = !origin.is_here
-            && caller.is_judged()
+        let is_cacheable = !origin.is_local
+            && caller.is_enforced()
             && caller.user().is_some()
-            && token.len() + origin.client.len() <= KEPT_BYTES;
-        let used = || TokenUse::new(token, origin, moment, caller.clone());
-        *last.0.lock() = is_kept.then(used).map(Box::new);
+            && token.len() + origin.client.len() <= MAX_CACHED_BYTES;
+        let used = || TokenUse::new(token, origin, time, caller.clone());
+        *last.0.lock() = is_cacheable.then(used).map(Box::new);
         Some(caller)
     }
 }
@@ -96,29 +102,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_use_is_of_the_same_token_client_and_address_alone() {
-        let origin = Origin { address: [127, 0, 0, 1].into(), client: "java", is_here: false };
+    fn cached_caller_requires_same_token_client_and_address() {
+        let origin =
+            RequestOrigin { address: [127, 0, 0, 1].into(), client: "java", is_local: false };
         let token = "0123456789".repeat(4);
-        let used = TokenUse::new(&token, origin, (0, 0), Caller::anybody());
-        assert!(used.is_of(&token, origin));
+        let used = TokenUse::new(&token, origin, (0, 0), Caller::unrestricted());
+        assert!(used.matches(&token, origin));
         for at in 0..token.len() {
             let mut other = token.clone();
             other.replace_range(at..=at, "x");
-            assert!(!used.is_of(&other, origin), "{other}");
+            assert!(!used.matches(&other, origin), "{other}");
             other.clone_from(&token);
             other.truncate(at);
-            assert!(!used.is_of(&other, origin), "{other}");
+            assert!(!used.matches(&other, origin), "{other}");
         }
         // Same first 16 bytes and same remainder, but shorter.
-        assert!(!used.is_of("012345678901234523456789", origin));
-        assert!(!used.is_of(&format!("{token}ja"), Origin { client: "va", ..origin }));
+        assert!(!used.matches("012345678901234523456789", origin));
+        assert!(!used.matches(&format!("{token}ja"), RequestOrigin { client: "va", ..origin }));
         for other in [
-            Origin { client: "", ..origin },
-            Origin { client: "jav!", ..origin },
-            Origin { address: [127, 0, 0, 2].into(), ..origin },
-            Origin { is_here: true, ..origin },
+            RequestOrigin { client: "", ..origin },
+            RequestOrigin { client: "jav!", ..origin },
+            RequestOrigin { address: [127, 0, 0, 2].into(), ..origin },
+            RequestOrigin { is_local: true, ..origin },
         ] {
-            assert!(!used.is_of(&token, other), "{other:?}");
+            assert!(!used.matches(&token, other), "{other:?}");
         }
     }
 }

@@ -9,7 +9,7 @@ use quorate_core::store::State;
 
 use super::records::{self, Salts, User};
 use super::tokens::{self, Claims, SigningKey};
-use super::{Access, Busy, Judgement, NO_TOKEN, NOBODY, directory};
+use super::{Auth, AuthUnavailable, PLACEHOLDER_TOKEN, SessionResult, USER_NOT_FOUND, directory};
 use crate::clock;
 
 /// The credentials that a request carries.
@@ -35,14 +35,14 @@ impl<'a> Credentials<'a> {
     /// Selects a request's credentials: the bearer token from `Authorization`, then the token
     /// parameter, then the user name and password.
     #[inline]
-    pub(crate) fn of(
+    pub(crate) fn select(
         bearer: Option<Cow<'a, str>>,
         token: impl FnOnce() -> Option<Cow<'a, str>>,
         login: impl FnOnce() -> (Option<Cow<'a, str>>, Option<Cow<'a, str>>),
     ) -> Self {
         let filled = |text: &Cow<'_, str>| !text.chars().all(char::is_whitespace);
         if let Some(token) = bearer.filter(filled).or_else(|| token().filter(filled)) {
-            return if token == NO_TOKEN { Self::None } else { Self::Token(token) };
+            return if token == PLACEHOLDER_TOKEN { Self::None } else { Self::Token(token) };
         }
         let (name, password) = login();
         match (name.filter(filled), password) {
@@ -61,59 +61,69 @@ pub(crate) struct LoggedIn {
     pub(crate) is_admin: bool,
 }
 
-impl Access {
+impl Auth {
     /// Authenticates a user name and password from cached data. Returns `None` if the password must
     /// be checked first.
-    pub(super) fn of_password(&self, name: &str, password: &str) -> Option<Judgement> {
-        let view = self.view();
+    pub(super) fn session_for_password(&self, name: &str, password: &str) -> Option<SessionResult> {
+        let snapshot = self.snapshot();
         if let Some(id) = tokens::api_token_id(password) {
-            let held = self.api_token(&view.state, id, password);
-            let Some((held, until)) = held.filter(|(held, _)| held.user == name) else {
-                return Some(Err(NOBODY));
+            let record = self.api_token(&snapshot.state, id, password);
+            let Some((record, until)) = record.filter(|(record, _)| record.user == name) else {
+                return Some(Err(USER_NOT_FOUND));
             };
-            let session = self.session(&view, (name, id), held.roles.as_ref(), until);
+            let session = self.session(&snapshot, (name, id), record.roles.as_ref(), until);
             return Some(session.map(|session| {
-                self.uses.note(&session, clock::unix_ms() / 1000);
+                self.last_used.record(&session, clock::unix_ms() / 1000);
                 Arc::new(session)
             }));
         }
-        Some(match self.credential(&view.state, name, password)? {
-            Some(id) => self.of_credential(&view, name, &id, u64::MAX).map(Arc::new),
-            None => Err(NOBODY),
+        Some(match self.matching_credential(&snapshot.state, name, password)? {
+            Some(id) => self.session_for_credential(&snapshot, name, &id, u64::MAX).map(Arc::new),
+            None => Err(USER_NOT_FOUND),
         })
     }
 
     /// Returns the ID of the credential that matches a password, `Some(None)` if none does, and
     /// `None` if the result is not cached.
-    fn credential(&self, state: &State, name: &str, password: &str) -> Option<Option<String>> {
-        let user: Option<User> = records::read(state, &records::user_cell(name));
-        let Some(user) = user else { return self.credential_there(state, name, password) };
+    fn matching_credential(
+        &self,
+        state: &State,
+        name: &str,
+        password: &str,
+    ) -> Option<Option<String>> {
+        let user: Option<User> = records::read(state, &records::user_key(name));
+        let Some(user) = user else { return self.cached_ldap_credential(state, name, password) };
         let now = clock::unix_ms();
-        let mut is_known = true;
-        for credential in user.credentials.iter().filter(|it| it.counts(now)) {
-            match self.passwords.remembered(name, password, &credential.hash) {
+        let mut is_cached = true;
+        for credential in user.credentials.iter().filter(|it| it.is_valid_at(now)) {
+            match self.passwords.cached(name, password, &credential.hash) {
                 Some(true) => return Some(Some(credential.id.clone())),
                 Some(false) => {}
-                None => is_known = false,
+                None => is_cached = false,
             }
         }
-        is_known.then_some(None)
+        is_cached.then_some(None)
     }
 
     /// Checks a password against the user's valid credentials, or with LDAP, and caches the result.
-    pub(super) async fn check(&self, name: &str, password: &str, from: IpAddr) -> Result<(), Busy> {
+    pub(super) async fn check_password(
+        &self,
+        name: &str,
+        password: &str,
+        from: IpAddr,
+    ) -> Result<(), AuthUnavailable> {
         if tokens::api_token_id(password).is_some() {
             return Ok(());
         }
         let user: Option<User> =
-            self.node.store().look(|state| records::read(state, &records::user_cell(name)));
-        if let (None, Some(directory)) = (&user, &self.directory) {
-            return self.ask_directory(directory, (name, from), password).await;
+            self.node.store().with_state(|state| records::read(state, &records::user_key(name)));
+        if let (None, Some(directory)) = (&user, &self.ldap) {
+            return self.authenticate_ldap(directory, (name, from), password).await;
         }
         let now = clock::unix_ms();
         let credentials = user.map(|user| user.credentials).unwrap_or_default();
-        let counting = credentials.iter().filter(|it| it.counts(now));
-        let hashes: Vec<_> = counting.map(|it| &*it.hash).collect();
+        let valid = credentials.iter().filter(|it| it.is_valid_at(now));
+        let hashes: Vec<_> = valid.map(|it| &*it.hash).collect();
         self.passwords.check((name, from), password, &hashes).await.map(drop)
     }
 
@@ -121,63 +131,63 @@ impl Access {
     /// if the name or password is wrong.
     ///
     /// # Errors
-    /// [`Busy`].
+    /// [`AuthUnavailable`].
     pub(crate) async fn log_in(
         &self,
         name: &str,
         password: &str,
         from: IpAddr,
-    ) -> Result<Option<(String, LoggedIn)>, Busy> {
-        self.check(name, password, from).await?;
-        let view = self.view();
+    ) -> Result<Option<(String, LoggedIn)>, AuthUnavailable> {
+        self.check_password(name, password, from).await?;
+        let snapshot = self.snapshot();
         let credential = match tokens::api_token_id(password) {
             Some(id) => {
-                let held = self.api_token(&view.state, id, password);
-                held.filter(|(held, _)| held.user == name).map(|_| id.to_owned())
+                let record = self.api_token(&snapshot.state, id, password);
+                record.filter(|(record, _)| record.user == name).map(|_| id.to_owned())
             }
-            None => self.credential(&view.state, name, password).flatten(),
+            None => self.matching_credential(&snapshot.state, name, password).flatten(),
         };
         let Some(cid) = credential else { return Ok(None) };
         // Compute the permissions that the token will have.
-        let session = self.of_credential(&view, name, &cid, u64::MAX);
+        let session = self.session_for_credential(&snapshot, name, &cid, u64::MAX);
         let Ok(session) = session else { return Ok(None) };
         let ttl = self.settings.token_ttl.as_secs();
         let exp = clock::unix_ms() / 1000 + ttl;
-        let key = self.keys(&view.state).into_iter().next();
+        let key = self.signing_keys(&snapshot.state).into_iter().next();
         let sub = directory::user_name(&cid).unwrap_or_else(|| name.to_owned());
         let claims = Claims { sub, exp, cid };
         let token = key.and_then(|key| key.sign(&claims));
-        let is_admin = session.rights.is_admin();
+        let is_admin = session.permissions.is_admin();
         Ok(token.map(|token| (claims.sub, LoggedIn { token, ttl, is_admin })))
     }
 
     /// Returns the user name and remaining lifetime of a token, or `None` if it is invalid.
     ///
     /// # Errors
-    /// [`Busy`]: the issuer's keys are unavailable.
-    pub(crate) async fn known_by(
+    /// [`AuthUnavailable`]: the issuer's keys are unavailable.
+    pub(crate) async fn log_in_with_token(
         &self,
         token: &str,
-    ) -> Result<Option<(String, Option<LoggedIn>)>, Busy> {
-        self.learn_keys(token).await?;
-        let Ok(session) = self.of_token(token) else { return Ok(None) };
-        let ttl = session.until.saturating_sub(clock::unix_ms() / 1000);
+    ) -> Result<Option<(String, Option<LoggedIn>)>, AuthUnavailable> {
+        self.fetch_missing_keys(token).await?;
+        let Ok(session) = self.session_for_token(token) else { return Ok(None) };
+        let ttl = session.expires_at.saturating_sub(clock::unix_ms() / 1000);
         let ttl = ttl.min(self.settings.token_ttl.as_secs());
-        let is_admin = session.rights.is_admin();
+        let is_admin = session.permissions.is_admin();
         let logged_in = LoggedIn { token: token.to_owned(), ttl, is_admin };
         Ok(Some((session.user.to_string(), Some(logged_in))))
     }
 
     /// Returns the token keys. The first signs new tokens, and the others only verify older ones.
-    pub(super) fn keys(&self, state: &State) -> Vec<SigningKey> {
+    pub(super) fn signing_keys(&self, state: &State) -> Vec<SigningKey> {
         let Salts { current, older } =
-            records::read(state, &records::salts_cell()).unwrap_or_default();
+            records::read(state, &records::salts_key()).unwrap_or_default();
         let older = older.into_iter().map(|old| (old.salt, old.until_ms / 1000));
         let secrets = &self.settings.secrets;
-        let of_salt = |(salt, until): (String, u64)| {
+        let keys_for_salt = |(salt, until): (String, u64)| {
             secrets.iter().map(move |secret| SigningKey::derive(secret.as_bytes(), &salt, until))
         };
-        std::iter::once((current, u64::MAX)).chain(older).flat_map(of_salt).collect()
+        std::iter::once((current, u64::MAX)).chain(older).flat_map(keys_for_salt).collect()
     }
 
     /// Returns the lifetime of login tokens.
@@ -188,8 +198,8 @@ impl Access {
     /// Hashes a new password.
     ///
     /// # Errors
-    /// [`Busy`].
-    pub(crate) async fn hash(&self, password: &str) -> Result<String, Busy> {
+    /// [`AuthUnavailable`].
+    pub(crate) async fn hash_password(&self, password: &str) -> Result<String, AuthUnavailable> {
         self.passwords.hash(password).await
     }
 }

@@ -23,26 +23,26 @@ const COST: u32 = 10;
 /// logins.
 const COSTS: RangeInclusive<u32> = 4..=12;
 /// bcrypt ignores any further bytes of a password.
-pub(crate) const LONGEST_BYTES: usize = 72;
+pub(crate) const MAX_PASSWORD_BYTES: usize = 72;
 /// Maximum number of queued checks.
-const WAITING: usize = 1000;
+const MAX_QUEUED_CHECKS: usize = 1000;
 /// Maximum number of cached results, and of tracked failure counts.
-const REMEMBERED: usize = 100_000;
-const RIGHT_FOR: Duration = Duration::from_hours(1);
-const WRONG_FOR: Duration = Duration::from_mins(1);
+const MAX_CACHED: usize = 100_000;
+const SUCCESS_TTL: Duration = Duration::from_hours(1);
+const FAILURE_TTL: Duration = Duration::from_mins(1);
 /// Maximum number of distinct wrong passwords from one address: for one user name, and in total.
-const GUESSES: (usize, usize) = (10, 100);
+const MAX_FAILED_LOGINS: (usize, usize) = (10, 100);
 /// The window in which wrong passwords are counted.
-const GUESSES_FOR: Duration = Duration::from_mins(10);
+const FAILED_LOGIN_WINDOW: Duration = Duration::from_mins(10);
 /// A dummy hash, so that an unknown user takes as long to reject as a known one.
-const NOBODY: &str = "$2a$10$7EqJtq98hPqEX7fNZaFWoOhi5uJcGqGkQhUYgkVjaZQNiWf4dkW1W";
+const DUMMY_HASH: &str = "$2a$10$7EqJtq98hPqEX7fNZaFWoOhi5uJcGqGkQhUYgkVjaZQNiWf4dkW1W";
 
 /// Authentication is temporarily unavailable: too many password checks are queued, or the identity
 /// provider did not respond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Busy;
+pub(crate) struct AuthUnavailable;
 
-impl fmt::Display for Busy {
+impl fmt::Display for AuthUnavailable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(
             "authentication is temporarily unavailable: too many password checks are queued, or \
@@ -64,25 +64,25 @@ pub(crate) fn is_hash(text: &str) -> bool {
 
 /// An HMAC of a user name, password and hash. It serves as a cache key, so that no password stays
 /// in memory.
-pub(super) type Tag = [u8; 32];
+pub(super) type PasswordTag = [u8; 32];
 
 /// A client address and the user name that it tries. `None` stands for all names.
-type Guesser = (IpAddr, Option<Box<str>>);
+type FailedLoginKey = (IpAddr, Option<Box<str>>);
 
-/// The wrong passwords of one [`Guesser`], and the time of the first.
+/// The wrong passwords of one [`FailedLoginKey`], and the time of the first.
 #[derive(Debug)]
-struct Guesses {
+struct FailedLogins {
     since: Instant,
-    tags: HashSet<Tag>,
+    tags: HashSet<PasswordTag>,
 }
 
 /// The password verifier, with its result cache and failed-login limits.
 pub(super) struct Passwords {
     key: hmac::Key,
-    remembered: Mutex<HashMap<Tag, (Instant, bool)>>,
-    guesses: Mutex<HashMap<Guesser, Guesses>>,
-    turns: Arc<Semaphore>,
-    waiting: Semaphore,
+    cached: Mutex<HashMap<PasswordTag, (Instant, bool)>>,
+    failed_logins: Mutex<HashMap<FailedLoginKey, FailedLogins>>,
+    permits: Arc<Semaphore>,
+    queue_slots: Semaphore,
     checks: Counter,
 }
 
@@ -95,15 +95,15 @@ impl Passwords {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, &key),
-            remembered: Mutex::default(),
-            guesses: Mutex::default(),
-            turns: Arc::new(Semaphore::new(if is_random { (processors / 2).max(1) } else { 0 })),
-            waiting: Semaphore::new(WAITING),
+            cached: Mutex::default(),
+            failed_logins: Mutex::default(),
+            permits: Arc::new(Semaphore::new(if is_random { (processors / 2).max(1) } else { 0 })),
+            queue_slots: Semaphore::new(MAX_QUEUED_CHECKS),
             checks,
         }
     }
 
-    pub(super) fn tag(&self, name: &str, password: &str, hash: &str) -> Tag {
+    pub(super) fn tag(&self, name: &str, password: &str, hash: &str) -> PasswordTag {
         let mut context = hmac::Context::with_key(&self.key);
         for part in [name, password, hash] {
             context.update(&part.len().to_be_bytes());
@@ -113,26 +113,26 @@ impl Passwords {
     }
 
     /// Returns the cached result of a password check.
-    pub(super) fn remembered(&self, name: &str, password: &str, hash: &str) -> Option<bool> {
+    pub(super) fn cached(&self, name: &str, password: &str, hash: &str) -> Option<bool> {
         let tag = self.tag(name, password, hash);
-        let (until, is_right) = *self.remembered.lock().get(&tag)?;
-        (Instant::now() < until).then_some(is_right)
+        let (until, is_valid) = *self.cached.lock().get(&tag)?;
+        (Instant::now() < until).then_some(is_valid)
     }
 
     /// Returns whether a password matches one of `hashes`, which is empty for an unknown user.
     ///
     /// # Errors
-    /// [`Busy`].
+    /// [`AuthUnavailable`].
     pub(super) async fn check(
         &self,
         (name, from): (&str, IpAddr),
         password: &str,
         hashes: &[&str],
-    ) -> Result<bool, Busy> {
+    ) -> Result<bool, AuthUnavailable> {
         if password.is_empty() {
             return Ok(false);
         }
-        let hashes = if hashes.is_empty() { &[NOBODY] } else { hashes };
+        let hashes = if hashes.is_empty() { &[DUMMY_HASH] } else { hashes };
         for hash in hashes {
             match self.check_one((name, from), password, hash).await? {
                 Some(true) => return Ok(true),
@@ -144,7 +144,7 @@ impl Passwords {
             }
         }
         // Count one failure, however many passwords the user has.
-        self.note_guess(name, from, self.tag(name, password, ""));
+        self.record_failure(name, from, self.tag(name, password, ""));
         Ok(false)
     }
 
@@ -154,80 +154,81 @@ impl Passwords {
         (name, from): (&str, IpAddr),
         password: &str,
         hash: &str,
-    ) -> Result<Option<bool>, Busy> {
-        let known = || match self.remembered(name, password, hash) {
-            None if self.guesses_too_much(name, from) => Some(None),
+    ) -> Result<Option<bool>, AuthUnavailable> {
+        let cached_result = || match self.cached(name, password, hash) {
+            None if self.is_blocked(name, from) => Some(None),
             None => None,
-            known => Some(known),
+            cached_result => Some(cached_result),
         };
-        if let Some(known) = known() {
-            return Ok(known);
+        if let Some(cached_result) = cached_result() {
+            return Ok(cached_result);
         }
-        let turn = self.turn().await?;
+        let acquire_permit = self.acquire_permit().await?;
         // Requests ahead in the queue may have cached this result or reached the failure limit.
-        if let Some(known) = known() {
-            return Ok(known);
+        if let Some(cached_result) = cached_result() {
+            return Ok(cached_result);
         }
         self.checks.inc();
         let (text, hashed) = (password.to_owned(), hash.to_owned());
-        let is_right =
-            compute(turn, move || bcrypt::verify(text, &hashed).unwrap_or(false)).await?;
-        let until = Instant::now() + if is_right { RIGHT_FOR } else { WRONG_FOR };
-        let mut remembered = self.remembered.lock();
-        if remembered.len() >= REMEMBERED {
-            remembered.clear();
+        let is_valid =
+            compute(acquire_permit, move || bcrypt::verify(text, &hashed).unwrap_or(false)).await?;
+        let until = Instant::now() + if is_valid { SUCCESS_TTL } else { FAILURE_TTL };
+        let mut cached = self.cached.lock();
+        if cached.len() >= MAX_CACHED {
+            cached.clear();
         }
-        remembered.insert(self.tag(name, password, hash), (until, is_right));
-        Ok(Some(is_right))
+        cached.insert(self.tag(name, password, hash), (until, is_valid));
+        Ok(Some(is_valid))
     }
 
     /// Hashes a new password.
     ///
     /// # Errors
-    /// [`Busy`].
-    pub(super) async fn hash(&self, password: &str) -> Result<String, Busy> {
+    /// [`AuthUnavailable`].
+    pub(super) async fn hash(&self, password: &str) -> Result<String, AuthUnavailable> {
         let text = password.to_owned();
-        let hashed = compute(self.turn().await?, move || {
+        let hashed = compute(self.acquire_permit().await?, move || {
             let parts = bcrypt::hash_with_result(text, COST).ok()?;
             Some(parts.format_for_version(bcrypt::Version::TwoA))
         });
-        hashed.await?.ok_or(Busy)
+        hashed.await?.ok_or(AuthUnavailable)
     }
 
     /// Waits for a permit to run bcrypt, or fails if the queue is full.
-    async fn turn(&self) -> Result<OwnedSemaphorePermit, Busy> {
-        let _waits = self.waiting.try_acquire().map_err(|_| Busy)?;
-        Arc::clone(&self.turns).acquire_owned().await.map_err(|_| Busy)
+    async fn acquire_permit(&self) -> Result<OwnedSemaphorePermit, AuthUnavailable> {
+        let _slot = self.queue_slots.try_acquire().map_err(|_| AuthUnavailable)?;
+        Arc::clone(&self.permits).acquire_owned().await.map_err(|_| AuthUnavailable)
     }
 
-    pub(super) fn guesses_too_much(&self, name: &str, from: IpAddr) -> bool {
-        let guesses = self.guesses.lock();
-        let (of_name, of_all) = GUESSES;
-        [(Some(name.into()), of_name), (None, of_all)].into_iter().any(|(name, most)| {
-            let held = guesses.get(&(network(from), name));
-            held.is_some_and(|it| it.since.elapsed() < GUESSES_FOR && it.tags.len() >= most)
+    pub(super) fn is_blocked(&self, name: &str, from: IpAddr) -> bool {
+        let failed_logins = self.failed_logins.lock();
+        let (per_name, per_address) = MAX_FAILED_LOGINS;
+        [(Some(name.into()), per_name), (None, per_address)].into_iter().any(|(name, max)| {
+            let failures = failed_logins.get(&(network(from), name));
+            failures
+                .is_some_and(|it| it.since.elapsed() < FAILED_LOGIN_WINDOW && it.tags.len() >= max)
         })
     }
 
-    pub(super) fn note_guess(&self, name: &str, from: IpAddr, tag: Tag) {
-        let mut guesses = self.guesses.lock();
-        if guesses.len() >= REMEMBERED {
-            guesses.retain(|_, held| held.since.elapsed() < GUESSES_FOR);
+    pub(super) fn record_failure(&self, name: &str, from: IpAddr, tag: PasswordTag) {
+        let mut failed_logins = self.failed_logins.lock();
+        if failed_logins.len() >= MAX_CACHED {
+            failed_logins.retain(|_, failures| failures.since.elapsed() < FAILED_LOGIN_WINDOW);
         }
-        if guesses.len() >= REMEMBERED {
-            guesses.clear();
+        if failed_logins.len() >= MAX_CACHED {
+            failed_logins.clear();
         }
-        for (name, most) in [(Some(name.into()), GUESSES.0), (None, GUESSES.1)] {
-            let now = || Guesses { since: Instant::now(), tags: HashSet::new() };
-            let held = guesses.entry((network(from), name)).or_insert_with(now);
-            if held.since.elapsed() >= GUESSES_FOR {
-                *held = now();
+        for (name, max) in [(Some(name.into()), MAX_FAILED_LOGINS.0), (None, MAX_FAILED_LOGINS.1)] {
+            let now = || FailedLogins { since: Instant::now(), tags: HashSet::new() };
+            let failures = failed_logins.entry((network(from), name)).or_insert_with(now);
+            if failures.since.elapsed() >= FAILED_LOGIN_WINDOW {
+                *failures = now();
             }
             // Do not log the user name: it may be a password typed into the wrong field.
-            if held.tags.insert(tag) && held.tags.len() == most {
+            if failures.tags.insert(tag) && failures.tags.len() == max {
                 tracing::warn!(
                     %from,
-                    window = ?GUESSES_FOR,
+                    window = ?FAILED_LOGIN_WINDOW,
                     "too many failed logins; blocking further password attempts from this address"
                 );
             }
@@ -236,14 +237,14 @@ impl Passwords {
 }
 
 async fn compute<T: Send + 'static>(
-    turn: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
     work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Busy> {
+) -> Result<T, AuthUnavailable> {
     let done = tokio::task::spawn_blocking(move || {
-        let _turn = turn;
+        let _turn = permit;
         work()
     });
-    done.await.map_err(|_| Busy)
+    done.await.map_err(|_| AuthUnavailable)
 }
 
 #[cfg(test)]
@@ -252,78 +253,87 @@ mod tests {
 
     use super::*;
 
-    const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
     #[tokio::test]
-    async fn what_was_checked_is_remembered() {
+    async fn check_results_are_cached() {
         let passwords = Passwords::new(Counter::default());
         let hash = passwords.hash("right").await.unwrap();
         assert!(hash.starts_with("$2a$10$") && hash.len() == 60, "{hash}");
-        let check =
-            async |password, hashes: &[&str]| passwords.check(("me", HERE), password, hashes).await;
-        assert_eq!(passwords.remembered("me", "right", &hash), None);
+        let check = async |password, hashes: &[&str]| {
+            passwords.check(("me", LOCALHOST), password, hashes).await
+        };
+        assert_eq!(passwords.cached("me", "right", &hash), None);
         assert_eq!(check("right", &[&hash]).await, Ok(true));
         assert_eq!(check("wrong", &[&hash]).await, Ok(false));
         assert_eq!(check("", &[&hash]).await, Ok(false));
         assert_eq!(check("right", &[]).await, Ok(false), "unknown user");
-        assert_eq!(passwords.remembered("me", "right", &hash), Some(true));
-        assert_eq!(passwords.remembered("me", "wrong", &hash), Some(false));
-        assert_eq!(passwords.remembered("other", "right", &hash), None);
+        assert_eq!(passwords.cached("me", "right", &hash), Some(true));
+        assert_eq!(passwords.cached("me", "wrong", &hash), Some(false));
+        assert_eq!(passwords.cached("other", "right", &hash), None);
     }
 
     /// Two passwords are valid during a rotation.
     #[tokio::test]
-    async fn a_right_password_is_no_guess() {
+    async fn valid_password_is_not_counted_as_failure() {
         let passwords = Passwords::new(Counter::default());
         let (old, new) =
             (passwords.hash("old").await.unwrap(), passwords.hash("new").await.unwrap());
         let hashes = [&*old, &*new];
-        assert_eq!(passwords.check(("me", HERE), "new", &hashes).await, Ok(true));
-        assert!(passwords.guesses.lock().is_empty());
-        assert_eq!(passwords.check(("me", HERE), "other", &hashes).await, Ok(false));
-        let counts: Vec<_> = passwords.guesses.lock().values().map(|it| it.tags.len()).collect();
+        assert_eq!(passwords.check(("me", LOCALHOST), "new", &hashes).await, Ok(true));
+        assert!(passwords.failed_logins.lock().is_empty());
+        assert_eq!(passwords.check(("me", LOCALHOST), "other", &hashes).await, Ok(false));
+        let counts: Vec<_> =
+            passwords.failed_logins.lock().values().map(|it| it.tags.len()).collect();
         assert_eq!(counts, [1, 1], "one count per user name and one per address");
     }
 
     #[tokio::test]
-    async fn guesses_that_come_together_are_not_all_checked() {
+    async fn concurrent_wrong_passwords_respect_failure_limit() {
         let passwords = Passwords::new(Counter::default());
         let hash = passwords.hash("right").await.unwrap();
-        let guesses: Vec<_> = (0..40).map(|guess| guess.to_string()).collect();
+        let failed_logins: Vec<_> = (0..40).map(|guess| guess.to_string()).collect();
         tokio::time::pause();
-        let check = async |guess: &String| passwords.check(("me", HERE), guess, &[&hash]).await;
-        let all = futures_util::future::join_all(guesses.iter().map(check)).await;
+        let check =
+            async |guess: &String| passwords.check(("me", LOCALHOST), guess, &[&hash]).await;
+        let all = futures_util::future::join_all(failed_logins.iter().map(check)).await;
         assert!(all.iter().all(|it| *it == Ok(false)));
-        let checked = passwords.remembered.lock().len();
-        let at_once = std::thread::available_parallelism().map_or(1, usize::from);
-        assert!((GUESSES.0..=GUESSES.0 + at_once).contains(&checked), "{checked}");
+        let checked = passwords.cached.lock().len();
+        let concurrency = std::thread::available_parallelism().map_or(1, usize::from);
+        assert!(
+            (MAX_FAILED_LOGINS.0..=MAX_FAILED_LOGINS.0 + concurrency).contains(&checked),
+            "{checked}"
+        );
     }
 
     #[tokio::test]
-    async fn one_more_than_may_wait_is_sent_away() {
+    async fn check_is_rejected_when_queue_is_full() {
         let passwords = Passwords::new(Counter::default());
-        let crowd = passwords.waiting.try_acquire_many(u32::try_from(WAITING).unwrap()).unwrap();
-        assert_eq!(passwords.check(("me", HERE), "wrong", &[]).await, Err(Busy));
+        let crowd = passwords
+            .queue_slots
+            .try_acquire_many(u32::try_from(MAX_QUEUED_CHECKS).unwrap())
+            .unwrap();
+        assert_eq!(passwords.check(("me", LOCALHOST), "wrong", &[]).await, Err(AuthUnavailable));
         drop(crowd);
-        assert_eq!(passwords.check(("me", HERE), "wrong", &[]).await, Ok(false));
+        assert_eq!(passwords.check(("me", LOCALHOST), "wrong", &[]).await, Ok(false));
     }
 
     /// Other programs use different bcrypt version prefixes.
     #[tokio::test]
-    async fn hashes_of_others_are_taken() {
+    async fn check_accepts_all_bcrypt_versions() {
         // The hash of Nacos's default password.
         let hash = "$2a$10$EuWPZHzz32dJN7jexM34MOeYirDdFAZm2kuWj7VEOJhhZkDrxfvUu";
         let passwords = Passwords::new(Counter::default());
         for version in ["$2a$", "$2b$", "$2y$"] {
             let hash = hash.replacen("$2a$", version, 1);
-            assert_eq!(passwords.check(("nacos", HERE), "nacos", &[&hash]).await, Ok(true));
+            assert_eq!(passwords.check(("nacos", LOCALHOST), "nacos", &[&hash]).await, Ok(true));
         }
     }
 
     #[test]
-    fn hashes_of_others_are_bounded() {
+    fn is_hash_rejects_malformed_and_costly_hashes() {
         let rest = "EuWPZHzz32dJN7jexM34MOeYirDdFAZm2kuWj7VEOJhhZkDrxfvUu";
-        for (head, want) in [
+        for (head, expected) in [
             ("$2a$10$", true),
             ("$2b$04$", true),
             ("$2y$12$", true),
@@ -334,27 +344,29 @@ mod tests {
             ("$1$10$", false),
             ("", false),
         ] {
-            assert_eq!(is_hash(&format!("{head}{rest}")), want, "{head}");
+            assert_eq!(is_hash(&format!("{head}{rest}")), expected, "{head}");
         }
-        let letter = format!("$2a$10${}", rest.replacen("EuW", "ä.", 1));
-        for wrong in ["******", "$2a$10$", &format!("$2a$10${rest}u"), &letter] {
+        let character = format!("$2a$10${}", rest.replacen("EuW", "ä.", 1));
+        for wrong in ["******", "$2a$10$", &format!("$2a$10${rest}u"), &character] {
             assert!(!is_hash(wrong), "{wrong}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_guesses_is_answered_without_a_check() {
+    async fn repeated_failures_block_name_and_address() {
         let passwords = Passwords::new(Counter::default());
         let there = IpAddr::from([10, 0, 0, 1]);
-        for guess in 0..GUESSES.0 {
-            passwords.note_guess("me", HERE, [u8::try_from(guess).unwrap(); 32]);
+        for guess in 0..MAX_FAILED_LOGINS.0 {
+            passwords.record_failure("me", LOCALHOST, [u8::try_from(guess).unwrap(); 32]);
         }
         // Repeating the same wrong password counts once.
-        (0..100).for_each(|_| passwords.note_guess("other", there, [1; 32]));
-        let too_much = |name, from| passwords.guesses_too_much(name, from);
-        assert!(too_much("me", HERE) && !too_much("me", there) && !too_much("other", HERE));
+        (0..100).for_each(|_| passwords.record_failure("other", there, [1; 32]));
+        let too_much = |name, from| passwords.is_blocked(name, from);
+        assert!(
+            too_much("me", LOCALHOST) && !too_much("me", there) && !too_much("other", LOCALHOST)
+        );
         assert!(!too_much("other", there));
-        tokio::time::advance(GUESSES_FOR).await;
-        assert!(!too_much("me", HERE));
+        tokio::time::advance(FAILED_LOGIN_WINDOW).await;
+        assert!(!too_much("me", LOCALHOST));
     }
 }

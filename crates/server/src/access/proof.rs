@@ -1,5 +1,5 @@
 //! Type-level proof of authorization. Operations require an [`Allowed`], which
-//! [`Caller::may`](super::Caller::may) creates.
+//! [`Caller::authorize`](super::Caller::authorize) creates.
 
 use std::marker::PhantomData;
 use std::ops::Deref;
@@ -8,9 +8,9 @@ use std::sync::Arc;
 use quorate_core::command::ChangeItem;
 use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
-use quorate_core::store::Stub;
+use quorate_core::store::HistoryEntry;
 
-use super::rules::{Action, Kind, Place};
+use super::rules::{Action, ResourceKind, ResourcePath};
 
 /// Marker type for read access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,48 +21,48 @@ pub(crate) struct Read;
 pub(crate) struct Write;
 
 /// A marker type for an [`Action`].
-pub(crate) trait Doing {
+pub(crate) trait ActionMarker {
     const ACTION: Action;
 }
 
-impl Doing for Read {
+impl ActionMarker for Read {
     const ACTION: Action = Action::Read;
 }
 
-impl Doing for Write {
+impl ActionMarker for Write {
     const ACTION: Action = Action::Write;
 }
 
 /// A key that permissions can apply to.
 pub(crate) trait Resource {
     /// Returns the path that permission patterns are matched against.
-    fn place(&self) -> Place<'_>;
+    fn resource_path(&self) -> ResourcePath<'_>;
 }
 
 impl Resource for GroupKey {
-    fn place(&self) -> Place<'_> {
+    fn resource_path(&self) -> ResourcePath<'_> {
         let [namespace, group, name] = self.parts();
-        Place { namespace, group, kind: Kind::Config, name }
+        ResourcePath { namespace, group, kind: ResourceKind::Config, name }
     }
 }
 
 impl Resource for ServiceKey {
-    fn place(&self) -> Place<'_> {
+    fn resource_path(&self) -> ResourcePath<'_> {
         let (namespace, group, name) = (self.namespace(), self.group(), self.name());
-        Place { namespace, group, kind: Kind::Naming, name }
+        ResourcePath { namespace, group, kind: ResourceKind::Naming, name }
     }
 }
 
 /// A history entry requires the same permissions as its config.
-impl Resource for Arc<Stub> {
-    fn place(&self) -> Place<'_> {
-        self.key.place()
+impl Resource for Arc<HistoryEntry> {
+    fn resource_path(&self) -> ResourcePath<'_> {
+        self.key.resource_path()
     }
 }
 
 impl Resource for ChangeItem {
-    fn place(&self) -> Place<'_> {
-        self.key().place()
+    fn resource_path(&self) -> ResourcePath<'_> {
+        self.key().resource_path()
     }
 }
 
@@ -80,7 +80,7 @@ impl<A, K> Allowed<A, K> {
 
     /// Skips the check, for the server's own work or a key that is already authorized. `tests/tidy`
     /// lists the permitted call sites.
-    pub(crate) const fn by_server(key: K) -> Self {
+    pub(crate) const fn unchecked(key: K) -> Self {
         Self::new(key)
     }
 

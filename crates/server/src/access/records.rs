@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::key::PUBLIC_NAMESPACE;
-use quorate_core::kind::cell::{self, CellKey, Table};
+use quorate_core::kind::cell::{self, KvKey, Table};
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 use serde::de::DeserializeOwned;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// The cluster's auth mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Mode {
+pub(crate) enum AuthMode {
     /// All requests are allowed, but administration is limited to the node's host.
     Off,
     /// Like `Off`, but requests that would be denied are recorded.
@@ -21,7 +21,7 @@ pub(crate) enum Mode {
     Enforce,
 }
 
-impl Mode {
+impl AuthMode {
     /// Returns the name used in settings, commands and audit records.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
@@ -32,10 +32,10 @@ impl Mode {
     }
 }
 
-/// The value of [`cell::MODE`]. `mode` is `None` until a mode is set.
+/// The value of [`cell::AUTH_MODE_KEY`]. `mode` is `None` until a mode is set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct Chosen {
-    pub(crate) mode: Option<Mode>,
+pub(crate) struct ModeRecord {
+    pub(crate) mode: Option<AuthMode>,
 }
 
 /// The salts that derive the token signing keys from the cluster secret.
@@ -71,7 +71,7 @@ pub(crate) struct Credential {
 }
 
 impl Credential {
-    pub(crate) fn counts(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_valid_at(&self, now_ms: u64) -> bool {
         self.until_ms.is_none_or(|until| now_ms < until)
     }
 }
@@ -130,20 +130,20 @@ impl Role {
 
     /// Like [`Self::remove`], but without an exact match it removes the actions from the
     /// permissions on that resource. Removing `w` from `rw` leaves `r`.
-    pub(crate) fn remove_actions(&mut self, taken: &Permission) -> bool {
+    pub(crate) fn remove_actions(&mut self, revoked: &Permission) -> bool {
         // A word such as `read` is not a list of action letters.
-        let is_list = taken.action.chars().all(|letter| ACTIONS.contains(letter));
-        if self.remove(taken) {
+        let is_list = revoked.action.chars().all(|character| ACTIONS.contains(character));
+        if self.remove(revoked) {
             return true;
         }
-        let overlaps = |held: &Permission| is_list && held.overlaps(taken);
+        let overlaps = |existing: &Permission| is_list && existing.overlaps(revoked);
         let mut parts: Vec<Permission> = self.permissions.extract_if(.., overlaps).collect();
-        let is_taken = !parts.is_empty();
+        let is_removed = !parts.is_empty();
         for part in &mut parts {
-            part.action.retain(|action| !taken.action.contains(action));
+            part.action.retain(|action| !revoked.action.contains(action));
         }
         self.permissions.extend(parts.into_iter().filter(|part| !part.action.is_empty()));
-        is_taken
+        is_removed
     }
 }
 
@@ -208,8 +208,8 @@ const ISSUER: &str = "issuer\u{2}";
 pub(crate) const LOGIN: &str = "login\u{2}";
 
 /// Reads a record. Returns `None` if it is missing or malformed.
-pub(crate) fn read<T: DeserializeOwned>(state: &State, key: &CellKey) -> Option<T> {
-    serde_json::from_slice(&state.cell(key)?.value).ok()
+pub(crate) fn read<T: DeserializeOwned>(state: &State, key: &KvKey) -> Option<T> {
+    serde_json::from_slice(&state.kv_entry(key)?.value).ok()
 }
 
 /// Returns the name, value and modification revision of every record in a table.
@@ -217,57 +217,57 @@ pub(crate) fn all<T: DeserializeOwned>(
     state: &State,
     table: Table,
 ) -> impl Iterator<Item = (&str, T, Revision)> {
-    state.cells_under(table, "").filter_map(|(key, cell)| {
-        let value = serde_json::from_slice(&cell.value).ok()?;
+    state.kv_entries_with_prefix(table, "").filter_map(|(key, entry)| {
+        let value = serde_json::from_slice(&entry.value).ok()?;
         // Skip expired entries.
-        state.cell(key).map(|_| (&*key.name, value, cell.modify_revision))
+        state.kv_entry(key).map(|_| (&*key.name, value, entry.modify_revision))
     })
 }
 
 /// Returns the name, value and modification revision of every role mapping.
 pub(crate) fn issuers(state: &State) -> impl Iterator<Item = (&str, Issuer, Revision)> {
-    state.cells_under(Table::Access, ISSUER).filter_map(|(key, cell)| {
+    state.kv_entries_with_prefix(Table::Access, ISSUER).filter_map(|(key, entry)| {
         let name = key.name.strip_prefix(ISSUER)?;
-        Some((name, serde_json::from_slice(&cell.value).ok()?, cell.modify_revision))
+        Some((name, serde_json::from_slice(&entry.value).ok()?, entry.modify_revision))
     })
 }
 
 /// Returns the IDs of the OIDC users who have a stored refresh token.
-pub(crate) fn people_asked_about(state: &State) -> impl Iterator<Item = &str> {
-    let cells = state.cells_under(Table::Audit, LOGIN);
+pub(crate) fn users_with_refresh_token(state: &State) -> impl Iterator<Item = &str> {
+    let cells = state.kv_entries_with_prefix(Table::Audit, LOGIN);
     cells.filter_map(|(key, _)| key.name.strip_prefix(LOGIN))
 }
 
 /// Returns the key of an OIDC user's [`Login`].
-pub(crate) fn login_cell(person: &str) -> CellKey {
-    CellKey::new(Table::Access, &format!("{LOGIN}{person}"))
+pub(crate) fn login_key(user_id: &str) -> KvKey {
+    KvKey::new(Table::Access, &format!("{LOGIN}{user_id}"))
 }
 
 /// Returns the key of an OIDC user's [`RefreshToken`].
-pub(crate) fn refresh_token_cell(person: &str) -> CellKey {
-    CellKey::new(Table::Audit, &format!("{LOGIN}{person}"))
+pub(crate) fn refresh_token_key(user_id: &str) -> KvKey {
+    KvKey::new(Table::Audit, &format!("{LOGIN}{user_id}"))
 }
 
-pub(crate) fn issuer_cell(name: &str) -> CellKey {
-    CellKey::new(Table::Access, &format!("{ISSUER}{name}"))
+pub(crate) fn issuer_key(name: &str) -> KvKey {
+    KvKey::new(Table::Access, &format!("{ISSUER}{name}"))
 }
 
-pub(crate) fn mode_cell() -> CellKey {
-    CellKey::new(Table::Access, cell::MODE)
+pub(crate) fn mode_key() -> KvKey {
+    KvKey::new(Table::Access, cell::AUTH_MODE_KEY)
 }
 
-pub(crate) fn salts_cell() -> CellKey {
-    CellKey::new(Table::Access, "salts")
+pub(crate) fn salts_key() -> KvKey {
+    KvKey::new(Table::Access, "salts")
 }
 
-pub(crate) fn user_cell(name: &str) -> CellKey {
-    CellKey::new(Table::User, name)
+pub(crate) fn user_key(name: &str) -> KvKey {
+    KvKey::new(Table::User, name)
 }
 
-pub(crate) fn role_cell(name: &str) -> CellKey {
-    CellKey::new(Table::Role, name)
+pub(crate) fn role_key(name: &str) -> KvKey {
+    KvKey::new(Table::Role, name)
 }
 
-pub(crate) fn token_cell(id: &str) -> CellKey {
-    CellKey::new(Table::Token, id)
+pub(crate) fn token_key(id: &str) -> KvKey {
+    KvKey::new(Table::Token, id)
 }

@@ -10,22 +10,22 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::rules::Action;
-use crate::audit::{Actor, Audit, AuditEvent, AuditFilter, Outcome, files};
+use crate::audit::{Actor, AuditEvent, AuditFilter, AuditLog, Outcome, files};
 use crate::clock;
 
 /// Maximum number of distinct summaries.
-const MOST: usize = 10_000;
+const MAX_SUMMARIES: usize = 10_000;
 /// Maximum stored length of a client name, in characters.
-const CLIENT_CHARS: usize = 100;
+const MAX_CLIENT_CHARS: usize = 100;
 /// Time for which a denial is considered recent, in milliseconds.
-pub(crate) const LATELY_MS: u64 = 24 * 60 * 60 * 1000;
+pub(crate) const RECENT_MS: u64 = 24 * 60 * 60 * 1000;
 /// The reason shown for denials that are known only from the audit log.
-const EARLIER: &str = "recorded in the audit log before this node started";
+const FROM_AUDIT_LOG: &str = "recorded in the audit log before this node started";
 
 /// Denials with the same caller, resource and action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct RefusalSummary {
+pub(crate) struct DenialSummary {
     /// Empty for an unauthenticated caller.
     pub(crate) user: String,
     pub(crate) address: String,
@@ -41,7 +41,7 @@ pub(crate) struct RefusalSummary {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct RefusalKey {
+struct DenialKey {
     user: Box<str>,
     address: IpAddr,
     /// The client's self-reported name.
@@ -51,7 +51,7 @@ struct RefusalKey {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct RefusalCount {
+struct DenialCount {
     reason: &'static str,
     count: u64,
     last_ms: u64,
@@ -59,79 +59,82 @@ struct RefusalCount {
 
 /// The denials on this node.
 #[derive(Debug, Default)]
-pub(crate) struct Refusals {
+pub(crate) struct Denials {
     /// Denials since the node started.
-    rows: Mutex<HashMap<RefusalKey, RefusalCount>>,
+    rows: Mutex<HashMap<DenialKey, DenialCount>>,
     /// Start time of the node, in Unix milliseconds.
     started_ms: u64,
-    audit: Arc<Audit>,
+    audit: Arc<AuditLog>,
 }
 
-fn short(client: &str) -> Box<str> {
-    client.chars().take(CLIENT_CHARS).collect()
+fn truncate_client(client: &str) -> Box<str> {
+    client.chars().take(MAX_CLIENT_CHARS).collect()
 }
 
-impl Refusals {
-    pub(super) fn new(audit: Arc<Audit>) -> Self {
+impl Denials {
+    pub(super) fn new(audit: Arc<AuditLog>) -> Self {
         Self { audit, started_ms: clock::unix_ms(), ..Self::default() }
     }
 
-    pub(super) fn note(
+    pub(super) fn record(
         &self,
         (user, address, client): (&str, IpAddr, &str),
         (resource, action): (&str, Action),
         (reason, is_enforced): (&'static str, bool),
     ) {
-        self.audit.note(AuditEvent {
+        self.audit.record(AuditEvent {
             actor: Actor {
                 user: user.to_owned(),
                 address: address.to_canonical().to_string(),
                 client: client.to_owned(),
                 ..Actor::default()
             },
-            action: action.word().to_owned(),
+            action: action.as_str().to_owned(),
             resource: resource.to_owned(),
             outcome: if is_enforced { Outcome::Refused } else { Outcome::Observed },
         });
-        let key = RefusalKey {
+        let key = DenialKey {
             user: user.into(),
             address: address.to_canonical(),
-            client: short(client),
+            client: truncate_client(client),
             resource: resource.into(),
             action: action.letter(),
         };
         let mut rows = self.rows.lock();
-        if rows.len() >= MOST && !rows.contains_key(&key) {
+        if rows.len() >= MAX_SUMMARIES && !rows.contains_key(&key) {
             return;
         }
-        let row = rows.entry(key).or_insert(RefusalCount { reason, count: 0, last_ms: 0 });
+        let row = rows.entry(key).or_insert(DenialCount { reason, count: 0, last_ms: 0 });
         (row.reason, row.count, row.last_ms) = (reason, row.count + 1, clock::unix_ms());
     }
 
     /// Reads from the audit log the last day's denials that precede this node's start.
-    fn earlier(&self) -> io::Result<HashMap<RefusalKey, RefusalCount>> {
-        let since_ms = clock::unix_ms().saturating_sub(LATELY_MS);
+    fn read_audit_log(&self) -> io::Result<HashMap<DenialKey, DenialCount>> {
+        let since_ms = clock::unix_ms().saturating_sub(RECENT_MS);
         let mut rows = HashMap::new();
         if since_ms >= self.started_ms {
             return Ok(rows);
         }
-        let wanted = AuditFilter { since_ms, user: None, is_refused: true };
-        let (found, _) = files::newest(&self.audit.directory, &wanted, MOST)?;
+        let filter = AuditFilter { since_ms, user: None, is_refused: true };
+        let (found, _) = files::newest(&self.audit.directory, &filter, MAX_SUMMARIES)?;
         for record in found.into_iter().filter(|record| record.time_ms < self.started_ms) {
             let AuditEvent { actor, action, resource, .. } = record.event;
             // Skip failed logins, which the audit log also contains.
             let actions = [Action::Read, Action::Write, Action::Administer];
-            let action = actions.into_iter().find(|it| it.word() == action);
+            let action = actions.into_iter().find(|it| it.as_str() == action);
             let (Some(action), Ok(address)) = (action, actor.address.parse()) else { continue };
-            let key = RefusalKey {
+            let key = DenialKey {
                 user: actor.user.into(),
                 address,
-                client: short(&actor.client),
+                client: truncate_client(&actor.client),
                 resource: resource.into(),
                 action: action.letter(),
             };
-            let row =
-                rows.entry(key).or_insert(RefusalCount { reason: EARLIER, count: 0, last_ms: 0 });
+            let row = rows.entry(key).or_insert(DenialCount {
+                reason: FROM_AUDIT_LOG,
+                count: 0,
+                last_ms: 0,
+            });
             (row.count, row.last_ms) = (row.count + record.count, record.time_ms);
         }
         Ok(rows)
@@ -141,13 +144,13 @@ impl Refusals {
     ///
     /// # Errors
     /// The audit log cannot be read.
-    pub(crate) fn list(&self) -> io::Result<Vec<RefusalSummary>> {
-        let mut rows = self.earlier()?;
+    pub(crate) fn list(&self) -> io::Result<Vec<DenialSummary>> {
+        let mut rows = self.read_audit_log()?;
         for (key, row) in &*self.rows.lock() {
-            let held = rows.entry(key.clone()).or_insert(RefusalCount { count: 0, ..*row });
-            *held = RefusalCount { count: held.count + row.count, ..*row };
+            let existing = rows.entry(key.clone()).or_insert(DenialCount { count: 0, ..*row });
+            *existing = DenialCount { count: existing.count + row.count, ..*row };
         }
-        let row = |(key, row): (&RefusalKey, &RefusalCount)| RefusalSummary {
+        let row = |(key, row): (&DenialKey, &DenialCount)| DenialSummary {
             user: key.user.to_string(),
             address: key.address.to_string(),
             client: key.client.to_string(),
@@ -166,19 +169,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn those_that_are_alike_are_one() {
-        let refusals = Refusals::default();
+    fn identical_denials_are_aggregated() {
+        let denials = Denials::default();
         let here = IpAddr::from([127, 0, 0, 1]);
         for (user, resource) in [("a", "dev:G"), ("a", "dev:G"), ("a", "dev:H"), ("", "dev:G")] {
-            refusals.note((user, here, "client"), (resource, Action::Read), ("no", true));
+            denials.record((user, here, "client"), (resource, Action::Read), ("no", true));
         }
-        refusals.note(("a", here, "curl"), ("dev:G", Action::Read), ("no", true));
-        let mut counts: Vec<_> = refusals.list().unwrap().iter().map(|row| row.count).collect();
+        denials.record(("a", here, "curl"), ("dev:G", Action::Read), ("no", true));
+        let mut counts: Vec<_> = denials.list().unwrap().iter().map(|row| row.count).collect();
         counts.sort_unstable();
         assert_eq!(counts, [1, 1, 1, 2]);
-        for number in 0..2 * MOST {
-            refusals.note(("", here, ""), (&number.to_string(), Action::Read), ("no", true));
+        for number in 0..2 * MAX_SUMMARIES {
+            denials.record(("", here, ""), (&number.to_string(), Action::Read), ("no", true));
         }
-        assert_eq!(refusals.list().unwrap().len(), MOST);
+        assert_eq!(denials.list().unwrap().len(), MAX_SUMMARIES);
     }
 }

@@ -9,7 +9,7 @@ use std::fmt;
 
 use quorate_core::key::PUBLIC_NAMESPACE;
 
-use crate::text::pattern::covers;
+use crate::text::pattern::matches;
 
 /// An action that a permission can grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl Action {
         }
     }
 
-    pub(crate) const fn word(self) -> &'static str {
+    pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",
             Self::Write => "write",
@@ -65,13 +65,13 @@ impl Actions {
 
 /// The type of a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ResourceKind {
     Config,
     Naming,
     Lock,
 }
 
-impl Kind {
+impl ResourceKind {
     const fn name(self) -> &'static str {
         match self {
             Self::Config => "config",
@@ -91,17 +91,17 @@ pub(crate) const LOCK_GROUP: &str = "*";
 
 /// The path of a key, which permission patterns are matched against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Place<'a> {
+pub(crate) struct ResourcePath<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) group: &'a str,
-    pub(crate) kind: Kind,
+    pub(crate) kind: ResourceKind,
     pub(crate) name: &'a str,
 }
 
-impl Place<'_> {
+impl ResourcePath<'_> {
     /// Returns the action that a permission must grant for `action` on this resource.
-    pub(crate) fn needed(self, action: Action) -> Action {
-        if self.kind != Kind::Config || self.group != RULES_GROUP {
+    pub(crate) fn required_action(self, action: Action) -> Action {
+        if self.kind != ResourceKind::Config || self.group != RULES_GROUP {
             return action;
         }
         let is_migration = self.namespace == PUBLIC_NAMESPACE && self.name == MIGRATION_DATA_ID;
@@ -109,7 +109,7 @@ impl Place<'_> {
     }
 }
 
-impl fmt::Display for Place<'_> {
+impl fmt::Display for ResourcePath<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { namespace, group, kind, name } = self;
         write!(f, "{namespace}:{group}:{}/{name}", kind.name())
@@ -181,35 +181,35 @@ impl Area {
 /// A glob in which `*` matches any characters. A user can have hundreds, so the literal prefix is
 /// compared first to reject most strings quickly.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Starred {
+struct Glob {
     text: Box<str>,
     /// Length in bytes of the prefix before the first `*`.
-    stem: usize,
+    prefix_len: usize,
 }
 
-impl From<&str> for Starred {
+impl From<&str> for Glob {
     fn from(text: &str) -> Self {
-        Self { text: text.into(), stem: text.find('*').unwrap_or(text.len()) }
+        Self { text: text.into(), prefix_len: text.find('*').unwrap_or(text.len()) }
     }
 }
 
-impl Starred {
-    fn covers(&self, text: &str) -> bool {
+impl Glob {
+    fn matches(&self, text: &str) -> bool {
         if self.is_any() {
             return true;
         }
-        let stem = self.text.as_bytes().get(..self.stem).unwrap_or_default();
+        let prefix_len = self.text.as_bytes().get(..self.prefix_len).unwrap_or_default();
         // A user's prefixes tend to start alike, so comparing the last byte first avoids most
         // calls.
-        if text.as_bytes().get(..self.stem).map(<[u8]>::last) != Some(stem.last()) {
+        if text.as_bytes().get(..self.prefix_len).map(<[u8]>::last) != Some(prefix_len.last()) {
             return false;
         }
-        let is_prefix = self.stem + 1 == self.text.len();
-        text.as_bytes().starts_with(stem) && (is_prefix || covers(&self.text, text))
+        let is_prefix = self.prefix_len + 1 == self.text.len();
+        text.as_bytes().starts_with(prefix_len) && (is_prefix || matches(&self.text, text))
     }
 
-    fn has_stars(&self) -> bool {
-        self.stem < self.text.len()
+    fn has_wildcard(&self) -> bool {
+        self.prefix_len < self.text.len()
     }
 
     fn is_any(&self) -> bool {
@@ -220,16 +220,16 @@ impl Starred {
 /// A parsed permission pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct ResourcePattern {
-    namespace: Starred,
-    group: Starred,
+    namespace: Glob,
+    group: Glob,
     /// `None` matches every type.
-    kind: Option<Kind>,
-    name: Starred,
+    kind: Option<ResourceKind>,
+    name: Glob,
 }
 
 impl ResourcePattern {
     fn parse(text: &str) -> Option<Self> {
-        if text.chars().any(|letter| "()[]{}+?^$|\\".contains(letter)) {
+        if text.chars().any(|character| "()[]{}+?^$|\\".contains(character)) {
             return None;
         }
         let (namespace, rest) = text.split_once(':')?;
@@ -237,7 +237,7 @@ impl ResourcePattern {
         let (group, kind, name) = match rest.split_once('/') {
             Some((head, name)) => {
                 let (group, kind) = head.rsplit_once(':')?;
-                let all = [Kind::Config, Kind::Naming, Kind::Lock];
+                let all = [ResourceKind::Config, ResourceKind::Naming, ResourceKind::Lock];
                 let named = all.into_iter().find(|known| known.name() == kind);
                 (group, if kind == "*" { None } else { Some(named?) }, name)
             }
@@ -250,18 +250,18 @@ impl ResourcePattern {
     }
 
     /// Returns whether the pattern matches everything in its namespace.
-    fn is_of_all(&self) -> bool {
+    fn matches_whole_namespace(&self) -> bool {
         self.group.is_any() && self.kind.is_none() && self.name.is_any()
     }
 
     /// Returns whether the pattern matches a key's type and name.
-    fn covers_name(&self, place: Place<'_>) -> bool {
-        self.kind.is_none_or(|kind| kind == place.kind) && self.name.covers(place.name)
+    fn matches_name(&self, path: ResourcePath<'_>) -> bool {
+        self.kind.is_none_or(|kind| kind == path.kind) && self.name.matches(path.name)
     }
 }
 
 /// Returns whether a resource can match anything.
-pub(crate) fn is_understood(resource: &str) -> bool {
+pub(crate) fn is_valid_resource(resource: &str) -> bool {
     resource == "*"
         || !Area::named(resource).is_empty()
         || ResourcePattern::parse(resource).is_some() && !is_unmatchable_lock(resource)
@@ -270,8 +270,8 @@ pub(crate) fn is_understood(resource: &str) -> bool {
 /// Returns whether a resource names locks in a namespace or group that no lock has.
 pub(crate) fn is_unmatchable_lock(resource: &str) -> bool {
     ResourcePattern::parse(resource).is_some_and(|pattern| {
-        pattern.kind == Some(Kind::Lock)
-            && !(pattern.namespace.covers(PUBLIC_NAMESPACE) && pattern.group.covers(LOCK_GROUP))
+        pattern.kind == Some(ResourceKind::Lock)
+            && !(pattern.namespace.matches(PUBLIC_NAMESPACE) && pattern.group.matches(LOCK_GROUP))
     })
 }
 
@@ -279,7 +279,7 @@ type Grant = (ResourcePattern, Actions);
 
 /// The grants in one namespace.
 #[derive(Debug, Default)]
-struct Space {
+struct NamespaceGrants {
     all: Actions,
     groups: BTreeMap<Box<str>, Vec<Grant>>,
     /// Grants with a wildcard in the group.
@@ -288,9 +288,9 @@ struct Space {
 
 /// The effective permissions of a caller.
 #[derive(Debug, Default)]
-pub(crate) struct Rights {
+pub(crate) struct PermissionSet {
     is_admin: bool,
-    spaces: BTreeMap<Box<str>, Space>,
+    namespaces: BTreeMap<Box<str>, NamespaceGrants>,
     /// Grants with a wildcard in the namespace.
     others: Vec<Grant>,
     areas: BTreeMap<Area, Actions>,
@@ -298,7 +298,7 @@ pub(crate) struct Rights {
     some: Actions,
 }
 
-impl Rights {
+impl PermissionSet {
     /// Returns an administrator's permissions.
     pub(crate) fn all() -> Self {
         Self { is_admin: true, ..Self::default() }
@@ -324,102 +324,117 @@ impl Rights {
         }
         let Some(pattern) = ResourcePattern::parse(resource) else { return };
         self.some.add(actions);
-        if pattern.namespace.has_stars() {
+        if pattern.namespace.has_wildcard() {
             self.others.push((pattern, actions));
             return;
         }
-        let space = self.spaces.entry(pattern.namespace.text.clone()).or_default();
-        if pattern.is_of_all() {
-            space.all.add(actions);
-        } else if pattern.group.has_stars() {
-            space.others.push((pattern, actions));
+        let namespace_grants = self.namespaces.entry(pattern.namespace.text.clone()).or_default();
+        if pattern.matches_whole_namespace() {
+            namespace_grants.all.add(actions);
+        } else if pattern.group.has_wildcard() {
+            namespace_grants.others.push((pattern, actions));
         } else {
-            space.groups.entry(pattern.group.text.clone()).or_default().push((pattern, actions));
+            namespace_grants
+                .groups
+                .entry(pattern.group.text.clone())
+                .or_default()
+                .push((pattern, actions));
         }
     }
 
     /// Returns whether an action is granted on a key.
-    pub(crate) fn may(&self, action: Action, place: Place<'_>) -> bool {
+    pub(crate) fn allows(&self, action: Action, path: ResourcePath<'_>) -> bool {
         if self.is_admin {
             return true;
         }
-        let by = |grants: &[Grant], covers: fn(&ResourcePattern, Place<'_>) -> bool| {
+        let by = |grants: &[Grant], matches: fn(&ResourcePattern, ResourcePath<'_>) -> bool| {
             grants.iter().any(|(pattern, actions)| {
-                actions.has(action) && covers(pattern, place) && pattern.covers_name(place)
+                actions.has(action) && matches(pattern, path) && pattern.matches_name(path)
             })
         };
         let in_group =
-            |pattern: &ResourcePattern, place: Place<'_>| pattern.group.covers(place.group);
-        if let Some(space) = self.spaces.get(place.namespace) {
-            let of_group = space.groups.get(place.group).map_or(&[][..], Vec::as_slice);
-            if space.all.has(action) || by(of_group, |_, _| true) || by(&space.others, in_group) {
+            |pattern: &ResourcePattern, path: ResourcePath<'_>| pattern.group.matches(path.group);
+        if let Some(namespace_grants) = self.namespaces.get(path.namespace) {
+            let group_grants =
+                namespace_grants.groups.get(path.group).map_or(&[][..], Vec::as_slice);
+            if namespace_grants.all.has(action)
+                || by(group_grants, |_, _| true)
+                || by(&namespace_grants.others, in_group)
+            {
                 return true;
             }
         }
-        by(&self.others, |pattern, place| {
-            pattern.namespace.covers(place.namespace) && pattern.group.covers(place.group)
+        by(&self.others, |pattern, path| {
+            pattern.namespace.matches(path.namespace) && pattern.group.matches(path.group)
         })
     }
 
     /// Returns whether an action is granted on some spelling of a resource in upper and lower case.
-    pub(crate) fn may_ignoring_case(&self, action: Action, place: Place<'_>) -> bool {
+    pub(crate) fn allows_ignoring_case(&self, action: Action, path: ResourcePath<'_>) -> bool {
         let [namespace, group, name] =
-            [place.namespace, place.group, place.name].map(str::to_lowercase);
-        let matches = |pattern: &str, text: &str| covers(&pattern.to_lowercase(), text);
+            [path.namespace, path.group, path.name].map(str::to_lowercase);
+        let matches = |pattern: &str, text: &str| matches(&pattern.to_lowercase(), text);
         let grants = |(pattern, actions): &Grant| {
             actions.has(action)
-                && pattern.kind.is_none_or(|kind| kind == place.kind)
+                && pattern.kind.is_none_or(|kind| kind == path.kind)
                 && matches(&pattern.namespace.text, &namespace)
                 && matches(&pattern.group.text, &group)
                 && matches(&pattern.name.text, &name)
         };
-        let mut spaces = self.spaces.iter().filter(|(id, _)| matches(id, &namespace));
+        let mut namespaces = self.namespaces.iter().filter(|(id, _)| matches(id, &namespace));
         self.is_admin
             || self.others.iter().any(grants)
-            || spaces.any(|(_, space)| {
-                space.all.has(action)
-                    || space.groups.values().flatten().chain(&space.others).any(grants)
+            || namespaces.any(|(_, namespace_grants)| {
+                namespace_grants.all.has(action)
+                    || namespace_grants
+                        .groups
+                        .values()
+                        .flatten()
+                        .chain(&namespace_grants.others)
+                        .any(grants)
             })
     }
 
     /// Returns whether an action is granted on at least one key.
-    pub(crate) fn may_some(&self, action: Action) -> bool {
+    pub(crate) fn allows_any(&self, action: Action) -> bool {
         self.is_admin || self.some.has(action)
     }
 
     /// Returns whether an action is granted on at least one key of a namespace.
-    pub(crate) fn may_some_in(&self, action: Action, namespace: &str) -> bool {
+    pub(crate) fn allows_any_in(&self, action: Action, namespace: &str) -> bool {
         let has = |grants: &[Grant]| grants.iter().any(|(_, actions)| actions.has(action));
-        let in_space = |space: &Space| {
-            space.all.has(action) || has(&space.others) || space.groups.values().any(|it| has(it))
+        let in_namespace = |namespace_grants: &NamespaceGrants| {
+            namespace_grants.all.has(action)
+                || has(&namespace_grants.others)
+                || namespace_grants.groups.values().any(|it| has(it))
         };
         let mut others = self.others.iter().filter(|(_, actions)| actions.has(action));
         self.is_admin
-            || self.spaces.get(namespace).is_some_and(in_space)
-            || others.any(|(pattern, _)| pattern.namespace.covers(namespace))
+            || self.namespaces.get(namespace).is_some_and(in_namespace)
+            || others.any(|(pattern, _)| pattern.namespace.matches(namespace))
     }
 
     /// Returns whether any permission applies to a namespace.
-    pub(crate) fn knows(&self, namespace: &str) -> bool {
+    pub(crate) fn has_any_in(&self, namespace: &str) -> bool {
         self.is_admin
-            || self.spaces.contains_key(namespace)
-            || self.others.iter().any(|(pattern, _)| pattern.namespace.covers(namespace))
+            || self.namespaces.contains_key(namespace)
+            || self.others.iter().any(|(pattern, _)| pattern.namespace.matches(namespace))
     }
 
     /// Returns whether the administer action is granted on a whole namespace.
     pub(crate) fn administers(&self, namespace: &str) -> bool {
         let has = |(pattern, actions): &Grant| {
             actions.has(Action::Administer)
-                && pattern.is_of_all()
-                && pattern.namespace.covers(namespace)
+                && pattern.matches_whole_namespace()
+                && pattern.namespace.matches(namespace)
         };
         self.is_admin
-            || self.spaces.get(namespace).is_some_and(|it| it.all.has(Action::Administer))
+            || self.namespaces.get(namespace).is_some_and(|it| it.all.has(Action::Administer))
             || self.others.iter().any(has)
     }
 
     /// Returns whether an action is granted in a cluster area.
-    pub(crate) fn may_in(&self, area: Area, action: Action) -> bool {
+    pub(crate) fn allows_area(&self, area: Area, action: Action) -> bool {
         self.is_admin || self.areas.get(&area).is_some_and(|actions| actions.has(action))
     }
 }

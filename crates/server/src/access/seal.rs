@@ -11,21 +11,30 @@ fn key(secret: &str) -> Option<RandomizedNonceKey> {
     RandomizedNonceKey::new(&AES_256_GCM, hmac::sign(&key, b"seal").as_ref()).ok()
 }
 
-/// Encrypts `text`. `about` is associated data that decryption must supply again.
-pub(super) fn seal(secret: &str, about: &str, text: &str) -> Option<String> {
+/// Encrypts `text`. `associated_data` is associated data that decryption must supply again.
+pub(super) fn encrypt(secret: &str, associated_data: &str, text: &str) -> Option<String> {
     let mut bytes = text.as_bytes().to_vec();
-    let nonce = key(secret)?.seal_in_place_append_tag(Aad::from(about.as_bytes()), &mut bytes);
-    let sealed = [&nonce.ok()?.as_ref()[..], &bytes].concat();
-    Some(base64::encoded(&sealed))
+    let nonce =
+        key(secret)?.seal_in_place_append_tag(Aad::from(associated_data.as_bytes()), &mut bytes);
+    let ciphertext = [&nonce.ok()?.as_ref()[..], &bytes].concat();
+    Some(base64::encode(&ciphertext))
 }
 
 /// Decrypts a value that was encrypted with one of `secrets`.
-pub(super) fn open(secrets: &[String], about: &str, sealed: &str) -> Option<String> {
-    let bytes = base64::decoded(sealed)?;
-    let (nonce, sealed) = bytes.split_first_chunk::<NONCE_LEN>()?;
+pub(super) fn decrypt(
+    secrets: &[String],
+    associated_data: &str,
+    ciphertext: &str,
+) -> Option<String> {
+    let bytes = base64::decode(ciphertext)?;
+    let (nonce, ciphertext) = bytes.split_first_chunk::<NONCE_LEN>()?;
     secrets.iter().find_map(|secret| {
-        let (nonce, mut sealed) = (Nonce::assume_unique_for_key(*nonce), sealed.to_vec());
-        let opened = key(secret)?.open_in_place(nonce, Aad::from(about.as_bytes()), &mut sealed);
+        let (nonce, mut ciphertext) = (Nonce::assume_unique_for_key(*nonce), ciphertext.to_vec());
+        let opened = key(secret)?.open_in_place(
+            nonce,
+            Aad::from(associated_data.as_bytes()),
+            &mut ciphertext,
+        );
         String::from_utf8(opened.ok()?.to_vec()).ok()
     })
 }
@@ -35,15 +44,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_open_with_the_secret_and_beside_what_they_are_about() {
+    fn decrypt_requires_same_secret_and_associated_data() {
         let secrets = ["new", "old"].map(str::to_owned);
-        let sealed = seal("old", "ada", "a token").unwrap();
-        assert!(!sealed.contains("token") && sealed != seal("old", "ada", "a token").unwrap());
-        assert_eq!(open(&secrets, "ada", &sealed).as_deref(), Some("a token"));
-        assert_eq!(open(&secrets, "bob", &sealed), None);
-        assert_eq!(open(&secrets[..1], "ada", &sealed), None);
-        for wrong in ["", "AAAA", "?", sealed.get(..20).unwrap()] {
-            assert_eq!(open(&secrets, "ada", wrong), None, "{wrong}");
+        let ciphertext = encrypt("old", "ada", "a token").unwrap();
+        assert!(
+            !ciphertext.contains("token")
+                && ciphertext != encrypt("old", "ada", "a token").unwrap()
+        );
+        assert_eq!(decrypt(&secrets, "ada", &ciphertext).as_deref(), Some("a token"));
+        assert_eq!(decrypt(&secrets, "bob", &ciphertext), None);
+        assert_eq!(decrypt(&secrets[..1], "ada", &ciphertext), None);
+        for wrong in ["", "AAAA", "?", ciphertext.get(..20).unwrap()] {
+            assert_eq!(decrypt(&secrets, "ada", wrong), None, "{wrong}");
         }
     }
 }

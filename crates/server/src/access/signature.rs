@@ -13,9 +13,9 @@ use crate::text::digits::hex;
 /// The scheme in the `Authorization` header.
 pub(crate) const SCHEME: &str = "Quorate ";
 /// Maximum clock skew in milliseconds, which is also the lifetime of a signature.
-const CLOCKS_MS: u64 = 60_000;
+const MAX_CLOCK_SKEW_MS: u64 = 60_000;
 /// Maximum number of nonces kept for replay protection.
-const REMEMBERED: usize = 100_000;
+const MAX_NONCES: usize = 100_000;
 
 /// The parts of a request that the signature covers.
 #[derive(Debug, Clone, Copy)]
@@ -26,7 +26,7 @@ pub(crate) struct SignedRequest<'a> {
     pub(crate) body: &'a [u8],
 }
 
-fn text_of(request: &SignedRequest<'_>, time_ms: u64, nonce: &str) -> Vec<u8> {
+fn signing_input(request: &SignedRequest<'_>, time_ms: u64, nonce: &str) -> Vec<u8> {
     let SignedRequest { method, path, body } = request;
     let mut text = format!("{method}\n{path}\n{time_ms}\n{nonce}\n").into_bytes();
     text.extend_from_slice(digest::digest(&digest::SHA256, body).as_ref());
@@ -40,33 +40,38 @@ fn text_of(request: &SignedRequest<'_>, time_ms: u64, nonce: &str) -> Vec<u8> {
 pub(crate) fn sign(secret: &[u8], request: &SignedRequest<'_>) -> Result<String, String> {
     let (time_ms, nonce) = (clock::unix_ms(), random_id()?);
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
-    let tag = hmac::sign(&key, &text_of(request, time_ms, &nonce));
+    let tag = hmac::sign(&key, &signing_input(request, time_ms, &nonce));
     Ok(format!("{SCHEME}{time_ms}.{nonce}.{}", hex(tag.as_ref())))
 }
 
 /// The nonces of recently accepted requests, with their timestamps.
 #[derive(Debug, Default)]
-pub(super) struct Signed(Mutex<HashMap<Box<str>, u64>>);
+pub(super) struct NonceCache(Mutex<HashMap<Box<str>, u64>>);
 
-impl Signed {
-    /// Returns whether a signature is valid for `secret`, recent, and not a replay. `given` is the
+impl NonceCache {
+    /// Returns whether a signature is valid for `secret`, recent, and not a replay. `signature` is the
     /// header value after the scheme.
-    pub(super) fn is_right(&self, secret: &[u8], request: &SignedRequest<'_>, given: &str) -> bool {
-        let [time, nonce, tag] = given.split('.').collect::<Vec<_>>()[..] else { return false };
+    pub(super) fn verify(
+        &self,
+        secret: &[u8],
+        request: &SignedRequest<'_>,
+        signature: &str,
+    ) -> bool {
+        let [time, nonce, tag] = signature.split('.').collect::<Vec<_>>()[..] else { return false };
         let Ok(time_ms) = time.parse::<u64>() else { return false };
         let now = clock::unix_ms();
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
-        let wanted = hex(hmac::sign(&key, &text_of(request, time_ms, nonce)).as_ref());
+        let expected = hex(hmac::sign(&key, &signing_input(request, time_ms, nonce)).as_ref());
         let is_signed =
-            aws_lc_rs::constant_time::verify_slices_are_equal(wanted.as_bytes(), tag.as_bytes());
-        if secret.is_empty() || is_signed.is_err() || now.abs_diff(time_ms) > CLOCKS_MS {
+            aws_lc_rs::constant_time::verify_slices_are_equal(expected.as_bytes(), tag.as_bytes());
+        if secret.is_empty() || is_signed.is_err() || now.abs_diff(time_ms) > MAX_CLOCK_SKEW_MS {
             return false;
         }
         let mut seen = self.0.lock();
-        if seen.len() >= REMEMBERED {
-            seen.retain(|_, at| now.abs_diff(*at) <= CLOCKS_MS);
+        if seen.len() >= MAX_NONCES {
+            seen.retain(|_, at| now.abs_diff(*at) <= MAX_CLOCK_SKEW_MS);
         }
-        seen.len() < REMEMBERED && seen.insert(nonce.into(), time_ms).is_none()
+        seen.len() < MAX_NONCES && seen.insert(nonce.into(), time_ms).is_none()
     }
 }
 
@@ -75,22 +80,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_signed_request_counts_once_and_as_it_is() {
+    fn signature_rejects_replay_and_modification() {
         let request = SignedRequest { method: "POST", path: "/a?b=c", body: b"body" };
-        let given = sign(b"secret", &request).unwrap();
-        let given = given.strip_prefix(SCHEME).unwrap();
-        let signed = Signed::default();
+        let signature = sign(b"secret", &request).unwrap();
+        let signature = signature.strip_prefix(SCHEME).unwrap();
+        let signed = NonceCache::default();
         for other in [
             SignedRequest { method: "GET", ..request },
             SignedRequest { path: "/a?b=d", ..request },
             SignedRequest { body: b"", ..request },
         ] {
-            assert!(!signed.is_right(b"secret", &other, given));
+            assert!(!signed.verify(b"secret", &other, signature));
         }
-        assert!(!signed.is_right(b"other", &request, given));
-        assert!(signed.is_right(b"secret", &request, given));
-        assert!(!signed.is_right(b"secret", &request, given), "a replay is rejected");
+        assert!(!signed.verify(b"other", &request, signature));
+        assert!(signed.verify(b"secret", &request, signature));
+        assert!(!signed.verify(b"secret", &request, signature), "a replay is rejected");
         let old = format!("1.a.{}", hex(b""));
-        assert!(!signed.is_right(b"secret", &request, &old) && !signed.is_right(b"", &request, ""));
+        assert!(!signed.verify(b"secret", &request, &old) && !signed.verify(b"", &request, ""));
     }
 }

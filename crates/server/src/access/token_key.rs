@@ -9,12 +9,12 @@ use super::tokens::{self, Claims, SigningKey};
 use crate::text::base64;
 
 /// Minimum key length, as in Nacos.
-const LEAST_BYTES: usize = 32;
+const MIN_KEY_BYTES: usize = 32;
 /// Minimum number of distinct bytes. A key with fewer could be brute-forced.
-const LEAST_DIFFERENT: usize = 8;
+const MIN_DISTINCT_BYTES: usize = 8;
 /// Fragments of the keys published in Nacos's code, settings, examples and documentation, either as
 /// written or decoded. A published key allows tokens to be forged for any user.
-const PRINTED: &[&str] = &[
+const PUBLISHED_KEYS: &[&str] = &[
     // The default key up to 2.2.0, in various lengths, and "ThisIsMyCustomSecretKey012345678".
     "SecretKey0",
     "SecretKeyncnc",
@@ -25,15 +25,15 @@ const PRINTED: &[&str] = &[
 
 /// A validated Nacos signing key.
 #[derive(Clone)]
-pub(crate) struct TokenKey(SigningKey);
+pub(crate) struct NacosTokenKey(SigningKey);
 
-impl fmt::Debug for TokenKey {
+impl fmt::Debug for NacosTokenKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TokenKey(..)")
+        f.write_str("NacosTokenKey(..)")
     }
 }
 
-impl TokenKey {
+impl NacosTokenKey {
     /// Parses the value of `nacos.core.auth.plugin.nacos.token.secret.key`, or the whole property
     /// line.
     ///
@@ -53,16 +53,17 @@ impl TokenKey {
             return Err("contains whitespace; the file must contain only the key".to_owned());
         }
         // Nacos up to 2.1 used a key that is not valid Base64 as raw bytes.
-        let key = base64::decoded(text).unwrap_or_else(|| text.as_bytes().to_vec());
-        if key.len() < LEAST_BYTES {
+        let key = base64::decode(text).unwrap_or_else(|| text.as_bytes().to_vec());
+        if key.len() < MIN_KEY_BYTES {
             let found = key.len();
             return Err(format!(
-                "contains a key of {found} bytes; at least {LEAST_BYTES} are required"
+                "contains a key of {found} bytes; at least {MIN_KEY_BYTES} are required"
             ));
         }
         let plain = String::from_utf8_lossy(&key);
-        let is_printed = PRINTED.iter().any(|part| text.contains(part) || plain.contains(part));
-        if is_printed || key.iter().collect::<BTreeSet<_>>().len() < LEAST_DIFFERENT {
+        let is_published =
+            PUBLISHED_KEYS.iter().any(|part| text.contains(part) || plain.contains(part));
+        if is_published || key.iter().collect::<BTreeSet<_>>().len() < MIN_DISTINCT_BYTES {
             return Err(
                 "contains a publicly known or easily guessed key, which would allow forged \
                  tokens; remove this setting and let clients log in again"
@@ -76,8 +77,8 @@ impl TokenKey {
     ///
     /// # Errors
     /// Nacos's error text for the rejection.
-    pub(super) fn read(&self, token: &str, now: u64) -> Result<Claims, &'static str> {
-        tokens::read(from_ref(&self.0), token, now)
+    pub(super) fn verify(&self, token: &str, now: u64) -> Result<Claims, &'static str> {
+        tokens::verify(from_ref(&self.0), token, now)
     }
 }
 
@@ -87,7 +88,7 @@ mod tests {
 
     /// Covers every key that has appeared in Nacos's repositories, in any release.
     #[test]
-    fn keys_that_anybody_can_read_are_refused() {
+    fn published_keys_are_rejected() {
         for key in [
             "SecretKey012345678901234567890123456789012345678901234567890123456789",
             "SecretKey01234567890123456789012345678901234567890",
@@ -108,30 +109,36 @@ mod tests {
             for text in
                 [key.to_owned(), format!("nacos.core.auth.plugin.nacos.token.secret.key={key}\n")]
             {
-                assert!(TokenKey::parse(&text).unwrap_err().contains("publicly known"), "{text}");
+                assert!(
+                    NacosTokenKey::parse(&text).unwrap_err().contains("publicly known"),
+                    "{text}"
+                );
             }
         }
         for short in ["", "c2hvcnQ=", "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MA=="] {
-            assert!(TokenKey::parse(short).unwrap_err().contains("at least 32"), "{short}");
+            assert!(NacosTokenKey::parse(short).unwrap_err().contains("at least 32"), "{short}");
         }
-        assert!(TokenKey::parse("# the key\nabc").unwrap_err().contains("only the key"));
+        assert!(NacosTokenKey::parse("# the key\nabc").unwrap_err().contains("only the key"));
     }
 
     /// Covers both ways in which Nacos reads a key: as Base64 and as raw bytes.
     #[test]
-    fn keys_are_read_as_the_reference_reads_them() {
+    fn key_parsing_matches_nacos() {
         let key = "bW9yZSB0aGFuIDMyIGJ5dGVzIG9mIGEgY2x1c3RlcidzIG93biBrZXk=";
         let plain = "more than 32 bytes of a cluster's own key".as_bytes().to_vec();
         let claims = Claims { sub: "ada".to_owned(), exp: 9, cid: String::new() };
         let token = SigningKey::from(plain).sign(&claims).unwrap();
         for written in [key.to_owned(), format!(" {key}\r\n"), format!("NACOS_AUTH_TOKEN={key}")] {
-            let read = TokenKey::parse(&written).unwrap().read(&token, 9);
+            let read = NacosTokenKey::parse(&written).unwrap().verify(&token, 9);
             assert_eq!(read, Ok(claims.clone()), "{written}");
         }
         // The punctuation makes this invalid Base64.
         let own = "our-own.key!of:more,than;32(letters)";
         let token = SigningKey::from(own.as_bytes().to_vec()).sign(&claims).unwrap();
-        assert_eq!(TokenKey::parse(own).unwrap().read(&token, 9), Ok(claims));
-        assert_eq!(TokenKey::parse(key).unwrap().read(&token, 9), Err(tokens::STRANGE));
+        assert_eq!(NacosTokenKey::parse(own).unwrap().verify(&token, 9), Ok(claims));
+        assert_eq!(
+            NacosTokenKey::parse(key).unwrap().verify(&token, 9),
+            Err(tokens::INVALID_SIGNATURE)
+        );
     }
 }

@@ -20,29 +20,29 @@ pub(super) struct Claims {
 }
 
 /// The error for a token that none of the keys has signed.
-pub(super) const STRANGE: &str = "Invalid signature";
+pub(super) const INVALID_SIGNATURE: &str = "Invalid signature";
 
 /// An HMAC key for login tokens.
 #[derive(Clone)]
 pub(super) struct SigningKey {
     bytes: Vec<u8>,
     /// Unix time in seconds after which the key's tokens are invalid.
-    until: u64,
+    expires_at: u64,
 }
 
 impl From<Vec<u8>> for SigningKey {
     fn from(bytes: Vec<u8>) -> Self {
-        Self { bytes, until: u64::MAX }
+        Self { bytes, expires_at: u64::MAX }
     }
 }
 
 impl SigningKey {
     /// Derives a key from the cluster secret. The replicated state alone is not enough to compute
     /// it.
-    pub(super) fn derive(secret: &[u8], salt: &str, until: u64) -> Self {
+    pub(super) fn derive(secret: &[u8], salt: &str, expires_at: u64) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
         let tag = hmac::sign(&key, format!("token{salt}").as_bytes());
-        Self { bytes: tag.as_ref().to_vec(), until }
+        Self { bytes: tag.as_ref().to_vec(), expires_at }
     }
 
     /// Signs a token. The header omits `typ`, because Nacos accepts only three exact header
@@ -64,39 +64,39 @@ const HEADERS: [(&str, Algorithm); 3] = [
 ///
 /// # Errors
 /// Nacos's error text for the rejection.
-pub(super) fn read(keys: &[SigningKey], token: &str, now: u64) -> Result<Claims, &'static str> {
+pub(super) fn verify(keys: &[SigningKey], token: &str, now: u64) -> Result<Claims, &'static str> {
     let header = match token.splitn(4, '.').collect::<Vec<_>>()[..] {
         [header, _, _] => header,
         _ => return Err("token invalid!"),
     };
     let known = HEADERS.iter().find(|(text, _)| *text == header);
     let (_, algorithm) = known.ok_or("unsupported signature algorithm")?;
-    let mut rules = Validation::new(*algorithm);
+    let mut validation = Validation::new(*algorithm);
     // Expiry is checked below, because a token is still valid during its last second.
-    rules.validate_exp = false;
-    rules.validate_aud = false;
-    rules.required_spec_claims.clear();
-    let read = keys.iter().find_map(|key| {
+    validation.validate_exp = false;
+    validation.validate_aud = false;
+    validation.required_spec_claims.clear();
+    let verified = keys.iter().find_map(|key| {
         let secret = DecodingKey::from_secret(&key.bytes);
-        let claims = jsonwebtoken::decode::<Claims>(token, &secret, &rules).ok()?.claims;
-        Some(Claims { exp: claims.exp.min(key.until), ..claims })
+        let claims = jsonwebtoken::decode::<Claims>(token, &secret, &validation).ok()?.claims;
+        Some(Claims { exp: claims.exp.min(key.expires_at), ..claims })
     });
-    let claims = read.ok_or(STRANGE)?;
+    let claims = verified.ok_or(INVALID_SIGNATURE)?;
     if claims.exp >= now { Ok(claims) } else { Err("token expired!") }
 }
 
 /// Prefix of API tokens, by which secret scanners can recognize them.
 const PREFIX: &str = "qt_";
 const ID_DIGITS: usize = 12;
-const RANDOM_LETTERS: usize = 43;
-const CHECK_LETTERS: usize = 6;
-const LETTERS: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+const RANDOM_CHARS: usize = 43;
+const CHECKSUM_CHARS: usize = 6;
+const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
 /// Returns random letters and digits, each with nearly six bits of entropy.
 ///
 /// # Errors
 /// The system random number generator failed.
-pub(crate) fn random_text(length: usize) -> Result<String, String> {
+pub(crate) fn random_string(length: usize) -> Result<String, String> {
     let mut text = String::with_capacity(length);
     while text.len() < length {
         let mut bytes = [0; 64];
@@ -104,8 +104,8 @@ pub(crate) fn random_text(length: usize) -> Result<String, String> {
             .map_err(|_| "the system random number generator failed".to_owned())?;
         // Discard bytes from 248 (4 × 62) up, which would bias the result.
         let fair = bytes.iter().filter(|byte| **byte < 248);
-        let letters = fair.filter_map(|byte| LETTERS.get(usize::from(*byte) % LETTERS.len()));
-        text.extend(letters.take(length - text.len()).map(|letter| char::from(*letter)));
+        let characters = fair.filter_map(|byte| ALPHABET.get(usize::from(*byte) % ALPHABET.len()));
+        text.extend(characters.take(length - text.len()).map(|character| char::from(*character)));
     }
     Ok(text)
 }
@@ -113,7 +113,7 @@ pub(crate) fn random_text(length: usize) -> Result<String, String> {
 /// Returns a random ID of 12 hexadecimal digits.
 ///
 /// # Errors
-/// As [`random_text`].
+/// As [`random_string`].
 pub(crate) fn random_id() -> Result<String, String> {
     let mut bytes = [0; ID_DIGITS / 2];
     rand::fill(&mut bytes).map_err(|_| "the system random number generator failed".to_owned())?;
@@ -121,37 +121,37 @@ pub(crate) fn random_id() -> Result<String, String> {
 }
 
 /// Returns the digest that is stored instead of an API token.
-pub(crate) fn digest_of(token: &str) -> String {
+pub(crate) fn token_digest(token: &str) -> String {
     hex(digest::digest(&digest::SHA256, token.as_bytes()).as_ref())
 }
 
-fn check_letters(text: &str) -> String {
+fn checksum(text: &str) -> String {
     let mut crc = Crc::new();
     crc.update(text.as_bytes());
     let mut rest = crc.sum() as usize;
-    let letters = (0..CHECK_LETTERS).map(|_| {
-        let letter = LETTERS.get(rest % LETTERS.len()).copied().unwrap_or(b'0');
-        rest /= LETTERS.len();
-        char::from(letter)
+    let characters = (0..CHECKSUM_CHARS).map(|_| {
+        let character = ALPHABET.get(rest % ALPHABET.len()).copied().unwrap_or(b'0');
+        rest /= ALPHABET.len();
+        char::from(character)
     });
-    letters.collect()
+    characters.collect()
 }
 
 /// Generates an API token of the form `qt_<id>_<random><checksum>`.
 ///
 /// # Errors
-/// As [`random_text`].
+/// As [`random_string`].
 pub(crate) fn api_token(id: &str) -> Result<String, String> {
-    let text = format!("{PREFIX}{id}_{}", random_text(RANDOM_LETTERS)?);
-    Ok(format!("{text}{}", check_letters(&text)))
+    let text = format!("{PREFIX}{id}_{}", random_string(RANDOM_CHARS)?);
+    Ok(format!("{text}{}", checksum(&text)))
 }
 
 /// Returns an API token's ID if its format and checksum are valid.
 pub(super) fn api_token_id(text: &str) -> Option<&str> {
     let (id, rest) = text.strip_prefix(PREFIX)?.split_once('_')?;
-    let whole = id.len() == ID_DIGITS && rest.len() == RANDOM_LETTERS + CHECK_LETTERS;
-    let (before, check) = text.split_at_checked(text.len().saturating_sub(CHECK_LETTERS))?;
-    (whole && check == check_letters(before)).then_some(id)
+    let has_valid_length = id.len() == ID_DIGITS && rest.len() == RANDOM_CHARS + CHECKSUM_CHARS;
+    let (before, check) = text.split_at_checked(text.len().saturating_sub(CHECKSUM_CHARS))?;
+    (has_valid_length && check == checksum(before)).then_some(id)
 }
 
 #[cfg(test)]
@@ -166,35 +166,35 @@ mod tests {
 
     /// The token was issued by Nacos with a 32-byte key.
     #[test]
-    fn tokens_have_the_form_of_the_reference() {
+    fn login_tokens_use_nacos_format() {
         let token = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJuYWNvcyIsImV4cCI6NDEwMjQ0NDgwMH0.\
                      f1zl3RiDjLY_Pq5GTM-GPv7l2h_TXxGBVBfrDtSPrkg";
         let key = SigningKey::from(b"ThisIsMyCustomSecretKey012345678".to_vec());
-        let read = |keys: &[SigningKey], token: &str, now| read(keys, token, now);
-        assert_eq!(read(from_ref(&key), token, 1), Ok(claims(4_102_444_800)));
+        let verify = |keys: &[SigningKey], token: &str, now| verify(keys, token, now);
+        assert_eq!(verify(from_ref(&key), token, 1), Ok(claims(4_102_444_800)));
         let (before, after) = (4_102_444_800, 4_102_444_801);
-        assert!(read(from_ref(&key), token, before).is_ok());
-        assert_eq!(read(from_ref(&key), token, after), Err("token expired!"));
+        assert!(verify(from_ref(&key), token, before).is_ok());
+        assert_eq!(verify(from_ref(&key), token, after), Err("token expired!"));
         let other = SigningKey::from(vec![0; 32]);
-        assert_eq!(read(from_ref(&other), token, 1), Err("Invalid signature"));
-        assert!(read(&[other, key.clone()], token, 1).is_ok(), "any listed key is accepted");
+        assert_eq!(verify(from_ref(&other), token, 1), Err("Invalid signature"));
+        assert!(verify(&[other, key.clone()], token, 1).is_ok(), "any listed key is accepted");
         for header in ["eyJ0eXAiOiJKV1QiLCJhbGciOiJIUzI1NiJ9", "eyJhbGciOiJub25lIn0"] {
             let (_, rest) = token.split_once('.').unwrap();
             let changed = format!("{header}.{rest}");
-            let why = Err("unsupported signature algorithm");
-            assert_eq!(read(from_ref(&key), &changed, 1), why);
+            let reason = Err("unsupported signature algorithm");
+            assert_eq!(verify(from_ref(&key), &changed, 1), reason);
         }
-        assert_eq!(read(from_ref(&key), "abc", 1), Err("token invalid!"));
+        assert_eq!(verify(from_ref(&key), "abc", 1), Err("token invalid!"));
         let own = key.sign(&Claims { cid: "c".to_owned(), ..claims(9) }).unwrap();
         assert!(own.starts_with("eyJhbGciOiJIUzI1NiJ9."));
-        assert_eq!(read(from_ref(&key), &own, 9).map(|claims| claims.cid), Ok("c".to_owned()));
-        let old = SigningKey { until: 8, ..key };
-        assert_eq!(read(from_ref(&old), token, 8).map(|claims| claims.exp), Ok(8));
-        assert_eq!(read(&[old], token, 9), Err("token expired!"));
+        assert_eq!(verify(from_ref(&key), &own, 9).map(|claims| claims.cid), Ok("c".to_owned()));
+        let old = SigningKey { expires_at: 8, ..key };
+        assert_eq!(verify(from_ref(&old), token, 8).map(|claims| claims.exp), Ok(8));
+        assert_eq!(verify(&[old], token, 9), Err("token expired!"));
     }
 
     #[test]
-    fn keys_follow_from_secret_and_salt() {
+    fn signing_key_depends_on_secret_and_salt() {
         let keys = [("a", ""), ("a", "1"), ("b", "")]
             .map(|(secret, salt)| SigningKey::derive(secret.as_bytes(), salt, 0).bytes);
         assert!(keys[0] != keys[1] && keys[0] != keys[2] && keys[0].len() == 32);
@@ -202,18 +202,18 @@ mod tests {
     }
 
     #[test]
-    fn api_tokens_are_known_by_their_form() {
+    fn api_token_id_checks_format_and_checksum() {
         let id = random_id().unwrap();
         let token = api_token(&id).unwrap();
         assert_eq!((token.len(), api_token_id(&token)), (65, Some(&*id)));
         assert_ne!(token, api_token(&id).unwrap());
         let mut typed = token.clone();
-        let letter = typed.pop().unwrap();
+        let character = typed.pop().unwrap();
         let short = typed.clone();
-        typed.push(if letter == 'x' { 'y' } else { 'x' });
+        typed.push(if character == 'x' { 'y' } else { 'x' });
         for wrong in [&*typed, "qt_", "qt_ä", "", &short, "password"] {
             assert_eq!(api_token_id(wrong), None, "{wrong}");
         }
-        assert_eq!(digest_of("").get(..8), Some("e3b0c442"));
+        assert_eq!(token_digest("").get(..8), Some("e3b0c442"));
     }
 }

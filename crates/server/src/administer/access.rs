@@ -8,12 +8,12 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::client::{Reach, Remote};
+use super::client::{ApiClient, ConnectOptions};
 use super::data::saved;
 use super::import::ImportTask;
 use super::session::Identity;
-use super::show::{self, complain, row, table};
-use super::{Printout, audit, finish, good};
+use super::show::{self, print_error, row, table};
+use super::{CommandOutput, audit, parse_response, run_command};
 use crate::text::date::iso8601;
 use crate::text::pairs::encoded;
 
@@ -39,7 +39,7 @@ pub(crate) enum AccessListing {
 
 /// A change of access control, with the messages for its outcomes.
 #[derive(Debug)]
-pub(crate) struct AccessChange {
+pub(crate) struct AccessChangeRequest {
     /// The request body, without the password.
     pub(crate) body: Value,
     pub(crate) password: Option<Password>,
@@ -54,25 +54,25 @@ pub(crate) struct AccessChange {
 pub(crate) enum AccessTask {
     /// Lists records, or only the one that has the name or ID in `only`.
     Show {
-        reach: Reach,
+        connect_options: ConnectOptions,
         is_json: bool,
         shown: AccessListing,
         only: Option<String>,
     },
     Change {
-        reach: Reach,
+        connect_options: ConnectOptions,
         is_json: bool,
-        change: AccessChange,
+        change: AccessChangeRequest,
     },
     /// Creates a role that has no permissions.
     CreateRole {
-        reach: Reach,
+        connect_options: ConnectOptions,
         is_json: bool,
         role: String,
     },
     /// Queries the audit log.
     Audit {
-        reach: Reach,
+        connect_options: ConnectOptions,
         is_json: bool,
         query: String,
     },
@@ -80,7 +80,7 @@ pub(crate) enum AccessTask {
     Import(ImportTask),
     /// Verifies the hash chains of the audit log.
     CheckAudit {
-        reach: Reach,
+        connect_options: ConnectOptions,
         is_json: bool,
     },
 }
@@ -90,37 +90,43 @@ pub(super) const PATH: &str = "/quorate/v1/access";
 impl AccessTask {
     /// Runs the command, prints the result and returns the exit code.
     pub(crate) fn run(self) -> ExitCode {
-        finish(self.perform())
+        run_command(self.perform())
     }
 
-    async fn perform(self) -> Result<Printout, String> {
+    async fn perform(self) -> Result<CommandOutput, String> {
         let text = match self {
-            Self::Show { reach, is_json, shown, only } => {
-                list(&Remote::open(&reach)?, is_json, shown, only.as_deref()).await?
+            Self::Show { connect_options, is_json, shown, only } => {
+                list(&ApiClient::open(&connect_options)?, is_json, shown, only.as_deref()).await?
             }
-            Self::Audit { reach, is_json, query } => {
+            Self::Audit { connect_options, is_json, query } => {
                 let path = format!("/quorate/v1/audit?{query}");
-                let answer = good(&Remote::open(&reach)?.get(&path).await?)?;
-                if is_json { format!("{answer:#}\n") } else { audit::listed(&answer) }
+                let response =
+                    parse_response(&ApiClient::open(&connect_options)?.get(&path).await?)?;
+                if is_json { format!("{response:#}\n") } else { audit::format_records(&response) }
             }
             Self::Import(task) => task.perform().await?,
-            Self::CheckAudit { reach, is_json } => {
-                let answer = good(&Remote::open(&reach)?.get("/quorate/v1/audit/check").await?)?;
-                let healthy = answer["isWhole"] == true;
+            Self::CheckAudit { connect_options, is_json } => {
+                let response = parse_response(
+                    &ApiClient::open(&connect_options)?.get("/quorate/v1/audit/check").await?,
+                )?;
+                let healthy = response["isWhole"] == true;
                 if is_json {
-                    return Ok(Printout { text: format!("{answer:#}\n"), healthy });
+                    return Ok(CommandOutput {
+                        text: format!("{response:#}\n"),
+                        is_success: healthy,
+                    });
                 }
-                let text = audit::checked(&answer);
+                let text = audit::format_verification(&response);
                 if !healthy {
                     return Err(text.trim_end().to_owned());
                 }
                 text
             }
-            Self::Change { reach, is_json, change } => {
-                apply(&Remote::open(&reach)?, is_json, change).await?
+            Self::Change { connect_options, is_json, change } => {
+                apply(&ApiClient::open(&connect_options)?, is_json, change).await?
             }
-            Self::CreateRole { reach, is_json, role } => {
-                create_role(&Remote::open(&reach)?, is_json, &role).await?
+            Self::CreateRole { connect_options, is_json, role } => {
+                create_role(&ApiClient::open(&connect_options)?, is_json, &role).await?
             }
         };
         Ok(text.into())
@@ -128,7 +134,7 @@ impl AccessTask {
 }
 
 async fn list(
-    server: &Remote,
+    server: &ApiClient,
     is_json: bool,
     shown: AccessListing,
     only: Option<&str>,
@@ -142,59 +148,65 @@ async fn list(
         AccessListing::Refusals => ("refusal", "", "/refusals"),
         AccessListing::Status => ("", "", ""),
     };
-    let answer = good(&server.get(&format!("{PATH}{suffix}")).await?)?;
-    if let Some(count @ 1..) = answer["silentNodes"].as_u64() {
-        complain(&format!("warning: the list is incomplete: {count} of the nodes did not respond"));
+    let response = parse_response(&server.get(&format!("{PATH}{suffix}")).await?)?;
+    if let Some(count @ 1..) = response["silentNodes"].as_u64() {
+        print_error(&format!(
+            "warning: the list is incomplete: {count} of the nodes did not respond"
+        ));
     }
     let Some(name) = only else {
-        return Ok(if is_json { format!("{answer:#}\n") } else { text_of(&answer, shown) });
+        return Ok(if is_json { format!("{response:#}\n") } else { text_of(&response, shown) });
     };
     let field = format!("{noun}s");
-    let record = answer[&field].as_array().into_iter().flatten().find(|it| it[key] == name);
+    let record = response[&field].as_array().into_iter().flatten().find(|it| it[key] == name);
     let record =
         record.ok_or_else(|| format!("{noun} {name:?} not found: see `quorate {noun} list`"))?;
     Ok(if is_json { format!("{record:#}\n") } else { text_of(&json!({field: [record]}), shown) })
 }
 
-async fn apply(server: &Remote, is_json: bool, change: AccessChange) -> Result<String, String> {
-    let AccessChange { mut body, password, success, not_found } = change;
+async fn apply(
+    server: &ApiClient,
+    is_json: bool,
+    change: AccessChangeRequest,
+) -> Result<String, String> {
+    let AccessChangeRequest { mut body, password, success, not_found } = change;
     if let Some(password) = password.map(read_password).transpose()?.flatten()
         && let Some(fields) = body.as_object_mut()
     {
         fields.values_mut().for_each(|it| it["password"] = json!(password));
     }
-    let answer = good(&server.post(PATH, &body).await?)?;
-    if answer["done"] == false {
+    let response = parse_response(&server.post(PATH, &body).await?)?;
+    if response["done"] == false {
         return Err(not_found);
     }
-    let warnings = answer["warnings"].as_array().into_iter().flatten();
+    let warnings = response["warnings"].as_array().into_iter().flatten();
     let mut warnings: Vec<_> = warnings.map(show::text).collect();
     warnings.extend(revocation_notice(&body));
     if let Some(resource) = body["grant"]["resource"].as_str() {
         warnings.extend(unknown_namespace(server, resource).await);
     }
     for warning in warnings {
-        complain(&format!("warning: {warning}"));
+        print_error(&format!("warning: {warning}"));
     }
-    Ok(match answer["secret"].as_str() {
-        _ if is_json => format!("{answer:#}\n"),
+    Ok(match response["secret"].as_str() {
+        _ if is_json => format!("{response:#}\n"),
         // Scripts capture the token, so it is the only output.
         Some(secret) => format!("{secret}\n"),
-        None => format!("{}\n{}", show::harmless(&success), redirect_uris(&body)),
+        None => format!("{}\n{}", show::escape_control_chars(&success), redirect_uris(&body)),
     })
 }
 
 /// Creates an empty role with an import, the only operation of the API that can do so.
-async fn create_role(server: &Remote, is_json: bool, role: &str) -> Result<String, String> {
+async fn create_role(server: &ApiClient, is_json: bool, role: &str) -> Result<String, String> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
-    struct ImportReport {
+    struct ImportResponse {
         taken: Vec<String>,
         not_understood: Vec<String>,
     }
     let request = json!({"import": {"roles": [{"name": role}]}});
-    let report: ImportReport =
-        serde_json::from_value(good(&server.post(PATH, &request).await?)?)
+    let report: ImportResponse =
+        serde_json::from_value(parse_response(&server.post(PATH, &request).await?)?)
             .map_err(|error| format!("unexpected response from {PATH}: {error}"))?;
     if let Some(reason) = report.not_understood.first() {
         return Err(format!("cannot create {reason}"));
@@ -209,7 +221,7 @@ async fn create_role(server: &Remote, is_json: bool, role: &str) -> Result<Strin
 }
 
 /// Returns a warning if a permission's resource names a namespace that does not exist.
-async fn unknown_namespace(server: &Remote, resource: &str) -> Option<String> {
+async fn unknown_namespace(server: &ApiClient, resource: &str) -> Option<String> {
     let (namespace, _) = resource.trim().split_once(':')?;
     if namespace.is_empty() || namespace.contains('*') {
         return None;
@@ -259,22 +271,29 @@ fn redirect_uris(change: &Value) -> String {
     )
 }
 
-fn joined(value: &Value) -> String {
+fn join_values(value: &Value) -> String {
     let all = value.as_array().into_iter().flatten().filter_map(Value::as_str);
     all.collect::<Vec<_>>().join(",")
 }
 
-fn text_of(answer: &Value, shown: AccessListing) -> String {
-    let all = |key: &str| answer[key].as_array().cloned().unwrap_or_default();
-    let yes = |value: &Value| if value == true { "yes" } else { "-" };
+fn text_of(response: &Value, shown: AccessListing) -> String {
+    let all = |key: &str| response[key].as_array().cloned().unwrap_or_default();
+    let yes_or_dash = |value: &Value| if value == true { "yes" } else { "-" };
     let mut rows = Vec::new();
     match shown {
         AccessListing::Users => {
             rows.push(row(["USER", "ADMIN", "DISABLED", "PASSWORD", "ROLES"]));
             rows.extend(all("users").iter().map(|it| {
-                let (admin, disabled) = (yes(&it["isAdmin"]), yes(&it["isDisabled"]));
+                let (admin, disabled) =
+                    (yes_or_dash(&it["isAdmin"]), yes_or_dash(&it["isDisabled"]));
                 let name = show::text(&it["name"]);
-                row([&name, admin, disabled, yes(&it["hasPassword"]), &joined(&it["roles"])])
+                row([
+                    &name,
+                    admin,
+                    disabled,
+                    yes_or_dash(&it["hasPassword"]),
+                    &join_values(&it["roles"]),
+                ])
             }));
         }
         AccessListing::Roles => {
@@ -295,15 +314,16 @@ fn text_of(answer: &Value, shown: AccessListing) -> String {
         AccessListing::Tokens => {
             rows.push(row(["ID", "USER", "ROLES", "EXPIRES", "LAST USED"]));
             rows.extend(all("tokens").iter().map(|it| {
-                let roles = if it["roles"].is_null() { "all".into() } else { joined(&it["roles"]) };
+                let roles =
+                    if it["roles"].is_null() { "all".into() } else { join_values(&it["roles"]) };
                 // A replaced password token has an expiry time during the overlap period.
-                let ends = if it["isPassword"] == true && it["until"].is_null() {
+                let expires = if it["isPassword"] == true && it["until"].is_null() {
                     "on password change".to_owned()
                 } else {
                     date(&it["until"], 1000)
                 };
                 let (id, name) = (show::text(&it["id"]), show::text(&it["name"]));
-                row([id, name, roles, ends, date(&it["used"], 1000)])
+                row([id, name, roles, expires, date(&it["used"], 1000)])
             }));
         }
         AccessListing::Issuers => {
@@ -315,7 +335,7 @@ fn text_of(answer: &Value, shown: AccessListing) -> String {
                 let claims = claims.map(|(name, want)| format!("{name}={}", show::text(want)));
                 let claims = claims.collect::<Vec<_>>().join(",");
                 let login = if it["isForLogin"] == true { "console" } else { "" };
-                row([&*name, &url, &audience, &claims, &joined(&it["roles"]), login])
+                row([&*name, &url, &audience, &claims, &join_values(&it["roles"]), login])
             }));
         }
         AccessListing::Refusals => {
@@ -324,18 +344,18 @@ fn text_of(answer: &Value, shown: AccessListing) -> String {
             rows.push(row(header));
             let keys = ["user", "address", "client", "resource", "action", "count", "reason"];
             rows.extend(all("refusals").iter().map(|it| {
-                let filled = |key: &str| {
+                let text_or_dash = |key: &str| {
                     let text = show::text(&it[key]);
                     if text.is_empty() { "-".to_owned() } else { text }
                 };
                 let mut cells = vec![date(&it["lastMs"], 1)];
-                cells.extend(keys.map(filled));
+                cells.extend(keys.map(text_or_dash));
                 cells
             }));
         }
         AccessListing::Status => {
-            rows.push(row(["mode", answer["mode"].as_str().unwrap_or("not set")]));
-            rows.push(row(["effect", &*show::text(&answer["here"])]));
+            rows.push(row(["mode", response["mode"].as_str().unwrap_or("not set")]));
+            rows.push(row(["effect", &*show::text(&response["here"])]));
             for key in ["users", "roles", "tokens"] {
                 rows.push(row([key, &*all(key).len().to_string()]));
             }
@@ -350,8 +370,9 @@ pub(super) fn read_password(password: Password) -> Result<Option<String>, String
         Password::Generated => return Ok(None),
         Password::OfFile(path) => saved::read(&path, None)?,
         Password::Asked => {
-            let first = ask("Password: ")?;
-            if std::io::stdin().is_terminal() && ask("Confirm password: ")? != first {
+            let first = prompt_without_echo("Password: ")?;
+            if std::io::stdin().is_terminal() && prompt_without_echo("Confirm password: ")? != first
+            {
                 return Err("the passwords do not match".to_owned());
             }
             first
@@ -361,7 +382,7 @@ pub(super) fn read_password(password: Password) -> Result<Option<String>, String
 }
 
 /// Reads a line from standard input. On a terminal, shows `prompt` and disables echo.
-pub(super) fn ask(prompt: &str) -> Result<String, String> {
+pub(super) fn prompt_without_echo(prompt: &str) -> Result<String, String> {
     let input = std::io::stdin();
     let before = if input.is_terminal() { tcgetattr(&input).ok() } else { None };
     if let Some(before) = &before {
@@ -393,7 +414,7 @@ mod tests {
 
     #[test]
     fn listings_are_formatted_as_tables() {
-        let answer = json!({"mode": "enforce", "here": "enforced",
+        let response = json!({"mode": "enforce", "here": "enforced",
             "users": [{"name": "me", "isAdmin": true, "isDisabled": false, "hasPassword": true,
                 "roles": ["a", "b"]}],
             "roles": [{"name": "a", "permissions": [
@@ -415,10 +436,10 @@ mod tests {
                  3   ci    a      2027-01-01T00:00:00.000+00:00  -\n",
             ),
         ] {
-            assert_eq!(text_of(&answer, shown), want);
+            assert_eq!(text_of(&response, shown), want);
         }
-        assert!(text_of(&answer, AccessListing::Roles).contains("x|y (grants nothing)"));
-        assert!(text_of(&answer, AccessListing::Status).starts_with("mode    enforce\n"));
+        assert!(text_of(&response, AccessListing::Roles).contains("x|y (grants nothing)"));
+        assert!(text_of(&response, AccessListing::Status).starts_with("mode    enforce\n"));
     }
 
     #[test]

@@ -2,54 +2,54 @@
 
 use serde_json::Value;
 
-use super::show::{harmless, row, table, text};
+use super::show::{escape_control_chars, row, table, text};
 use crate::text::date::iso8601;
 
-fn all<'a>(answer: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> {
-    answer[key].as_array().into_iter().flatten()
+fn array_items<'a>(response: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> {
+    response[key].as_array().into_iter().flatten()
 }
 
 /// Returns a note if the records of some nodes are missing.
-fn silent(answer: &Value) -> String {
-    match answer["silentNodes"].as_u64() {
+fn unresponsive_nodes_note(response: &Value) -> String {
+    match response["silentNodes"].as_u64() {
         Some(count @ 1..) => format!("incomplete: {count} of the nodes did not respond\n"),
         _ => String::new(),
     }
 }
 
-pub(super) fn listed(answer: &Value) -> String {
+pub(super) fn format_records(response: &Value) -> String {
     let mut rows = vec![row(["TIME", "USER", "ADDRESS", "ACTION", "RESOURCE", "OUTCOME", "COUNT"])];
-    for record in all(answer, "records") {
-        let filled = |key: &str| {
+    for record in array_items(response, "records") {
+        let text_or_dash = |key: &str| {
             let text = text(&record[key]);
             if text.is_empty() { "-".to_owned() } else { text }
         };
         let time = iso8601(record["timeMs"].as_u64().unwrap_or_default());
-        let [user, address, action] = ["user", "address", "action"].map(filled);
-        let [resource, outcome, count] = ["resource", "outcome", "count"].map(filled);
+        let [user, address, action] = ["user", "address", "action"].map(text_or_dash);
+        let [resource, outcome, count] = ["resource", "outcome", "count"].map(text_or_dash);
         rows.push(row([time, user, address, action, resource, outcome, count]));
     }
-    let more = if answer["isCut"] == true {
+    let truncation_note = if response["isCut"] == true {
         "older records are omitted: narrow the query with --since, --user or --refused\n"
     } else {
         ""
     };
-    format!("{}{more}{}", table(&rows), silent(answer))
+    format!("{}{truncation_note}{}", table(&rows), unresponsive_nodes_note(response))
 }
 
-pub(super) fn checked(answer: &Value) -> String {
+pub(super) fn format_verification(response: &Value) -> String {
     let mut out = String::new();
-    let mut tell = |name: String, checked: &Value| {
-        let records = text(&checked["records"]);
-        let said = match checked["fault"].as_str() {
-            Some(fault) => format!("BROKEN after {records} records: {fault}"),
+    let mut append_result = |name: String, chain: &Value| {
+        let records = text(&chain["records"]);
+        let summary = match chain["fault"].as_str() {
+            Some(error) => format!("BROKEN after {records} records: {error}"),
             None => format!("intact, {records} records"),
         };
-        out.push_str(&format!("{name}: {said}\n"));
+        out.push_str(&format!("{name}: {summary}\n"));
     };
-    tell("replicated log".to_owned(), &answer["changes"]);
-    for node in all(answer, "nodes") {
-        tell(format!("node {}", text(&node["node"])), node);
+    append_result("replicated log".to_owned(), &response["changes"]);
+    for node in array_items(response, "nodes") {
+        append_result(format!("node {}", text(&node["node"])), node);
     }
-    harmless(&out) + &silent(answer)
+    escape_control_chars(&out) + &unresponsive_nodes_note(response)
 }

@@ -10,8 +10,8 @@ use std::time::SystemTime;
 use quorate_raft::restore::RevisionBump;
 use serde_json::{Value, json};
 
-use super::client::{Reach, Remote};
-use super::{Printout, finish, good, show};
+use super::client::{ApiClient, ConnectOptions};
+use super::{CommandOutput, parse_response, run_command, show};
 use crate::data_dir::permissions;
 use crate::text::digits::hex;
 
@@ -28,7 +28,7 @@ pub(crate) struct FileTask {
 #[derive(Debug, Clone)]
 pub(crate) enum FileAction {
     /// Downloads a backup from a running node.
-    Backup { reach: Box<Reach>, out: PathBuf },
+    Backup { connect_options: Box<ConnectOptions>, out: PathBuf },
     /// Creates a data directory from a backup.
     Restore { from: PathBuf, data_dir: PathBuf, bump_revision: Option<u64> },
     /// Verifies a data directory or a backup file.
@@ -36,7 +36,7 @@ pub(crate) enum FileAction {
 }
 
 /// The result of a command in both output formats.
-struct Report {
+struct BackupOutput {
     text: String,
     json: Value,
     healthy: bool,
@@ -46,29 +46,33 @@ impl FileTask {
     /// Runs the command, prints the result and returns the exit code.
     pub(crate) fn run(&self) -> ExitCode {
         permissions::restrict_new_files();
-        finish(async {
-            let Report { text, json, healthy } = match &self.action {
-                FileAction::Backup { reach, out } => backup(reach, out).await?,
+        run_command(async {
+            let BackupOutput { text, json, healthy } = match &self.action {
+                FileAction::Backup { connect_options, out } => backup(connect_options, out).await?,
                 FileAction::Restore { from, data_dir, bump_revision } => {
                     restore(from, data_dir, *bump_revision).await?
                 }
                 FileAction::Check { path } if path.is_file() => verify_backup(path, path)?,
                 FileAction::Check { path } => check(path)?,
             };
-            let text = if self.is_json { format!("{json:#}\n") } else { show::harmless(&text) };
-            Ok(Printout { text, healthy })
+            let text = if self.is_json {
+                format!("{json:#}\n")
+            } else {
+                show::escape_control_chars(&text)
+            };
+            Ok(CommandOutput { text, is_success: healthy })
         })
     }
 }
 
-async fn backup(reach: &Reach, out: &Path) -> Result<Report, String> {
+async fn backup(connect_options: &ConnectOptions, out: &Path) -> Result<BackupOutput, String> {
     if out.is_dir() {
         return Err(format!("{} is a directory: give the name of a backup file", out.display()));
     }
     let mut temporary = out.as_os_str().to_owned();
     temporary.push(".part");
     let temporary = PathBuf::from(temporary);
-    let done = fetch(reach, out, &temporary).await;
+    let done = fetch(connect_options, out, &temporary).await;
     if done.is_err() {
         // The file may not have been created.
         drop(std::fs::remove_file(&temporary));
@@ -77,11 +81,15 @@ async fn backup(reach: &Reach, out: &Path) -> Result<Report, String> {
 }
 
 /// Downloads the backup to `temporary`, verifies it and renames it to `out`.
-async fn fetch(reach: &Reach, out: &Path, temporary: &Path) -> Result<Report, String> {
-    let server = Remote::open(reach)?;
-    let begun = good(&server.post("/quorate/v1/backup", &Value::Null).await?)?;
-    let name = begun["name"].as_str().unwrap_or_default();
-    let size = begun["sizeBytes"].as_u64().unwrap_or_default();
+async fn fetch(
+    connect_options: &ConnectOptions,
+    out: &Path,
+    temporary: &Path,
+) -> Result<BackupOutput, String> {
+    let server = ApiClient::open(connect_options)?;
+    let started = parse_response(&server.post("/quorate/v1/backup", &Value::Null).await?)?;
+    let name = started["name"].as_str().unwrap_or_default();
+    let size = started["sizeBytes"].as_u64().unwrap_or_default();
     let failed = |error: std::io::Error| format!("cannot write {}: {error}", out.display());
     // A file left by an interrupted backup would keep its mode. If it cannot be removed, creating
     // the new one reports that.
@@ -94,7 +102,7 @@ async fn fetch(reach: &Reach, out: &Path, temporary: &Path) -> Result<Report, St
         let path = format!("/quorate/v1/backup?name={name}&offset={offset}&length={PART_BYTES}");
         let part = server.get(&path).await?;
         if part.status != 200 {
-            good(&part)?;
+            parse_response(&part)?;
         }
         if part.body.is_empty() {
             return Err(format!(
@@ -112,7 +120,7 @@ async fn fetch(reach: &Reach, out: &Path, temporary: &Path) -> Result<Report, St
 }
 
 /// Verifies the backup in `file` and describes it under `name`.
-fn verify_backup(file: &Path, name: &Path) -> Result<Report, String> {
+fn verify_backup(file: &Path, name: &Path) -> Result<BackupOutput, String> {
     let name = name.display().to_string();
     let failed = |error: &dyn std::error::Error| {
         format!("backup {name} failed verification: {}", chain(error))
@@ -121,7 +129,7 @@ fn verify_backup(file: &Path, name: &Path) -> Result<Report, String> {
     let size = file.metadata().map_err(|error| failed(&error))?.len();
     let (revision, configs) = (state.header().revision.0, state.config_count());
     let hash = hex(&state.hash());
-    Ok(Report {
+    Ok(BackupOutput {
         text: format!(
             "{name}: revision {revision}, {configs} configurations, {size} bytes, state hash {hash}\n"
         ),
@@ -131,13 +139,13 @@ fn verify_backup(file: &Path, name: &Path) -> Result<Report, String> {
     })
 }
 
-async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<Report, String> {
+async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<BackupOutput, String> {
     permissions::restrict_if_empty(data_dir);
     let bump = bump.map_or_else(|| RevisionBump::ToTime(SystemTime::now()), RevisionBump::By);
     let restored = quorate_raft::restore::restore(from, data_dir, bump).await;
     let restored = restored.map_err(|error| chain(&error))?;
     if restored.is_clock_unusable {
-        show::complain(&format!(
+        show::print_error(&format!(
             "warning: the system clock is wrong or behind the backup's revision, so the revision \
              was raised by {} instead; if this backup was restored before, restore it with a \
              larger --bump-revision",
@@ -149,7 +157,7 @@ async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<Repo
     let (revision, start, configs) =
         (restored.revision, restored.raised_revision, restored.configs);
     let hash = hex(&restored.state_hash);
-    Ok(Report {
+    Ok(BackupOutput {
         text: format!(
             "restored revision {revision}, {configs} configurations, state hash {hash}\n\
              {directory} is node {node} of the new cluster {cluster}, which starts at revision {start}\n\
@@ -162,20 +170,22 @@ async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<Repo
     })
 }
 
-fn check(data_dir: &Path) -> Result<Report, String> {
+fn check(data_dir: &Path) -> Result<BackupOutput, String> {
     let findings = quorate_raft::verify::verify(data_dir).map_err(|error| error.to_string())?;
     let mut text = String::new();
-    for (label, lines) in
-        [("ok", &findings.good), ("repairable", &findings.heals), ("ERROR", &findings.wrong)]
-    {
+    for (label, lines) in [
+        ("ok", &findings.intact),
+        ("repairable", &findings.repairable),
+        ("ERROR", &findings.errors),
+    ] {
         for line in lines {
             text.push_str(&format!("{label:10}  {line}\n"));
         }
     }
-    let healthy = findings.wrong.is_empty();
-    let json = json!({"healthy": healthy, "ok": findings.good, "repairable": findings.heals,
-        "errors": findings.wrong});
-    Ok(Report { text, json, healthy })
+    let healthy = findings.errors.is_empty();
+    let json = json!({"healthy": healthy, "ok": findings.intact, "repairable": findings.repairable,
+        "errors": findings.errors});
+    Ok(BackupOutput { text, json, healthy })
 }
 
 /// Formats an error followed by its causes.

@@ -12,20 +12,20 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
-use super::access::ask;
+use super::access::prompt_without_echo;
 use super::data::saved;
 use super::denial::{CredentialKind, Denial};
-use super::endpoints::{Endpoint, Endpoints};
+use super::endpoints::{ServerEndpoint, ServerEndpoints};
 use super::logins;
 use super::mount::{self, DEFAULT_CONTEXT, MountError};
-use crate::access::{NO_TOKEN, signature};
+use crate::access::{PLACEHOLDER_TOKEN, signature};
 use crate::config::ClusterSecret;
 use crate::data_dir::OPERATOR_KEY;
 use crate::http_client::{
     HttpClient, HttpClientOptions, HttpError, HttpRequest, ProxySettings, Url,
 };
 use crate::text::pairs::encoded;
-use crate::tls::files::{authorities, showing, trust};
+use crate::tls::files::{authorities, client_config, with_client_certificate};
 
 /// Timeouts with a single node. The request timeout exceeds the node's own deadline for a write, so
 /// that the node's error response arrives.
@@ -52,7 +52,7 @@ pub(super) struct OutgoingRequest<'a> {
 
 /// A complete response.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct ApiResponse {
     pub(super) status: u16,
     /// The `quorate-revision` header: the revision of the state that was read.
     pub(super) revision: Option<u64>,
@@ -62,7 +62,7 @@ pub(super) struct Answer {
 
 /// The connection options: the server, TLS files and credentials.
 #[derive(Debug, Clone)]
-pub(crate) struct Reach {
+pub(crate) struct ConnectOptions {
     /// One server URL, or several separated by commas.
     pub(crate) server: String,
     /// Additional CA certificates (PEM) used to verify the server.
@@ -86,15 +86,15 @@ pub(crate) struct Reach {
     pub(crate) allows_saved_login: bool,
 }
 
-impl Reach {
+impl ConnectOptions {
     /// Returns the TLS configuration for `https://` endpoints.
     ///
     /// # Errors
     /// A certificate or key file cannot be used.
-    pub(crate) fn tls(&self, endpoints: &Endpoints) -> Result<Option<ClientConfig>, String> {
+    pub(crate) fn tls(&self, endpoints: &ServerEndpoints) -> Result<Option<ClientConfig>, String> {
         match (server_trust(endpoints, self.ca_file.as_deref())?, self.certificate_file.clone()) {
             (Some(tls), Some(certificate)) => {
-                showing(&tls, certificate, self.key_file.clone()).map(Some)
+                with_client_certificate(&tls, certificate, self.key_file.clone()).map(Some)
             }
             (tls, _) => Ok(tls),
         }
@@ -103,18 +103,18 @@ impl Reach {
 
 /// Loads the CA certificates if the endpoints use TLS.
 fn server_trust(
-    endpoints: &Endpoints,
+    endpoints: &ServerEndpoints,
     ca_file: Option<&Path>,
 ) -> Result<Option<ClientConfig>, String> {
     if !endpoints.is_tls() {
         return Ok(None);
     }
     let additional = ca_file.map(authorities).transpose().map_err(|fault| fault.reason)?;
-    trust(&additional.unwrap_or_default()).map(Some)
+    client_config(&additional.unwrap_or_default()).map(Some)
 }
 
 /// Returns the connect timeout and the request timeout.
-const fn timeouts(endpoints: &Endpoints) -> (Duration, Duration) {
+const fn timeouts(endpoints: &ServerEndpoints) -> (Duration, Duration) {
     if endpoints.nodes.len() > 1 {
         (FAILOVER_CONNECT_TIMEOUT, FAILOVER_REQUEST_TIMEOUT)
     } else {
@@ -124,7 +124,7 @@ const fn timeouts(endpoints: &Endpoints) -> (Duration, Duration) {
 
 /// A credential other than the operator key.
 #[derive(Debug, Clone)]
-enum Proof {
+enum ClientCredentials {
     Token(String),
     /// A token from `quorate login`, which is sent only to the servers that it was saved for.
     SavedLogin {
@@ -145,8 +145,8 @@ pub(super) struct IssuedToken {
 }
 
 /// A client for one node, or for several interchangeable nodes.
-pub(super) struct Remote {
-    endpoints: Endpoints,
+pub(super) struct ApiClient {
+    endpoints: ServerEndpoints,
     /// Index of the node to try first.
     preferred: AtomicUsize,
     client: HttpClient,
@@ -157,27 +157,29 @@ pub(super) struct Remote {
     /// The operator key of a node on this host.
     key: Mutex<Option<String>>,
     key_file: Option<PathBuf>,
-    proof: Mutex<Option<Proof>>,
+    credentials: Mutex<Option<ClientCredentials>>,
     /// The user name and password.
     login: Option<(String, String)>,
     /// Makes concurrent requests wait for a single initial login.
     first_login: OnceCell<bool>,
 }
 
-impl Remote {
+impl ApiClient {
     /// Creates a client for Quorate with the first available credential: a password, a token, a saved
     /// login, the node's operator key, or the cluster secret.
-    pub(super) fn open(reach: &Reach) -> Result<Self, String> {
-        let Reach { secret_file, token_file, token, username, data_dir, .. } = reach;
-        let endpoints = Endpoints::parse(&reach.server).map_err(|error| error.to_string())?;
-        let tls = reach.tls(&endpoints)?;
+    pub(super) fn open(connect_options: &ConnectOptions) -> Result<Self, String> {
+        let ConnectOptions { secret_file, token_file, token, username, data_dir, .. } =
+            connect_options;
+        let endpoints =
+            ServerEndpoints::parse(&connect_options.server).map_err(|error| error.to_string())?;
+        let tls = connect_options.tls(&endpoints)?;
         // The operator key is valid only from the node's own host and must not pass through a proxy.
         let is_local = endpoints.are_local(data_dir);
         let proxies = if is_local { ProxySettings::default() } else { ProxySettings::from_env() };
         let mut server = Self::connect(endpoints, tls, proxies)?;
         server.context = Some(Mutex::new(DEFAULT_CONTEXT.to_owned()));
         if let Some(name) = username {
-            let password = ask(&format!("Password for {name}: "))?;
+            let password = prompt_without_echo(&format!("Password for {name}: "))?;
             let password = password.trim_end_matches(['\r', '\n']).to_owned();
             server.login = Some((name.clone(), password));
             return Ok(server);
@@ -186,27 +188,28 @@ impl Remote {
             Some(path) => Some(saved::read(path.as_ref(), None)?),
             None => token.clone(),
         };
-        let mut token = token.map(|token| Proof::Token(token.trim().to_owned()));
+        let mut token = token.map(|token| ClientCredentials::Token(token.trim().to_owned()));
         if token.is_none()
-            && reach.allows_saved_login
-            && let Some(file) = &reach.logins_file
+            && connect_options.allows_saved_login
+            && let Some(file) = &connect_options.logins_file
         {
             let login = logins::find(file, &server.endpoints.urls());
             let login = login.map_err(|error| format!("{error:#}"))?;
-            token = login.map(|it| Proof::SavedLogin { user: it.user, token: it.token });
+            token =
+                login.map(|it| ClientCredentials::SavedLogin { user: it.user, token: it.token });
         }
         if token.is_none() && is_local {
             server.key_file = Some(data_dir.join(OPERATOR_KEY));
-            server.renew_key();
+            server.reload_operator_key();
         }
         let secret = secret_file.as_deref().map(ClusterSecret::read).transpose()?;
-        let secret = secret.map(|secret| Proof::Secret(secret.header_text()));
-        server.proof = Mutex::new(token.or(secret));
+        let secret = secret.map(|secret| ClientCredentials::Secret(secret.header_text()));
+        server.credentials = Mutex::new(token.or(secret));
         Ok(server)
     }
 
     /// Rereads the operator key, which changes whenever the node starts. Returns true if it is new.
-    fn renew_key(&self) -> bool {
+    fn reload_operator_key(&self) -> bool {
         let Some(file) = &self.key_file else { return false };
         let read = std::fs::read_to_string(file).ok();
         let mut key = self.key.lock();
@@ -218,13 +221,13 @@ impl Remote {
     /// Creates a client without credentials, for example for a Nacos server. The path of the URL is
     /// put before each request path that does not already start with it.
     pub(super) fn new(server: &str, ca_file: Option<&Path>) -> Result<Self, String> {
-        let endpoints = Endpoints::parse(server).map_err(|error| error.to_string())?;
+        let endpoints = ServerEndpoints::parse(server).map_err(|error| error.to_string())?;
         let tls = server_trust(&endpoints, ca_file)?;
         Self::connect(endpoints, tls, ProxySettings::from_env())
     }
 
     fn connect(
-        endpoints: Endpoints,
+        endpoints: ServerEndpoints,
         tls: Option<ClientConfig>,
         proxies: ProxySettings,
     ) -> Result<Self, String> {
@@ -233,7 +236,7 @@ impl Remote {
         Ok(Self::with_client(endpoints, client.map_err(|error| error.to_string())?))
     }
 
-    fn with_client(endpoints: Endpoints, client: HttpClient) -> Self {
+    fn with_client(endpoints: ServerEndpoints, client: HttpClient) -> Self {
         Self {
             endpoints,
             preferred: AtomicUsize::new(0),
@@ -242,21 +245,21 @@ impl Remote {
             context: None,
             key: Mutex::default(),
             key_file: None,
-            proof: Mutex::default(),
+            credentials: Mutex::default(),
             login: None,
             first_login: OnceCell::new(),
         }
     }
 
     /// Returns a second client for the same nodes with the same credentials.
-    pub(super) fn again(&self) -> Self {
+    pub(super) fn duplicate(&self) -> Self {
         Self {
             preferred: AtomicUsize::new(self.preferred.load(Ordering::Relaxed)),
             flag: self.flag,
             context: self.context.as_ref().map(|context| Mutex::new(context.lock().clone())),
             key: Mutex::new(self.key.lock().clone()),
             key_file: self.key_file.clone(),
-            proof: Mutex::new(self.proof.lock().clone()),
+            credentials: Mutex::new(self.credentials.lock().clone()),
             login: self.login.clone(),
             ..Self::with_client(self.endpoints.clone(), self.client.clone())
         }
@@ -266,14 +269,15 @@ impl Remote {
     ///
     /// Returns `None` if the nodes are behind a reverse proxy, or if the credential is a saved login
     /// for other addresses.
-    pub(super) fn at(&self, address: &str) -> Option<Self> {
+    pub(super) fn for_node(&self, address: &str) -> Option<Self> {
         let scheme = if self.endpoints.is_tls() { "https" } else { "http" };
-        let endpoints = Endpoints::parse(&format!("{scheme}://{address}")).ok()?;
-        let proof = self.proof.lock().clone();
+        let endpoints = ServerEndpoints::parse(&format!("{scheme}://{address}")).ok()?;
+        let credentials = self.credentials.lock().clone();
         let is_named = endpoints.urls().iter().all(|url| self.endpoints.urls().contains(url));
-        let is_bound = matches!(proof, Some(Proof::SavedLogin { .. })) && !is_named;
+        let is_bound =
+            matches!(credentials, Some(ClientCredentials::SavedLogin { .. })) && !is_named;
         (!is_bound && !self.is_mounted()).then(|| Self {
-            proof: Mutex::new(proof),
+            credentials: Mutex::new(credentials),
             ..Self::with_client(endpoints, self.client.clone())
         })
     }
@@ -291,10 +295,12 @@ impl Remote {
         if let Some(file) = self.key_file.as_ref().filter(|_| self.operator_key().is_some()) {
             return CredentialKind::OperatorKey(file.clone());
         }
-        match &*self.proof.lock() {
-            Some(Proof::Token(_)) => CredentialKind::Token,
-            Some(Proof::SavedLogin { user, .. }) => CredentialKind::SavedLogin(user.clone()),
-            Some(Proof::Secret(_)) => CredentialKind::ClusterSecret,
+        match &*self.credentials.lock() {
+            Some(ClientCredentials::Token(_)) => CredentialKind::Token,
+            Some(ClientCredentials::SavedLogin { user, .. }) => {
+                CredentialKind::SavedLogin(user.clone())
+            }
+            Some(ClientCredentials::Secret(_)) => CredentialKind::ClusterSecret,
             None => CredentialKind::None,
         }
     }
@@ -306,37 +312,37 @@ impl Remote {
 
     /// Authenticates all further requests with `token`.
     pub(super) fn show(&self, token: &str) {
-        *self.proof.lock() = Some(Proof::Token(token.to_owned()));
+        *self.credentials.lock() = Some(ClientCredentials::Token(token.to_owned()));
     }
 
-    pub(super) async fn get(&self, path: &str) -> Result<Answer, String> {
-        self.ask(Method::GET, path, (JSON, Bytes::new())).await
+    pub(super) async fn get(&self, path: &str) -> Result<ApiResponse, String> {
+        self.send_request(Method::GET, path, (JSON, Bytes::new())).await
     }
 
-    pub(super) async fn post(&self, path: &str, body: &Value) -> Result<Answer, String> {
-        self.ask(Method::POST, path, (JSON, body.to_string().into())).await
+    pub(super) async fn post(&self, path: &str, body: &Value) -> Result<ApiResponse, String> {
+        self.send_request(Method::POST, path, (JSON, body.to_string().into())).await
     }
 
     /// Sends a URL-encoded form with POST.
-    pub(super) async fn post_form(&self, path: &str, form: String) -> Result<Answer, String> {
-        self.ask(Method::POST, path, (FORM, form.into())).await
+    pub(super) async fn post_form(&self, path: &str, form: String) -> Result<ApiResponse, String> {
+        self.send_request(Method::POST, path, (FORM, form.into())).await
     }
 
     /// Sends a URL-encoded form with PUT.
-    pub(super) async fn put_form(&self, path: &str, form: String) -> Result<Answer, String> {
-        self.ask(Method::PUT, path, (FORM, form.into())).await
+    pub(super) async fn put_form(&self, path: &str, form: String) -> Result<ApiResponse, String> {
+        self.send_request(Method::PUT, path, (FORM, form.into())).await
     }
 
-    pub(super) async fn delete(&self, path: &str) -> Result<Answer, String> {
-        self.ask(Method::DELETE, path, (JSON, Bytes::new())).await
+    pub(super) async fn delete(&self, path: &str) -> Result<ApiResponse, String> {
+        self.send_request(Method::DELETE, path, (JSON, Bytes::new())).await
     }
 
-    async fn ask(
+    async fn send_request(
         &self,
         method: Method,
         path: &str,
         (form, body): (&str, Bytes),
-    ) -> Result<Answer, String> {
+    ) -> Result<ApiResponse, String> {
         self.send(&OutgoingRequest { method, path, form, body, headers: &[] }).await
     }
 
@@ -347,16 +353,16 @@ impl Remote {
         let form = format!("username={}&password={}", encoded(name), encoded(password));
         let (path, body) = ("/v3/auth/user/login", form.into());
         let login = OutgoingRequest { method: Method::POST, path, form: FORM, body, headers: &[] };
-        let answer = self.send_to_one(&login).await?;
-        if let Ok(issued) = serde_json::from_slice::<IssuedToken>(&answer.body) {
-            return Ok((issued.access_token != NO_TOKEN).then_some(issued));
+        let response = self.send_with_failover(&login).await?;
+        if let Ok(issued) = serde_json::from_slice::<IssuedToken>(&response.body) {
+            return Ok((issued.access_token != PLACEHOLDER_TOKEN).then_some(issued));
         }
-        let text = String::from_utf8_lossy(&answer.body);
+        let text = String::from_utf8_lossy(&response.body);
         // Nacos's text for every rejected password.
         let reason = if text.starts_with("User not found!") {
             "incorrect user name or password, or the user is disabled".to_owned()
         } else {
-            format!("the server responded with status {}: {}", answer.status, text.trim())
+            format!("the server responded with status {}: {}", response.status, text.trim())
         };
         Err(format!("login failed for user {name:?}: {reason}"))
     }
@@ -369,30 +375,35 @@ impl Remote {
 
     /// Sends a request. Repeats it once if it is rejected and the operator key or token can be renewed,
     /// or if the server reports another context path.
-    pub(super) async fn send(&self, message: &OutgoingRequest<'_>) -> Result<Answer, String> {
+    pub(super) async fn send(&self, message: &OutgoingRequest<'_>) -> Result<ApiResponse, String> {
         self.first_login.get_or_try_init(|| self.log_in()).await?;
-        let mut answer = self.send_to_one(message).await?;
-        if answer.status == 404
+        let mut response = self.send_with_failover(message).await?;
+        if response.status == 404
             && let Some(context) = &self.context
-            && let Some(reported) = mount::reported_context(&answer.body)
+            && let Some(reported) = mount::reported_context(&response.body)
         {
             *context.lock() = reported;
-            answer = self.send_to_one(message).await?;
+            response = self.send_with_failover(message).await?;
         }
-        if matches!(answer.status, 401 | 403) && (self.renew_key() || self.log_in().await?) {
-            return self.send_to_one(message).await;
+        if matches!(response.status, 401 | 403)
+            && (self.reload_operator_key() || self.log_in().await?)
+        {
+            return self.send_with_failover(message).await;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Sends a request to the preferred node. If that fails, tries the other nodes in turn, unless the
     /// request is a write that may have been applied.
-    async fn send_to_one(&self, message: &OutgoingRequest<'_>) -> Result<Answer, String> {
+    async fn send_with_failover(
+        &self,
+        message: &OutgoingRequest<'_>,
+    ) -> Result<ApiResponse, String> {
         let nodes = &self.endpoints.nodes;
         let is_read = message.method == Method::GET;
         let first = self.preferred.load(Ordering::Relaxed);
         let (mut errors, mut unavailable) = (Vec::new(), None);
-        for (at, node) in nodes.iter().enumerate().cycle().skip(first).take(nodes.len()) {
+        for (for_node, node) in nodes.iter().enumerate().cycle().skip(first).take(nodes.len()) {
             let address = &node.address;
             let base = match self.base_url(node, message.path).await {
                 Ok(base) => base,
@@ -409,12 +420,12 @@ impl Remote {
                 result = self.exchange(&base, message).await;
             }
             let may_be_applied = match result {
-                Ok(answer) if !(502..=504).contains(&answer.status) => {
-                    self.preferred.store(at, Ordering::Relaxed);
-                    return Ok(answer);
+                Ok(response) if !(502..=504).contains(&response.status) => {
+                    self.preferred.store(for_node, Ordering::Relaxed);
+                    return Ok(response);
                 }
-                Ok(answer) => {
-                    unavailable = Some(answer);
+                Ok(response) => {
+                    unavailable = Some(response);
                     !is_read
                 }
                 Err(error) => {
@@ -422,7 +433,7 @@ impl Remote {
                     !is_read && !error.is_unsent()
                 }
             };
-            self.preferred.store((at + 1) % nodes.len(), Ordering::Relaxed);
+            self.preferred.store((for_node + 1) % nodes.len(), Ordering::Relaxed);
             if may_be_applied {
                 errors.push("the outcome is unknown: the request may have been applied".to_owned());
                 break;
@@ -454,7 +465,7 @@ impl Remote {
     }
 
     /// Returns the part of the request URL that precedes `path`.
-    async fn base_url(&self, node: &Endpoint, path: &str) -> Result<String, MountError> {
+    async fn base_url(&self, node: &ServerEndpoint, path: &str) -> Result<String, MountError> {
         if self.context.is_some() || is_below(path, "/quorate/v1") {
             let (_, timeout) = timeouts(&self.endpoints);
             let mount = node.mount.get_or_try_init(|| mount::find(&self.client, node, timeout));
@@ -468,7 +479,7 @@ impl Remote {
         &self,
         base: &str,
         message: &OutgoingRequest<'_>,
-    ) -> Result<Answer, HttpError> {
+    ) -> Result<ApiResponse, HttpError> {
         let OutgoingRequest { method, path, form, body, headers } = message;
         let path = match &self.context {
             Some(context) if is_below(path, DEFAULT_CONTEXT) => {
@@ -499,7 +510,7 @@ impl Remote {
         });
         let message = denial.and_then(|denial| denial.explain());
         let body = message.map_or(body, |message| json!({"message": message}).to_string().into());
-        Ok(Answer { status, revision, body })
+        Ok(ApiResponse { status, revision, body })
     }
 
     /// Returns the value of the `Authorization` header, if there is a credential.
@@ -508,12 +519,13 @@ impl Remote {
         path: &str,
         message: &OutgoingRequest<'_>,
     ) -> Result<Option<String>, HttpError> {
-        match (&self.operator_key(), &*self.proof.lock()) {
+        match (&self.operator_key(), &*self.credentials.lock()) {
             (Some(token), _)
-            | (None, Some(Proof::Token(token) | Proof::SavedLogin { token, .. })) => {
-                Ok(Some(format!("Bearer {token}")))
-            }
-            (None, Some(Proof::Secret(secret))) => {
+            | (
+                None,
+                Some(ClientCredentials::Token(token) | ClientCredentials::SavedLogin { token, .. }),
+            ) => Ok(Some(format!("Bearer {token}"))),
+            (None, Some(ClientCredentials::Secret(secret))) => {
                 // Sign the path that the node receives: without a proxy's mount point, and with the
                 // additional percent-encoding that parsing a URL applies.
                 let url = parse_url(&format!("http://localhost{path}"))?;

@@ -26,35 +26,37 @@ use anyhow::Context as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-pub(crate) use self::about::About;
-pub(crate) use self::config::{ConfigTask, Other, Saved};
-pub(crate) use self::gray::{GrayAction, GrayRule, GrayTask};
+pub(crate) use self::about::FileMetadata;
+pub(crate) use self::config::{ConfigTask, ContentSource, DiffTarget};
+pub(crate) use self::gray::{GrayAction, GrayTarget, GrayTask};
 pub(crate) use self::namespace::NamespaceTask;
 pub(crate) use self::publishing::PublishTask;
-pub(crate) use self::rollback::{RollbackTarget, RollbackTask};
+pub(crate) use self::rollback::{RollbackSelector, RollbackTask};
 pub(crate) use self::service::{InstanceChange, Registration, ServiceTask};
 
-pub(super) use self::apply::{has, parts};
-pub(super) use self::config::{Live, is_same, publish};
-pub(super) use self::name::{Name, check_content};
+pub(super) use self::apply::{row_matches, split_batches};
+pub(super) use self::config::{CurrentConfig, is_up_to_date, publish};
+pub(super) use self::name::{ResourceName, check_content};
 
-use super::client::{Reach, Remote};
-use super::show::complain;
-use super::{FAILED, Printout, UNKNOWN, finish_with, good};
+use super::client::{ApiClient, ConnectOptions};
+use super::show::print_error;
+use super::{
+    CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, parse_response, run_command_with_code,
+};
 use crate::text::date::iso8601;
 use crate::text::pairs::encoded;
 
 /// The default namespace.
-pub(super) const PUBLIC: &str = "public";
+pub(super) const DEFAULT_NAMESPACE: &str = "public";
 /// The largest page size that every list route accepts.
-const PAGE: usize = 200;
+const PAGE_SIZE: usize = 200;
 
 /// Delay before a watch retries a failed request.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A parsed command.
 #[derive(Debug, Clone)]
-pub(crate) enum Work {
+pub(crate) enum DataCommand {
     Config(ConfigTask),
     Rollback(RollbackTask),
     Gray(GrayTask),
@@ -63,27 +65,29 @@ pub(crate) enum Work {
     Transfer(transfer::TransferTask),
 }
 
-impl Work {
+impl DataCommand {
     /// Returns true if the command reads content from standard input.
     fn reads_input(&self) -> bool {
         if let Self::Config(ConfigTask::Publish(task)) = self {
-            return saved::is_input(&task.source.file);
+            return saved::is_stdin(&task.source.file);
         }
         matches!(self,
-            Self::Config(ConfigTask::Diff { other: Other::File(source), .. })
+            Self::Config(ConfigTask::Diff { target: DiffTarget::File(source), .. })
             | Self::Gray(GrayTask { action: GrayAction::Start { source, .. }, .. })
-            if saved::is_input(&source.file))
+            if saved::is_stdin(&source.file))
     }
 
-    async fn perform(self, desk: &Desk) -> Result<Printout, String> {
+    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput, String> {
         let message = |error: anyhow::Error| format!("{error:#}");
         match self {
-            Self::Config(task) => task.perform(desk).await,
-            Self::Rollback(task) => task.perform(desk).await.map(Printout::from).map_err(message),
-            Self::Gray(task) => task.perform(desk).await.map(Printout::from).map_err(message),
-            Self::Service(task) => task.perform(desk).await,
-            Self::Namespace(task) => task.perform(desk).await.map(Printout::from),
-            Self::Transfer(task) => task.perform(desk).await,
+            Self::Config(task) => task.perform(ctx).await,
+            Self::Rollback(task) => {
+                task.perform(ctx).await.map(CommandOutput::from).map_err(message)
+            }
+            Self::Gray(task) => task.perform(ctx).await.map(CommandOutput::from).map_err(message),
+            Self::Service(task) => task.perform(ctx).await,
+            Self::Namespace(task) => task.perform(ctx).await.map(CommandOutput::from),
+            Self::Transfer(task) => task.perform(ctx).await,
         }
     }
 }
@@ -91,17 +95,17 @@ impl Work {
 /// A command with its connection and output options.
 #[derive(Debug)]
 pub(crate) struct DataTask {
-    pub(crate) reach: Reach,
+    pub(crate) connect_options: ConnectOptions,
     /// Print JSON instead of tables.
     pub(crate) is_json: bool,
     /// The value of `--namespace`. Without it, names default to `public` and lists are unfiltered.
     pub(crate) namespace: Option<String>,
-    pub(crate) work: Work,
+    pub(crate) command: DataCommand,
 }
 
 /// The API client and the global options of a running command.
-pub(super) struct Desk {
-    pub(super) server: Remote,
+pub(super) struct CommandContext {
+    pub(super) server: ApiClient,
     pub(super) is_json: bool,
     pub(super) namespace: Option<String>,
 }
@@ -110,36 +114,42 @@ impl DataTask {
     /// Runs the command and prints the result. Exits with 0 on success and 1 on failure, except that
     /// `config diff` follows `diff`: 0 if equal, 1 if different, 2 on error.
     pub(crate) fn run(self) -> ExitCode {
-        let is_comparison = matches!(self.work, Work::Config(ConfigTask::Diff { .. }));
-        finish_with(self.perform(), if is_comparison { UNKNOWN } else { FAILED })
+        let is_comparison = matches!(self.command, DataCommand::Config(ConfigTask::Diff { .. }));
+        run_command_with_code(
+            self.perform(),
+            if is_comparison { EXIT_COMPARISON_ERROR } else { EXIT_FAILURE },
+        )
     }
 
-    async fn perform(self) -> Result<Printout, String> {
-        let Self { reach, is_json, namespace, work } = self;
+    async fn perform(self) -> Result<CommandOutput, String> {
+        let Self { connect_options, is_json, namespace, command } = self;
         // The first line of the content would be taken as the password.
-        if reach.username.is_some() && work.reads_input() && !std::io::stdin().is_terminal() {
+        if connect_options.username.is_some()
+            && command.reads_input()
+            && !std::io::stdin().is_terminal()
+        {
             return Err("cannot read both the password for --username and the content from \
                         standard input: pass the content with --file"
                 .to_owned());
         }
-        let desk = Desk { server: Remote::open(&reach)?, is_json, namespace };
-        namespace_check::scope(&desk, work.perform(&desk)).await
+        let ctx = CommandContext { server: ApiClient::open(&connect_options)?, is_json, namespace };
+        namespace_check::scope(&ctx, command.perform(&ctx)).await
     }
 }
 
-impl Desk {
+impl CommandContext {
     /// Parses the name of a configuration, applying `--namespace`.
-    fn name(&self, text: &str) -> Result<Name, String> {
-        Name::read(text, self.namespace.as_deref().unwrap_or(PUBLIC))
+    fn name(&self, text: &str) -> Result<ResourceName, String> {
+        ResourceName::parse(text, self.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE))
     }
 
     /// Returns the query parameter that limits a list to `--namespace`, or "".
-    fn bounds(&self) -> String {
+    fn namespace_query(&self) -> String {
         self.namespace.as_ref().map_or_else(String::new, |it| format!("namespace={}&", encoded(it)))
     }
 
     async fn get(&self, path: &str) -> Result<Value, String> {
-        good(&self.server.get(path).await?)
+        parse_response(&self.server.get(path).await?)
     }
 
     /// Sends a GET request and deserializes the response.
@@ -149,7 +159,7 @@ impl Desk {
     }
 
     async fn post(&self, path: &str, body: &Value) -> Result<Value, String> {
-        good(&self.server.post(path, body).await?)
+        parse_response(&self.server.post(path, body).await?)
     }
 
     /// Returns up to `limit` rows of a paginated list, and whether it has more. `path` must end in
@@ -173,11 +183,12 @@ impl Desk {
     ) -> Result<(Vec<Value>, bool), String> {
         let (mut rows, mut after) = (Vec::new(), String::new());
         loop {
-            let size = if group.is_some() { PAGE } else { (limit - rows.len()).min(PAGE) };
+            let size =
+                if group.is_some() { PAGE_SIZE } else { (limit - rows.len()).min(PAGE_SIZE) };
             let mut response = self.get(&format!("{path}limit={size}{after}")).await?;
             if let Value::Array(page) = response[key].take() {
-                let is_wanted = |row: &Value| group.is_none_or(|group| row["group"] == group);
-                rows.extend(page.into_iter().filter(is_wanted));
+                let is_in_group = |row: &Value| group.is_none_or(|group| row["group"] == group);
+                rows.extend(page.into_iter().filter(is_in_group));
             }
             let next = response["next"].as_str();
             if let Some(next) = next.filter(|_| rows.len() < limit) {
@@ -186,7 +197,7 @@ impl Desk {
             }
             let is_truncated = next.is_some() || rows.len() > limit;
             if is_truncated && self.is_json {
-                complain(more(true).trim_end());
+                print_error(truncation_note(true).trim_end());
             }
             if rows.is_empty() {
                 namespace_check::note_query(path);
@@ -198,13 +209,13 @@ impl Desk {
 
     /// Prints the result of `render` now and after each relevant event, until the process is
     /// interrupted or stdout is closed. An event that cannot name what changed lists `kind` in its
-    /// `again` field.
+    /// `stale_kinds` field.
     async fn watch(
         &self,
         is_relevant: impl Fn(&Value) -> bool,
         kind: &str,
         mut render: impl AsyncFnMut() -> Result<String, String>,
-    ) -> Result<Printout, String> {
+    ) -> Result<CommandOutput, String> {
         let mut event = self.get("/quorate/v1/events").await?;
         let mut is_due = true;
         loop {
@@ -212,7 +223,7 @@ impl Desk {
                 let text = match render().await {
                     Ok(text) => text,
                     Err(error) => {
-                        complain(&error);
+                        print_error(&error);
                         tokio::time::sleep(RETRY_DELAY).await;
                         continue;
                     }
@@ -227,12 +238,12 @@ impl Desk {
             match self.get(&format!("/quorate/v1/events?after={after}")).await {
                 Ok(next) => {
                     event = next;
-                    let again = event["again"].as_array();
-                    is_due = again.is_some_and(|it| it.iter().any(|it| it == kind))
+                    let stale_kinds = event["again"].as_array();
+                    is_due = stale_kinds.is_some_and(|it| it.iter().any(|it| it == kind))
                         || is_relevant(&event);
                 }
                 Err(error) => {
-                    complain(&error);
+                    print_error(&error);
                     is_due = false;
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
@@ -240,29 +251,29 @@ impl Desk {
         }
     }
 
-    /// Returns `result` as JSON with `--json`, and `sentence` otherwise.
-    fn told(&self, result: &Value, sentence: String) -> String {
-        if self.is_json { format!("{result:#}\n") } else { sentence }
+    /// Returns `result` as JSON with `--json`, and `message` otherwise.
+    fn format_result(&self, result: &Value, message: String) -> String {
+        if self.is_json { format!("{result:#}\n") } else { message }
     }
 
     /// Returns `rows` as JSON with `--json`, and as a table otherwise.
-    fn shown(&self, rows: &[Value], table: impl FnOnce(&[Value]) -> String) -> String {
+    fn format_rows(&self, rows: &[Value], table: impl FnOnce(&[Value]) -> String) -> String {
         if self.is_json { format!("{:#}\n", json!(rows)) } else { table(rows) }
     }
 }
 
 /// Formats a timestamp in milliseconds since the Unix epoch.
-fn time(ms: &Value) -> String {
+fn format_time(ms: &Value) -> String {
     iso8601(ms.as_u64().unwrap_or_default())
 }
 
 /// Returns the note that follows a truncated list, or "".
-const fn more(is_truncated: bool) -> &'static str {
+const fn truncation_note(is_truncated: bool) -> &'static str {
     if is_truncated { "the list is truncated: raise --limit to see more rows\n" } else { "" }
 }
 
 /// Formats a count with its noun, such as "1 client" or "2 clients".
-fn counted(count: impl TryInto<u64>, noun: &str) -> String {
+fn pluralize(count: impl TryInto<u64>, noun: &str) -> String {
     let count = count.try_into().unwrap_or(u64::MAX);
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

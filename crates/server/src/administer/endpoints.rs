@@ -22,7 +22,7 @@ pub(crate) struct InvalidServer(String);
 
 /// One server URL.
 #[derive(Debug, Clone)]
-pub(crate) struct Endpoint {
+pub(crate) struct ServerEndpoint {
     pub(super) is_tls: bool,
     /// `HOST:PORT`.
     pub(crate) address: String,
@@ -33,7 +33,7 @@ pub(crate) struct Endpoint {
     pub(super) mount: Arc<OnceCell<String>>,
 }
 
-impl Endpoint {
+impl ServerEndpoint {
     fn parse(text: &str, scheme: &str) -> Option<Self> {
         let url = if text.contains("://") { text.to_owned() } else { format!("{scheme}://{text}") };
         let uri = url.parse::<Uri>().ok().filter(|uri| uri.scheme_str() == Some(scheme))?;
@@ -72,11 +72,11 @@ impl Endpoint {
 
 /// The interchangeable nodes that `--server` or `--from` lists.
 #[derive(Debug, Clone)]
-pub(crate) struct Endpoints {
-    pub(crate) nodes: Vec<Endpoint>,
+pub(crate) struct ServerEndpoints {
+    pub(crate) nodes: Vec<ServerEndpoint>,
 }
 
-impl Endpoints {
+impl ServerEndpoints {
     /// Parses a comma-separated list of URLs or addresses. The scheme of the first applies to all.
     ///
     /// # Errors
@@ -85,7 +85,7 @@ impl Endpoints {
         let first = server.split(',').next().unwrap_or_default().trim();
         let scheme = first.split_once("://").map_or("http", |(scheme, _)| scheme);
         let nodes: Option<_> =
-            server.split(',').map(|text| Endpoint::parse(text.trim(), scheme)).collect();
+            server.split(',').map(|text| ServerEndpoint::parse(text.trim(), scheme)).collect();
         let nodes = nodes.filter(|_| matches!(scheme, "http" | "https"));
         nodes.map(|nodes| Self { nodes }).ok_or_else(|| InvalidServer(server.to_owned()))
     }
@@ -96,15 +96,17 @@ impl Endpoints {
 
     /// Returns the canonical URL of each node.
     pub(super) fn urls(&self) -> Vec<String> {
-        self.nodes.iter().map(Endpoint::url).collect()
+        self.nodes.iter().map(ServerEndpoint::url).collect()
     }
 
     /// Returns true if all nodes are on a loopback address, or are the node that uses `data_dir`,
     /// which may listen on a non-loopback address only.
     pub(super) fn are_local(&self, data_dir: &Path) -> bool {
-        self.nodes.iter().all(Endpoint::is_loopback) || {
-            let own = node_addresses(data_dir).unwrap_or_default();
-            self.nodes.iter().all(|node| own.iter().any(|it| it.to_string() == node.address))
+        self.nodes.iter().all(ServerEndpoint::is_loopback) || {
+            let local_addresses = node_addresses(data_dir).unwrap_or_default();
+            self.nodes
+                .iter()
+                .all(|node| local_addresses.iter().any(|it| it.to_string() == node.address))
         }
     }
 }
@@ -163,7 +165,7 @@ mod tests {
             ("ftp://node-1", None),
             ("", None),
         ] {
-            let urls = Endpoints::parse(server).map(|it| it.urls().join(" "));
+            let urls = ServerEndpoints::parse(server).map(|it| it.urls().join(" "));
             assert_eq!(urls.ok().as_deref(), expected, "{server}");
         }
     }

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use super::access::{PATH, Password, ask, read_password};
-use super::client::{Reach, Remote};
-use super::nacos::{ColumnValues, Nacos, PERMISSIONS, ROLES, USERS};
-use super::show::complain;
-use super::{good, tables};
+use super::access::{PATH, Password, prompt_without_echo, read_password};
+use super::client::{ApiClient, ConnectOptions};
+use super::nacos::{ColumnValues, NacosClient, PERMISSIONS, ROLES, USERS};
+use super::show::print_error;
+use super::{parse_response, tables};
 use crate::access::is_hash;
 use crate::operations::access::{ADMIN_ROLE, check_name};
 
@@ -46,7 +46,7 @@ pub(crate) enum UserSource {
 /// The arguments of `quorate access import`.
 #[derive(Debug)]
 pub(crate) struct ImportTask {
-    pub(crate) reach: Reach,
+    pub(crate) connect_options: ConnectOptions,
     pub(crate) is_json: bool,
     pub(crate) origin: UserSource,
     pub(crate) replace: bool,
@@ -75,9 +75,10 @@ struct ImportPlan {
 
 impl ImportTask {
     pub(super) async fn perform(self) -> Result<String, String> {
-        let Self { reach, is_json, origin, replace, dry_run } = self;
-        let tables = origin.read(&reach).await?;
-        let report = tables.take_over(&Remote::open(&reach)?, replace, dry_run).await?;
+        let Self { connect_options, is_json, origin, replace, dry_run } = self;
+        let tables = origin.read(&connect_options).await?;
+        let report =
+            tables.import_access(&ApiClient::open(&connect_options)?, replace, dry_run).await?;
         Ok(if is_json {
             format!("{:#}\n", json!(report))
         } else {
@@ -94,7 +95,7 @@ impl AccessTables {
     ///
     /// # Errors
     /// A request to the server fails.
-    pub(super) async fn of(nacos: &Nacos) -> Result<Self, String> {
+    pub(super) async fn from_nacos(nacos: &NacosClient) -> Result<Self, String> {
         Ok(Self {
             users: nacos.rows(USERS).await?,
             roles: nacos.rows(ROLES).await?,
@@ -106,9 +107,9 @@ impl AccessTables {
     ///
     /// # Errors
     /// Quorate is unreachable or rejects a batch. Earlier batches remain imported.
-    pub(super) async fn take_over(
+    pub(super) async fn import_access(
         &self,
-        server: &Remote,
+        server: &ApiClient,
         replace: bool,
         dry_run: bool,
     ) -> Result<AccessReport, String> {
@@ -116,7 +117,7 @@ impl AccessTables {
         let hashes: BTreeSet<_> = hashes.filter(|hash| is_hash(hash)).cloned().collect();
         if hashes.len() > SLOW_CHECK_HASHES {
             let count = hashes.len();
-            complain(&format!(
+            print_error(&format!(
                 "checking {count} password hashes for the Nacos default password (about 10 per second)"
             ));
         }
@@ -128,7 +129,7 @@ impl AccessTables {
         for (key, all) in [("roles", plan.roles), ("users", plan.users)] {
             for part in all.chunks(BATCH_SIZE) {
                 let import = json!({key: part, "replace": replace, "dryRun": dry_run});
-                let done = good(&server.post(PATH, &json!({"import": import})).await?)?;
+                let done = parse_response(&server.post(PATH, &json!({"import": import})).await?)?;
                 for (list, lines) in &mut report {
                     lines.extend(done[*list].as_array().cloned().unwrap_or_default());
                 }
@@ -148,13 +149,15 @@ impl AccessTables {
 }
 
 impl UserSource {
-    async fn read(self, reach: &Reach) -> Result<AccessTables, String> {
+    async fn read(self, connect_options: &ConnectOptions) -> Result<AccessTables, String> {
         match self {
             Self::Server { url, login } => {
                 let login = credentials(login)?;
                 let login = login.as_ref().map(|(name, password)| (&**name, &**password));
-                let nacos = Nacos::open(&url, reach.ca_file.as_deref(), login, USERS).await?;
-                AccessTables::of(&nacos).await
+                let nacos =
+                    NacosClient::open(&url, connect_options.ca_file.as_deref(), login, USERS)
+                        .await?;
+                AccessTables::from_nacos(&nacos).await
             }
             Self::Tables { users, roles, permissions } => {
                 let read = |path: Option<PathBuf>, columns: &[&str]| {
@@ -180,7 +183,9 @@ pub(super) fn credentials(
     let Some((name, password)) = login else { return Ok(None) };
     let text = match password {
         // This is an existing password, so the prompt does not ask for confirmation.
-        Password::Asked => ask("Nacos password: ")?.trim_end_matches(['\r', '\n']).to_owned(),
+        Password::Asked => {
+            prompt_without_echo("Nacos password: ")?.trim_end_matches(['\r', '\n']).to_owned()
+        }
         other @ (Password::OfFile(_) | Password::Generated) => {
             read_password(other)?.unwrap_or_default()
         }
@@ -234,8 +239,8 @@ impl ImportPlan {
             let is_admin = roles.remove(ADMIN_ROLE);
             // The server reports invalid role names when it imports the roles.
             roles.retain(|role| check_name("role", role).is_ok());
-            if let Some(person) = name.strip_prefix(LDAP_PREFIX) {
-                plan.unsupported.push(ldap_advice(person, &roles));
+            if let Some(ldap_user) = name.strip_prefix(LDAP_PREFIX) {
+                plan.unsupported.push(ldap_advice(ldap_user, &roles));
                 continue;
             }
             let mut hash = row.get("password").filter(|hash| is_hash(hash));
@@ -260,15 +265,15 @@ impl ImportPlan {
 }
 
 /// Returns the report line for an LDAP user, who needs a role mapping instead of an account.
-fn ldap_advice(person: &str, roles: &BTreeSet<String>) -> String {
+fn ldap_advice(ldap_user: &str, roles: &BTreeSet<String>) -> String {
     let roles: String = roles.iter().map(|role| format!(" --role {}", quoted(role))).collect();
-    let how = if roles.is_empty() {
+    let advice = if roles.is_empty() {
         "no roles to import".to_owned()
     } else {
-        let person = quoted(person);
-        format!("run quorate issuer add {person} --url ldap --claim sub={person}{roles}")
+        let ldap_user = quoted(ldap_user);
+        format!("run quorate issuer add {ldap_user} --url ldap --claim sub={ldap_user}{roles}")
     };
-    format!("user {LDAP_PREFIX}{person}: LDAP user; {how}")
+    format!("user {LDAP_PREFIX}{ldap_user}: LDAP user; {advice}")
 }
 
 /// Quotes a word for a POSIX shell if necessary.

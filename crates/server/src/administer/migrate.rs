@@ -25,24 +25,24 @@ use std::process::ExitCode;
 
 use anyhow::{Error, Result, bail};
 
-pub(crate) use self::decision::ConflictPolicy;
+pub(crate) use self::decision::SyncConflictPolicy;
 pub(crate) use self::follow::FollowOptions;
-pub(crate) use self::inventory::Selection;
+pub(crate) use self::inventory::MigrationScope;
 pub(crate) use self::sync::SyncOptions;
 
 use self::baseline::{Baseline, state_name};
 use self::copy::Copier;
 use self::inventory::Inventory;
 use self::report::CopyReport;
-use self::sides::Pair;
+use self::sides::PerSide;
 use self::verify::Verification;
 use super::access::Password;
-use super::client::{Reach, Remote};
-use super::data::Name;
+use super::client::{ApiClient, ConnectOptions};
+use super::data::ResourceName;
 use super::import::credentials;
-use super::nacos::{ApiError, NAMESPACES, Nacos};
-use super::show::complain;
-use super::{FAILED, Printout, UNKNOWN, finish_with, tables};
+use super::nacos::{NAMESPACES, NacosApiError, NacosClient};
+use super::show::print_error;
+use super::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code, tables};
 use crate::access::rules::RULES_GROUP;
 
 /// Concurrent requests to one cluster.
@@ -72,10 +72,10 @@ pub(crate) enum MigrationStep {
 /// A parsed `quorate migrate` command.
 #[derive(Debug)]
 pub(crate) struct MigrateTask {
-    pub(crate) reach: Reach,
+    pub(crate) connect_options: ConnectOptions,
     pub(crate) is_json: bool,
     pub(crate) source: MigrationSource,
-    pub(crate) selection: Selection,
+    pub(crate) selection: MigrationScope,
     /// Overwrite items that differ in Quorate.
     pub(crate) replaces: bool,
     pub(crate) step: MigrationStep,
@@ -83,12 +83,12 @@ pub(crate) struct MigrateTask {
 
 /// Returns whether a config is left out of the migration. Writing this group requires the `a` action in Quorate
 /// but only `w` in Nacos, so migrating it would let any Nacos writer change validation rules.
-fn is_reserved(name: &Name) -> bool {
+fn is_reserved(name: &ResourceName) -> bool {
     name.group == RULES_GROUP
 }
 
 /// Returns the report line for a reserved config. The migration's own state needs none.
-fn reserved_note(name: &Name) -> Option<String> {
+fn reserved_note(name: &ResourceName) -> Option<String> {
     (is_reserved(name) && *name != state_name()).then(|| {
         format!(
             "{name}: not migrated, because group {RULES_GROUP} is reserved; review it and publish it with \
@@ -101,21 +101,30 @@ impl MigrateTask {
     /// Runs the command and prints its result. The exit code is 0 for success and 1 for a failure or a
     /// difference. `verify` exits with 2 if it cannot compare the clusters.
     pub(crate) fn run(self) -> ExitCode {
-        let failed = if matches!(self.step, MigrationStep::Verify) { UNKNOWN } else { FAILED };
-        finish_with(async { self.perform().await.map_err(|error| format!("{error:#}")) }, failed)
+        let failed = if matches!(self.step, MigrationStep::Verify) {
+            EXIT_COMPARISON_ERROR
+        } else {
+            EXIT_FAILURE
+        };
+        run_command_with_code(
+            async { self.perform().await.map_err(|error| format!("{error:#}")) },
+            failed,
+        )
     }
 
-    async fn perform(&self) -> Result<Printout> {
-        let admin = Remote::open(&self.reach).map_err(Error::msg)?;
+    async fn perform(&self) -> Result<CommandOutput> {
+        let admin = ApiClient::open(&self.connect_options).map_err(Error::msg)?;
         let (url, login) = match self.source.clone() {
             MigrationSource::Server { url, login } => (url, login),
             MigrationSource::Tables(paths) => return self.migrate_tables(&admin, &paths).await,
         };
         let login = credentials(login).map_err(Error::msg)?;
         let login = login.as_ref().map(|(user, password)| (&**user, &**password));
-        let opened = Nacos::open(&url, self.reach.ca_file.as_deref(), login, NAMESPACES).await;
+        let opened =
+            NacosClient::open(&url, self.connect_options.ca_file.as_deref(), login, NAMESPACES)
+                .await;
         let mut nacos = opened.map_err(Error::msg)?;
-        let mut quorate = Nacos::open_quorate(admin.again()).await?;
+        let mut quorate = NacosClient::open_quorate(admin.duplicate()).await?;
         let id = nacos.cluster_id().await;
         if id.is_some() && id == quorate.cluster_id().await {
             bail!("{url} is a node of the target Quorate cluster; set --from to the Nacos cluster");
@@ -124,7 +133,7 @@ impl MigrateTask {
             nacos.set_max_retries(follow::MAX_RETRIES);
             quorate.set_max_retries(follow::MAX_RETRIES);
         }
-        let (servers, selection) = (Pair { nacos: &nacos, quorate: &quorate }, &self.selection);
+        let (servers, selection) = (PerSide { nacos: &nacos, quorate: &quorate }, &self.selection);
         match self.step {
             MigrationStep::Plan | MigrationStep::Copy => self.copy_server(servers, &admin).await,
             MigrationStep::Follow(options) => {
@@ -140,11 +149,15 @@ impl MigrateTask {
         }
     }
 
-    async fn copy_server(&self, servers: Pair<&Nacos>, admin: &Remote) -> Result<Printout> {
+    async fn copy_server(
+        &self,
+        servers: PerSide<&NacosClient>,
+        admin: &ApiClient,
+    ) -> Result<CommandOutput> {
         let baseline = readable_baseline(servers.quorate).await?;
         let saves_baseline = baseline.is_some();
         if !saves_baseline && !self.is_dry_run() {
-            complain(&format!(
+            print_error(&format!(
                 "warning: no baseline is recorded, because you lack the `a` action on {}; `follow` will undo \
                  deletions made before it starts",
                 state_name()
@@ -170,10 +183,10 @@ impl MigrateTask {
         Ok(self.printout(&copier.copy(&source).await?))
     }
 
-    async fn migrate_tables(&self, admin: &Remote, paths: &[PathBuf]) -> Result<Printout> {
+    async fn migrate_tables(&self, admin: &ApiClient, paths: &[PathBuf]) -> Result<CommandOutput> {
         let mut source =
             Inventory::from_tables(tables::all(paths).map_err(Error::msg)?, &self.selection);
-        let quorate = Nacos::open_quorate(admin.again()).await?;
+        let quorate = NacosClient::open_quorate(admin.duplicate()).await?;
         let baseline = readable_baseline(&quorate).await?.unwrap_or_default();
         // A dump on its own is a one-time import. It is part of a migration only if one has been started.
         let saves_baseline = baseline.exists();
@@ -203,8 +216,8 @@ impl MigrateTask {
 
     const fn copier<'a>(
         &self,
-        quorate: &'a Nacos,
-        admin: &'a Remote,
+        quorate: &'a NacosClient,
+        admin: &'a ApiClient,
         baseline: Baseline,
         saves_baseline: bool,
     ) -> Copier<'a> {
@@ -212,20 +225,20 @@ impl MigrateTask {
         Copier { quorate, admin: Some(admin), baseline, replaces, is_dry_run, saves_baseline }
     }
 
-    fn printout(&self, report: &CopyReport) -> Printout {
+    fn printout(&self, report: &CopyReport) -> CommandOutput {
         let text = if self.is_json {
             report.to_json()
         } else {
             report.to_text(self.replaces, self.is_dry_run())
         };
-        Printout { text, healthy: report.is_success() }
+        CommandOutput { text, is_success: report.is_success() }
     }
 }
 
 /// Loads the baseline. Returns `None` if the caller lacks the permission, which only `follow` and `finish` need.
-async fn readable_baseline(quorate: &Nacos) -> Result<Option<Baseline>> {
+async fn readable_baseline(quorate: &NacosClient) -> Result<Option<Baseline>> {
     match Baseline::load(quorate).await {
-        Err(error) if error.downcast_ref().and_then(ApiError::status) == Some(403) => Ok(None),
+        Err(error) if error.downcast_ref().and_then(NacosApiError::status) == Some(403) => Ok(None),
         baseline => baseline.map(Some),
     }
 }

@@ -11,7 +11,7 @@ use hyper::Method;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::endpoints::Endpoint;
+use super::endpoints::ServerEndpoint;
 use crate::http_client::{HttpClient, HttpError, HttpRequest, Url};
 
 /// The context path that the CLI assumes until the server reports another.
@@ -55,7 +55,7 @@ struct LoginProviders {
 /// requests to another cluster behind the same proxy.
 pub(super) async fn find(
     client: &HttpClient,
-    endpoint: &Endpoint,
+    endpoint: &ServerEndpoint,
     timeout: Duration,
 ) -> Result<String, MountError> {
     let (origin, prefix) = (endpoint.origin(), &endpoint.prefix);
@@ -102,10 +102,10 @@ async fn get(
 /// hint (`http::context::hint`) when a Nacos route is requested under another context path.
 pub(super) fn reported_context(page: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
-    struct ErrorPage {
+    struct ProbeErrorBody {
         message: String,
     }
-    let ErrorPage { message } = serde_json::from_slice(page).ok()?;
+    let ProbeErrorBody { message } = serde_json::from_slice(page).ok()?;
     let hint = message.strip_prefix("No static resource ")?;
     let (_, rest) = hint.rsplit_once("context path is ")?;
     let is_path = |c: &char| c.is_ascii_alphanumeric() || "-_.~/".contains(*c);

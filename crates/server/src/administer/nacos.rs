@@ -20,13 +20,13 @@ use hyper::Method;
 use serde_json::Value;
 
 pub(super) use self::configs::{GrayRelease, GrayRule};
-pub(super) use self::error::ApiError;
+pub(super) use self::error::NacosApiError;
 pub(super) use self::namespaces::Namespace;
 pub(super) use self::naming::{Address, Instance, NacosCluster, NacosService, has_entries};
-pub(super) use self::session::{Login, Transport};
+pub(super) use self::session::{NacosLogin, NacosTransport};
 
-use self::session::{Body, Session, error_message};
-use super::client::{Answer, FORM, OutgoingRequest, Remote};
+use self::session::{Body, NacosSession, error_message};
+use super::client::{ApiClient, ApiResponse, FORM, OutgoingRequest};
 use crate::text::pairs::encoded;
 
 /// The names of the two clusters in messages.
@@ -53,37 +53,37 @@ pub(super) const NAMESPACES: Listing =
     Listing("/v3/admin/core/namespace/list", "/v1/console/namespaces");
 
 /// A client for a Nacos or Quorate cluster.
-pub(super) struct Nacos {
-    session: Session,
+pub(super) struct NacosClient {
+    session: NacosSession,
     /// The context path without a trailing slash.
     context: String,
     is_v3: bool,
 }
 
-impl Nacos {
+impl NacosClient {
     /// Creates a client that uses API v1 and the default context path.
     pub(super) fn new(
         server: &'static str,
-        transport: Box<dyn Transport>,
-        login: Option<Login>,
+        transport: Box<dyn NacosTransport>,
+        login: Option<NacosLogin>,
     ) -> Self {
-        let session = Session::new(server, transport, login);
+        let session = NacosSession::new(server, transport, login);
         Self { session, context: DEFAULT_CONTEXT_PATH.to_owned(), is_v3: false }
     }
 
     /// Connects to the target Quorate cluster and detects its context path.
-    pub(super) async fn open_quorate(server: Remote) -> Result<Self, ApiError> {
+    pub(super) async fn open_quorate(server: ApiClient) -> Result<Self, NacosApiError> {
         let mut quorate = Self { is_v3: true, ..Self::new(QUORATE, Box::new(server), None) };
         let path = quorate.first_page(NAMESPACES);
-        let answer = quorate.get(&path, Body::Json).await?;
-        if answer.status == 404 {
+        let response = quorate.get(&path, Body::Json).await?;
+        if response.status == 404 {
             // Quorate names its context path in the error for a request that uses another one.
-            let message = error_message(&answer.body);
+            let message = error_message(&response.body);
             let words = message.split_whitespace().map(|word| word.trim_matches(['"', '`', '(']));
             let mut candidates = words.filter(|word| word.starts_with('/'));
             loop {
                 let Some(candidate) = candidates.next() else {
-                    return Err(quorate.session.status_error(&path, &answer));
+                    return Err(quorate.session.status_error(&path, &response));
                 };
                 let context = candidate.trim_end_matches([':', ';', ',', '.', ')', '"', '`', '/']);
                 context.clone_into(&mut quorate.context);
@@ -109,14 +109,14 @@ impl Nacos {
     ) -> Result<Self, String> {
         let (servers, path) = split_path(url);
         let connect = || {
-            let mut server = Remote::new(&servers, ca_file)?;
+            let mut server = ApiClient::new(&servers, ca_file)?;
             server.flag = "--from";
-            Ok::<Box<dyn Transport>, String>(Box::new(server))
+            Ok::<Box<dyn NacosTransport>, String>(Box::new(server))
         };
         let login = match login {
             Some((user, password)) => {
                 let (user, password) = (user.to_owned(), password.to_owned());
-                Some(Login { user, password, transport: connect()? })
+                Some(NacosLogin { user, password, transport: connect()? })
             }
             None => None,
         };
@@ -139,11 +139,11 @@ impl Nacos {
                 return Ok(nacos);
             };
             match (&error, error.status()) {
-                (ApiError::Unreachable { .. }, _) | (_, Some(429 | 502..=504)) => {
+                (NacosApiError::Unreachable { .. }, _) | (_, Some(429 | 502..=504)) => {
                     return Err(error.to_string());
                 }
                 // The route belongs to another API version, or is disabled.
-                (ApiError::Malformed { .. }, _) | (_, Some(404 | 405 | 410 | 501)) => {}
+                (NacosApiError::Malformed { .. }, _) | (_, Some(404 | 405 | 410 | 501)) => {}
                 _ => first_error = first_error.or(Some(error)),
             }
         }
@@ -162,8 +162,8 @@ impl Nacos {
 
     /// Returns the cluster ID if the server is Quorate and the caller may read it.
     pub(super) async fn cluster_id(&self) -> Option<String> {
-        let answer = self.session.send_once(&get_request("/quorate/v1/cluster")).await.ok()?;
-        let status: Value = serde_json::from_slice(&answer.body).ok()?;
+        let response = self.session.send_once(&get_request("/quorate/v1/cluster")).await.ok()?;
+        let status: Value = serde_json::from_slice(&response.body).ok()?;
         status["clusterId"].as_str().map(str::to_owned)
     }
 
@@ -195,11 +195,15 @@ impl Nacos {
         format!("{}?search=accurate&pageNo=1&pageSize={PAGE_ROWS}", self.route(v3, v1))
     }
 
-    async fn send(&self, request: &OutgoingRequest<'_>, body: Body) -> Result<Answer, ApiError> {
+    async fn send(
+        &self,
+        request: &OutgoingRequest<'_>,
+        body: Body,
+    ) -> Result<ApiResponse, NacosApiError> {
         self.session.send(request, body, &self.login_path()).await
     }
 
-    async fn get(&self, path: &str, body: Body) -> Result<Answer, ApiError> {
+    async fn get(&self, path: &str, body: Body) -> Result<ApiResponse, NacosApiError> {
         if !self.is_quorate() {
             return self.send(&get_request(path), body).await;
         }
@@ -209,32 +213,32 @@ impl Nacos {
     }
 
     /// Returns the payload of a response. Every status but 200 is an error.
-    async fn get_json(&self, path: &str) -> Result<Value, ApiError> {
+    async fn get_json(&self, path: &str) -> Result<Value, NacosApiError> {
         self.payload(path, &self.get(path, Body::Json).await?)
     }
 
     /// Returns the payload of a response, or null if the server reports that the resource does not exist.
-    async fn find(&self, path: &str) -> Result<Value, ApiError> {
-        let answer = self.get(path, Body::Json).await?;
-        if is_not_found(&answer) { Ok(Value::Null) } else { self.payload(path, &answer) }
+    async fn find(&self, path: &str) -> Result<Value, NacosApiError> {
+        let response = self.get(path, Body::Json).await?;
+        if is_not_found(&response) { Ok(Value::Null) } else { self.payload(path, &response) }
     }
 
-    fn payload(&self, path: &str, answer: &Answer) -> Result<Value, ApiError> {
-        if answer.status != 200 {
-            return Err(self.session.status_error(path, answer));
+    fn payload(&self, path: &str, response: &ApiResponse) -> Result<Value, NacosApiError> {
+        if response.status != 200 {
+            return Err(self.session.status_error(path, response));
         }
-        let json = serde_json::from_slice(&answer.body);
+        let json = serde_json::from_slice(&response.body);
         json.map(unwrap_envelope)
             .map_err(|error| self.malformed(path, format!("not JSON ({error})")))
     }
 
-    fn malformed(&self, path: &str, reason: impl Into<String>) -> ApiError {
+    fn malformed(&self, path: &str, reason: impl Into<String>) -> NacosApiError {
         let path = without_query(path).to_owned();
-        ApiError::Malformed { server: self.session.server, path, reason: reason.into() }
+        NacosApiError::Malformed { server: self.session.server, path, reason: reason.into() }
     }
 
     /// Returns all rows of a paged list. `path` ends with `?` or `&`.
-    async fn pages(&self, path: &str, page_size: usize) -> Result<Vec<Value>, ApiError> {
+    async fn pages(&self, path: &str, page_size: usize) -> Result<Vec<Value>, NacosApiError> {
         let mut rows = Vec::new();
         // The total can change between pages. A complete list has at least the smallest total.
         let mut min_total = None::<u64>;
@@ -266,7 +270,11 @@ impl Nacos {
     }
 
     /// Returns all rows of a list of one namespace. A namespace whose ID Quorate rejects is empty in Quorate.
-    async fn namespace_pages(&self, path: &str, page_size: usize) -> Result<Vec<Value>, ApiError> {
+    async fn namespace_pages(
+        &self,
+        path: &str,
+        page_size: usize,
+    ) -> Result<Vec<Value>, NacosApiError> {
         match self.pages(path, page_size).await {
             Err(error) if error.is_invalid_request() && self.is_quorate() => Ok(Vec::new()),
             rows => rows,
@@ -280,15 +288,15 @@ impl Nacos {
         path: &str,
         form: &[(&str, &str)],
         headers: &[(&'static str, &str)],
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), NacosApiError> {
         let request =
             OutgoingRequest { method, path, form: FORM, body: form_body(form).into(), headers };
-        let answer = self.send(&request, Body::Json).await?;
-        let result = unwrap_envelope(serde_json::from_slice(&answer.body).unwrap_or_default());
-        if answer.status != 200 || result == false {
-            return Err(self.session.status_error(path, &answer));
+        let response = self.send(&request, Body::Json).await?;
+        let result = unwrap_envelope(serde_json::from_slice(&response.body).unwrap_or_default());
+        if response.status != 200 || result == false {
+            return Err(self.session.status_error(path, &response));
         }
-        if answer.body.trim_ascii_start().starts_with(b"<") {
+        if response.body.trim_ascii_start().starts_with(b"<") {
             return Err(self.malformed(path, "an HTML page instead of a result"));
         }
         Ok(())
@@ -318,13 +326,13 @@ fn split_path(urls: &str) -> (String, String) {
 
 /// Returns true if a response says that the resource does not exist. A 404 for the route itself, from
 /// a proxy or from a server that is starting, does not: it must never be taken for a deletion.
-fn is_not_found(answer: &Answer) -> bool {
-    let page: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+fn is_not_found(response: &ApiResponse) -> bool {
+    let page: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     let message = page["message"].as_str().unwrap_or_default();
-    let is_unknown_route = answer.body.trim_ascii_start().starts_with(b"<")
-        || answer.body.starts_with(b"404 page")
+    let is_unknown_route = response.body.trim_ascii_start().starts_with(b"<")
+        || response.body.starts_with(b"404 page")
         || (page["path"].is_string() && (message.is_empty() || message.starts_with("No ")));
-    answer.status == 404 && !is_unknown_route
+    response.status == 404 && !is_unknown_route
 }
 
 /// Returns `data` from a `{code, message, data}` envelope, or the response if it has no envelope.
@@ -371,8 +379,8 @@ mod tests {
             (r#"{"status":404,"message":"No message available","path":"/nacos/v1"}"#, false),
             ("<html>404 Not Found</html>", false),
         ] {
-            let answer = Answer { status: 404, revision: None, body: body.into() };
-            assert_eq!(is_not_found(&answer), expected, "{body}");
+            let response = ApiResponse { status: 404, revision: None, body: body.into() };
+            assert_eq!(is_not_found(&response), expected, "{body}");
         }
     }
 }

@@ -9,19 +9,19 @@ use anyhow::{Context as _, Error, bail};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::client::{Reach, Remote};
+use super::client::{ApiClient, ConnectOptions};
 use super::denial::CredentialKind;
-use super::endpoints::Endpoints;
+use super::endpoints::ServerEndpoints;
 use super::logins::{self, SavedLogin};
-use super::show::{complain, harmless, row, table};
-use super::{finish, good, status};
+use super::show::{escape_control_chars, print_error, row, table};
+use super::{parse_response, run_command, status};
 use crate::clock;
 use crate::text::date::iso8601;
 
 /// A command about the CLI's own identity.
 #[derive(Debug)]
 pub(crate) struct SessionTask {
-    pub(crate) reach: Reach,
+    pub(crate) connect_options: ConnectOptions,
     pub(crate) is_json: bool,
     pub(crate) action: SessionAction,
 }
@@ -49,9 +49,9 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    pub(super) async fn fetch(server: &Remote) -> anyhow::Result<Self> {
+    pub(super) async fn fetch(server: &ApiClient) -> anyhow::Result<Self> {
         let response = server.get("/quorate/v1/me").await.map_err(Error::msg)?;
-        serde_json::from_value(good(&response).map_err(Error::msg)?)
+        serde_json::from_value(parse_response(&response).map_err(Error::msg)?)
             .context("unexpected response from /quorate/v1/me")
     }
 }
@@ -59,7 +59,7 @@ impl Identity {
 impl SessionTask {
     /// Runs the command, prints the result and returns the exit code.
     pub(crate) fn run(self) -> ExitCode {
-        finish(async {
+        run_command(async {
             let result = match self.action {
                 SessionAction::Login => self.log_in().await,
                 SessionAction::Logout { all } => self.log_out(all),
@@ -71,17 +71,18 @@ impl SessionTask {
     }
 
     fn logins_file(&self) -> anyhow::Result<&Path> {
-        let file = self.reach.logins_file.as_deref();
+        let file = self.connect_options.logins_file.as_deref();
         file.context("cannot locate the saved logins: set HOME or XDG_CONFIG_HOME")
     }
 
     async fn log_in(&self) -> anyhow::Result<String> {
         let file = self.logins_file()?;
-        let servers = Endpoints::parse(&self.reach.server)?.urls();
+        let servers = ServerEndpoints::parse(&self.connect_options.server)?.urls();
         let shown = servers.join(",");
-        let user = self.reach.username.clone().map_or_else(prompt_user, Ok)?;
-        let reach = Reach { username: Some(user.clone()), ..self.reach.clone() };
-        let server = Remote::open(&reach).map_err(Error::msg)?;
+        let user = self.connect_options.username.clone().map_or_else(prompt_user, Ok)?;
+        let connect_options =
+            ConnectOptions { username: Some(user.clone()), ..self.connect_options.clone() };
+        let server = ApiClient::open(&connect_options).map_err(Error::msg)?;
         let Some(issued) = server.request_token().await.map_err(Error::msg)? else {
             bail!(
                 "login failed for user {user:?}: incorrect user name or password. {shown} does not \
@@ -90,8 +91,8 @@ impl SessionTask {
         };
         let login = SavedLogin { servers, user: user.clone(), token: issued.access_token };
         logins::save(file, login)?;
-        if self.reach.token.is_some() || self.reach.token_file.is_some() {
-            complain(
+        if self.connect_options.token.is_some() || self.connect_options.token_file.is_some() {
+            print_error(
                 "warning: a token from a flag, the environment or the profile takes precedence over \
                  this login",
             );
@@ -105,13 +106,16 @@ impl SessionTask {
     }
 
     fn log_out(&self, all: bool) -> anyhow::Result<String> {
-        let servers = Endpoints::parse(&self.reach.server)?.urls();
+        let servers = ServerEndpoints::parse(&self.connect_options.server)?.urls();
         let deleted = logins::delete(self.logins_file()?, |login| all || login.overlaps(&servers))?;
         let deleted: Vec<_> = deleted.iter().map(|login| login.servers.join(",")).collect();
         Ok(if self.is_json {
             format!("{:#}\n", json!({"loggedOut": deleted}))
         } else if !deleted.is_empty() {
-            deleted.iter().map(|server| format!("logged out of {}\n", harmless(server))).collect()
+            deleted
+                .iter()
+                .map(|server| format!("logged out of {}\n", escape_control_chars(server)))
+                .collect()
         } else if all {
             "not logged in to any server\n".to_owned()
         } else {
@@ -120,7 +124,7 @@ impl SessionTask {
     }
 
     async fn whoami(&self) -> anyhow::Result<String> {
-        let server = Remote::open(&self.reach).map_err(Error::msg)?;
+        let server = ApiClient::open(&self.connect_options).map_err(Error::msg)?;
         let identity = Identity::fetch(&server).await?;
         if self.is_json {
             return Ok(serde_json::to_string_pretty(&identity)? + "\n");
@@ -141,7 +145,10 @@ impl SessionTask {
         };
         Ok(table(&[
             row(["user", if identity.user.is_empty() { "anonymous" } else { &identity.user }]),
-            row(["server", &Endpoints::parse(&self.reach.server)?.urls().join(",")]),
+            row([
+                "server",
+                &ServerEndpoints::parse(&self.connect_options.server)?.urls().join(","),
+            ]),
             row(["credential", credential]),
             row(["access control", &identity.mode]),
             row(["administrator", if identity.is_admin { "yes" } else { "no" }]),
@@ -154,10 +161,10 @@ impl SessionTask {
         const CLIENT: &str = env!("CARGO_PKG_VERSION");
         let mut server_version = None;
         if with_server {
-            let server = Remote::open(&self.reach).map_err(Error::msg)?;
+            let server = ApiClient::open(&self.connect_options).map_err(Error::msg)?;
             let status = status(&server).await.map_err(Error::msg)?;
             let release = status.get("release").and_then(|release| release.as_str());
-            server_version = Some(harmless(release.unwrap_or("unknown")));
+            server_version = Some(escape_control_chars(release.unwrap_or("unknown")));
         }
         Ok(match server_version {
             _ if self.is_json => {

@@ -9,18 +9,18 @@ pub(crate) fn print(text: &str) {
     drop(std::io::stdout().lock().write_all(text.as_bytes()));
 }
 
-pub(super) fn complain(text: &str) {
-    drop(writeln!(std::io::stderr().lock(), "quorate: {}", harmless(text)));
+pub(super) fn print_error(text: &str) {
+    drop(writeln!(std::io::stderr().lock(), "quorate: {}", escape_control_chars(text)));
 }
 
 /// Escapes control characters other than newline and tab, so that text cannot control the terminal.
-pub(crate) fn harmless(text: &str) -> String {
+pub(crate) fn escape_control_chars(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    for letter in text.chars() {
-        if letter.is_control() && !matches!(letter, '\n' | '\t') {
-            out.extend(letter.escape_default());
+    for character in text.chars() {
+        if character.is_control() && !matches!(character, '\n' | '\t') {
+            out.extend(character.escape_default());
         } else {
-            out.push(letter);
+            out.push(character);
         }
     }
     out
@@ -41,8 +41,8 @@ pub(super) fn text(value: &Value) -> String {
 
 /// Returns the width in terminal columns. CJK characters and emoji take two.
 fn width(text: &str) -> usize {
-    let is_wide = |letter: &char| {
-        matches!(letter, '\u{1100}'..='\u{115f}' | '\u{2e80}'..='\u{a4cf}' | '\u{ac00}'..='\u{d7a3}'
+    let is_wide = |character: &char| {
+        matches!(character, '\u{1100}'..='\u{115f}' | '\u{2e80}'..='\u{a4cf}' | '\u{ac00}'..='\u{d7a3}'
             | '\u{f900}'..='\u{faff}' | '\u{fe30}'..='\u{fe6f}' | '\u{ff00}'..='\u{ff60}'
             | '\u{ffe0}'..='\u{ffe6}' | '\u{1f300}'..='\u{1faff}' | '\u{20000}'..='\u{3fffd}')
     };
@@ -51,7 +51,7 @@ fn width(text: &str) -> usize {
 
 /// Formats rows with each column as wide as its widest cell.
 pub(super) fn table(rows: &[Vec<String>]) -> String {
-    let cell = |cell: &String| harmless(cell).replace('\n', "\\n");
+    let cell = |cell: &String| escape_control_chars(cell).replace('\n', "\\n");
     let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(cell).collect()).collect();
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let widest = |column: usize| {
@@ -71,13 +71,13 @@ pub(super) fn table(rows: &[Vec<String>]) -> String {
 }
 
 pub(super) fn status(status: &Value) -> String {
-    let asked = &status["asked"];
+    let contacted_node = &status["asked"];
     let mut out = format!("{:13} {}\n", "cluster", text(&status["clusterId"]));
     out.push_str(&format!(
         "{:13} {} at {}\n",
         "node",
-        text(&asked["nodeId"]),
-        text(&asked["peer"])
+        text(&contacted_node["nodeId"]),
+        text(&contacted_node["peer"])
     ));
     for (name, key) in [
         ("leader", "leader"),
@@ -111,61 +111,66 @@ pub(super) fn status(status: &Value) -> String {
             text(&member["release"]),
         ]
     }));
-    let waits_for: Vec<_> = asked["waitsFor"].as_array().into_iter().flatten().map(text).collect();
+    let waits_for: Vec<_> =
+        contacted_node["waitsFor"].as_array().into_iter().flatten().map(text).collect();
     if !waits_for.is_empty() {
         out.push_str(&format!("{:13} {}\n", "waiting for", waits_for.join(", ")));
     }
-    out.push_str(&problems(status));
+    out.push_str(&format_alarms(status));
     if !members.is_empty() {
         out.push('\n');
         out.push_str(&table(&rows));
     }
     for member in members {
-        if let Some(waits) = member["waits"].as_str() {
-            out.push_str(&format!("learner {}: {waits}\n", text(&member["id"])));
+        if let Some(reason) = member["waits"].as_str() {
+            out.push_str(&format!("learner {}: {reason}\n", text(&member["id"])));
         }
     }
     out
 }
 
 /// Lists the alarms of the leader and of the contacted node, without duplicates.
-fn problems(status: &Value) -> String {
-    let (shown, asked) = (status, &status["asked"]);
-    let of = |node: &Value| -> Vec<String> {
+fn format_alarms(status: &Value) -> String {
+    let (reporting_node, contacted_node) = (status, &status["asked"]);
+    let alarms_of = |node: &Value| -> Vec<String> {
         node["problems"].as_array().into_iter().flatten().map(text).collect()
     };
-    let mut all = of(shown);
-    if shown["nodeId"] != asked["nodeId"] {
-        all.extend(of(asked).into_iter().filter(|problem| !of(shown).contains(problem)));
+    let mut all = alarms_of(reporting_node);
+    if reporting_node["nodeId"] != contacted_node["nodeId"] {
+        all.extend(
+            alarms_of(contacted_node)
+                .into_iter()
+                .filter(|problem| !alarms_of(reporting_node).contains(problem)),
+        );
     }
     all.iter().map(|problem| format!("PROBLEM: {problem}\n")).collect()
 }
 
-pub(super) fn joined(answer: &Value) -> String {
-    format!("{}; the node is now a voter\n", text(&answer["done"]))
+pub(super) fn format_join(response: &Value) -> String {
+    format!("{}; the node is now a voter\n", text(&response["done"]))
 }
 
-pub(super) fn done(answer: &Value) -> String {
-    format!("{}\n", text(&answer["done"]))
+pub(super) fn format_done(response: &Value) -> String {
+    format!("{}\n", text(&response["done"]))
 }
 
-pub(super) fn snapshot(answer: &Value) -> String {
-    format!("snapshot at index {}\n", text(&answer["index"]))
+pub(super) fn format_snapshot(response: &Value) -> String {
+    format!("snapshot at index {}\n", text(&response["index"]))
 }
 
-pub(super) fn check(answer: &Value) -> String {
+pub(super) fn format_check(response: &Value) -> String {
     let mut rows = vec![["id", "peer", "state hash"].map(str::to_owned).to_vec()];
-    let members = answer["members"].as_array().into_iter().flatten();
+    let members = response["members"].as_array().into_iter().flatten();
     rows.extend(members.map(|member| {
         let hash = if member["stateHash"].is_null() { "problem" } else { "stateHash" };
         vec![text(&member["id"]), text(&member["peer"]), text(&member[hash])]
     }));
-    let mut out = format!("revision {}\n\n{}", text(&answer["revision"]), table(&rows));
-    let problems = answer["problems"].as_array().into_iter().flatten();
-    for problem in problems {
+    let mut out = format!("revision {}\n\n{}", text(&response["revision"]), table(&rows));
+    let alarms = response["problems"].as_array().into_iter().flatten();
+    for problem in alarms {
         out.push_str(&format!("PROBLEM: {}\n", text(problem)));
     }
-    if answer["healthy"] == true {
+    if response["healthy"] == true {
         out.push_str("healthy: all members responded and their state hashes match\n");
     }
     out
@@ -178,13 +183,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_line_up() {
+    fn table_aligns_columns_and_escapes_cells() {
         let rows = [vec!["a".to_owned(), "bb".to_owned()], vec!["ccc".to_owned(), "d".to_owned()]];
         assert_eq!(table(&rows), "a    bb\nccc  d\n");
         let wide = [["开发", "x"], ["dev", "y"]].map(row);
         assert_eq!(table(&wide), "开发  x\ndev   y\n");
         assert_eq!(table(&[vec!["a\nb\u{1b}[2J".to_owned()]]), "a\\nb\\u{1b}[2J\n");
-        assert_eq!(harmless("a\tb\r\n\u{1b}[2J"), "a\tb\\r\n\\u{1b}[2J");
+        assert_eq!(escape_control_chars("a\tb\r\n\u{1b}[2J"), "a\tb\\r\n\\u{1b}[2J");
     }
 
     #[test]

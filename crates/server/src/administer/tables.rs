@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 
 use super::nacos::ColumnValues;
-use super::show::complain;
-use dump::schema::{Dump, NacosTable, Row, TableData};
+use super::show::print_error;
+use dump::schema::{Dump, NacosTable, SqlRow, TableData};
 use merge::Merged;
 
 const NO_TABLES: &str = "no Nacos tables found. Expected SQL with tables such as config_info, or \
@@ -39,7 +39,7 @@ pub(super) fn all(paths: &[PathBuf]) -> Result<BTreeMap<String, Vec<ColumnValues
         add_file(&mut merged, input).map_err(|error| in_file(&input.path, &error))?;
     }
     for warning in &merged.warnings {
-        complain(&format!("warning: {warning}"));
+        print_error(&format!("warning: {warning}"));
     }
     if merged.tables.is_empty() {
         let paths: Vec<_> = paths.iter().map(|path| path.display().to_string()).collect();
@@ -72,7 +72,7 @@ fn in_file(path: &Path, error: &anyhow::Error) -> String {
     format!("cannot import {}: {error:#}", path.display())
 }
 
-fn single_table(kind: &'static NacosTable, rows: Vec<Row>) -> Dump {
+fn single_table(kind: &'static NacosTable, rows: Vec<SqlRow>) -> Dump {
     Dump { tables: [(kind, TableData { rows, modified_at: None })].into(), warnings: Vec::new() }
 }
 

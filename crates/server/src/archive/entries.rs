@@ -31,7 +31,7 @@ pub(super) struct Entries {
 
 pub(super) fn read(
     zip: &mut ZipArchive<Cursor<&[u8]>>,
-    admit: &mut dyn FnMut(usize) -> bool,
+    reserve: &mut dyn FnMut(usize) -> bool,
 ) -> Result<Entries, ArchiveError> {
     if zip.len() > MAX_ZIP_ENTRIES {
         return Err(ArchiveError::too_many_entries());
@@ -54,7 +54,7 @@ pub(super) fn read(
             let reason = format!("{name} is a symbolic link; add the file that it points to");
             return Err(ArchiveError::Unreadable(reason));
         }
-        let bytes = inflate(&mut file, &name, admit)?;
+        let bytes = inflate(&mut file, &name, reserve)?;
         let content = decode(&name, bytes);
         let entry = ArchiveEntry { name, content };
         if entry.is_system_file() {
@@ -103,7 +103,7 @@ fn normalize(raw: &[u8]) -> Result<String, ArchiveError> {
 fn inflate(
     file: &mut impl Read,
     name: &str,
-    admit: &mut dyn FnMut(usize) -> bool,
+    reserve: &mut dyn FnMut(usize) -> bool,
 ) -> Result<Vec<u8>, ArchiveError> {
     let mut content = Vec::new();
     let mut buffer = vec![0; 64 * 1024];
@@ -118,7 +118,7 @@ fn inflate(
             let reason = format!("the entry {name} has more than {MAX_ENTRY_BYTES} bytes");
             return Err(ArchiveError::TooLarge(reason));
         }
-        if !admit(chunk.len()) {
+        if !reserve(chunk.len()) {
             let reason = "its contents exceed the memory available for imports";
             return Err(ArchiveError::TooLarge(reason.to_owned()));
         }

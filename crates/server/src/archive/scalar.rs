@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 /// Formats a string as the value of a metadata field that is indented by two spaces.
-pub(super) fn written(text: &str) -> Cow<'_, str> {
+pub(super) fn to_yaml(text: &str) -> Cow<'_, str> {
     if text.chars().any(|c| (c.is_control() && c != '\n') || is_unusual(c)) {
         return quoted(text).into();
     }
@@ -35,14 +35,14 @@ fn block(text: &str) -> String {
     if !has_safe_start || !has_safe_end {
         return quoted(text);
     }
-    let mut written = String::from(if text.ends_with('\n') { "|" } else { "|-" });
+    let mut output = String::from(if text.ends_with('\n') { "|" } else { "|-" });
     for line in text.lines() {
-        written.push('\n');
+        output.push('\n');
         if !line.is_empty() {
-            written.extend(["    ", line]);
+            output.extend(["    ", line]);
         }
     }
-    written
+    output
 }
 
 fn is_plain(text: &str) -> bool {

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn packed(entries: &[(&str, &[u8])]) -> Vec<u8> {
+fn zip_of(entries: &[(&str, &[u8])]) -> Vec<u8> {
     let mut zip = ZipWriter::new_stream(Vec::new());
     for (name, content) in entries {
         zip.start_file(*name, SimpleFileOptions::default()).unwrap();
@@ -18,7 +18,7 @@ fn names(archive: &Archive) -> Vec<String> {
 }
 
 fn unpack(entries: &[(&str, &[u8])]) -> Result<Archive, ArchiveError> {
-    read(&packed(entries), &mut |_| true)
+    read(&zip_of(entries), &mut |_| true)
 }
 
 #[test]
@@ -31,9 +31,9 @@ fn read_supports_1x_format() {
     let seen: Vec<_> = read.items.iter().map(|it| (it.kind.as_str(), it.app.as_deref())).collect();
     assert_eq!(seen, [("yaml", Some("shop")), ("text", Some("x"))]);
     assert_eq!(read.unrecognized, [Unrecognized::Name("a/b/c".to_owned())]);
-    for wrong in ["a=b=c", "a"] {
-        let read = unpack(&[("G/a", b"1"), (".meta.yml", wrong.as_bytes())]);
-        assert!(matches!(read, Err(ArchiveError::Metadata(_))), "{wrong}");
+    for invalid in ["a=b=c", "a"] {
+        let read = unpack(&[("G/a", b"1"), (".meta.yml", invalid.as_bytes())]);
+        assert!(matches!(read, Err(ArchiveError::Metadata(_))), "{invalid}");
     }
     assert_eq!(names(&unpack(&[("G/a.htm", b"1")]).unwrap()), ["G/a.htm"]);
 }
@@ -64,7 +64,7 @@ fn read_supports_yaml_metadata() {
         desc: 'x: # y'\n- dataId: away\n  group: G\n  type: text\n";
     let read = unpack(&[("1/y", b"{}"), ("G/extra", b"z"), (".metadata.yml", meta.as_bytes())]);
     let read = read.unwrap();
-    let want = Item {
+    let expected = ArchiveItem {
         group: "1".to_owned(),
         data_id: "y".to_owned(),
         content: "{}".into(),
@@ -74,10 +74,10 @@ fn read_supports_yaml_metadata() {
         description: "x: # y".to_owned(),
         encrypted_data_key: String::new(),
     };
-    assert_eq!(read.items, [want]);
+    assert_eq!(read.items, [expected]);
     let lost = Unrecognized::NotInFile("G/away".to_owned());
     assert_eq!(read.unrecognized, [lost, Unrecognized::NotInMetadata("G/extra".to_owned())]);
-    for wrong in [
+    for invalid in [
         "",
         "x",
         "metadata: []",
@@ -90,8 +90,8 @@ fn read_supports_yaml_metadata() {
         "\u{0}",
         "metadata: [",
     ] {
-        let read = unpack(&[("G/a", b"1"), (".metadata.yml", wrong.as_bytes())]);
-        assert!(matches!(read, Err(ArchiveError::Metadata(_))), "{wrong:?} {read:?}");
+        let read = unpack(&[("G/a", b"1"), (".metadata.yml", invalid.as_bytes())]);
+        assert!(matches!(read, Err(ArchiveError::Metadata(_))), "{invalid:?} {read:?}");
     }
 }
 
@@ -99,35 +99,36 @@ fn read_supports_yaml_metadata() {
 fn read_enforces_size_limits() {
     assert_eq!(read(b"no zip", &mut |_| true).unwrap(), Archive::default());
     assert!(matches!(unpack(&[("G/a", b"\xff")]), Err(ArchiveError::Unreadable(_))));
-    let bomb = packed(&[("G/a", &vec![b'a'; MAX_ENTRY_BYTES + 1])]);
+    let bomb = zip_of(&[("G/a", &vec![b'a'; MAX_ENTRY_BYTES + 1])]);
     assert!(matches!(read(&bomb, &mut |_| true), Err(ArchiveError::TooLarge(_))));
-    let mut room = 100;
-    let mut admit = |bytes| {
-        let fits = bytes <= room;
-        room -= if fits { bytes } else { 0 };
+    let mut remaining = 100;
+    let mut reserve = |bytes| {
+        let fits = bytes <= remaining;
+        remaining -= if fits { bytes } else { 0 };
         fits
     };
-    let two = packed(&[("G/a", &[b'a'; 60]), ("G/b", &[b'a'; 60])]);
-    assert!(matches!(read(&two, &mut admit), Err(ArchiveError::TooLarge(_))));
+    let two = zip_of(&[("G/a", &[b'a'; 60]), ("G/b", &[b'a'; 60])]);
+    assert!(matches!(read(&two, &mut reserve), Err(ArchiveError::TooLarge(_))));
 }
 
 #[test]
 fn write_matches_nacos_format() {
-    let item = |group: &str, data_id: &str, kind: &str| Item {
+    let item = |group: &str, data_id: &str, kind: &str| ArchiveItem {
         group: group.to_owned(),
         data_id: data_id.to_owned(),
         content: "内容".into(),
         kind: kind.to_owned(),
-        ..Item::default()
+        ..ArchiveItem::default()
     };
-    let second = Item {
+    let second = ArchiveItem {
         app: Some("app1".to_owned()),
         tags: Some("t1,t2".to_owned()),
         description: "some: desc # x".to_owned(),
         ..item("G2", "测试.properties", "properties")
     };
     let configs = [item("DEFAULT_GROUP", "app.yaml", "yaml"), second];
-    let write = |items: &[Item], format| super::write(items.to_vec(), format, DateTime::default());
+    let write =
+        |items: &[ArchiveItem], format| super::write(items.to_vec(), format, DateTime::default());
     let meta = |format, name: &str| {
         let bytes = write(&configs, format).unwrap();
         // Local header: version 20, the data descriptor flag, and deflate.
@@ -155,13 +156,13 @@ fn write_matches_nacos_format() {
 #[test]
 fn write_uses_yaml_metadata_when_app_name_needs_quoting() {
     for app in ["a=b", "a|b", "a\nG.other.app=b", "a\rb"] {
-        let item = |data_id: &str, app: &str| Item {
+        let item = |data_id: &str, app: &str| ArchiveItem {
             group: "G".to_owned(),
             data_id: data_id.to_owned(),
             content: "1".into(),
             kind: "text".to_owned(),
             app: Some(app.to_owned()),
-            ..Item::default()
+            ..ArchiveItem::default()
         };
         let items = [item("first", "shop"), item("second", app), item("other", "till")];
         let written = write(items.clone(), Format::Old, DateTime::default()).unwrap();
@@ -171,7 +172,7 @@ fn write_uses_yaml_metadata_when_app_name_needs_quoting() {
 
 #[test]
 fn scalars_are_quoted_only_when_needed() {
-    for (text, want) in [
+    for (text, expected) in [
         ("plain", "plain"),
         ("10.0.0.1", "10.0.0.1"),
         ("a:b#c", "a:b#c"),
@@ -192,7 +193,7 @@ fn scalars_are_quoted_only_when_needed() {
         ("tab\there", "\"tab\\there\""),
         ("测试", "测试"),
     ] {
-        assert_eq!(scalar::written(text), want);
+        assert_eq!(scalar::to_yaml(text), expected);
     }
 }
 
@@ -241,7 +242,7 @@ fn read_removes_root_directory_only_if_it_holds_all_files() {
 #[test]
 fn read_decodes_gbk_names() {
     // The second byte of the second character is 0x5c, a backslash in ASCII.
-    let archive = patched(packed(&[("G/NAME", b"1")]), b"NAME", b"\xb2\xe2\xd5\x5c");
+    let archive = patched(zip_of(&[("G/NAME", b"1")]), b"NAME", b"\xb2\xe2\xd5\x5c");
     assert_eq!(names(&read(&archive, &mut |_| true).unwrap()), ["G/测誠"]);
 }
 
@@ -252,10 +253,10 @@ fn read_rejects_conflicting_entries() {
     let mut link = ZipWriter::new(Cursor::new(Vec::new()));
     link.add_symlink("G/a", "../b", SimpleFileOptions::default()).unwrap();
     for (archive, expected) in [
-        (packed(&[("G/a", b"1"), ("G\\a", b"2")]), "different contents map to G/a"),
-        (patched(packed(&[("G/one", b"1"), ("G/two", b"2")]), b"G/two", b"G/one"), "same name"),
-        (packed(&[("G/a", b"1"), (METADATA, twice.as_bytes())]), "G/a is listed twice"),
-        (packed(&[("G/a", b"1"), (OLD_METADATA, b"G.a.app=x\nG.a.app=y")]), "two different values"),
+        (zip_of(&[("G/a", b"1"), ("G\\a", b"2")]), "different contents map to G/a"),
+        (patched(zip_of(&[("G/one", b"1"), ("G/two", b"2")]), b"G/two", b"G/one"), "same name"),
+        (zip_of(&[("G/a", b"1"), (METADATA, twice.as_bytes())]), "G/a is listed twice"),
+        (zip_of(&[("G/a", b"1"), (OLD_METADATA, b"G.a.app=x\nG.a.app=y")]), "two different values"),
         (link.finish().unwrap().into_inner(), "G/a is a symbolic link"),
     ] {
         let error = read(&archive, &mut |_| true).unwrap_err().to_string();
@@ -265,7 +266,7 @@ fn read_rejects_conflicting_entries() {
 
 #[test]
 fn truncated_archive_is_reported_as_truncated() {
-    let archive = packed(&[("G/a", b"1")]);
+    let archive = zip_of(&[("G/a", b"1")]);
     let bytes = &archive[..archive.len() - 30];
     let reason = read(bytes, &mut |_| true).unwrap().explain_empty(bytes);
     assert_eq!(reason, "the ZIP archive is truncated or corrupt");
@@ -274,12 +275,12 @@ fn truncated_archive_is_reported_as_truncated() {
 #[test]
 fn write_uses_yaml_metadata_when_1x_keys_collide() {
     let items =
-        [("a.b", "c.d", "shop"), ("a", "b.c.d", "till")].map(|(group, data_id, app)| Item {
+        [("a.b", "c.d", "shop"), ("a", "b.c.d", "till")].map(|(group, data_id, app)| ArchiveItem {
             group: group.to_owned(),
             data_id: data_id.to_owned(),
             kind: "text".to_owned(),
             app: Some(app.to_owned()),
-            ..Item::default()
+            ..ArchiveItem::default()
         });
     let written = write(items.clone(), Format::Old, DateTime::default()).unwrap();
     assert_eq!(read(&written, &mut |_| true).unwrap().items, items);
@@ -288,7 +289,7 @@ fn write_uses_yaml_metadata_when_1x_keys_collide() {
 proptest! {
     #[test]
     fn scalars_round_trip(text in "[ -~\n\t:#'测-]{0,20}") {
-        let yaml = format!("metadata:\n- x: {}\n", scalar::written(&text));
+        let yaml = format!("metadata:\n- x: {}\n", scalar::to_yaml(&text));
         type Rows = BTreeMap<String, Vec<BTreeMap<String, String>>>;
         let read: Rows = serde_saphyr::from_str(&yaml).unwrap();
         prop_assert_eq!(&read["metadata"][0]["x"], &text, "{}", yaml);
@@ -297,9 +298,9 @@ proptest! {
     #[test]
     fn read_never_panics(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), at in 0..200_usize) {
         fuzz(&bytes);
-        let whole = packed(&[("G/a", b"content"), (METADATA, &bytes)]);
-        drop(read(&whole, &mut |_| true));
-        bytes = whole;
+        let complete = zip_of(&[("G/a", b"content"), (METADATA, &bytes)]);
+        drop(read(&complete, &mut |_| true));
+        bytes = complete;
         if let Some(byte) = bytes.get_mut(at) {
             *byte ^= 0x55;
         }

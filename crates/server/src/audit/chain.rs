@@ -6,15 +6,15 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use super::Record;
+use super::AuditRecord;
 use crate::text::digits::hex;
 
-const HEAD: &str = "{\"chain\":\"";
-const DIGITS: usize = 64;
+const LINE_PREFIX: &str = "{\"chain\":\"";
+const DIGEST_DIGITS: usize = 64;
 
 /// The head of a chain.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct Link {
+pub(crate) struct ChainHead {
     /// Number of the last line, starting at 1. It is 0 for an empty chain.
     pub(crate) number: u64,
     pub(crate) chain: String,
@@ -29,25 +29,28 @@ struct ChainLine<R> {
 }
 
 /// Returns the next line, without a line break, and the new head of the chain.
-pub(crate) fn append(at: &Link, record: &Record) -> (String, Link) {
+pub(crate) fn append(at: &ChainHead, record: &AuditRecord) -> (String, ChainHead) {
     let number = at.number + 1;
     let line = ChainLine { after: at.chain.clone(), number, record };
     // Serializing strings and integers cannot fail.
     let body = serde_json::to_string(&line).unwrap_or_default();
     let chain = hex(digest(&SHA256, body.as_bytes()).as_ref());
     let rest = body.strip_prefix('{').unwrap_or(&body);
-    (format!("{HEAD}{chain}\",{rest}"), Link { number, chain })
+    (format!("{LINE_PREFIX}{chain}\",{rest}"), ChainHead { number, chain })
 }
 
 /// Parses a line and verifies its digest and its link to the previous line.
 ///
 /// # Errors
 /// The line is malformed, modified or out of sequence.
-pub(crate) fn follow(before: Option<&Link>, line: &str) -> Result<(Record, Link), &'static str> {
+pub(crate) fn verify_line(
+    before: Option<&ChainHead>,
+    line: &str,
+) -> Result<(AuditRecord, ChainHead), &'static str> {
     const CHANGED: &str = "hash mismatch; the record was modified";
     let (chain, rest) = line
-        .strip_prefix(HEAD)
-        .and_then(|rest| rest.split_at_checked(DIGITS))
+        .strip_prefix(LINE_PREFIX)
+        .and_then(|rest| rest.split_at_checked(DIGEST_DIGITS))
         .ok_or("malformed audit record")?;
     let body = format!("{{{}", rest.strip_prefix("\",").ok_or(CHANGED)?);
     if hex(digest(&SHA256, body.as_bytes()).as_ref()) != chain {
@@ -58,7 +61,7 @@ pub(crate) fn follow(before: Option<&Link>, line: &str) -> Result<(Record, Link)
         Some(before) if before.number + 1 != number || before.chain != after => {
             Err("broken hash chain; earlier records were removed or rewritten")
         }
-        _ => Ok((record, Link { number, chain: chain.to_owned() })),
+        _ => Ok((record, ChainHead { number, chain: chain.to_owned() })),
     }
 }
 
@@ -75,30 +78,30 @@ pub(super) mod tests {
     use super::super::{Actor, AuditEvent};
     use super::*;
 
-    pub(in super::super) fn record(time_ms: u64, user: &str) -> Record {
+    pub(in super::super) fn record(time_ms: u64, user: &str) -> AuditRecord {
         let actor = Actor { user: user.to_owned(), ..Actor::default() };
         let event = AuditEvent { actor, action: "login".to_owned(), ..AuditEvent::default() };
-        Record { time_ms, node: "1".to_owned(), event, count: 1 }
+        AuditRecord { time_ms, node: "1".to_owned(), event, count: 1 }
     }
 
     #[test]
-    fn whatever_is_changed_breaks_the_chain() {
-        let (first, at) = append(&Link::default(), &record(1, "a"));
+    fn any_modification_breaks_chain() {
+        let (first, at) = append(&ChainHead::default(), &record(1, "a"));
         let (second, end) = append(&at, &record(2, "\"}{\n"));
         let (third, _) = append(&end, &record(3, "c"));
-        assert_eq!(follow(None, &first).unwrap(), (record(1, "a"), at.clone()));
-        assert_eq!(follow(Some(&at), &second).unwrap(), (record(2, "\"}{\n"), end.clone()));
+        assert_eq!(verify_line(None, &first).unwrap(), (record(1, "a"), at.clone()));
+        assert_eq!(verify_line(Some(&at), &second).unwrap(), (record(2, "\"}{\n"), end.clone()));
         assert!(!second.contains('\n'));
-        assert!(follow(Some(&at), &third).unwrap_err().contains("broken hash chain"));
-        assert!(follow(Some(&end), &second).is_err());
+        assert!(verify_line(Some(&at), &third).unwrap_err().contains("broken hash chain"));
+        assert!(verify_line(Some(&end), &second).is_err());
         for at in 0..second.len() {
             let mut bytes = second.clone().into_bytes();
             bytes[at] ^= 1;
             let changed = String::from_utf8_lossy(&bytes).into_owned();
-            assert!(follow(Some(&end), &changed).is_err(), "{at}: {changed}");
+            assert!(verify_line(Some(&end), &changed).is_err(), "{at}: {changed}");
         }
-        for wrong in ["", "{}", HEAD, "ä"] {
-            assert!(follow(None, wrong).is_err(), "{wrong}");
+        for invalid in ["", "{}", LINE_PREFIX, "ä"] {
+            assert!(verify_line(None, invalid).is_err(), "{invalid}");
         }
     }
 }

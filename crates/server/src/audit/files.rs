@@ -5,14 +5,14 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
-use super::chain::{self, ChainCheck, Link};
-use super::{AuditFilter, Record};
+use super::chain::{self, ChainCheck, ChainHead};
+use super::{AuditFilter, AuditRecord};
 
-const END: &str = ".jsonl";
+const EXTENSION: &str = ".jsonl";
 
 /// Returns the path of the file that starts with record `number`.
 pub(super) fn path(directory: &Path, number: u64) -> PathBuf {
-    directory.join(format!("{number:016}{END}"))
+    directory.join(format!("{number:016}{EXTENSION}"))
 }
 
 /// Lists the files, oldest first.
@@ -21,7 +21,7 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        if let Some(number) = name.strip_suffix(END).and_then(|name| name.parse().ok()) {
+        if let Some(number) = name.strip_suffix(EXTENSION).and_then(|name| name.parse().ok()) {
             found.push((number, path));
         }
     }
@@ -30,7 +30,7 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
 }
 
 /// Like [`list`], but treats a missing directory as empty.
-fn list_if_there(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+fn list_if_exists(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     match list(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         listed => listed,
@@ -54,63 +54,63 @@ fn lines(path: &Path) -> io::Result<impl Iterator<Item = io::Result<String>>> {
     }))
 }
 
-/// Returns the newest `most` matching records, oldest first, and whether there are more. Blocking.
+/// Returns the newest `max` matching records, oldest first, and whether there are more. Blocking.
 ///
 /// # Errors
 /// A file cannot be read.
 pub(crate) fn newest(
     directory: &Path,
-    wanted: &AuditFilter,
-    most: usize,
-) -> io::Result<(VecDeque<Record>, bool)> {
-    let (mut found, mut is_cut) = (VecDeque::new(), false);
-    for (_, path) in list_if_there(directory)?.into_iter().rev() {
-        let (mut of_file, mut begins_ms) = (VecDeque::new(), None);
+    filter: &AuditFilter,
+    max: usize,
+) -> io::Result<(VecDeque<AuditRecord>, bool)> {
+    let (mut found, mut is_truncated) = (VecDeque::new(), false);
+    for (_, path) in list_if_exists(directory)?.into_iter().rev() {
+        let (mut file_records, mut first_ms) = (VecDeque::new(), None);
         for line in lines(&path)? {
             // Skip corrupt lines. `check` reports them.
-            let Ok(record) = serde_json::from_str::<Record>(&line?) else { continue };
-            begins_ms = begins_ms.or(Some(record.time_ms));
-            if wanted.covers(&record) {
-                of_file.push_back(record);
-                if of_file.len() + found.len() > most {
-                    of_file.pop_front();
-                    is_cut = true;
+            let Ok(record) = serde_json::from_str::<AuditRecord>(&line?) else { continue };
+            first_ms = first_ms.or(Some(record.time_ms));
+            if filter.matches(&record) {
+                file_records.push_back(record);
+                if file_records.len() + found.len() > max {
+                    file_records.pop_front();
+                    is_truncated = true;
                 }
             }
         }
-        of_file.append(&mut found);
-        found = of_file;
-        if is_cut || begins_ms.is_some_and(|begins| begins < wanted.since_ms) {
+        file_records.append(&mut found);
+        found = file_records;
+        if is_truncated || first_ms.is_some_and(|begins| begins < filter.since_ms) {
             break;
         }
     }
-    Ok((found, is_cut))
+    Ok((found, is_truncated))
 }
 
 /// Verifies the chain across all files and against the replicated checkpoint. Blocking.
 ///
 /// # Errors
 /// A file cannot be read.
-pub(crate) fn check(directory: &Path, remembered: Option<&Link>) -> io::Result<ChainCheck> {
-    let (mut before, mut records): (Option<Link>, u64) = (None, 0);
-    let broken = |records, fault| Ok(ChainCheck { records, fault: Some(fault) });
-    let files = list_if_there(directory)?;
+pub(crate) fn check(directory: &Path, checkpoint: Option<&ChainHead>) -> io::Result<ChainCheck> {
+    let (mut before, mut records): (Option<ChainHead>, u64) = (None, 0);
+    let broken = |records, error| Ok(ChainCheck { records, fault: Some(error) });
+    let files = list_if_exists(directory)?;
     let newest = files.last().map_or(0, |(number, _)| *number);
     for (begins, path) in files {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let records_before = records;
         for (at, line) in (1..).zip(lines(&path)?) {
-            let link = match chain::follow(before.as_ref(), &line?) {
+            let link = match chain::verify_line(before.as_ref(), &line?) {
                 Ok((_, link)) => link,
-                Err(why) => return broken(records, format!("{name}, line {at}: {why}")),
+                Err(reason) => return broken(records, format!("{name}, line {at}: {reason}")),
             };
             if at == 1 && link.number != begins {
                 let last = link.number.saturating_sub(1);
                 return broken(records, format!("{name}: records {begins} to {last} are missing"));
             }
-            if remembered.is_some_and(|it| it.number == link.number && it.chain != link.chain) {
-                let why = "hash differs from the replicated checkpoint; the log was rewritten";
-                return broken(records, format!("{name}, line {at}: {why}"));
+            if checkpoint.is_some_and(|it| it.number == link.number && it.chain != link.chain) {
+                let reason = "hash differs from the replicated checkpoint; the log was rewritten";
+                return broken(records, format!("{name}, line {at}: {reason}"));
             }
             (before, records) = (Some(link), records + 1);
         }
@@ -120,7 +120,7 @@ pub(crate) fn check(directory: &Path, remembered: Option<&Link>) -> io::Result<C
         }
     }
     let last = before.map_or(0, |link| link.number);
-    if let Some(missing) = remembered.filter(|it| it.number > last) {
+    if let Some(missing) = checkpoint.filter(|it| it.number > last) {
         return broken(
             records,
             format!("records {} to {} are missing at the end", last + 1, missing.number),

@@ -3,89 +3,93 @@
 //! forks.
 
 use bytes::Bytes;
-use quorate_core::kind::cell::{CellKey, CellWrite, Expected, Fate, Table};
+use quorate_core::kind::cell::{KvKey, KvOp, Mutation, Precondition, Table};
 use quorate_core::store::State;
 
-use super::Record;
-use super::chain::{self, ChainCheck, Link};
+use super::AuditRecord;
+use super::chain::{self, ChainCheck, ChainHead};
 
 /// Maximum number of records. At the limit, each new record evicts the oldest.
-const MOST: u64 = 50_000;
+const MAX_RECORDS: u64 = 50_000;
 const RECORDS: &str = "record\u{2}";
 
-fn head() -> CellKey {
-    CellKey::new(Table::Audit, "head")
+fn head_key() -> KvKey {
+    KvKey::new(Table::Audit, "head")
 }
 
-fn of_number(number: u64) -> CellKey {
-    CellKey::new(Table::Audit, &format!("{RECORDS}{number:016}"))
+fn record_key(number: u64) -> KvKey {
+    KvKey::new(Table::Audit, &format!("{RECORDS}{number:016}"))
 }
 
 /// Returns the key of a node's checkpoint.
-fn anchor(node: &str) -> CellKey {
-    CellKey::new(Table::Audit, &format!("node\u{2}{node}"))
+fn checkpoint_key(node: &str) -> KvKey {
+    KvKey::new(Table::Audit, &format!("node\u{2}{node}"))
 }
 
-fn put(key: CellKey, expected: Expected, value: impl Into<Bytes>) -> CellWrite {
-    CellWrite { key, expected, fate: Fate::Put { value: value.into(), lifetime_ms: None } }
+fn put(key: KvKey, expected: Precondition, value: impl Into<Bytes>) -> KvOp {
+    KvOp {
+        key,
+        precondition: expected,
+        mutation: Mutation::Put { value: value.into(), ttl_ms: None },
+    }
 }
 
-fn link(state: &State, key: &CellKey) -> Option<Link> {
-    serde_json::from_slice(&state.cell(key)?.value).ok()
+fn read_head(state: &State, key: &KvKey) -> Option<ChainHead> {
+    serde_json::from_slice(&state.kv_entry(key)?.value).ok()
 }
 
 /// Returns the writes that append a record.
-pub(crate) fn writes(state: &State, record: &Record) -> Vec<CellWrite> {
-    let held = state.cell(&head()).map(|cell| cell.modify_revision);
-    let (line, end) = chain::append(&link(state, &head()).unwrap_or_default(), record);
+pub(crate) fn writes(state: &State, record: &AuditRecord) -> Vec<KvOp> {
+    let revision = state.kv_entry(&head_key()).map(|entry| entry.modify_revision);
+    let (line, end) = chain::append(&read_head(state, &head_key()).unwrap_or_default(), record);
     let mut writes = vec![
         put(
-            head(),
-            held.map_or(Expected::Absent, Expected::Written),
+            head_key(),
+            revision.map_or(Precondition::Absent, Precondition::Written),
             serde_json::to_vec(&end).unwrap_or_default(),
         ),
-        put(of_number(end.number), Expected::Any, line),
+        put(record_key(end.number), Precondition::Any, line),
     ];
-    if let Some(old) = end.number.checked_sub(MOST).filter(|old| *old > 0) {
-        let key = of_number(old);
-        writes.push(CellWrite { key, expected: Expected::Any, fate: Fate::Removed });
+    if let Some(old) = end.number.checked_sub(MAX_RECORDS).filter(|old| *old > 0) {
+        let key = record_key(old);
+        writes.push(KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete });
     }
     writes
 }
 
 /// Returns the write that stores a node's checkpoint.
-pub(crate) fn remember(node: &str, end: &Link) -> CellWrite {
-    put(anchor(node), Expected::Any, serde_json::to_vec(end).unwrap_or_default())
+pub(crate) fn store_checkpoint(node: &str, end: &ChainHead) -> KvOp {
+    put(checkpoint_key(node), Precondition::Any, serde_json::to_vec(end).unwrap_or_default())
 }
 
 /// Returns a node's last replicated checkpoint.
-pub(crate) fn remembered(state: &State, node: &str) -> Option<Link> {
-    link(state, &anchor(node))
+pub(crate) fn checkpoint(state: &State, node: &str) -> Option<ChainHead> {
+    read_head(state, &checkpoint_key(node))
 }
 
 /// Returns the records, oldest first.
-pub(crate) fn records(state: &State) -> impl Iterator<Item = Record> {
-    let lines = state.cells_under(Table::Audit, RECORDS).map(|(_, cell)| &cell.value);
+pub(crate) fn records(state: &State) -> impl Iterator<Item = AuditRecord> {
+    let lines = state.kv_entries_with_prefix(Table::Audit, RECORDS).map(|(_, entry)| &entry.value);
     lines.filter_map(|line| serde_json::from_slice(line).ok())
 }
 
 /// Verifies the chain.
 pub(crate) fn check(state: &State) -> ChainCheck {
     let (mut before, mut records) = (None, 0);
-    for (key, cell) in state.cells_under(Table::Audit, RECORDS) {
-        let line = String::from_utf8_lossy(&cell.value);
-        match chain::follow(before.as_ref(), &line) {
-            Ok((_, link)) => (before, records) = (Some(link), records + 1),
-            Err(why) => {
+    for (key, entry) in state.kv_entries_with_prefix(Table::Audit, RECORDS) {
+        let line = String::from_utf8_lossy(&entry.value);
+        match chain::verify_line(before.as_ref(), &line) {
+            Ok((_, read_head)) => (before, records) = (Some(read_head), records + 1),
+            Err(reason) => {
                 let number = key.name.trim_start_matches(RECORDS).trim_start_matches('0');
                 return ChainCheck {
                     records,
-                    fault: Some(format!("replicated record {number}: {why}")),
+                    fault: Some(format!("replicated record {number}: {reason}")),
                 };
             }
         }
     }
-    let is_whole = before == link(state, &head());
-    let fault = (!is_whole).then(|| "the newest replicated records are missing".to_owned());
-    ChainCheck { records, fault }
+    let is_complete = before == read_head(state, &head_key());
+    let error = (!is_complete).then(|| "the newest replicated records are missing".to_owned());
+    ChainCheck { records, fault: error }
 }

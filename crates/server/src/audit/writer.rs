@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{mpsc, oneshot};
 
-use super::chain::{self, Link};
-use super::{Actor, AuditEvent, Bounds, Outcome, Record, files};
+use super::chain::{self, ChainHead};
+use super::{Actor, AuditEvent, AuditRecord, AuditRetention, Outcome, files};
 use crate::clock;
 
 /// Maximum number of distinct events per minute. Further events are aggregated.
-const DIFFERENT: usize = 10_000;
+const MAX_DISTINCT_EVENTS: usize = 10_000;
 /// The part of that limit available to denials, which unauthenticated clients can cause.
-const DIFFERENT_REFUSED: usize = 500;
+const MAX_DISTINCT_DENIALS: usize = 500;
 /// Bytes read from the end of a file. It exceeds the maximum line length.
 const TAIL_BYTES: u64 = 64 * 1024;
 
@@ -26,50 +26,54 @@ pub(super) enum WriterTask {
     /// An event and its Unix time in milliseconds.
     Event(u64, AuditEvent),
     /// Replies when all earlier events are durable.
-    Sync(oneshot::Sender<Option<Link>>),
-    Minute,
+    Sync(oneshot::Sender<Option<ChainHead>>),
+    EndWindow,
 }
 
 /// The state of the writer thread.
-pub(super) struct Writer {
-    log: Log,
+pub(super) struct AuditWriter {
+    log: RotatingLog,
     node: String,
-    lost: Counter,
+    dropped: Counter,
     /// This minute's events, each with its number of repeats since it was last written.
     seen: HashMap<AuditEvent, u64>,
     /// Number of denials in `seen`.
-    refused: usize,
+    denials: usize,
     is_failing: bool,
 }
 
-impl Writer {
-    pub(super) fn new((directory, bounds): (PathBuf, Bounds), node: String, lost: Counter) -> Self {
-        let log = Log { directory, bounds, at: Link::default(), file: None };
-        Self { log, node, lost, seen: HashMap::new(), refused: 0, is_failing: false }
+impl AuditWriter {
+    pub(super) fn new(
+        (directory, retention): (PathBuf, AuditRetention),
+        node: String,
+        dropped: Counter,
+    ) -> Self {
+        let log = RotatingLog { directory, retention, head: ChainHead::default(), file: None };
+        Self { log, node, dropped, seen: HashMap::new(), denials: 0, is_failing: false }
     }
 
     pub(super) fn run(mut self, mut inbox: mpsc::Receiver<WriterTask>) {
         while let Some(message) = inbox.blocking_recv() {
             match message {
-                WriterTask::Event(time_ms, event) => self.note(time_ms, event),
-                WriterTask::Sync(answer) => {
-                    self.repeat();
+                WriterTask::Event(time_ms, event) => self.record_event(time_ms, event),
+                WriterTask::Sync(response) => {
+                    self.write_repeats();
                     // The requester may have stopped waiting.
-                    drop(answer.send(self.log.sync().ok()));
+                    drop(response.send(self.log.sync().ok()));
                 }
-                WriterTask::Minute => {
-                    self.repeat();
-                    (self.seen, self.refused) = Default::default();
+                WriterTask::EndWindow => {
+                    self.write_repeats();
+                    (self.seen, self.denials) = Default::default();
                 }
             }
         }
-        self.repeat();
+        self.write_repeats();
     }
 
-    fn note(&mut self, time_ms: u64, mut event: AuditEvent) {
-        let is_refused = matches!(event.outcome, Outcome::Refused | Outcome::Observed);
-        let has_room =
-            self.seen.len() < DIFFERENT && (!is_refused || self.refused < DIFFERENT_REFUSED);
+    fn record_event(&mut self, time_ms: u64, mut event: AuditEvent) {
+        let is_denied = matches!(event.outcome, Outcome::Refused | Outcome::Observed);
+        let has_room = self.seen.len() < MAX_DISTINCT_EVENTS
+            && (!is_denied || self.denials < MAX_DISTINCT_DENIALS);
         if !has_room && !self.seen.contains_key(&event) {
             // Aggregate the excess, so that a flood of distinct events cannot fill the log.
             event =
@@ -79,13 +83,18 @@ impl Writer {
             *more += 1;
             return;
         }
-        self.refused += usize::from(is_refused);
-        self.write(&Record { time_ms, node: self.node.clone(), event: event.clone(), count: 1 });
+        self.denials += usize::from(is_denied);
+        self.write(&AuditRecord {
+            time_ms,
+            node: self.node.clone(),
+            event: event.clone(),
+            count: 1,
+        });
         self.seen.insert(event, 0);
     }
 
     /// Writes the pending repeat counts.
-    fn repeat(&mut self) {
+    fn write_repeats(&mut self) {
         let more: Vec<_> = self
             .seen
             .iter_mut()
@@ -94,15 +103,15 @@ impl Writer {
             .collect();
         for (event, count) in more {
             let node = self.node.clone();
-            self.write(&Record { time_ms: clock::unix_ms(), node, event, count });
+            self.write(&AuditRecord { time_ms: clock::unix_ms(), node, event, count });
         }
     }
 
-    fn write(&mut self, record: &Record) {
+    fn write(&mut self, record: &AuditRecord) {
         match self.log.append(record) {
             Ok(()) => self.is_failing = false,
             Err(error) => {
-                self.lost.inc_by(record.count);
+                self.dropped.inc_by(record.count);
                 if !std::mem::replace(&mut self.is_failing, true) {
                     let directory = self.log.directory.display();
                     tracing::error!(%error, %directory, "cannot write the audit log; dropping events");
@@ -113,30 +122,30 @@ impl Writer {
 }
 
 /// The rotating set of audit files.
-struct Log {
+struct RotatingLog {
     directory: PathBuf,
-    bounds: Bounds,
-    at: Link,
+    retention: AuditRetention,
+    head: ChainHead,
     /// The current file and its length.
     file: Option<(File, u64)>,
 }
 
-impl Log {
-    fn append(&mut self, record: &Record) -> io::Result<()> {
+impl RotatingLog {
+    fn append(&mut self, record: &AuditRecord) -> io::Result<()> {
         let (mut file, length) = match self.file.take() {
             Some(open) => open,
             None => self.open()?,
         };
-        let (mut line, end) = chain::append(&self.at, record);
+        let (mut line, end) = chain::append(&self.head, record);
         line.push('\n');
         let mut after = length + line.len() as u64;
-        if length > 0 && after > self.bounds.bytes {
+        if length > 0 && after > self.retention.bytes {
             file.sync_data()?;
-            (file, after) = (self.begin(end.number)?, line.len() as u64);
+            (file, after) = (self.create_file(end.number)?, line.len() as u64);
         }
         // After a failure the file is reopened, which truncates a partial line.
         file.write_all(line.as_bytes())?;
-        (self.at, self.file) = (end, Some((file, after)));
+        (self.head, self.file) = (end, Some((file, after)));
         Ok(())
     }
 
@@ -145,47 +154,47 @@ impl Log {
         fs::create_dir_all(&self.directory)?;
         let files = files::list(&self.directory)?;
         let Some((_, path)) = files.last() else {
-            self.at = Link::default();
-            return Ok((self.begin(1)?, 0));
+            self.head = ChainHead::default();
+            return Ok((self.create_file(1)?, 0));
         };
         let mut file = OpenOptions::new().read(true).write(true).open(path)?;
         let (length, last) = tail(&mut file)?;
         file.set_len(length)?;
         file.seek(SeekFrom::Start(length))?;
-        self.at = match (last, files.iter().rev().nth(1)) {
-            (Some(line), _) => link_of(path, &line)?,
+        self.head = match (last, files.iter().rev().nth(1)) {
+            (Some(line), _) => parse_head(path, &line)?,
             // The newest file is empty, so continue from the previous one.
             (None, Some((_, before))) => {
                 let (_, line) = tail(&mut File::open(before)?)?;
-                link_of(before, &line.unwrap_or_default())?
+                parse_head(before, &line.unwrap_or_default())?
             }
-            (None, None) => Link::default(),
+            (None, None) => ChainHead::default(),
         };
         Ok((file, length))
     }
 
     /// Creates a file, and deletes the oldest files beyond the limit.
-    fn begin(&self, number: u64) -> io::Result<File> {
+    fn create_file(&self, number: u64) -> io::Result<File> {
         let path = files::path(&self.directory, number);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
         let files = files::list(&self.directory)?;
-        for (_, old) in files.iter().rev().skip(self.bounds.files) {
+        for (_, old) in files.iter().rev().skip(self.retention.files) {
             fs::remove_file(old)?;
         }
         Ok(file)
     }
 
-    fn sync(&self) -> io::Result<Link> {
+    fn sync(&self) -> io::Result<ChainHead> {
         if let Some((file, _)) = &self.file {
             file.sync_data()?;
         }
-        Ok(self.at.clone())
+        Ok(self.head.clone())
     }
 }
 
 /// Returns the head of the chain from a file's last line. If that line is corrupt, nothing is
 /// written until an operator moves the file away.
-fn link_of(path: &Path, line: &str) -> io::Result<Link> {
+fn parse_head(path: &Path, line: &str) -> io::Result<ChainHead> {
     match serde_json::from_str(line) {
         Ok(link) => Ok(link),
         Err(_) => {
@@ -220,9 +229,9 @@ mod tests {
 
     const ALL: AuditFilter = AuditFilter { since_ms: 0, user: None, is_refused: false };
 
-    fn log(directory: &Path, files: usize, bytes: u64) -> Log {
-        let (directory, bounds) = (directory.to_owned(), Bounds { files, bytes });
-        Log { directory, bounds, at: Link::default(), file: None }
+    fn log(directory: &Path, files: usize, bytes: u64) -> RotatingLog {
+        let (directory, retention) = (directory.to_owned(), AuditRetention { files, bytes });
+        RotatingLog { directory, retention, head: ChainHead::default(), file: None }
     }
 
     fn users(directory: &Path) -> Vec<String> {
@@ -231,9 +240,9 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_on_behind_its_last_whole_line() {
-        let home = tempfile::tempdir().unwrap();
-        let at = home.path().join("audit");
+    fn log_resumes_after_last_complete_line() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let at = temp_dir.path().join("audit");
         assert_eq!(files::check(&at, None).unwrap().records, 0);
         log(&at, 2, 1 << 20).append(&record(1, "a")).unwrap();
         let path = files::path(&at, 1);
@@ -247,92 +256,96 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_file_goes_and_the_chain_goes_on() {
-        let home = tempfile::tempdir().unwrap();
-        let mut first = log(home.path(), 2, 500);
+    fn rotation_deletes_oldest_file_and_continues_chain() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let mut first = log(temp_dir.path(), 2, 500);
         for number in 0..9 {
             first.append(&record(number, &number.to_string())).unwrap();
         }
-        assert_eq!(files::list(home.path()).unwrap().len(), 2);
-        let before = users(home.path());
+        assert_eq!(files::list(temp_dir.path()).unwrap().len(), 2);
+        let before = users(temp_dir.path());
         assert!(before.len() < 9 && before.last().unwrap() == "8", "{before:?}");
         // Simulate a stop after a file is created but before its first record.
-        drop(first.begin(10).unwrap());
-        log(home.path(), 3, 500).append(&record(9, "9")).unwrap();
-        assert_eq!(files::check(home.path(), None).unwrap().fault, None);
-        let (found, is_cut) = files::newest(home.path(), &ALL, 1).unwrap();
-        assert!(is_cut && found.len() == 1 && found[0].event.actor.user == "9");
+        drop(first.create_file(10).unwrap());
+        log(temp_dir.path(), 3, 500).append(&record(9, "9")).unwrap();
+        assert_eq!(files::check(temp_dir.path(), None).unwrap().fault, None);
+        let (found, is_truncated) = files::newest(temp_dir.path(), &ALL, 1).unwrap();
+        assert!(is_truncated && found.len() == 1 && found[0].event.actor.user == "9");
     }
 
     #[test]
-    fn what_cannot_be_written_is_counted() {
-        let home = tempfile::tempdir().unwrap();
-        let (at, bounds) = (home.path().join("audit"), Bounds { files: 2, bytes: 1 << 20 });
+    fn failed_writes_are_counted() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (at, retention) =
+            (temp_dir.path().join("audit"), AuditRetention { files: 2, bytes: 1 << 20 });
         fs::write(&at, "in the way").unwrap();
-        let lost = Counter::default();
-        let mut writer = Writer::new((at.clone(), bounds), "1".to_owned(), lost.clone());
-        writer.note(1, record(1, "a").event);
-        assert_eq!(lost.get(), 1);
+        let dropped = Counter::default();
+        let mut writer = AuditWriter::new((at.clone(), retention), "1".to_owned(), dropped.clone());
+        writer.record_event(1, record(1, "a").event);
+        assert_eq!(dropped.get(), 1);
         fs::remove_file(&at).unwrap();
-        writer.note(1, record(1, "b").event);
-        assert_eq!((lost.get(), users(&at)), (1, vec!["b".to_owned()]));
+        writer.record_event(1, record(1, "b").event);
+        assert_eq!((dropped.get(), users(&at)), (1, vec!["b".to_owned()]));
     }
 
     #[test]
-    fn what_the_cluster_remembers_is_missed() {
-        let home = tempfile::tempdir().unwrap();
-        let mut log = log(home.path(), 2, 1 << 20);
+    fn check_detects_truncation_against_replicated_checkpoint() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let mut log = log(temp_dir.path(), 2, 1 << 20);
         for user in ["a", "b", "c"] {
             log.append(&record(1, user)).unwrap();
         }
         let end = log.sync().unwrap();
-        assert_eq!(files::check(home.path(), Some(&end)).unwrap().fault, None);
-        let path = files::path(home.path(), 1);
+        assert_eq!(files::check(temp_dir.path(), Some(&end)).unwrap().fault, None);
+        let path = files::path(temp_dir.path(), 1);
         let text = fs::read_to_string(&path).unwrap();
         // Remove the newest records, then the oldest, then rewrite the whole chain.
         fs::write(&path, text.lines().take(1).map(|line| format!("{line}\n")).collect::<String>())
             .unwrap();
-        let fault = files::check(home.path(), Some(&end)).unwrap().fault.unwrap();
-        assert!(fault.contains("records 2 to 3 are missing"), "{fault}");
+        let error = files::check(temp_dir.path(), Some(&end)).unwrap().fault.unwrap();
+        assert!(error.contains("records 2 to 3 are missing"), "{error}");
         fs::write(&path, text.lines().skip(2).map(|line| format!("{line}\n")).collect::<String>())
             .unwrap();
-        let fault = files::check(home.path(), Some(&end)).unwrap().fault.unwrap();
-        assert!(fault.ends_with("records 1 to 2 are missing"), "{fault}");
+        let error = files::check(temp_dir.path(), Some(&end)).unwrap().fault.unwrap();
+        assert!(error.ends_with("records 1 to 2 are missing"), "{error}");
         fs::remove_file(&path).unwrap();
-        let mut anew = Log { at: Link::default(), file: None, ..log };
+        let mut anew = RotatingLog { head: ChainHead::default(), file: None, ..log };
         ["a", "x", "c"].iter().for_each(|user| anew.append(&record(1, user)).unwrap());
-        let fault = files::check(home.path(), Some(&end)).unwrap().fault.unwrap();
-        assert!(fault.contains("line 3") && fault.contains("replicated checkpoint"), "{fault}");
+        let error = files::check(temp_dir.path(), Some(&end)).unwrap().fault.unwrap();
+        assert!(error.contains("line 3") && error.contains("replicated checkpoint"), "{error}");
     }
 
     #[test]
-    fn equal_events_of_a_minute_are_one_record_and_a_count() {
-        let home = tempfile::tempdir().unwrap();
-        let bounds = Bounds { files: 2, bytes: 1 << 20 };
-        let mut writer =
-            Writer::new((home.path().to_owned(), bounds), "1".into(), Counter::default());
-        (0..5).for_each(|_| writer.note(7, record(0, "a").event));
-        writer.note(7, record(0, "b").event);
-        writer.repeat();
-        writer.repeat();
-        let (found, _) = files::newest(home.path(), &ALL, 99).unwrap();
+    fn identical_events_are_aggregated_per_minute() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let retention = AuditRetention { files: 2, bytes: 1 << 20 };
+        let mut writer = AuditWriter::new(
+            (temp_dir.path().to_owned(), retention),
+            "1".into(),
+            Counter::default(),
+        );
+        (0..5).for_each(|_| writer.record_event(7, record(0, "a").event));
+        writer.record_event(7, record(0, "b").event);
+        writer.write_repeats();
+        writer.write_repeats();
+        let (found, _) = files::newest(temp_dir.path(), &ALL, 99).unwrap();
         let seen: Vec<_> = found.iter().map(|it| (&*it.event.actor.user, it.count)).collect();
         assert_eq!(seen, [("a", 1), ("b", 1), ("a", 4)]);
-        for number in 0..DIFFERENT {
-            writer.note(7, record(0, &number.to_string()).event);
+        for number in 0..MAX_DISTINCT_EVENTS {
+            writer.record_event(7, record(0, &number.to_string()).event);
         }
-        writer.repeat();
-        let (found, _) = files::newest(home.path(), &ALL, usize::MAX).unwrap();
+        writer.write_repeats();
+        let (found, _) = files::newest(temp_dir.path(), &ALL, usize::MAX).unwrap();
         let others = found.iter().filter(|it| it.event.resource == "(others)");
         assert_eq!(others.map(|it| it.count).sum::<u64>(), 2);
         // Denials cannot crowd out other events.
-        (writer.seen, writer.refused) = Default::default();
+        (writer.seen, writer.denials) = Default::default();
         let before = found.len();
-        for number in 0..2 * DIFFERENT_REFUSED {
+        for number in 0..2 * MAX_DISTINCT_DENIALS {
             let event = record(0, &number.to_string()).event;
-            writer.note(7, AuditEvent { outcome: Outcome::Refused, ..event });
+            writer.record_event(7, AuditEvent { outcome: Outcome::Refused, ..event });
         }
-        let (found, _) = files::newest(home.path(), &ALL, usize::MAX).unwrap();
-        assert_eq!(found.len() - before, DIFFERENT_REFUSED + 1);
+        let (found, _) = files::newest(temp_dir.path(), &ALL, usize::MAX).unwrap();
+        assert_eq!(found.len() - before, MAX_DISTINCT_DENIALS + 1);
     }
 }

@@ -6,10 +6,10 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::{Map, Value, json};
 
 use super::arguments::{option, switch};
-use super::connection::{reach, server_flags};
+use super::connection::{connect_options, server_flags};
 use super::output::json_flag;
 use super::session::password_stdin;
-use crate::administer::access::{AccessChange, AccessListing, AccessTask, Password};
+use crate::administer::access::{AccessChangeRequest, AccessListing, AccessTask, Password};
 use crate::config::duration;
 
 const DEFAULT_TOKEN_LIFETIME: Duration = Duration::from_hours(90 * 24);
@@ -239,12 +239,16 @@ pub(super) fn task(
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
 ) -> AccessTask {
-    let reach = reach(flags, environment);
+    let connection = connect_options(flags, environment);
     let is_json = flags.get_flag("json");
     // clap has checked that there is a subcommand.
     let (verb, flags) = flags.subcommand().unwrap_or(("list", flags));
     if (noun, verb) == ("role", "add") && !flags.contains_id("resource") {
-        return AccessTask::CreateRole { reach, is_json, role: text(flags, "role") };
+        return AccessTask::CreateRole {
+            connect_options: connection,
+            is_json,
+            role: text(flags, "role"),
+        };
     }
     let change = match (noun, verb) {
         ("user", "grant-role") => role_change("bind", flags),
@@ -254,7 +258,7 @@ pub(super) fn task(
         _ => other_change(noun, verb, flags),
     };
     if let Some(change) = change {
-        return AccessTask::Change { reach, is_json, change };
+        return AccessTask::Change { connect_options: connection, is_json, change };
     }
     let (shown, key) = match (noun, verb) {
         ("user", _) => (AccessListing::Users, "user"),
@@ -264,7 +268,12 @@ pub(super) fn task(
         (_, "refusals") => (AccessListing::Refusals, ""),
         _ => (AccessListing::Status, ""),
     };
-    AccessTask::Show { reach, is_json, shown, only: (verb == "get").then(|| text(flags, key)) }
+    AccessTask::Show {
+        connect_options: connection,
+        is_json,
+        shown,
+        only: (verb == "get").then(|| text(flags, key)),
+    }
 }
 
 /// Returns the value of an argument, or an empty string if the command does not have it.
@@ -276,7 +285,7 @@ fn not_found(noun: &str, name: &str) -> String {
     format!("{noun} {name:?} not found: see `quorate {noun} list`")
 }
 
-fn user_change(verb: &str, flags: &ArgMatches) -> Option<AccessChange> {
+fn user_change(verb: &str, flags: &ArgMatches) -> Option<AccessChangeRequest> {
     let name = text(flags, "user");
     let (body, action) = match verb {
         "add" => {
@@ -300,10 +309,10 @@ fn user_change(verb: &str, flags: &ArgMatches) -> Option<AccessChange> {
         }
     });
     let success = format!("{action} user {name:?}");
-    Some(AccessChange { body, password, success, not_found: not_found("user", &name) })
+    Some(AccessChangeRequest { body, password, success, not_found: not_found("user", &name) })
 }
 
-fn role_change(verb: &str, flags: &ArgMatches) -> Option<AccessChange> {
+fn role_change(verb: &str, flags: &ArgMatches) -> Option<AccessChangeRequest> {
     let [role, user, resource, action] =
         ["role", "user", "resource", "action"].map(|key| text(flags, key));
     let permission = json!({"role": role, "resource": resource, "action": action});
@@ -331,11 +340,11 @@ fn role_change(verb: &str, flags: &ArgMatches) -> Option<AccessChange> {
         "unbind" => format!("role {role:?} not found on user {user:?}: see `quorate user list`"),
         _ => not_found("role", &role),
     };
-    Some(AccessChange { body, password: None, success, not_found })
+    Some(AccessChangeRequest { body, password: None, success, not_found })
 }
 
 /// Returns the change that a `token`, `issuer` or `auth` command requests, if any.
-fn other_change(noun: &str, verb: &str, flags: &ArgMatches) -> Option<AccessChange> {
+fn other_change(noun: &str, verb: &str, flags: &ArgMatches) -> Option<AccessChangeRequest> {
     let name = text(flags, if noun == "token" { "id" } else { "issuer" });
     let (body, success) = match (noun, verb) {
         ("token", "add") => {
@@ -364,5 +373,5 @@ fn other_change(noun: &str, verb: &str, flags: &ArgMatches) -> Option<AccessChan
         }
         _ => return None,
     };
-    Some(AccessChange { body, password: None, success, not_found: not_found(noun, &name) })
+    Some(AccessChangeRequest { body, password: None, success, not_found: not_found(noun, &name) })
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Arg, ArgMatches, Command};
 
 use super::arguments::{option, switch};
-use super::connection::{reach, server_flags};
+use super::connection::{connect_options, server_flags};
 use super::output::json_flag;
 use crate::administer::access::AccessTask;
 use crate::config::duration;
@@ -47,10 +47,12 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn task(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> AccessTask {
-    let (reach, is_json) = (reach(flags, environment), flags.get_flag("json"));
+    let (connection, is_json) = (connect_options(flags, environment), flags.get_flag("json"));
     // A filter can come before or after `list`.
     let levels = match flags.subcommand() {
-        Some(("verify", _)) => return AccessTask::CheckAudit { reach, is_json },
+        Some(("verify", _)) => {
+            return AccessTask::CheckAudit { connect_options: connection, is_json };
+        }
         Some((_, inner)) => [inner, flags],
         None => [flags, flags],
     };
@@ -62,5 +64,5 @@ pub(super) fn task(flags: &ArgMatches, environment: impl Fn(&str) -> Option<Stri
     if levels.iter().any(|it| it.get_flag("refused")) {
         query.push_str("&refused=true");
     }
-    AccessTask::Audit { reach, is_json, query }
+    AccessTask::Audit { connect_options: connection, is_json, query }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Arg, ArgGroup, ArgMatches, Command, value_parser};
 
 use super::arguments::option;
-use super::connection::{reach, server_flags};
+use super::connection::{connect_options, server_flags};
 use super::output::json_flag;
 use crate::administer::backup::{FileAction, FileTask};
 
@@ -77,7 +77,10 @@ pub(super) fn task(
     let path = |key: &str| flags.get_one::<String>(key).map(PathBuf::from);
     let file = path("file").or_else(|| path("file_flag")).unwrap_or_default();
     let action = match name {
-        "backup" => FileAction::Backup { reach: Box::new(reach(flags, environment)), out: file },
+        "backup" => FileAction::Backup {
+            connect_options: Box::new(connect_options(flags, environment)),
+            out: file,
+        },
         "restore" => FileAction::Restore {
             from: file,
             data_dir: path("path").unwrap_or_default(),

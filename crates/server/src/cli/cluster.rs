@@ -5,49 +5,55 @@ use std::time::Duration;
 use clap::{Arg, ArgMatches, Command};
 
 use super::arguments::{option, switch};
-pub(super) use super::connection::{reach, server_flags};
+pub(super) use super::connection::{connect_options, server_flags};
 use super::output::json_flag;
-use crate::administer::{Administration, Task};
+use crate::administer::{ClusterAction, ClusterCommand};
 
 const DEFAULT_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) fn administration(
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
-) -> Administration {
-    let reach = reach(flags, environment);
-    Administration { reach, json: flags.get_flag("json"), task: task(flags) }
+) -> ClusterCommand {
+    let connection = connect_options(flags, environment);
+    ClusterCommand {
+        connect_options: connection,
+        json: flags.get_flag("json"),
+        action: task(flags),
+    }
 }
 
-fn task(flags: &ArgMatches) -> Task {
+fn task(flags: &ArgMatches) -> ClusterAction {
     // Only `quorate status` has no subcommand.
     let (name, flags) = flags.subcommand().unwrap_or(("status", flags));
     let text = |key: &str| flags.get_one::<String>(key).cloned().unwrap_or_default();
     let timeout = || flags.get_one("timeout").copied().unwrap_or(DEFAULT_CATCH_UP_TIMEOUT);
     match name {
-        "add" => Task::Add {
+        "add" => ClusterAction::Add {
             address: text("address"),
             learner: flags.get_flag("learner"),
             timeout: timeout(),
         },
-        "remove" => Task::Remove {
+        "remove" => ClusterAction::Remove {
             members: flags.get_many("members").into_iter().flatten().cloned().collect(),
             if_present: flags.get_flag("if_present"),
         },
-        "replace" => Task::Replace { old: text("old"), new: text("new"), timeout: timeout() },
-        "transfer-leader" => Task::TransferLeader {
+        "replace" => {
+            ClusterAction::Replace { old: text("old"), new: text("new"), timeout: timeout() }
+        }
+        "transfer-leader" => ClusterAction::TransferLeader {
             to: flags.get_one::<String>("to").cloned(),
             from_self: flags.get_flag("from_self"),
         },
-        "join" => Task::Join {
+        "join" => ClusterAction::Join {
             address: text("address"),
             give_up_data: flags.get_flag("give_up_data"),
             timeout: timeout(),
         },
-        "keep" => Task::Keep,
-        "snapshot" => Task::Snapshot,
-        "check" => Task::Check,
-        _ => Task::Status,
+        "keep" => ClusterAction::Keep,
+        "snapshot" => ClusterAction::Snapshot,
+        "check" => ClusterAction::Check,
+        _ => ClusterAction::Status,
     }
 }
 

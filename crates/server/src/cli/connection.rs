@@ -9,7 +9,7 @@ use clap::{Arg, ArgMatches};
 
 use super::arguments::option;
 use super::profile;
-use crate::administer::client::Reach;
+use crate::administer::client::ConnectOptions;
 use crate::administer::endpoints::node_addresses;
 
 /// The heading of the connection flags in `--help`.
@@ -83,18 +83,22 @@ pub(super) fn server_flags() -> [Arg; 9] {
 }
 
 /// Reads the connection options from the flags and the environment.
-pub(super) fn reach(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> Reach {
-    let mut reach = explicit_reach(flags, environment);
-    if reach.server.is_empty() {
+pub(super) fn connect_options(
+    flags: &ArgMatches,
+    environment: impl Fn(&str) -> Option<String>,
+) -> ConnectOptions {
+    let mut options = explicit_connect_options(flags, environment);
+    if options.server.is_empty() {
         // The default data directory may belong to a node that stopped long ago.
         let is_named = flags.contains_id("node_data_dir");
         let is_usable = |address: &SocketAddr| {
             is_named || TcpStream::connect_timeout(address, LOCAL_CONNECT_TIMEOUT).is_ok()
         };
-        let node = local_node(&reach.data_dir).filter(is_usable);
-        reach.server = node.map_or_else(|| DEFAULT_SERVER.to_owned(), |it| format!("http://{it}"));
+        let node = local_node(&options.data_dir).filter(is_usable);
+        options.server =
+            node.map_or_else(|| DEFAULT_SERVER.to_owned(), |it| format!("http://{it}"));
     }
-    reach
+    options
 }
 
 /// Returns the HTTP address of the node that last used `data_dir`.
@@ -103,10 +107,10 @@ pub(super) fn local_node(data_dir: &Path) -> Option<SocketAddr> {
 }
 
 /// Reads the connection options, and leaves `server` empty if nothing sets it.
-pub(super) fn explicit_reach(
+pub(super) fn explicit_connect_options(
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
-) -> Reach {
+) -> ConnectOptions {
     let variable = |name: &str| environment(name).filter(|text| !text.is_empty());
     let flag = |key: &str| flags.get_one::<String>(key).cloned();
     let either = |key, name| flag(key).or_else(|| variable(name));
@@ -114,7 +118,7 @@ pub(super) fn explicit_reach(
     // A profile's token file must not override a token in the environment.
     let token_file = variable("QUORATE_TOKEN_FILE").filter(|_| token.is_none());
     let data_dir = either("node_data_dir", "QUORATE_DATA_DIR");
-    Reach {
+    ConnectOptions {
         server: either("server", "QUORATE_SERVER").unwrap_or_default(),
         ca_file: either("ca_file", "QUORATE_CA_FILE").map(Into::into),
         certificate_file: either("certificate_file", "QUORATE_CERTIFICATE_FILE").map(Into::into),

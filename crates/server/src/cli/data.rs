@@ -9,16 +9,16 @@ mod service;
 use clap::{Arg, ArgMatches, Command, value_parser};
 
 use super::arguments::{option, switch};
-use super::cluster::{reach, server_flags};
+use super::cluster::{connect_options, server_flags};
 use super::transfer;
-use crate::administer::data::{DataTask, Work};
+use crate::administer::data::{DataCommand, DataTask};
 use crate::text::pairs::encoded;
 
 /// Default of `--limit`.
 const DEFAULT_LIMIT: usize = 1000;
 
 pub(super) fn commands() -> Vec<Command> {
-    let apply = transfer::apply().args(reaching()).arg(default_group());
+    let apply = transfer::apply().args(global_flags()).arg(default_group());
     let completion = Command::new("completion")
         .about("Print a shell completion script")
         .after_help("Example: source <(quorate completion bash)")
@@ -33,16 +33,19 @@ pub(super) fn commands() -> Vec<Command> {
 }
 
 /// Defines a command that only groups subcommands, with the global flags that they share.
-fn noun(name: &'static str, about: &'static str) -> Command {
-    sub(name, about).subcommand_required(true).arg_required_else_help(true).args(reaching())
+fn command_group(name: &'static str, about: &'static str) -> Command {
+    subcommand(name, about)
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+        .args(global_flags())
 }
 
-fn sub(name: &'static str, about: &'static str) -> Command {
+fn subcommand(name: &'static str, about: &'static str) -> Command {
     Command::new(name).about(about)
 }
 
 /// Returns the connection flags, `--namespace` and `--json`.
-fn reaching() -> Vec<Arg> {
+fn global_flags() -> Vec<Arg> {
     let namespace = option(
         "namespace",
         "namespace",
@@ -50,8 +53,8 @@ fn reaching() -> Vec<Arg> {
         "Namespace ID [env: QUORATE_NAMESPACE] [default: public; lists show all namespaces]",
     );
     let json = switch("json", "json", "Print JSON instead of a table").global(true);
-    let own = [namespace.short('n').global(true), json];
-    server_flags().into_iter().chain(own).collect()
+    let extra = [namespace.short('n').global(true), json];
+    server_flags().into_iter().chain(extra).collect()
 }
 
 /// The global `--group` flag. `transfer` reads it by its ID.
@@ -83,22 +86,22 @@ fn context_path_flag() -> Arg {
 /// Returns the context path with a leading slash and no trailing slash, or "" for the root.
 fn context_path(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> String {
     let variable = || environment("QUORATE_CONTEXT_PATH").filter(|path| !path.is_empty());
-    let path = given(flags, "context_path").or_else(variable);
+    let path = optional_text(flags, "context_path").or_else(variable);
     let segments = path.as_deref().unwrap_or("/nacos").split('/').filter(|it| !it.is_empty());
     segments.map(|segment| format!("/{}", encoded(segment))).collect()
 }
 
 /// Returns the value of an argument, or `None` if it is absent or the command does not define it.
-fn given(flags: &ArgMatches, key: &str) -> Option<String> {
+fn optional_text(flags: &ArgMatches, key: &str) -> Option<String> {
     flags.try_get_one::<String>(key).ok().flatten().cloned()
 }
 
 fn text(flags: &ArgMatches, key: &str) -> String {
-    given(flags, key).unwrap_or_default()
+    optional_text(flags, key).unwrap_or_default()
 }
 
 fn group(flags: &ArgMatches) -> Option<String> {
-    given(flags, "group").filter(|group| !group.is_empty())
+    optional_text(flags, "group").filter(|group| !group.is_empty())
 }
 
 /// Prefixes `name` with the value of `--group`, unless the name has its own group.
@@ -111,7 +114,7 @@ fn with_group(flags: &ArgMatches, name: &str) -> String {
 
 /// Returns the argument `key`, which names a configuration or a service, with `--group` applied.
 fn name_argument(flags: &ArgMatches, key: &str) -> Option<String> {
-    given(flags, key).map(|name| with_group(flags, &name))
+    optional_text(flags, key).map(|name| with_group(flags, &name))
 }
 
 fn row_limit(flags: &ArgMatches) -> usize {
@@ -120,9 +123,10 @@ fn row_limit(flags: &ArgMatches) -> usize {
 
 /// Builds a query string from pairs of argument ID and parameter name. Each parameter ends in `&`.
 fn query(flags: &ArgMatches, names: &[(&str, &str)]) -> String {
-    let given =
-        |(key, name): &(&str, &str)| Some(format!("{name}={}&", encoded(&given(flags, key)?)));
-    names.iter().filter_map(given).collect()
+    let parameter = |(key, name): &(&str, &str)| {
+        Some(format!("{name}={}&", encoded(&optional_text(flags, key)?)))
+    };
+    names.iter().filter_map(parameter).collect()
 }
 
 pub(super) fn task(
@@ -130,20 +134,20 @@ pub(super) fn task(
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
 ) -> DataTask {
-    let namespace = given(flags, "namespace").or_else(|| environment("QUORATE_NAMESPACE"));
+    let namespace = optional_text(flags, "namespace").or_else(|| environment("QUORATE_NAMESPACE"));
     let namespace = namespace.filter(|text| !text.is_empty());
-    let (is_json, reach) = (flags.get_flag("json"), reach(flags, &environment));
+    let (is_json, connection) = (flags.get_flag("json"), connect_options(flags, &environment));
     // Only `apply` has no subcommand.
     let (verb, inner) = flags.subcommand().unwrap_or(("", flags));
-    let work = match (name, verb) {
-        ("config", "import") => Work::Transfer(transfer::import_task(inner)),
-        ("config", "export") => Work::Transfer(transfer::export_task(inner)),
-        ("config", "rollback") => Work::Rollback(config::rollback_task(inner)),
-        ("config", "gray") => Work::Gray(gray::task(inner, environment)),
-        ("config", _) => Work::Config(config::task(verb, inner)),
-        ("service", _) => Work::Service(service::task(verb, inner, environment)),
-        ("namespace", _) => Work::Namespace(namespace::task(verb, inner)),
-        _ => Work::Transfer(transfer::apply_task(flags)),
+    let command = match (name, verb) {
+        ("config", "import") => DataCommand::Transfer(transfer::import_task(inner)),
+        ("config", "export") => DataCommand::Transfer(transfer::export_task(inner)),
+        ("config", "rollback") => DataCommand::Rollback(config::rollback_task(inner)),
+        ("config", "gray") => DataCommand::Gray(gray::task(inner, environment)),
+        ("config", _) => DataCommand::Config(config::task(verb, inner)),
+        ("service", _) => DataCommand::Service(service::task(verb, inner, environment)),
+        ("namespace", _) => DataCommand::Namespace(namespace::task(verb, inner)),
+        _ => DataCommand::Transfer(transfer::apply_task(flags)),
     };
-    DataTask { reach, is_json, namespace, work }
+    DataTask { connect_options: connection, is_json, namespace, command }
 }

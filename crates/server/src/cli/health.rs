@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{ArgMatches, Command};
 
 use super::arguments::option;
-use super::connection::{explicit_reach, local_node, server_flags};
+use super::connection::{explicit_connect_options, local_node, server_flags};
 use super::output::json_flag;
 use crate::health::HealthCheck;
 
@@ -37,15 +37,15 @@ pub(super) fn task(
 ) -> HealthCheck {
     let has_data_dir = flags.contains_id("node_data_dir")
         || environment("QUORATE_DATA_DIR").is_some_and(|path| !path.is_empty());
-    let reach = explicit_reach(flags, environment);
+    let connection = explicit_connect_options(flags, environment);
     // A container probe must check its own node even if QUORATE_SERVER names another.
     let uses_server = flags.contains_id("server")
         || flags.contains_id("profile")
-        || !has_data_dir && local_node(&reach.data_dir).is_none();
-    let server = Some(reach.server.clone()).filter(|server| uses_server && !server.is_empty());
+        || !has_data_dir && local_node(&connection.data_dir).is_none();
+    let server = Some(connection.server.clone()).filter(|server| uses_server && !server.is_empty());
     HealthCheck {
         server: flags.get_one::<String>("http").cloned().or(server),
-        reach,
+        connect_options: connection,
         timeout: flags.get_one("timeout").copied().unwrap_or(DEFAULT_TIMEOUT),
         is_json: flags.get_flag("json"),
     }

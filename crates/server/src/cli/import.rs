@@ -3,7 +3,7 @@
 use clap::{ArgGroup, ArgMatches, Command};
 
 use super::arguments::{login, option, other_cluster, switch};
-use super::cluster::{reach, server_flags};
+use super::cluster::{connect_options, server_flags};
 use crate::administer::access::AccessTask;
 use crate::administer::import::{ImportTask, UserSource};
 
@@ -41,7 +41,7 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn task(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> AccessTask {
-    let (reach, is_json) = (reach(flags, environment), flags.get_flag("json"));
+    let (connection, is_json) = (connect_options(flags, environment), flags.get_flag("json"));
     // clap guarantees that the subcommand is present.
     let flags = flags.subcommand().map_or(flags, |(_, flags)| flags);
     let text = |key: &str| flags.get_one::<String>(key).cloned();
@@ -54,5 +54,11 @@ pub(super) fn task(flags: &ArgMatches, environment: impl Fn(&str) -> Option<Stri
         None => UserSource::Server { url: text("from").unwrap_or_default(), login: login(flags) },
     };
     let (replace, dry_run) = (flags.get_flag("replace"), flags.get_flag("dry_run"));
-    AccessTask::Import(ImportTask { reach, is_json, origin, replace, dry_run })
+    AccessTask::Import(ImportTask {
+        connect_options: connection,
+        is_json,
+        origin,
+        replace,
+        dry_run,
+    })
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::{ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 
 use super::arguments::{login, option, other_cluster, switch};
-use super::cluster::{reach, server_flags};
+use super::cluster::{connect_options, server_flags};
 use crate::administer::migrate::{
-    ConflictPolicy, FollowOptions, MigrateTask, MigrationSource, MigrationStep, Selection,
+    FollowOptions, MigrateTask, MigrationScope, MigrationSource, MigrationStep, SyncConflictPolicy,
     SyncOptions,
 };
 
@@ -98,9 +98,9 @@ pub(super) fn command() -> Command {
 
 fn follow_options(flags: &ArgMatches) -> FollowOptions {
     let on_conflict = flags.get_one::<String>("on_conflict").map(|policy| match &**policy {
-        "nacos" => ConflictPolicy::Nacos,
-        "quorate" => ConflictPolicy::Quorate,
-        _ => ConflictPolicy::Skip,
+        "nacos" => SyncConflictPolicy::Nacos,
+        "quorate" => SyncConflictPolicy::Quorate,
+        _ => SyncConflictPolicy::Skip,
     });
     FollowOptions {
         interval: flags.get_one("every").copied().unwrap_or(DEFAULT_INTERVAL),
@@ -117,7 +117,7 @@ pub(super) fn task(
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
 ) -> MigrateTask {
-    let (reach, is_json) = (reach(flags, environment), flags.get_flag("json"));
+    let (connection, is_json) = (connect_options(flags, environment), flags.get_flag("json"));
     // clap requires a subcommand.
     let (verb, flags) = flags.subcommand().unwrap_or(("plan", flags));
     let values = |key: &str| -> Vec<String> {
@@ -136,6 +136,13 @@ pub(super) fn task(
         "finish" => MigrationStep::Finish { is_forced: is_set("force") },
         _ => MigrationStep::Plan,
     };
-    let selection = Selection { namespaces: values("namespaces"), versions };
-    MigrateTask { reach, is_json, source, selection, replaces: is_set("replace"), step }
+    let selection = MigrationScope { namespaces: values("namespaces"), versions };
+    MigrateTask {
+        connect_options: connection,
+        is_json,
+        source,
+        selection,
+        replaces: is_set("replace"),
+        step,
+    }
 }

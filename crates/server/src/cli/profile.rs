@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use clap::ArgMatches;
 
 /// The profile that is used when none is selected.
-const DEFAULT: &str = "default";
+const DEFAULT_PROFILE: &str = "default";
 /// The keys that a profile accepts.
 const KEYS: [&str; 9] = [
     "server",
@@ -36,35 +36,35 @@ pub(super) fn directory(environment: impl Fn(&str) -> Option<String>) -> Option<
 ///
 /// # Errors
 /// The file cannot be read, is malformed, or does not have the selected profile.
-pub(super) fn chosen(
+pub(super) fn load_selected(
     name: Option<&String>,
     environment: impl Fn(&str) -> Option<String>,
 ) -> Result<Profile, String> {
     let variable = |name: &str| environment(name).filter(|text| !text.is_empty());
     let file = variable("QUORATE_PROFILES").map(PathBuf::from);
     let file = file.or_else(|| Some(directory(&environment)?.join("profiles.toml")));
-    let chosen = name.cloned().or_else(|| variable("QUORATE_PROFILE"));
+    let selected = name.cloned().or_else(|| variable("QUORATE_PROFILE"));
     let read = file.as_ref().map(std::fs::read);
-    let shown = file.unwrap_or_default();
+    let path = file.unwrap_or_default();
     let text = match read {
-        Some(Ok(bytes)) => crate::config::file::text(&shown, bytes)?,
+        Some(Ok(bytes)) => crate::config::file::text(&path, bytes)?,
         Some(Err(error)) if error.kind() != std::io::ErrorKind::NotFound => {
-            return Err(format!("cannot read {}: {error}", shown.display()));
+            return Err(format!("cannot read {}: {error}", path.display()));
         }
         Some(Err(_)) | None => String::new(),
     };
     let mut profiles: BTreeMap<String, Profile> =
-        toml::from_str(&text).map_err(|error| format!("{}: {error}", shown.display()))?;
-    let Some(profile) = profiles.remove(chosen.as_deref().unwrap_or(DEFAULT)) else {
-        return match chosen {
+        toml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+    let Some(profile) = profiles.remove(selected.as_deref().unwrap_or(DEFAULT_PROFILE)) else {
+        return match selected {
             None => Ok(Profile::new()),
-            Some(name) => Err(format!("profile {name:?} not found in {}", shown.display())),
+            Some(name) => Err(format!("profile {name:?} not found in {}", path.display())),
         };
     };
     match profile.keys().find(|key| !KEYS.contains(&key.as_str())) {
         Some(key) => Err(format!(
             "{}: unknown key {key:?}; valid keys are {}",
-            shown.display(),
+            path.display(),
             KEYS.join(", ")
         )),
         None => Ok(profile),
@@ -73,16 +73,16 @@ pub(super) fn chosen(
 
 /// Removes the profile's credentials if another server is selected or the cluster secret is passed as
 /// a flag.
-pub(super) fn bound(
+pub(super) fn drop_inapplicable_credentials(
     profile: &mut Profile,
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
 ) {
-    let given = |key: &str| flags.try_get_one::<String>(key).ok().flatten().cloned();
+    let flag_value = |key: &str| flags.try_get_one::<String>(key).ok().flatten().cloned();
     let variable = |name: &str| environment(name).filter(|text| !text.is_empty());
-    let server = given("server").or_else(|| variable("QUORATE_SERVER"));
-    let is_elsewhere = server.is_some_and(|server| profile.get("server") != Some(&server));
-    if is_elsewhere || given("cluster_secret_file").is_some() {
+    let server = flag_value("server").or_else(|| variable("QUORATE_SERVER"));
+    let is_other_server = server.is_some_and(|server| profile.get("server") != Some(&server));
+    if is_other_server || flag_value("cluster_secret_file").is_some() {
         for key in ["token", "token_file", "cluster_secret_file", "data_dir"] {
             profile.remove(key);
         }
@@ -96,8 +96,8 @@ pub(super) fn variable(
     name: &str,
 ) -> Option<String> {
     let key = || name.strip_prefix("QUORATE_").map(str::to_ascii_lowercase);
-    let said = environment(name).filter(|text| !text.is_empty());
-    said.or_else(|| profile.get(&key()?).cloned())
+    let from_environment = environment(name).filter(|text| !text.is_empty());
+    from_environment.or_else(|| profile.get(&key()?).cloned())
 }
 
 #[cfg(test)]
@@ -122,7 +122,7 @@ mod tests {
             }
         };
         let server = |name: Option<&str>, more| {
-            let profile = chosen(name.map(str::to_owned).as_ref(), with(more))?;
+            let profile = load_selected(name.map(str::to_owned).as_ref(), with(more))?;
             Ok::<_, String>(variable(&profile, with(more), "QUORATE_SERVER").unwrap_or_default())
         };
         assert_eq!(server(None, &[]).as_deref(), Ok("http://a:1"));

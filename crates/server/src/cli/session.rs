@@ -3,7 +3,7 @@
 use clap::{Arg, ArgMatches, Command};
 
 use super::arguments::switch;
-use super::connection::{explicit_reach, reach, server_flags};
+use super::connection::{connect_options, explicit_connect_options, server_flags};
 use super::output::json_flag;
 use crate::administer::session::{SessionAction, SessionTask};
 
@@ -52,10 +52,13 @@ pub(super) fn task(
         },
     };
     let is_offline = matches!(action, SessionAction::Version { with_server: false });
-    let mut reach =
-        if is_offline { explicit_reach(flags, environment) } else { reach(flags, environment) };
+    let mut connection = if is_offline {
+        explicit_connect_options(flags, environment)
+    } else {
+        connect_options(flags, environment)
+    };
     if let Ok(Some(user)) = flags.try_get_one::<String>("user") {
-        reach.username = Some(user.clone());
+        connection.username = Some(user.clone());
     }
-    SessionTask { reach, is_json: flags.get_flag("json"), action }
+    SessionTask { connect_options: connection, is_json: flags.get_flag("json"), action }
 }

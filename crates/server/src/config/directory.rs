@@ -6,33 +6,30 @@ use std::path::PathBuf;
 use hyper::Uri;
 use rustls::pki_types::CertificateDer;
 
-use super::reader::Reader;
+use super::reader::SettingsReader;
 use super::{file, quantity};
-use crate::access::{BindAccount, DirectorySettings};
-use crate::tls::files::trust;
+use crate::access::{BindAccount, LdapSettings};
+use crate::tls::files::client_config;
 
 const URL: &str = "ldap_url";
 const USER_ATTRIBUTE: &str = "ldap_user_attribute";
 const MAX_NESTED_GROUP_DEPTH: usize = 16;
 
-impl Reader {
+impl SettingsReader {
     /// Returns the LDAP settings, or `None` if LDAP is not configured or a setting is invalid.
-    pub(super) fn directory(
-        &mut self,
-        authorities: &[CertificateDer<'static>],
-    ) -> Option<DirectorySettings> {
-        let url = self.value(URL, place);
-        let base = self.value("ldap_base", entry);
+    pub(super) fn ldap(&mut self, authorities: &[CertificateDer<'static>]) -> Option<LdapSettings> {
+        let url = self.value(URL, parse_url);
+        let base = self.value("ldap_base", parse_dn);
         let filter = self.value("ldap_filter", filter).unwrap_or_else(|| "(uid={})".to_owned());
-        let bind = self.value("ldap_bind", entry);
+        let bind = self.value("ldap_bind", parse_dn);
         let password = self.value("ldap_password_file", password);
-        let ask_every = self.time("ldap_ask_every", 1_000..=86_400_000, 300_000);
+        let revalidation_interval = self.duration("ldap_ask_every", 1_000..=86_400_000, 300_000);
         let user_attribute = self.value(USER_ATTRIBUTE, |text| Ok(text.trim().to_owned()));
-        let group_base = self.value("ldap_group_base", entry);
+        let group_base = self.value("ldap_group_base", parse_dn);
         let depth = |text: &str| quantity::count(text, &(0..=MAX_NESTED_GROUP_DEPTH));
         let nested_group_depth = self.value("ldap_nested_group_depth", depth).unwrap_or(0);
         if let Some(name) = user_attribute.as_ref().filter(|name| !is_attribute_name(name)) {
-            self.refuse(USER_ATTRIBUTE, &format!("{name:?} is not an attribute name, such as uid"));
+            self.reject(USER_ATTRIBUTE, &format!("{name:?} is not an attribute name, such as uid"));
         }
         let others = [
             "ldap_filter",
@@ -43,29 +40,29 @@ impl Reader {
             "ldap_group_base",
             "ldap_nested_group_depth",
         ];
-        if !self.sound(&[URL, "ldap_base"]) || !self.sound(&others) {
+        if !self.are_valid(&[URL, "ldap_base"]) || !self.are_valid(&others) {
             return None;
         }
         if bind.is_some() != password.is_some() {
-            self.refuse("ldap_bind", "ldap_bind and ldap_password_file must be set together");
+            self.reject("ldap_bind", "ldap_bind and ldap_password_file must be set together");
         }
-        let Some((url, is_here)) = url else {
+        let Some((url, is_loopback)) = url else {
             if base.is_some() || others.iter().any(|key| self.names.has(key)) {
-                self.refuse(URL, "required when other LDAP settings are set");
+                self.reject(URL, "required when other LDAP settings are set");
             }
             return None;
         };
         let Some(base) = base else {
-            self.refuse("ldap_base", "required when ldap_url is set");
+            self.reject("ldap_base", "required when ldap_url is set");
             return None;
         };
-        match trust(authorities) {
+        match client_config(authorities) {
             Ok(tls) => {
                 let login_attributes = login_attributes(&filter);
-                Some(DirectorySettings {
+                Some(LdapSettings {
                     url,
-                    is_here,
-                    ask_every,
+                    is_loopback,
+                    revalidation_interval,
                     group_base: group_base.unwrap_or_else(|| base.clone()),
                     base,
                     filter,
@@ -80,7 +77,7 @@ impl Reader {
                 })
             }
             Err(reason) => {
-                self.refuse(URL, &reason);
+                self.reject(URL, &reason);
                 None
             }
         }
@@ -88,31 +85,31 @@ impl Reader {
 }
 
 /// Validates an LDAP URL. Returns the URL and whether its host is loopback.
-fn place(text: &str) -> Result<(String, bool), String> {
-    let refused = || format!("{text:?}: use ldaps://HOST[:PORT], or ldap:// for StartTLS");
-    let uri: Uri = text.trim().parse().map_err(|_| refused())?;
+fn parse_url(text: &str) -> Result<(String, bool), String> {
+    let invalid = || format!("{text:?}: use ldaps://HOST[:PORT], or ldap:// for StartTLS");
+    let uri: Uri = text.trim().parse().map_err(|_| invalid())?;
     let is_known = matches!(uri.scheme_str(), Some("ldap" | "ldaps")) && uri.path().len() <= 1;
     let authority = uri.authority().filter(|it| is_known && !it.as_str().contains('@'));
-    let host = authority.ok_or_else(refused)?.host().trim_matches(['[', ']']);
+    let host = authority.ok_or_else(invalid)?.host().trim_matches(['[', ']']);
     if host.is_empty() {
-        return Err(refused());
+        return Err(invalid());
     }
-    let is_here = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    Ok((text.trim().to_owned(), is_here))
+    let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    Ok((text.trim().to_owned(), is_loopback))
 }
 
 /// Checks that a value looks like a distinguished name.
-fn entry(text: &str) -> Result<String, String> {
-    let refused = || format!("{text:?}: expected a distinguished name, such as dc=example,dc=org");
+fn parse_dn(text: &str) -> Result<String, String> {
+    let invalid = || format!("{text:?}: expected a distinguished name, such as dc=example,dc=org");
     let is_name = text.split_once('=').is_some_and(|(attribute, _)| !attribute.trim().is_empty());
-    if is_name { Ok(text.trim().to_owned()) } else { Err(refused()) }
+    if is_name { Ok(text.trim().to_owned()) } else { Err(invalid()) }
 }
 
 fn filter(text: &str) -> Result<String, String> {
     // The login name must be compared with whole values, never with substrings.
-    let is_whole = text.matches("{}").count() == text.matches("={})").count();
-    let is_one = text.starts_with('(') && text.contains("={})") && is_whole;
-    if is_one {
+    let compares_whole_values = text.matches("{}").count() == text.matches("={})").count();
+    let is_valid = text.starts_with('(') && text.contains("={})") && compares_whole_values;
+    if is_valid {
         Ok(text.to_owned())
     } else {
         Err(format!("{text:?}: expected an LDAP filter such as (uid={{}})"))
@@ -161,8 +158,8 @@ mod tests {
     }
 
     #[test]
-    fn directories_are_urls() {
-        for (text, want) in [
+    fn ldap_url_requires_scheme_and_host() {
+        for (text, expected) in [
             ("ldaps://a.example", Some(false)),
             ("ldap://a.example:1389", Some(false)),
             ("ldap://127.0.0.1:5", Some(true)),
@@ -173,7 +170,11 @@ mod tests {
             ("ldap://a/dc=x", None),
             ("a.example", None),
         ] {
-            assert_eq!(place(text).ok().map(|(_, is_here)| is_here), want, "{text}");
+            assert_eq!(
+                parse_url(text).ok().map(|(_, is_loopback)| is_loopback),
+                expected,
+                "{text}"
+            );
         }
     }
 }

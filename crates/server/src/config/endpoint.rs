@@ -20,7 +20,7 @@ impl Endpoint {
     }
 
     /// Returns `0.0.0.0:port`.
-    pub(crate) fn everywhere(port: u16) -> Self {
+    pub(crate) fn wildcard(port: u16) -> Self {
         Self { host: Ipv4Addr::UNSPECIFIED.to_string(), port }
     }
 
@@ -43,7 +43,7 @@ impl Endpoint {
     ///
     /// # Errors
     /// Returns a message that describes the invalid part.
-    pub(crate) fn parse_dialled(text: &str, default_port: u16) -> Result<Self, String> {
+    pub(crate) fn parse_advertised(text: &str, default_port: u16) -> Result<Self, String> {
         let (host, port) = Self::parse_optional_port(text)?;
         if port == Some(0) {
             return Err(format!("{text:?}: port 0 cannot be advertised; expected 1 to 65535"));
@@ -101,13 +101,13 @@ impl Endpoint {
     }
 
     /// Returns the same host with another port.
-    pub(crate) fn at_port(&self, port: u16) -> Self {
+    pub(crate) fn with_port(&self, port: u16) -> Self {
         Self { host: self.host.clone(), port }
     }
 
     /// Replaces port 0 with the port that the listener was bound to.
     pub(crate) fn or_bound(&self, bound: u16) -> Self {
-        if self.port == 0 { self.at_port(bound) } else { self.clone() }
+        if self.port == 0 { self.with_port(bound) } else { self.clone() }
     }
 
     /// Returns whether the host is loopback. No name other than `localhost` qualifies, because its
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_addresses_and_names() {
+    fn parse_accepts_addresses_and_names() {
         check("127.0.0.1:8848", Ok("127.0.0.1:8848"));
         check(" 127.0.0.1:0 ", Ok("127.0.0.1:0"));
         check("[::1]:7848", Ok("[::1]:7848"));
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_address() {
+    fn parse_rejects_invalid_addresses() {
         check("", Err("\"\" has no host; expected HOST:PORT"));
         check(":8848", Err("\":8848\" has no host; expected HOST:PORT"));
         check(
@@ -221,17 +221,18 @@ mod tests {
     }
 
     #[test]
-    fn dialled_places_have_a_port_and_a_host() {
-        let dialled = |text| Endpoint::parse_dialled(text, 7848).map(|place| place.to_string());
-        assert_eq!(dialled("node-1").as_deref(), Ok("node-1:7848"));
-        assert_eq!(dialled("[fe80::1]").as_deref(), Ok("[fe80::1]:7848"));
-        assert_eq!(dialled("node-1:1").as_deref(), Ok("node-1:1"));
-        assert!(dialled("node-1:0").unwrap_err().contains("port 0"));
-        assert!(dialled("[::]:7848").unwrap_err().contains("wildcard"));
+    fn advertised_address_needs_specific_host_and_port() {
+        let advertised =
+            |text| Endpoint::parse_advertised(text, 7848).map(|location| location.to_string());
+        assert_eq!(advertised("node-1").as_deref(), Ok("node-1:7848"));
+        assert_eq!(advertised("[fe80::1]").as_deref(), Ok("[fe80::1]:7848"));
+        assert_eq!(advertised("node-1:1").as_deref(), Ok("node-1:1"));
+        assert!(advertised("node-1:0").unwrap_err().contains("port 0"));
+        assert!(advertised("[::]:7848").unwrap_err().contains("wildcard"));
     }
 
     #[test]
-    fn knows_who_can_reach_it() {
+    fn endpoint_detects_loopback_and_collisions() {
         let at = |text| Endpoint::parse(text).expect("a valid endpoint");
         for inside in ["127.0.0.1:1", "127.3.2.1:1", "[::1]:1", "localhost:1", "LOCALHOST:1"] {
             assert!(at(inside).is_loopback(), "{inside}");

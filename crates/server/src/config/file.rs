@@ -14,14 +14,14 @@ pub(super) struct FileSettings {
     /// Keys and values of the valid lines.
     pub(super) table: Table,
     /// One error for each invalid line.
-    pub(super) mistakes: Vec<String>,
+    pub(super) errors: Vec<String>,
     /// Keys that the invalid lines may contain.
-    pub(super) unread: Unread,
+    pub(super) unparsed: UnparsedKeys,
 }
 
 /// Keys that may be set in parts of the file that could not be parsed.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) enum Unread {
+pub(super) enum UnparsedKeys {
     /// Only these keys. The list is empty for a valid file.
     Keys(Vec<String>),
     /// Any key, because the whole file is unreadable.
@@ -29,9 +29,9 @@ pub(super) enum Unread {
     All,
 }
 
-impl Unread {
+impl UnparsedKeys {
     /// Returns whether an unparsed part of the file may set this key.
-    pub(super) fn may_hold(&self, key: &str) -> bool {
+    pub(super) fn may_contain(&self, key: &str) -> bool {
         match self {
             Self::Keys(keys) => keys.iter().any(|known| known == key),
             Self::All => true,
@@ -42,12 +42,12 @@ impl Unread {
 /// Reads and parses a settings file. Errors include its path.
 pub(super) fn read(path: &Path) -> FileSettings {
     let shown = path.display();
-    let refused = |mistake| FileSettings { mistakes: vec![mistake], ..FileSettings::default() };
+    let failed = |error| FileSettings { errors: vec![error], ..FileSettings::default() };
     let bytes = match std::fs::read(path) {
         Ok(bytes) => bytes,
-        Err(error) => return refused(format!("--config: cannot read {shown}: {error}")),
+        Err(error) => return failed(format!("--config: cannot read {shown}: {error}")),
     };
-    text(path, bytes).map_or_else(refused, |text| parsed(&text, &shown.to_string()))
+    text(path, bytes).map_or_else(failed, |text| parse(&text, &shown.to_string()))
 }
 
 /// Reads a password file, without its byte order mark and trailing line breaks.
@@ -65,15 +65,15 @@ pub(crate) fn password(path: &Path) -> Result<String, String> {
 /// # Errors
 /// Returns a message with the path if the encoding is not supported.
 pub(crate) fn text(path: &Path, bytes: Vec<u8>) -> Result<String, String> {
-    decoded(bytes)
-        .map_err(|place| format!("{}{place} is not UTF-8: save it as UTF-8", path.display()))
+    decode_text(bytes)
+        .map_err(|location| format!("{}{location} is not UTF-8: save it as UTF-8", path.display()))
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which some Windows editors write.
 ///
 /// # Errors
 /// Returns the location of the invalid bytes as ", line N,", or an empty string if it is unknown.
-pub(crate) fn decoded(bytes: Vec<u8>) -> Result<String, String> {
+pub(crate) fn decode_text(bytes: Vec<u8>) -> Result<String, String> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, odd) = rest.as_chunks::<2>();
         let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
@@ -97,29 +97,29 @@ pub(crate) fn decoded(bytes: Vec<u8>) -> Result<String, String> {
 }
 
 /// Reports every invalid line, and parses the remaining lines.
-fn parsed(text: &str, shown: &str) -> FileSettings {
-    let (_, errors) = DeTable::parse_recoverable(text);
-    let mut wrong = BTreeMap::new();
-    let mut mistakes = Vec::new();
-    for error in errors {
+fn parse(text: &str, shown: &str) -> FileSettings {
+    let (_, syntax_errors) = DeTable::parse_recoverable(text);
+    let mut invalid_lines = BTreeMap::new();
+    let mut errors = Vec::new();
+    for error in syntax_errors {
         let start = error.span().map_or(text.len(), |span| span.start);
         let before = text.as_bytes().iter().take(start);
         let index = before.filter(|byte| **byte == b'\n').count();
         let line = text.lines().nth(index).unwrap_or_default();
-        if wrong.insert(index, key_of(line)).is_none() {
-            let advice =
-                advice(line).unwrap_or_else(|| format!("{}: {}", line.trim(), error.message()));
-            mistakes.push(format!("{shown}, line {}: {advice}", index + 1));
+        if invalid_lines.insert(index, key_of(line)).is_none() {
+            let suggestion =
+                suggestion(line).unwrap_or_else(|| format!("{}: {}", line.trim(), error.message()));
+            errors.push(format!("{shown}, line {}: {suggestion}", index + 1));
         }
     }
-    let readable = |(index, line)| if wrong.contains_key(&index) { "" } else { line };
+    let readable = |(index, line)| if invalid_lines.contains_key(&index) { "" } else { line };
     let rest: Vec<&str> = text.lines().enumerate().map(readable).collect();
     match rest.join("\n").parse() {
         Ok(table) => {
-            let keys = wrong.into_values().flatten().collect();
-            FileSettings { table, mistakes, unread: Unread::Keys(keys) }
+            let keys = invalid_lines.into_values().flatten().collect();
+            FileSettings { table, errors, unparsed: UnparsedKeys::Keys(keys) }
         }
-        Err(_) => FileSettings { mistakes, ..FileSettings::default() },
+        Err(_) => FileSettings { errors, ..FileSettings::default() },
     }
 }
 
@@ -130,7 +130,7 @@ fn key_of(line: &str) -> Option<String> {
 }
 
 /// Returns a corrected version of an invalid line, if the intent is clear.
-fn advice(line: &str) -> Option<String> {
+fn suggestion(line: &str) -> Option<String> {
     const QUOTES: &[char] = &['"', '\'', '“', '”', '„', '‟', '«', '»', '‘', '’', '`'];
     let key = key_of(line).filter(|key| !key.is_empty())?;
     let (_, value) = line.split_once(['=', ':'])?;
@@ -138,7 +138,7 @@ fn advice(line: &str) -> Option<String> {
     let bare = |text: &str| Value::from(text.trim().trim_matches(QUOTES));
     let list = value.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     let lower = value.to_ascii_lowercase();
-    let (what, meant) = if value.is_empty() {
+    let (hint, corrected) = if value.is_empty() {
         return None;
     } else if lower == "true" || lower == "false" {
         ("use", lower)
@@ -147,35 +147,36 @@ fn advice(line: &str) -> Option<String> {
         ("put each item in quotes", Value::Array(items).to_string())
     } else if value.parse::<Value>().is_ok() {
         // Text copied from a web page can contain no-break spaces, which look correct.
-        let is_odd = |letter: char| letter.is_whitespace() && !letter.is_ascii();
+        let is_odd = |character: char| character.is_whitespace() && !character.is_ascii();
         (if line.contains(is_odd) { "use ordinary spaces" } else { "use" }, value.to_owned())
     } else if value.starts_with(QUOTES) {
         ("use straight quotes", bare(value).to_string())
     } else {
         ("put the value in quotes", bare(value).to_string())
     };
-    let meant = format!("{key} = {meant}");
+    let corrected = format!("{key} = {corrected}");
     // Suggest the line only if it differs and parses, because the error may have another cause.
-    (meant != line.trim() && meant.parse::<Table>().is_ok()).then(|| format!("{what}: {meant}"))
+    (corrected != line.trim() && corrected.parse::<Table>().is_ok())
+        .then(|| format!("{hint}: {corrected}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn saved(bytes: &[u8]) -> FileSettings {
+    fn read_bytes(bytes: &[u8]) -> FileSettings {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), bytes).unwrap();
         let mut written = read(file.path());
         let shown = file.path().display().to_string();
-        for mistake in &mut written.mistakes {
-            *mistake = mistake.replace(&shown, "FILE");
+        for error in &mut written.errors {
+            *error = error.replace(&shown, "FILE");
         }
         written
     }
 
     #[test]
-    fn a_file_is_read_as_editors_save_it() {
+    fn read_accepts_editor_encodings_and_line_endings() {
         let text = "# Größe\r\nlog = \"info\"\r\npeers = [\"a:1\",\r\n\"b:1\"]\r\n";
         let units = |mark: &[u8], bytes: fn(u16) -> [u8; 2]| {
             let units = text.encode_utf16().flat_map(bytes);
@@ -191,81 +192,94 @@ mod tests {
         ];
         let expected: Table = "log = \"info\"\npeers = [\"a:1\", \"b:1\"]".parse().unwrap();
         for form in forms {
-            let written = saved(&form);
-            assert_eq!((written.table, written.mistakes), (expected.clone(), vec![]), "{form:?}");
-            assert_eq!(written.unread, Unread::Keys(vec![]));
+            let written = read_bytes(&form);
+            assert_eq!((written.table, written.errors), (expected.clone(), vec![]), "{form:?}");
+            assert_eq!(written.unparsed, UnparsedKeys::Keys(vec![]));
         }
     }
 
     #[test]
-    fn a_file_in_another_encoding_is_to_be_saved_as_utf_8() {
+    fn read_rejects_other_encodings() {
         let unmarked: Vec<u8> = "log = 1".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for (bytes, place) in [
+        for (bytes, location) in [
             (b"log = \"info\"\n# Gr\xF6\xDFe\n".to_vec(), ", line 2,"),
             (unmarked, ""),
             (b"\xFF\xFE1".to_vec(), ""),
             (b"\xFE\xFF\xD8\x00".to_vec(), ""),
         ] {
-            let written = saved(&bytes);
-            assert_eq!(written.mistakes, [format!("FILE{place} is not UTF-8: save it as UTF-8")]);
-            assert_eq!(written.unread, Unread::All);
+            let written = read_bytes(&bytes);
+            assert_eq!(written.errors, [format!("FILE{location} is not UTF-8: save it as UTF-8")]);
+            assert_eq!(written.unparsed, UnparsedKeys::All);
         }
     }
 
     #[track_caller]
-    fn advised(line: &str, expected: &str) {
+    fn assert_suggestion(line: &str, expected: &str) {
         let written =
-            saved(format!("log_format = \"json\"\n{line}\nheartbeat = \"1s\"\n").as_bytes());
-        assert_eq!(written.mistakes, [format!("FILE, line 2: {expected}")], "{line}");
+            read_bytes(format!("log_format = \"json\"\n{line}\nheartbeat = \"1s\"\n").as_bytes());
+        assert_eq!(written.errors, [format!("FILE, line 2: {expected}")], "{line}");
         // The surrounding lines are still parsed.
         assert_eq!(written.table.len(), 2, "{line}: {:?}", written.table);
     }
 
     #[test]
-    fn a_line_that_is_no_toml_is_told_as_it_should_be() {
-        advised("log = info", "put the value in quotes: log = \"info\"");
-        advised(
+    fn invalid_line_gets_suggested_correction() {
+        assert_suggestion("log = info", "put the value in quotes: log = \"info\"");
+        assert_suggestion(
             "  log=info,openraft=error # all",
             "put the value in quotes: log = \"info,openraft=error\"",
         );
-        advised(
+        assert_suggestion(
             "http_listen = 0.0.0.0:8848",
             "put the value in quotes: http_listen = \"0.0.0.0:8848\"",
         );
-        advised("http_listen = [::]:8848", "put the value in quotes: http_listen = \"[::]:8848\"");
-        advised(
+        assert_suggestion(
+            "http_listen = [::]:8848",
+            "put the value in quotes: http_listen = \"[::]:8848\"",
+        );
+        assert_suggestion(
             "data_dir = /var/lib/quorate",
             "put the value in quotes: data_dir = \"/var/lib/quorate\"",
         );
-        advised("election_min = 400ms", "put the value in quotes: election_min = \"400ms\"");
-        advised("segment_bytes = 64MiB", "put the value in quotes: segment_bytes = \"64MiB\"");
-        advised("peers = a:7848,b:7848", "put the value in quotes: peers = \"a:7848,b:7848\"");
-        advised(
+        assert_suggestion(
+            "election_min = 400ms",
+            "put the value in quotes: election_min = \"400ms\"",
+        );
+        assert_suggestion(
+            "segment_bytes = 64MiB",
+            "put the value in quotes: segment_bytes = \"64MiB\"",
+        );
+        assert_suggestion(
+            "peers = a:7848,b:7848",
+            "put the value in quotes: peers = \"a:7848,b:7848\"",
+        );
+        assert_suggestion(
             "peers = [a:7848, 'b:7848']",
             "put each item in quotes: peers = [\"a:7848\", \"b:7848\"]",
         );
-        advised("log = “info”", "use straight quotes: log = \"info\"");
-        advised("log = \"info", "use straight quotes: log = \"info\"");
-        advised("log: info", "put the value in quotes: log = \"info\"");
-        advised("max_held_polls: 7", "use: max_held_polls = 7");
-        advised("log\u{a0}= \"info\"", "use ordinary spaces: log = \"info\"");
-        advised("join_only = True", "use: join_only = true");
-        advised("log =", "log =: string values must be quoted, expected literal string");
-        advised("log", "log: key with no value, expected `=`");
+        assert_suggestion("log = “info”", "use straight quotes: log = \"info\"");
+        assert_suggestion("log = \"info", "use straight quotes: log = \"info\"");
+        assert_suggestion("log: info", "put the value in quotes: log = \"info\"");
+        assert_suggestion("max_held_polls: 7", "use: max_held_polls = 7");
+        assert_suggestion("log\u{a0}= \"info\"", "use ordinary spaces: log = \"info\"");
+        assert_suggestion("join_only = True", "use: join_only = true");
+        assert_suggestion("log =", "log =: string values must be quoted, expected literal string");
+        assert_suggestion("log", "log: key with no value, expected `=`");
     }
 
     #[test]
-    fn all_wrong_lines_are_told_and_their_keys_count_as_unread() {
-        let written = saved(b"log = info\nlog_format = \"json\"\ndata_dir = /data\n");
+    fn all_invalid_lines_are_reported_with_unparsed_keys() {
+        let written = read_bytes(b"log = info\nlog_format = \"json\"\ndata_dir = /data\n");
         assert_eq!(
-            written.mistakes,
+            written.errors,
             [
                 "FILE, line 1: put the value in quotes: log = \"info\"",
                 "FILE, line 3: put the value in quotes: data_dir = \"/data\"",
             ]
         );
         assert_eq!(written.table.len(), 1);
-        let unread = ["log", "log_format", "data_dir"].map(|key| written.unread.may_hold(key));
-        assert_eq!(unread, [true, false, true]);
+        let unparsed =
+            ["log", "log_format", "data_dir"].map(|key| written.unparsed.may_contain(key));
+        assert_eq!(unparsed, [true, false, true]);
     }
 }

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
 
-use super::reader::Reader;
+use super::reader::SettingsReader;
 use crate::access::{ClientSecrets, IssuerFiles};
 use crate::tls::files;
 
-impl Reader {
+impl SettingsReader {
     /// Reads both files. Returns the CA certificates as they are at startup, and the reloadable state.
     pub(super) fn issuers(&mut self) -> (Vec<CertificateDer<'static>>, Arc<IssuerFiles>) {
         let authorities = self.value("issuer_ca_file", |text| {
             let path = PathBuf::from(text);
-            files::authorities(&path).map(|read| (path, read)).map_err(|fault| fault.reason)
+            files::authorities(&path).map(|read| (path, read)).map_err(|cause| cause.reason)
         });
         let secrets = self.value("issuer_secret_file", |text| {
             let path = PathBuf::from(text);

@@ -32,7 +32,7 @@ pub(super) fn filter(text: &str) -> Result<String, String> {
     }
 }
 
-pub(super) fn form(text: &str) -> Result<LogFormat, String> {
+pub(super) fn parse_format(text: &str) -> Result<LogFormat, String> {
     match text {
         "text" => Ok(LogFormat::Text),
         "json" => Ok(LogFormat::Json),
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistyped_level_is_noticed_and_not_refused() {
+    fn mistyped_level_is_detected_but_accepted() {
         for good in [
             "info",
             "WARN",
@@ -58,8 +58,8 @@ mod tests {
         ] {
             assert!(filter(good).is_ok() && !is_mistyped_level(good), "{good}");
         }
-        for wrong in ["warning", "debg", "err", "verbose", "hyper"] {
-            assert!(filter(wrong).is_ok() && is_mistyped_level(wrong), "{wrong}");
+        for invalid in ["warning", "debg", "err", "verbose", "hyper"] {
+            assert!(filter(invalid).is_ok() && is_mistyped_level(invalid), "{invalid}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Names each setting as the user set it: as a flag, an environment variable or a file key.
 
-use super::settings::name_of;
+use super::settings::flag_name;
 
 /// Source names of the settings that were set.
 #[derive(Debug, Clone, Default)]
@@ -17,8 +17,8 @@ impl SettingNames {
     }
 
     /// Returns the name under which the setting was set, or its flag if it was not set.
-    pub(crate) fn of(&self, key: &str) -> String {
-        let given = self.0.iter().find(|(named, _)| *named == key);
-        given.map_or_else(|| name_of(key), |(_, name)| name.clone())
+    pub(crate) fn get(&self, key: &str) -> String {
+        let source = self.0.iter().find(|(named, _)| *named == key);
+        source.map_or_else(|| flag_name(key), |(_, name)| name.clone())
     }
 }

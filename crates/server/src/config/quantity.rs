@@ -12,19 +12,19 @@ const GIB: u64 = 1024 * MIB;
 /// # Errors
 /// Returns a message with the valid range.
 pub(crate) fn size_bytes(text: &str, allowed: &RangeInclusive<u64>) -> Result<u64, String> {
-    let refused = || {
-        let (least, most) = (show_size(*allowed.start()), show_size(*allowed.end()));
-        format!("{text:?}: expected a size from {least} to {most}, such as 512KiB or 64MiB")
+    let invalid = || {
+        let (min, max) = (format_size(*allowed.start()), format_size(*allowed.end()));
+        format!("{text:?}: expected a size from {min} to {max}, such as 512KiB or 64MiB")
     };
-    let (number, unit) = number_and_unit(text).ok_or_else(refused)?;
+    let (number, unit) = number_and_unit(text).ok_or_else(invalid)?;
     let factor = match unit {
         "" | "B" => 1,
         "KiB" => KIB,
         "MiB" => MIB,
         "GiB" => GIB,
-        _ => return Err(refused()),
+        _ => return Err(invalid()),
     };
-    number.checked_mul(factor).filter(|bytes| allowed.contains(bytes)).ok_or_else(refused)
+    number.checked_mul(factor).filter(|bytes| allowed.contains(bytes)).ok_or_else(invalid)
 }
 
 /// Parses a duration: an integer with the unit `ms`, `s`, `m`, `h` or `d`. The default unit is
@@ -33,11 +33,11 @@ pub(crate) fn size_bytes(text: &str, allowed: &RangeInclusive<u64>) -> Result<u6
 /// # Errors
 /// Returns a message with the valid range.
 pub(crate) fn duration(text: &str, allowed: &RangeInclusive<Duration>) -> Result<Duration, String> {
-    let refused = || {
-        let (least, most) = (show_duration(*allowed.start()), show_duration(*allowed.end()));
-        format!("{text:?}: expected a duration from {least} to {most}, such as 100ms or 5s")
+    let invalid = || {
+        let (min, max) = (format_duration(*allowed.start()), format_duration(*allowed.end()));
+        format!("{text:?}: expected a duration from {min} to {max}, such as 100ms or 5s")
     };
-    let (number, unit) = number_and_unit(text).ok_or_else(refused)?;
+    let (number, unit) = number_and_unit(text).ok_or_else(invalid)?;
     let milliseconds = match unit {
         "ms" => Some(number),
         "" | "s" => number.checked_mul(1000),
@@ -46,7 +46,7 @@ pub(crate) fn duration(text: &str, allowed: &RangeInclusive<Duration>) -> Result
         "d" => number.checked_mul(86_400_000),
         _ => None,
     };
-    milliseconds.map(Duration::from_millis).filter(|it| allowed.contains(it)).ok_or_else(refused)
+    milliseconds.map(Duration::from_millis).filter(|it| allowed.contains(it)).ok_or_else(invalid)
 }
 
 /// Parses an integer within `allowed`.
@@ -54,20 +54,20 @@ pub(crate) fn duration(text: &str, allowed: &RangeInclusive<Duration>) -> Result
 /// # Errors
 /// Returns a message with the valid range.
 pub(crate) fn count(text: &str, allowed: &RangeInclusive<usize>) -> Result<usize, String> {
-    let refused = || {
-        let (least, most) = (allowed.start(), allowed.end());
-        format!("{text:?}: expected an integer from {least} to {most}")
+    let invalid = || {
+        let (min, max) = (allowed.start(), allowed.end());
+        format!("{text:?}: expected an integer from {min} to {max}")
     };
-    let (number, unit) = number_and_unit(text).ok_or_else(refused)?;
+    let (number, unit) = number_and_unit(text).ok_or_else(invalid)?;
     let number = usize::try_from(number).ok().filter(|_| unit.is_empty());
-    number.filter(|it| allowed.contains(it)).ok_or_else(refused)
+    number.filter(|it| allowed.contains(it)).ok_or_else(invalid)
 }
 
 /// Parses `true`, `false`, `1` or `0`.
 ///
 /// # Errors
 /// Returns a message with the valid values.
-pub(crate) fn truth(text: &str) -> Result<bool, String> {
+pub(crate) fn parse_bool(text: &str) -> Result<bool, String> {
     match text.trim() {
         "true" | "1" => Ok(true),
         "false" | "0" => Ok(false),
@@ -77,12 +77,12 @@ pub(crate) fn truth(text: &str) -> Result<bool, String> {
 
 fn number_and_unit(text: &str) -> Option<(u64, &str)> {
     let text = text.trim();
-    let end = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
+    let end = text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at_checked(end)?;
     Some((number.parse().ok()?, unit.trim_start()))
 }
 
-fn show_size(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     for (factor, unit) in [(GIB, "GiB"), (MIB, "MiB"), (KIB, "KiB")] {
         if bytes >= factor && bytes.is_multiple_of(factor) {
             return format!("{}{unit}", bytes / factor);
@@ -91,7 +91,7 @@ fn show_size(bytes: u64) -> String {
     format!("{bytes}B")
 }
 
-fn show_duration(duration: Duration) -> String {
+fn format_duration(duration: Duration) -> String {
     let milliseconds = duration.as_millis();
     for (factor, unit) in [(3_600_000, "h"), (60_000, "m"), (1000, "s")] {
         if milliseconds >= factor && milliseconds.is_multiple_of(factor) {
@@ -106,45 +106,46 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes() {
+    fn size_parses_units_within_range() {
         let read = |text| size_bytes(text, &(KIB..=2 * GIB));
         assert_eq!(read("1024"), Ok(1024));
         assert_eq!(read("2048B"), Ok(2048));
         assert_eq!(read("64 MiB"), Ok(64 * MIB));
         assert_eq!(read("2GiB"), Ok(2 * GIB));
-        for wrong in
+        for invalid in
             ["", "1", "3GiB", "64MB", "64mib", "-1", "1.5MiB", "MiB", "99999999999999GiB", "é"]
         {
             let expected =
-                format!("{wrong:?}: expected a size from 1KiB to 2GiB, such as 512KiB or 64MiB");
-            assert_eq!(read(wrong), Err(expected));
+                format!("{invalid:?}: expected a size from 1KiB to 2GiB, such as 512KiB or 64MiB");
+            assert_eq!(read(invalid), Err(expected));
         }
     }
 
     #[test]
-    fn durations() {
+    fn duration_parses_units_within_range() {
         let read = |text| duration(text, &(Duration::from_millis(5)..=Duration::from_hours(1)));
         assert_eq!(read("5"), Ok(Duration::from_secs(5)));
         assert_eq!(read("100ms"), Ok(Duration::from_millis(100)));
         assert_eq!(read("5s"), Ok(Duration::from_secs(5)));
         assert_eq!(read("2m"), Ok(Duration::from_mins(2)));
         assert_eq!(read("1h"), Ok(Duration::from_hours(1)));
-        for wrong in ["", "4ms", "61m", "5 seconds", "1.5s", "s", "-1s", "18446744073709551615h"] {
+        for invalid in ["", "4ms", "61m", "5 seconds", "1.5s", "s", "-1s", "18446744073709551615h"]
+        {
             let expected =
-                format!("{wrong:?}: expected a duration from 5ms to 1h, such as 100ms or 5s");
-            assert_eq!(read(wrong), Err(expected));
+                format!("{invalid:?}: expected a duration from 5ms to 1h, such as 100ms or 5s");
+            assert_eq!(read(invalid), Err(expected));
         }
     }
 
     #[test]
-    fn counts_and_truths() {
+    fn counts_and_booleans_reject_invalid_values() {
         assert_eq!(count("7", &(0..=7)), Ok(7));
-        for wrong in ["8", "", "-1", "7s"] {
-            let expected = format!("{wrong:?}: expected an integer from 0 to 7");
-            assert_eq!(count(wrong, &(0..=7)), Err(expected));
+        for invalid in ["8", "", "-1", "7s"] {
+            let expected = format!("{invalid:?}: expected an integer from 0 to 7");
+            assert_eq!(count(invalid, &(0..=7)), Err(expected));
         }
-        assert_eq!((truth("true"), truth("1")), (Ok(true), Ok(true)));
-        assert_eq!((truth("false"), truth("0")), (Ok(false), Ok(false)));
-        assert_eq!(truth("yes"), Err("\"yes\": expected true or false".to_owned()));
+        assert_eq!((parse_bool("true"), parse_bool("1")), (Ok(true), Ok(true)));
+        assert_eq!((parse_bool("false"), parse_bool("0")), (Ok(false), Ok(false)));
+        assert_eq!(parse_bool("yes"), Err("\"yes\": expected true or false".to_owned()));
     }
 }

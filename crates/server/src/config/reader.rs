@@ -7,33 +7,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::kind::history;
-use quorate_raft::trim::HistoryBounds;
+use quorate_raft::trim::HistoryRetention;
 
 use super::endpoint::Endpoint;
 use super::names::SettingNames;
-use super::settings::Settings;
+use super::settings::RawSettings;
 use super::{ClusterSecret, JoinOnly, quantity};
 use crate::tls::Tls;
-use crate::tls::files::{CLIENTS, Fault, Files, NODES};
+use crate::tls::files::{CLIENT_SETTINGS, PEER_SETTINGS, TlsFileError, TlsPaths};
 use crate::tls::peers::PeerTls;
 
-/// Takes values from [`Settings`]. An invalid value is recorded and replaced by the default, so
+/// Takes values from [`RawSettings`]. An invalid value is recorded and replaced by the default, so
 /// that validation can continue.
-pub(super) struct Reader {
-    pub(super) settings: Settings,
-    pub(super) mistakes: Vec<String>,
+pub(super) struct SettingsReader {
+    pub(super) raw: RawSettings,
+    pub(super) errors: Vec<String>,
     /// Keys whose value is invalid or unreadable. Rules between settings skip these keys, because a
     /// follow-up error about a default value would mislead.
-    pub(super) wrong: BTreeSet<&'static str>,
+    pub(super) invalid: BTreeSet<&'static str>,
     /// Source names of the settings that were set.
     pub(super) names: SettingNames,
 }
 
-impl Reader {
-    pub(super) fn new(mut settings: Settings) -> Self {
-        let mistakes = settings.take_mistakes();
-        let wrong = settings.unread().collect();
-        Self { settings, mistakes, wrong, names: SettingNames::default() }
+impl SettingsReader {
+    pub(super) fn new(mut raw: RawSettings) -> Self {
+        let errors = raw.take_errors();
+        let invalid = raw.unparsed().collect();
+        Self { raw, errors, invalid, names: SettingNames::default() }
     }
 
     pub(super) fn value<T>(
@@ -41,13 +41,13 @@ impl Reader {
         key: &'static str,
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Option<T> {
-        let (name, text) = self.settings.take(key)?;
+        let (name, text) = self.raw.take(key)?;
         self.names.add(key, name.clone());
         match parse(&text) {
             Ok(value) => Some(value),
             Err(reason) => {
-                self.wrong.insert(key);
-                self.mistakes.push(format!("{name}: {reason}"));
+                self.invalid.insert(key);
+                self.errors.push(format!("{name}: {reason}"));
                 None
             }
         }
@@ -63,66 +63,66 @@ impl Reader {
     }
 
     /// Reads a limit for which 0 means unlimited.
-    pub(super) fn bound(&mut self, key: &'static str) -> Option<usize> {
+    pub(super) fn optional_limit(&mut self, key: &'static str) -> Option<usize> {
         let count = self.value(key, |text| quantity::count(text, &(0..=10_000_000)));
         count.filter(|count| *count > 0)
     }
 
     /// Reads a duration. `allowed` and `default` are in milliseconds.
-    pub(super) fn time(
+    pub(super) fn duration(
         &mut self,
         key: &'static str,
         allowed: RangeInclusive<u64>,
         default: u64,
     ) -> Duration {
-        let (least, most) = allowed.into_inner();
-        let allowed = Duration::from_millis(least)..=Duration::from_millis(most);
+        let (min, max) = allowed.into_inner();
+        let allowed = Duration::from_millis(min)..=Duration::from_millis(max);
         self.value(key, |text| quantity::duration(text, &allowed))
             .unwrap_or(Duration::from_millis(default))
     }
 
-    pub(super) fn sound(&self, keys: &[&'static str]) -> bool {
-        keys.iter().all(|key| !self.wrong.contains(key))
+    pub(super) fn are_valid(&self, keys: &[&'static str]) -> bool {
+        keys.iter().all(|key| !self.invalid.contains(key))
     }
 
-    pub(super) fn refuse(&mut self, key: &'static str, reason: &str) {
-        self.wrong.insert(key);
-        self.mistakes.push(format!("{}: {reason}", self.names.of(key)));
+    pub(super) fn reject(&mut self, key: &'static str, reason: &str) {
+        self.invalid.insert(key);
+        self.errors.push(format!("{}: {reason}", self.names.get(key)));
     }
 
     /// Checks a rule between two settings. A violation is reported for the second setting if the
     /// user set it, and otherwise for the first.
-    pub(super) fn ordered(&mut self, keys: [&'static str; 2], holds: bool, rule: &str) {
-        if holds || !self.sound(&keys) {
+    pub(super) fn check_order(&mut self, keys: [&'static str; 2], holds: bool, rule: &str) {
+        if holds || !self.are_valid(&keys) {
             return;
         }
         let [first, second] = keys;
-        let told = if self.names.has(second) { second } else { first };
-        self.mistakes.push(format!("{}: {rule}", self.names.of(told)));
+        let reported = if self.names.has(second) { second } else { first };
+        self.errors.push(format!("{}: {rule}", self.names.get(reported)));
     }
 
     /// Returns the HTTP listen address, and the address from which the default `peer_listen` is
     /// derived. `listen_all` affects only the first.
     pub(super) fn http_listen(&mut self) -> (Endpoint, Endpoint) {
         let default = Endpoint::loopback(8848);
-        let all = self.value("listen_all", quantity::truth).unwrap_or(false);
+        let all = self.value("listen_all", quantity::parse_bool).unwrap_or(false);
         match self.value("http_listen", Endpoint::parse) {
             Some(http) => (http.clone(), http),
-            None if all && self.sound(&["http_listen"]) => (Endpoint::everywhere(8848), default),
+            None if all && self.are_valid(&["http_listen"]) => (Endpoint::wildcard(8848), default),
             None => (default.clone(), default),
         }
     }
 
     /// Returns the peer listen address, and whether it fell back to loopback. That happens for a
     /// single node without a cluster secret, which could not accept remote peers anyway.
-    pub(super) fn peer_listen(&mut self, beside: &Endpoint, is_single: bool) -> (Endpoint, bool) {
-        let listen = self.derived_listen("peer_listen", beside, -1000);
-        let is_alone = is_single
+    pub(super) fn peer_listen(&mut self, base: &Endpoint, is_single: bool) -> (Endpoint, bool) {
+        let listen = self.derived_listen("peer_listen", base, -1000);
+        let is_standalone = is_single
             && !listen.is_loopback()
             && !self.names.has("peer_listen")
             && !self.names.has("cluster_secret_file")
-            && self.sound(&["peers", "join_only", "cluster_secret_file"]);
-        if is_alone { (Endpoint::loopback(listen.port()), true) } else { (listen, false) }
+            && self.are_valid(&["peers", "join_only", "cluster_secret_file"]);
+        if is_standalone { (Endpoint::loopback(listen.port()), true) } else { (listen, false) }
     }
 
     pub(super) fn derived_listen(
@@ -134,12 +134,12 @@ impl Reader {
         if let Some(endpoint) = self.value(key, Endpoint::parse) {
             return endpoint;
         }
-        if http.port() == 0 || !self.sound(&[key]) {
-            return http.at_port(0);
+        if http.port() == 0 || !self.are_valid(&[key]) {
+            return http.with_port(0);
         }
         let port = i32::from(http.port()) + step;
         match u16::try_from(port) {
-            Ok(port) if port > 0 => http.at_port(port),
+            Ok(port) if port > 0 => http.with_port(port),
             Ok(_) | Err(_) => {
                 let (taken, sign) = (http.port(), if step < 0 { '-' } else { '+' });
                 let step = step.unsigned_abs();
@@ -147,21 +147,21 @@ impl Reader {
                     "must be set, because the default port (http_listen port {taken} {sign} \
                      {step}) is outside 1 to 65535"
                 );
-                self.refuse(key, &reason);
-                http.at_port(0)
+                self.reject(key, &reason);
+                http.with_port(0)
             }
         }
     }
 
-    pub(super) fn refuse_collisions(&mut self, listeners: &[(&'static str, &Endpoint)]) {
+    pub(super) fn reject_collisions(&mut self, listeners: &[(&'static str, &Endpoint)]) {
         let mut seen: Vec<(&'static str, &Endpoint)> = Vec::new();
         for (key, endpoint) in listeners {
             let earlier = seen.iter().find(|(other_key, other)| {
-                self.sound(&[key, other_key]) && endpoint.collides_with(other)
+                self.are_valid(&[key, other_key]) && endpoint.collides_with(other)
             });
             if let Some((other_key, other)) = earlier {
                 let reason = format!("{endpoint} is already used by {other_key} ({other})");
-                self.refuse(key, &reason);
+                self.reject(key, &reason);
             }
             seen.push((key, endpoint));
         }
@@ -169,13 +169,13 @@ impl Reader {
 
     pub(super) fn advertise(&mut self, peer_listen: &Endpoint) -> Endpoint {
         let given =
-            self.value("advertise", |text| Endpoint::parse_dialled(text, peer_listen.port()));
-        if given.is_none() && peer_listen.is_unspecified() && self.sound(&["advertise"]) {
+            self.value("advertise", |text| Endpoint::parse_advertised(text, peer_listen.port()));
+        if given.is_none() && peer_listen.is_unspecified() && self.are_valid(&["advertise"]) {
             let reason = format!(
                 "required when peer_listen is a wildcard address ({peer_listen}); set it to the \
                  HOST[:PORT] at which the other nodes reach this node"
             );
-            self.refuse("advertise", &reason);
+            self.reject("advertise", &reason);
         }
         given.unwrap_or_else(|| peer_listen.clone())
     }
@@ -186,9 +186,15 @@ impl Reader {
         listen: &Endpoint,
         advertise: &Endpoint,
     ) -> Endpoint {
-        self.value(key, |text| Endpoint::parse_dialled(text, listen.port())).unwrap_or_else(|| {
-            if listen.is_unspecified() { advertise.at_port(listen.port()) } else { listen.clone() }
-        })
+        self.value(key, |text| Endpoint::parse_advertised(text, listen.port())).unwrap_or_else(
+            || {
+                if listen.is_unspecified() {
+                    advertise.with_port(listen.port())
+                } else {
+                    listen.clone()
+                }
+            },
+        )
     }
 
     pub(super) fn check_membership(
@@ -197,11 +203,11 @@ impl Reader {
         advertise: &Endpoint,
         join_only: JoinOnly,
     ) {
-        if !self.sound(&["peers", "advertise", "peer_listen", "http_listen", "join_only"]) {
+        if !self.are_valid(&["peers", "advertise", "peer_listen", "http_listen", "join_only"]) {
             return;
         }
         if join_only == JoinOnly::Unlisted && peers.is_empty() {
-            self.refuse("join_only", "unlisted requires peers; list the initial members there");
+            self.reject("join_only", "unlisted requires peers; list the initial members there");
             return;
         }
         if join_only != JoinOnly::No {
@@ -213,7 +219,7 @@ impl Reader {
         if advertise.port() == 0 {
             let reason =
                 "port 0 cannot be used with peers, because the other nodes need a fixed port";
-            self.refuse("peer_listen", reason);
+            self.reject("peer_listen", reason);
             return;
         }
         let listed: Vec<_> = peers.iter().map(ToString::to_string).collect();
@@ -223,7 +229,7 @@ impl Reader {
              with its peer port (default 7848), not its HTTP port, or set --advertise to this \
              node's entry"
         );
-        self.refuse("peers", &reason);
+        self.reject("peers", &reason);
     }
 
     pub(super) fn require_secret(
@@ -232,59 +238,59 @@ impl Reader {
         secret: Option<&ClusterSecret>,
     ) {
         let key = "cluster_secret_file";
-        let sound = self.sound(&[key, "peer_listen", "http_listen"]);
-        if secret.is_none() && sound && !peer_listen.is_loopback() {
+        let are_valid = self.are_valid(&[key, "peer_listen", "http_listen"]);
+        if secret.is_none() && are_valid && !peer_listen.is_loopback() {
             let reason = format!(
                 "required when peer_listen is not a loopback address ({peer_listen}); create a \
                  secret file, or set peer_listen to 127.0.0.1 for a single node"
             );
-            self.refuse(key, &reason);
+            self.reject(key, &reason);
         }
     }
 
     /// Reads the retention settings of the configuration history.
-    pub(super) fn history(&mut self) -> HistoryBounds {
-        let most = history::MAX_VERSIONS;
-        let HistoryBounds { keep, versions } = HistoryBounds::default();
+    pub(super) fn history(&mut self) -> HistoryRetention {
+        let max = history::MAX_VERSIONS;
+        let HistoryRetention { max_age: keep, versions } = HistoryRetention::default();
         let default = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
-        let keep = self.time("history_keep", 60_000..=87_600 * 3_600_000, default);
-        let asked = self.value("history_versions", |text| quantity::count(text, &(1..=most)));
-        let versions = asked.and_then(|count| u32::try_from(count).ok()).unwrap_or(versions);
-        HistoryBounds { keep, versions }
+        let keep = self.duration("history_keep", 60_000..=87_600 * 3_600_000, default);
+        let configured = self.value("history_versions", |text| quantity::count(text, &(1..=max)));
+        let versions = configured.and_then(|count| u32::try_from(count).ok()).unwrap_or(versions);
+        HistoryRetention { max_age: keep, versions }
     }
 
     /// Reads the TLS settings of the client ports and loads the certificates.
     pub(super) fn tls(&mut self) -> Option<Arc<Tls>> {
-        let certificate = self.value(CLIENTS.certificate, existing_file);
-        let key = self.value(CLIENTS.key, existing_file);
-        let client_ca = self.value(CLIENTS.authorities, existing_file);
-        let is_required = self.value("tls", tls_use).flatten();
-        let others = ["tls", CLIENTS.key, CLIENTS.authorities];
-        if is_required == Some(Use::Off)
-            || !self.sound(&[CLIENTS.certificate])
-            || !self.sound(&others)
+        let certificate = self.value(CLIENT_SETTINGS.certificate, existing_file);
+        let key = self.value(CLIENT_SETTINGS.key, existing_file);
+        let client_ca = self.value(CLIENT_SETTINGS.authorities, existing_file);
+        let is_required = self.value("tls", parse_tls_mode).flatten();
+        let others = ["tls", CLIENT_SETTINGS.key, CLIENT_SETTINGS.authorities];
+        if is_required == Some(TlsMode::Off)
+            || !self.are_valid(&[CLIENT_SETTINGS.certificate])
+            || !self.are_valid(&others)
         {
             return None;
         }
         let Some(certificate) = certificate else {
             let given = [is_required.is_some(), key.is_some(), client_ca.is_some()];
             let other = others.iter().zip(given).find(|(_, is_given)| *is_given);
-            if let Some(other) = other.map(|(key, _)| self.names.of(key)) {
-                self.refuse(CLIENTS.certificate, &format!("required when {other} is set"));
+            if let Some(other) = other.map(|(key, _)| self.names.get(key)) {
+                self.reject(CLIENT_SETTINGS.certificate, &format!("required when {other} is set"));
             }
             return None;
         };
-        let is_required = is_required == Some(Use::Required);
+        let is_required = is_required == Some(TlsMode::Required);
         if client_ca.is_some() && !is_required {
             let reason = "requires tls = required; otherwise a client could avoid the certificate check \
                  by connecting without TLS";
-            self.refuse(CLIENTS.authorities, reason);
+            self.reject(CLIENT_SETTINGS.authorities, reason);
         }
-        let files = Files { names: CLIENTS, certificate, key, authorities: client_ca };
+        let files = TlsPaths { names: CLIENT_SETTINGS, certificate, key, authorities: client_ca };
         match Tls::new(files, is_required) {
             Ok(tls) => Some(Arc::new(tls)),
-            Err(Fault { setting, reason }) => {
-                self.refuse(setting, &reason);
+            Err(TlsFileError { setting, reason }) => {
+                self.reject(setting, &reason);
                 None
             }
         }
@@ -292,36 +298,38 @@ impl Reader {
 
     /// Reads the TLS settings of the peer port and loads the certificates.
     pub(super) fn peer_tls(&mut self, has_secret: bool) -> Option<PeerTls> {
-        let certificate = self.value(NODES.certificate, existing_file);
-        let key = self.value(NODES.key, existing_file);
-        let authorities = self.value(NODES.authorities, existing_file);
-        let is_required = self.value("peer_tls", tls_use).flatten();
-        let all = [NODES.certificate, NODES.authorities, NODES.key, "peer_tls"];
-        if is_required == Some(Use::Off) || !self.sound(&all) {
+        let certificate = self.value(PEER_SETTINGS.certificate, existing_file);
+        let key = self.value(PEER_SETTINGS.key, existing_file);
+        let authorities = self.value(PEER_SETTINGS.authorities, existing_file);
+        let is_required = self.value("peer_tls", parse_tls_mode).flatten();
+        let all =
+            [PEER_SETTINGS.certificate, PEER_SETTINGS.authorities, PEER_SETTINGS.key, "peer_tls"];
+        if is_required == Some(TlsMode::Off) || !self.are_valid(&all) {
             return None;
         }
         let given =
             [certificate.is_some(), authorities.is_some(), key.is_some(), is_required.is_some()];
         let other = all.iter().zip(given).find(|(_, is_given)| *is_given)?.0;
-        let other = self.names.of(other);
+        let other = self.names.get(other);
         let (Some(certificate), Some(_)) = (certificate, &authorities) else {
-            let absent = if given[0] { NODES.authorities } else { NODES.certificate };
-            self.refuse(absent, &format!("required when {other} is set"));
+            let absent =
+                if given[0] { PEER_SETTINGS.authorities } else { PEER_SETTINGS.certificate };
+            self.reject(absent, &format!("required when {other} is set"));
             return None;
         };
-        if !has_secret && self.sound(&["cluster_secret_file"]) {
+        if !has_secret && self.are_valid(&["cluster_secret_file"]) {
             let reason = format!(
                 "required when {other} is set, because nodes also authenticate with the secret \
                  inside TLS"
             );
-            self.refuse("cluster_secret_file", &reason);
+            self.reject("cluster_secret_file", &reason);
             return None;
         }
-        let files = Files { names: NODES, certificate, key, authorities };
-        match PeerTls::new(files, is_required == Some(Use::Required)) {
+        let files = TlsPaths { names: PEER_SETTINGS, certificate, key, authorities };
+        match PeerTls::new(files, is_required == Some(TlsMode::Required)) {
             Ok(tls) => Some(tls),
-            Err(Fault { setting, reason }) => {
-                self.refuse(setting, &reason);
+            Err(TlsFileError { setting, reason }) => {
+                self.reject(setting, &reason);
                 None
             }
         }
@@ -330,19 +338,19 @@ impl Reader {
 
 /// Value of the `tls` and `peer_tls` settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Use {
+enum TlsMode {
     Off,
     Optional,
     Required,
 }
 
 /// Parses a TLS mode. A blank value selects the default.
-fn tls_use(text: &str) -> Result<Option<Use>, String> {
+fn parse_tls_mode(text: &str) -> Result<Option<TlsMode>, String> {
     match text.trim().to_ascii_lowercase().as_str() {
         "" => Ok(None),
-        "off" => Ok(Some(Use::Off)),
-        "optional" => Ok(Some(Use::Optional)),
-        "required" => Ok(Some(Use::Required)),
+        "off" => Ok(Some(TlsMode::Off)),
+        "optional" => Ok(Some(TlsMode::Optional)),
+        "required" => Ok(Some(TlsMode::Required)),
         _ => Err(format!("{text:?}: expected off, optional or required")),
     }
 }

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use super::file::decoded;
-use crate::access::TokenKey;
+use super::file::decode_text;
+use crate::access::NacosTokenKey;
 
 /// The secret that all nodes share. `Debug` redacts it.
 #[derive(Clone)]
@@ -25,7 +25,7 @@ impl ClusterSecret {
     ///
     /// # Errors
     /// Returns a message if the file exists and is invalid.
-    pub(crate) fn read_if_there(path: &str) -> Result<Option<Self>, String> {
+    pub(crate) fn read_if_exists(path: &str) -> Result<Option<Self>, String> {
         if std::path::Path::new(path).exists() { Self::read(path).map(Some) } else { Ok(None) }
     }
 
@@ -34,7 +34,7 @@ impl ClusterSecret {
     /// # Errors
     /// Returns a message if the file is unreadable or the secret is too short.
     pub(crate) fn read(path: &str) -> Result<Self, String> {
-        const LEAST_BYTES: usize = 16;
+        const MIN_BYTES: usize = 16;
         // Check the file type first, because opening a named pipe would block.
         let metadata = std::fs::metadata(path).map_err(|error| format!("{path}: {error}"))?;
         if !metadata.is_file() {
@@ -44,9 +44,9 @@ impl ClusterSecret {
         while secret.last().is_some_and(|byte| b"\r\n".contains(byte)) {
             secret.truncate(secret.len() - 1);
         }
-        if secret.len() < LEAST_BYTES {
+        if secret.len() < MIN_BYTES {
             let found = secret.len();
-            return Err(format!("{path} has {found} bytes; at least {LEAST_BYTES} are required"));
+            return Err(format!("{path} has {found} bytes; at least {MIN_BYTES} are required"));
         }
         Ok(Self(secret))
     }
@@ -56,10 +56,10 @@ impl ClusterSecret {
 ///
 /// # Errors
 /// Returns a message if the file is unreadable or the key is invalid.
-pub(super) fn token_key(path: &str) -> Result<TokenKey, String> {
+pub(super) fn token_key(path: &str) -> Result<NacosTokenKey, String> {
     let bytes = std::fs::read(path).map_err(|error| format!("{path}: {error}"))?;
-    let text = decoded(bytes).map_err(|_| format!("{path} is not a text file"))?;
-    TokenKey::parse(&text).map_err(|reason| format!("{path} {reason}"))
+    let text = decode_text(bytes).map_err(|_| format!("{path} is not a text file"))?;
+    NacosTokenKey::parse(&text).map_err(|reason| format!("{path} {reason}"))
 }
 
 impl fmt::Debug for ClusterSecret {

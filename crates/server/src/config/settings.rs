@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 pub(crate) use self::catalog::{SETTINGS, Setting};
-use self::spelling::is_near;
-use super::file::{self, FileSettings, Unread};
+use self::spelling::is_similar;
+use super::file::{self, FileSettings, UnparsedKeys};
 
 /// Former keys and flags, each with its current key. They still work, but are hidden from the help.
-const FORMER: &[(&str, &str, &str)] = &[
+const RENAMED: &[(&str, &str, &str)] = &[
     ("heartbeat", "heartbeat", "raft_heartbeat"),
     ("election_min", "election-min", "raft_election_min"),
     ("election_max", "election-max", "raft_election_max"),
@@ -43,12 +43,12 @@ impl Setting {
 
     /// Returns the setting's key in earlier releases, if it was renamed.
     pub(crate) fn former(&self) -> Option<&'static str> {
-        FORMER.iter().find(|(.., key)| *key == self.key).map(|(former, ..)| *former)
+        RENAMED.iter().find(|(.., key)| *key == self.key).map(|(former, ..)| *former)
     }
 
     /// Returns the setting's flag in earlier releases, if it was renamed.
     pub(crate) fn former_flag(&self) -> Option<&'static str> {
-        FORMER.iter().find(|(.., key)| *key == self.key).map(|(_, flag, _)| *flag)
+        RENAMED.iter().find(|(.., key)| *key == self.key).map(|(_, flag, _)| *flag)
     }
 
     /// Finds a setting by its current or former key. Also returns the key that matched.
@@ -60,12 +60,12 @@ impl Setting {
     }
 }
 
-fn variable_of(key: &str) -> String {
+fn env_name(key: &str) -> String {
     format!("QUORATE_{}", key.to_ascii_uppercase())
 }
 
 /// `QUORATE_` variables that the CLI or the tests use, and that are not settings.
-const OF_OTHERS: [&str; 11] = [
+const NON_SETTING_VARIABLES: [&str; 11] = [
     "QUORATE_CONFIG",
     "QUORATE_SERVER",
     "QUORATE_PROFILE",
@@ -80,42 +80,47 @@ const OF_OTHERS: [&str; 11] = [
 ];
 
 /// Returns the unknown `QUORATE_` variables, each with the most similar setting's variable.
-pub(crate) fn mistyped(
+pub(crate) fn unknown_variables(
     variables: impl Iterator<Item = (String, String)>,
 ) -> Vec<(String, Option<&'static str>)> {
-    let names = |it: &Setting| it.former().map(variable_of).into_iter().chain([it.env.to_owned()]);
+    let names = |it: &Setting| it.former().map(env_name).into_iter().chain([it.env.to_owned()]);
     let is_known = |name: &str| {
-        OF_OTHERS.contains(&name) || SETTINGS.iter().any(|it| names(it).any(|known| known == name))
+        NON_SETTING_VARIABLES.contains(&name)
+            || SETTINGS.iter().any(|it| names(it).any(|known| known == name))
     };
     // Kubernetes injects variables for each Service, which may be named `quorate`. Their `_PORT`
     // values are URLs.
-    let is_of_service = |name: &str, value: &str| {
+    let is_kubernetes_variable = |name: &str, value: &str| {
         name.ends_with("_PORT") && value.contains("://")
             || ["_PORT_", "_SERVICE_"].iter().any(|part| name.contains(part))
     };
-    let near = |name: &str| SETTINGS.iter().find(|it| names(it).any(|known| is_near(name, &known)));
-    let own = variables.filter(|(name, _)| name.starts_with(&variable_of("")));
-    let wrong = own.filter(|(name, value)| !is_known(name) && !is_of_service(name, value));
-    wrong
+    let near =
+        |name: &str| SETTINGS.iter().find(|it| names(it).any(|known| is_similar(name, &known)));
+    let own = variables.filter(|(name, _)| name.starts_with(&env_name("")));
+    let unknown =
+        own.filter(|(name, value)| !is_known(name) && !is_kubernetes_variable(name, value));
+    unknown
         .map(|(name, _)| {
-            let meant = of_port(&name).or_else(|| near(&name)).or_else(|| begins_alike(&name));
-            (name, meant.map(|it| it.env))
+            let suggestion = listen_setting_for_port(&name)
+                .or_else(|| near(&name))
+                .or_else(|| setting_with_common_prefix(&name));
+            (name, suggestion.map(|it| it.env))
         })
         .collect()
 }
 
 /// Maps a variable such as `QUORATE_GRPC_PORT` to the matching listen address setting.
-fn of_port(name: &str) -> Option<&'static Setting> {
-    let listener = name.strip_suffix("PORT")?.strip_prefix(&variable_of(""))?;
+fn listen_setting_for_port(name: &str) -> Option<&'static Setting> {
+    let listener = name.strip_suffix("PORT")?.strip_prefix(&env_name(""))?;
     let listener = if listener.is_empty() { "HTTP_" } else { listener };
-    let meant = variable_of(&format!("{listener}LISTEN"));
-    SETTINGS.iter().find(|setting| setting.env == meant)
+    let suggestion = env_name(&format!("{listener}LISTEN"));
+    SETTINGS.iter().find(|setting| setting.env == suggestion)
 }
 
 /// Returns the setting whose variable shares a prefix of at least three quarters of the shorter
 /// name.
-fn begins_alike(name: &str) -> Option<&'static Setting> {
-    let prefix = variable_of("").len();
+fn setting_with_common_prefix(name: &str) -> Option<&'static Setting> {
+    let prefix = env_name("").len();
     let alike = |it: &&Setting| {
         let same = name.bytes().zip(it.env.bytes()).skip(prefix).take_while(|(a, b)| a == b);
         (same.count(), name.len().min(it.env.len()) - prefix)
@@ -128,7 +133,7 @@ fn begins_alike(name: &str) -> Option<&'static Setting> {
 }
 
 /// Returns the default value of a setting as text.
-pub(crate) fn default_of(key: &str) -> &'static str {
+pub(crate) fn default_value(key: &str) -> &'static str {
     SETTINGS.iter().find(|setting| setting.key == key).map_or("", |setting| setting.default)
 }
 
@@ -141,7 +146,7 @@ enum Source {
 }
 
 #[derive(Debug, Clone)]
-struct Given {
+struct RawValue {
     text: String,
     source: Source,
     /// The current or former key that the user set.
@@ -150,18 +155,18 @@ struct Given {
 
 /// Raw values by key. Flags override environment variables, which override the file.
 #[derive(Debug, Default)]
-pub(crate) struct Settings {
-    given: BTreeMap<&'static str, Given>,
-    mistakes: Vec<String>,
+pub(crate) struct RawSettings {
+    values: BTreeMap<&'static str, RawValue>,
+    errors: Vec<String>,
     /// Keys that may be set in unparsed parts of the file.
-    unread: Option<Unread>,
+    unparsed: Option<UnparsedKeys>,
 }
 
-impl Settings {
+impl RawSettings {
     /// Collects values from the three sources. An empty environment variable counts as unset.
     /// Unknown `QUORATE_` variables are not errors, because Kubernetes injects some for a Service
     /// with that name.
-    pub(crate) fn gather(
+    pub(crate) fn collect(
         flags: impl Fn(&Setting) -> Option<String>,
         environment: impl Fn(&str) -> Option<String>,
         file: Option<&Path>,
@@ -172,15 +177,15 @@ impl Settings {
         }
         for setting in SETTINGS {
             for key in setting.former().into_iter().chain([setting.key]) {
-                let text = environment(&variable_of(key)).filter(|text| !text.is_empty());
+                let text = environment(&env_name(key)).filter(|text| !text.is_empty());
                 if let Some(text) = text {
                     let source = Source::Environment;
-                    settings.given.insert(setting.key, Given { text, source, key });
+                    settings.values.insert(setting.key, RawValue { text, source, key });
                 }
             }
             if let Some(text) = flags(setting) {
                 let source = Source::Flag;
-                settings.given.insert(setting.key, Given { text, source, key: setting.key });
+                settings.values.insert(setting.key, RawValue { text, source, key: setting.key });
             }
         }
         settings
@@ -188,27 +193,27 @@ impl Settings {
 
     fn read_file(&mut self, path: &Path) {
         let shown = path.display();
-        let FileSettings { table, mistakes, unread } = file::read(path);
-        self.mistakes.extend(mistakes);
-        self.unread = Some(unread);
+        let FileSettings { table, errors, unparsed } = file::read(path);
+        self.errors.extend(errors);
+        self.unparsed = Some(unparsed);
         for (key, value) in table {
             let Some((setting, known)) = Setting::find(&key) else {
                 let advice = if value.is_table() {
                     format!("sections are not supported; remove the line [{key}]")
                 } else {
-                    let near = SETTINGS.iter().find(|setting| is_near(&key, setting.key));
+                    let near = SETTINGS.iter().find(|setting| is_similar(&key, setting.key));
                     let advice = near.map(|near| format!("; did you mean {}?", near.key));
                     format!("unknown setting{}", advice.unwrap_or_default())
                 };
-                self.mistakes.push(format!("{key} in {shown}: {advice}"));
+                self.errors.push(format!("{key} in {shown}: {advice}"));
                 continue;
             };
             let source = Source::File(shown.to_string());
-            match written(value) {
+            match toml_to_string(value) {
                 Some(text) => {
-                    self.given.insert(setting.key, Given { text, source, key: known });
+                    self.values.insert(setting.key, RawValue { text, source, key: known });
                 }
-                None => self.mistakes.push(format!(
+                None => self.errors.push(format!(
                     "{key} in {shown}: expected a string, an integer, a boolean or a list of \
                      strings"
                 )),
@@ -218,52 +223,52 @@ impl Settings {
 
     /// Removes the value of `key`. Returns the name under which the user set it, and the value.
     pub(crate) fn take(&mut self, key: &'static str) -> Option<(String, String)> {
-        let Given { text, source, key } = self.given.remove(key)?;
-        Some((name_at(key, &source), text))
+        let RawValue { text, source, key } = self.values.remove(key)?;
+        Some((source_name(key, &source), text))
     }
 
     /// Removes and returns the errors from reading the sources.
-    pub(crate) fn take_mistakes(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.mistakes)
+    pub(crate) fn take_errors(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.errors)
     }
 
     /// Returns the keys that are unset but may appear in unparsed parts of the file.
-    pub(crate) fn unread(&self) -> impl Iterator<Item = &'static str> {
+    pub(crate) fn unparsed(&self) -> impl Iterator<Item = &'static str> {
         let hidden = SETTINGS.iter().filter(|setting| {
             let mut keys = setting.former().into_iter().chain([setting.key]);
-            let unread = self.unread.as_ref();
-            unread.is_some_and(|unread| keys.any(|key| unread.may_hold(key)))
-                && !self.given.contains_key(setting.key)
+            let unparsed = self.unparsed.as_ref();
+            unparsed.is_some_and(|unparsed| keys.any(|key| unparsed.may_contain(key)))
+                && !self.values.contains_key(setting.key)
         });
         hidden.map(|setting| setting.key)
     }
 
     /// Returns the keys that were not taken.
     #[cfg(test)]
-    pub(crate) fn left(&self) -> Vec<&'static str> {
-        self.given.keys().copied().collect()
+    pub(crate) fn remaining(&self) -> Vec<&'static str> {
+        self.values.keys().copied().collect()
     }
 }
 
 /// Returns the flag of a setting.
-pub(crate) fn name_of(key: &str) -> String {
-    name_at(key, &Source::Flag)
+pub(crate) fn flag_name(key: &str) -> String {
+    source_name(key, &Source::Flag)
 }
 
-fn name_at(key: &str, source: &Source) -> String {
+fn source_name(key: &str, source: &Source) -> String {
     match source {
         Source::Flag => format!("--{}", key.replace('_', "-")),
-        Source::Environment => variable_of(key),
+        Source::Environment => env_name(key),
         Source::File(path) => format!("{key} in {path}"),
     }
 }
 
-fn written(value: toml::Value) -> Option<String> {
+fn toml_to_string(value: toml::Value) -> Option<String> {
     use toml::Value;
     match value {
         Value::String(text) => Some(text),
         Value::Integer(number) => Some(number.to_string()),
-        Value::Boolean(truth) => Some(truth.to_string()),
+        Value::Boolean(flag) => Some(flag.to_string()),
         Value::Array(items) => {
             let texts: Option<Vec<_>> =
                 items.iter().map(|item| item.as_str().map(str::to_owned)).collect();

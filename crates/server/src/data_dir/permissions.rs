@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use quorate_core::files::{LOST_AND_FOUND, is_bare};
+use quorate_core::files::{LOST_AND_FOUND, is_empty_dir};
 use quorate_raft::layout::is_node_entry;
 use rustix::fs::Mode;
 use rustix::process::{geteuid, umask};
@@ -27,7 +27,7 @@ pub(crate) fn restrict_if_empty(dir: &Path) {
     let is_unshared =
         |metadata: Metadata| is_own(&metadata) && metadata.mode() & (SETGID | STICKY) == 0;
     if fs::metadata(dir).is_ok_and(is_unshared)
-        && is_bare(dir).unwrap_or(false)
+        && is_empty_dir(dir).unwrap_or(false)
         && let Err(error) = fs::set_permissions(dir, Permissions::from_mode(0o700))
     {
         // The startup check reports the mode that remains.

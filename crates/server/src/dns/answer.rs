@@ -9,10 +9,10 @@ use hickory_proto::op::{Edns, Header, Message, MessageType, OpCode, Query, Respo
 use hickory_proto::rr::rdata::{A, AAAA, SOA, SRV};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable, BinEncoder};
-use quorate_core::naming::listing::Filter;
+use quorate_core::naming::listing::InstanceFilter;
 use quorate_core::naming::{Instance, ServiceKey};
 
-use super::names::{Meaning, Names, Old, name_of};
+use super::names::{NameResolver, Resolution, StaleIndex, address_name};
 use crate::access::{Allowed, Caller, Read};
 use crate::app::App;
 use crate::operations::naming::services;
@@ -20,7 +20,7 @@ use crate::operations::naming::services;
 /// TTL of positive and negative responses, in seconds.
 const TTL: u32 = 5;
 /// Maximum UDP response size that avoids IP fragmentation (DNS Flag Day 2020).
-const DATAGRAM_BYTES: u16 = 1232;
+const MAX_UDP_BYTES: u16 = 1232;
 
 /// The transport of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,34 +32,34 @@ pub(super) enum Transport {
     Tcp,
 }
 
-/// Builds the response to a query. Returns `None` if the message is not a query, and [`Old`] if the
+/// Builds the response to a query. Returns `None` if the message is not a query, and [`StaleIndex`] if the
 /// name index must be rebuilt first.
-pub(super) fn answer(
-    asker: (&App, &Caller),
-    names: &Names,
-    question: &[u8],
-    over: Transport,
-) -> Option<Result<Vec<u8>, Old>> {
-    let header = Header::read(&mut BinDecoder::new(question)).ok()?.metadata;
+pub(super) fn build_response(
+    context: (&App, &Caller),
+    names: &NameResolver,
+    request: &[u8],
+    transport: Transport,
+) -> Option<Result<Vec<u8>, StaleIndex>> {
+    let header = Header::read(&mut BinDecoder::new(request)).ok()?.metadata;
     if header.message_type != MessageType::Query {
         return None;
     }
-    let read = Message::from_vec(question);
+    let read = Message::from_vec(request);
     let mut response = Message::response(header.id, header.op_code);
     response.metadata.recursion_desired = header.recursion_desired;
     response.metadata.response_code = match &read {
         Err(_) => ResponseCode::FormErr,
-        Ok(question) => {
-            response.edns = question.edns.as_ref().map(|_| {
+        Ok(request) => {
+            response.edns = request.edns.as_ref().map(|_| {
                 let mut edns = Edns::new();
-                edns.set_max_payload(DATAGRAM_BYTES);
+                edns.set_max_payload(MAX_UDP_BYTES);
                 edns
             });
-            response.queries.clone_from(&question.queries);
-            match question.queries.as_slice() {
-                _ if question.version() > 0 => ResponseCode::BADVERS,
+            response.queries.clone_from(&request.queries);
+            match request.queries.as_slice() {
+                _ if request.version() > 0 => ResponseCode::BADVERS,
                 _ if header.op_code != OpCode::Query => ResponseCode::NotImp,
-                [asked] => match fill(asker, names, asked, &mut response) {
+                [query] => match resolve_into(context, names, query, &mut response) {
                     Ok(code) => code,
                     Err(old) => return Some(Err(old)),
                 },
@@ -67,115 +67,118 @@ pub(super) fn answer(
             }
         }
     };
-    let most = match (over, &read) {
+    let max_bytes = match (transport, &read) {
         (Transport::Tcp, _) => u16::MAX,
-        (Transport::Udp, Ok(question)) => question.max_payload().min(DATAGRAM_BYTES),
+        (Transport::Udp, Ok(request)) => request.max_payload().min(MAX_UDP_BYTES),
         (Transport::Udp, Err(_)) => 512,
     };
     let mut bytes = Vec::with_capacity(512);
     let mut encoder = BinEncoder::new(&mut bytes);
-    encoder.set_max_size(most);
+    encoder.set_max_size(max_bytes);
     response.emit(&mut encoder).ok()?;
     Some(Ok(bytes))
 }
 
-fn fill(
+fn resolve_into(
     (app, caller): (&App, &Caller),
-    names: &Names,
-    asked: &Query,
+    names: &NameResolver,
+    query: &Query,
     response: &mut Message,
-) -> Result<ResponseCode, Old> {
-    if asked.query_class != DNSClass::IN {
+) -> Result<ResponseCode, StaleIndex> {
+    if query.query_class != DNSClass::IN {
         return Ok(ResponseCode::Refused);
     }
-    let meaning = names.find(app, caller, &asked.name)?;
-    // `may` also records the denial.
-    let is_refused = match &meaning {
-        Meaning::Foreign => true,
-        Meaning::Service(service) => caller.may::<Read, _>(service.clone()).is_err(),
+    let resolution = names.resolve(app, caller, &query.name)?;
+    // `authorize` also records the denial.
+    let is_refused = match &resolution {
+        Resolution::OutsideZone => true,
+        Resolution::Service(service) => caller.authorize::<Read, _>(service.clone()).is_err(),
         // Permissions that have not been replicated yet are no reason for a denial.
-        Meaning::Denied(_) if !app.node.has_started() => return Ok(ResponseCode::ServFail),
-        Meaning::Denied(name) => caller.may::<Read, _>(name.clone()).is_err(),
-        Meaning::Zone | Meaning::Address(_) | Meaning::Between | Meaning::Unknown => false,
+        Resolution::Denied(_) if !app.node.has_started() => return Ok(ResponseCode::ServFail),
+        Resolution::Denied(name) => caller.authorize::<Read, _>(name.clone()).is_err(),
+        Resolution::Zone
+        | Resolution::Address(_)
+        | Resolution::EmptyNonTerminal
+        | Resolution::NotFound => false,
     };
     if is_refused {
         return Ok(ResponseCode::Refused);
     }
     // A starting node has incomplete data. SERVFAIL makes clients try another node.
-    if !app.naming.is_settled() || !app.node.may_serve() || !app.node.has_state() {
+    if !app.naming.is_synced() || !app.node.may_serve() || !app.node.has_state() {
         return Ok(ResponseCode::ServFail);
     }
     response.metadata.authoritative = true;
-    let mut is_known = meaning != Meaning::Unknown;
-    match meaning {
-        Meaning::Address(ip) => {
-            let data = address(ip, asked.query_type);
-            let record = |data| Record::from_rdata(asked.name.clone(), TTL, data);
+    let mut exists = resolution != Resolution::NotFound;
+    match resolution {
+        Resolution::Address(ip) => {
+            let data = address(ip, query.query_type);
+            let record = |data| Record::from_rdata(query.name.clone(), TTL, data);
             response.answers.extend(data.map(record));
         }
-        Meaning::Zone if asked.query_type == RecordType::SOA => {
-            response.answers.extend(soa(&asked.name));
+        Resolution::Zone if query.query_type == RecordType::SOA => {
+            response.answers.extend(soa(&query.name));
         }
-        Meaning::Service(service) => {
-            is_known = instances(app, &Allowed::by_server(service), asked, response);
+        Resolution::Service(service) => {
+            exists = add_instance_records(app, &Allowed::unchecked(service), query, response);
         }
-        Meaning::Zone
-        | Meaning::Between
-        | Meaning::Unknown
-        | Meaning::Foreign
-        | Meaning::Denied(_) => {}
+        Resolution::Zone
+        | Resolution::EmptyNonTerminal
+        | Resolution::NotFound
+        | Resolution::OutsideZone
+        | Resolution::Denied(_) => {}
     }
     if response.answers.is_empty() {
-        response.authorities.extend(soa(&asked.name));
+        response.authorities.extend(soa(&query.name));
     }
-    Ok(if is_known { ResponseCode::NoError } else { ResponseCode::NXDomain })
+    Ok(if exists { ResponseCode::NoError } else { ResponseCode::NXDomain })
 }
 
 /// Adds records for the instances that may receive traffic. Returns false if the service no longer
 /// exists.
-fn instances(
+fn add_instance_records(
     app: &App,
     service: &Allowed<Read, ServiceKey>,
-    asked: &Query,
+    query: &Query,
     response: &mut Message,
 ) -> bool {
-    let service = services::look(&app.node, service);
-    let listing = Filter::default().choose(&service.instances, service.threshold());
+    let service = services::snapshot(&app.node, service);
+    let listing = InstanceFilter::default().apply(&service.instances, service.threshold());
     let given = listing.instances.iter().map(AsRef::as_ref);
     let mut usable: Vec<&Instance> = given.filter(|it| it.healthy && it.weight > 0.0).collect();
     // Rotate the list, because many clients use the first record.
-    let turn = usize::from(response.metadata.id).checked_rem(usable.len());
-    usable.rotate_left(turn.unwrap_or_default());
-    if asked.query_type == RecordType::SRV {
-        places(&usable, &asked.name, response);
+    let offset = usize::from(response.metadata.id).checked_rem(usable.len());
+    usable.rotate_left(offset.unwrap_or_default());
+    if query.query_type == RecordType::SRV {
+        add_srv_records(&usable, &query.name, response);
         return service.exists;
     }
     let mut seen = BTreeSet::new();
     let ips = usable.iter().filter_map(|it| it.address()).filter(|ip| seen.insert(*ip));
-    let data = ips.filter_map(|ip| address(ip, asked.query_type));
-    let record = |data| Record::from_rdata(asked.name.clone(), TTL, data);
+    let data = ips.filter_map(|ip| address(ip, query.query_type));
+    let record = |data| Record::from_rdata(query.name.clone(), TTL, data);
     response.answers.extend(data.map(record));
     service.exists
 }
 
 /// Returns the address as record data if it has the requested type. `ANY` matches both types (RFC
 /// 8482).
-fn address(ip: IpAddr, wanted: RecordType) -> Option<RData> {
-    let is_any = wanted == RecordType::ANY;
+fn address(ip: IpAddr, record_type: RecordType) -> Option<RData> {
+    let is_any = record_type == RecordType::ANY;
     match ip {
-        IpAddr::V4(ip) if is_any || wanted == RecordType::A => Some(RData::A(A(ip))),
-        IpAddr::V6(ip) if is_any || wanted == RecordType::AAAA => Some(RData::AAAA(AAAA(ip))),
+        IpAddr::V4(ip) if is_any || record_type == RecordType::A => Some(RData::A(A(ip))),
+        IpAddr::V6(ip) if is_any || record_type == RecordType::AAAA => Some(RData::AAAA(AAAA(ip))),
         IpAddr::V4(_) | IpAddr::V6(_) => None,
     }
 }
 
 /// Adds SRV records, and the addresses of their targets as additional records.
-fn places(instances: &[&Instance], name: &Name, response: &mut Message) {
-    let largest = instances.iter().map(|it| it.weight).fold(1.0, f64::max);
+fn add_srv_records(add_instance_records: &[&Instance], name: &Name, response: &mut Message) {
+    let largest = add_instance_records.iter().map(|it| it.weight).fold(1.0, f64::max);
     let mut seen = BTreeSet::new();
-    for instance in instances {
+    for instance in add_instance_records {
         let ip = instance.address();
-        let target = ip.map_or_else(|| format!("{}.", instance.ip), name_of);
+        let target = ip.map_or_else(|| format!("{}.", instance.ip), address_name);
         let Ok(target) = Name::from_ascii(&target) else { continue };
         let weight = srv_weight(instance.weight, largest);
         let data = RData::SRV(SRV::new(0, weight, instance.port, target.clone()));
@@ -199,9 +202,9 @@ fn srv_weight(weight: f64, largest: f64) -> u16 {
 
 /// Returns the SOA record of a name's zone. There are no zone transfers, so the serial and refresh
 /// timers are unused.
-fn soa(of: &Name) -> Option<Record> {
+fn soa(queried: &Name) -> Option<Record> {
     let name = |text| Name::from_ascii(text).ok();
-    let zone = of.trim_to(1).to_lowercase();
+    let zone = queried.trim_to(1).to_lowercase();
     let data = SOA::new(zone.clone(), name("hostmaster.quorate.")?, 1, 3600, 600, 86_400, TTL);
     Some(Record::from_rdata(zone, TTL, RData::SOA(data)))
 }
@@ -211,15 +214,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn weights_keep_their_proportion() {
-        for (weight, largest, want) in [
+    fn srv_weights_keep_their_proportion() {
+        for (weight, largest, expected) in [
             (1.0, 1.0, 100),
             (0.5, 1.0, 50),
             (0.001, 1.0, 1),
             (10_000.0, 10_000.0, 65_535),
             (5000.0, 10_000.0, 32_768),
         ] {
-            assert_eq!(srv_weight(weight, largest), want, "{weight} of {largest}");
+            assert_eq!(srv_weight(weight, largest), expected, "{weight} of {largest}");
         }
     }
 }

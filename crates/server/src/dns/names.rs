@@ -24,20 +24,20 @@ use quorate_core::naming::ServiceKey;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::access::{Action, Caller, Kind, Place, Resource};
-use crate::app::{App, NoWalk};
+use crate::access::{Action, Caller, Resource, ResourceKind, ResourcePath};
+use crate::app::{App, ScanError};
 use crate::operations::naming::services;
-use crate::operations::waited::IsWaited;
+use crate::operations::waited::Cancellation;
 
 /// Minimum age of the index before a miss rebuilds it. A new service resolves immediately with its
 /// exact spelling, and after this time in any letter case.
-const FRESH: Duration = Duration::from_secs(1);
+const MISS_REBUILD_AFTER: Duration = Duration::from_secs(1);
 /// Maximum age of the index, even for a hit.
-const OLD: Duration = Duration::from_secs(30);
+const MAX_INDEX_AGE: Duration = Duration::from_secs(30);
 /// The top-level label of Quorate's names.
 const ZONE: &[u8] = b"quorate";
 /// The top-level label of Nacos's names.
-const OF_NACOS: &[u8] = b"nacos";
+const NACOS_ZONE: &[u8] = b"nacos";
 /// The group for names that have none.
 const DEFAULT_GROUP: &[u8] = b"DEFAULT_GROUP";
 /// The label below which instance addresses are named.
@@ -45,18 +45,18 @@ const ADDRESSES: &[u8] = b"ip";
 
 /// The result of resolving a name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Meaning {
+pub(super) enum Resolution {
     /// The name is outside the served zones.
-    Foreign,
+    OutsideZone,
     /// The zone apex.
     Zone,
     /// The address of an instance.
     Address(IpAddr),
     Service(ServiceKey),
     /// An empty non-terminal: the name has no records, but names below it exist.
-    Between,
+    EmptyNonTerminal,
     /// The name does not exist.
-    Unknown,
+    NotFound,
     /// A name that the caller may not read, whether or not the service exists.
     Denied(QueriedName),
 }
@@ -80,9 +80,9 @@ impl QueriedName {
 }
 
 impl Resource for QueriedName {
-    fn place(&self) -> Place<'_> {
+    fn resource_path(&self) -> ResourcePath<'_> {
         let Self { namespace, group, service } = self;
-        Place { namespace, group, kind: Kind::Naming, name: service }
+        ResourcePath { namespace, group, kind: ResourceKind::Naming, name: service }
     }
 }
 
@@ -90,125 +90,145 @@ impl Resource for QueriedName {
 #[derive(Debug, Default)]
 struct NameIndex {
     names: HashMap<String, Option<ServiceKey>>,
-    read: Option<Instant>,
+    built_at: Option<Instant>,
     /// Version of the permissions by which the services were selected.
-    access_changes: u64,
+    permissions_version: u64,
 }
 
-/// The index is too old to resolve the name. Call [`Names::renew`].
+/// The index is too old to resolve the name. Call [`NameResolver::rebuild`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Old;
+pub(super) struct StaleIndex;
 
 /// The cached name index.
 #[derive(Debug)]
-pub(super) struct Names {
-    known: Arc<Mutex<NameIndex>>,
+pub(super) struct NameResolver {
+    index: Arc<Mutex<NameIndex>>,
     /// Serializes rebuilds, so that one rebuild serves all waiting queries.
-    turn: Arc<Semaphore>,
+    rebuild_permit: Arc<Semaphore>,
 }
 
-impl Names {
+impl NameResolver {
     pub(super) fn new() -> Self {
-        Self { known: Arc::default(), turn: Arc::new(Semaphore::new(1)) }
+        Self { index: Arc::default(), rebuild_permit: Arc::new(Semaphore::new(1)) }
     }
 
     /// Rebuilds the index on a blocking thread.
-    pub(super) async fn renew(&self, app: &App) -> Result<(), NoWalk> {
-        let known = Arc::clone(&self.known);
-        let seen = known.lock().read;
-        let renew = move |app: &App, is_waited: &IsWaited| {
+    pub(super) async fn rebuild(&self, app: &App) -> Result<(), ScanError> {
+        let index = Arc::clone(&self.index);
+        let seen = index.lock().built_at;
+        let rebuild = move |app: &App, cancellation: &Cancellation| {
             // Another query may have rebuilt the index in the meantime.
-            if known.lock().read != seen {
+            if index.lock().built_at != seen {
                 return;
             }
             // Read the version first, so that a concurrent change invalidates this index.
-            let access_changes = app.access.changes();
-            let caller = app.access.caller_of_dns(Ipv4Addr::UNSPECIFIED.into());
-            let services = is_waited.during(services::known(&app.node, None));
-            let names = read(services.filter(|service| caller.can(service, Action::Read)));
-            if is_waited.holds() {
-                let renewed = NameIndex { names, read: Some(Instant::now()), access_changes };
+            let permissions_version = app.auth.permissions_version();
+            let caller = app.auth.dns_caller(Ipv4Addr::UNSPECIFIED.into());
+            let services = cancellation.until_canceled(services::all_unchecked(&app.node, None));
+            let names = build_index(services.filter(|service| caller.can(service, Action::Read)));
+            if cancellation.is_active() {
+                let rebuilt =
+                    NameIndex { names, built_at: Some(Instant::now()), permissions_version };
                 // The old index is dropped after the lock is released.
-                let _before = std::mem::replace(&mut *known.lock(), renewed);
+                let _before = std::mem::replace(&mut *index.lock(), rebuilt);
             }
         };
-        app.walk(&self.turn, renew).await
+        app.scan_blocking(&self.rebuild_permit, rebuild).await
     }
 
     /// Resolves a name.
-    pub(super) fn find(&self, app: &App, caller: &Caller, name: &Name) -> Result<Meaning, Old> {
+    pub(super) fn resolve(
+        &self,
+        app: &App,
+        caller: &Caller,
+        name: &Name,
+    ) -> Result<Resolution, StaleIndex> {
         let labels: Vec<&[u8]> = name.iter().collect();
-        let Some((zone, labels)) = labels.split_last() else { return Ok(Meaning::Foreign) };
-        if zone.eq_ignore_ascii_case(OF_NACOS) {
+        let Some((zone, labels)) = labels.split_last() else { return Ok(Resolution::OutsideZone) };
+        if zone.eq_ignore_ascii_case(NACOS_ZONE) {
             return self.find_public(app, caller, labels);
         }
         if !zone.eq_ignore_ascii_case(ZONE) {
-            return Ok(Meaning::Foreign);
+            return Ok(Resolution::OutsideZone);
         }
         match labels {
-            [] => Ok(Meaning::Zone),
+            [] => Ok(Resolution::Zone),
             [address, kind] if kind.eq_ignore_ascii_case(ADDRESSES) => {
-                Ok(address_of(address).map_or(Meaning::Unknown, Meaning::Address))
+                Ok(parse_address(address).map_or(Resolution::NotFound, Resolution::Address))
             }
-            [kind] if kind.eq_ignore_ascii_case(ADDRESSES) => Ok(Meaning::Between),
+            [kind] if kind.eq_ignore_ascii_case(ADDRESSES) => Ok(Resolution::EmptyNonTerminal),
             _ => self.find_service(app, caller, labels),
         }
     }
 
     /// Resolves a name in Nacos's form. If the last label is not a group, it is part of the service
     /// name.
-    fn find_public(&self, app: &App, caller: &Caller, labels: &[&[u8]]) -> Result<Meaning, Old> {
+    fn find_public(
+        &self,
+        app: &App,
+        caller: &Caller,
+        labels: &[&[u8]],
+    ) -> Result<Resolution, StaleIndex> {
         if labels.is_empty() {
-            return Ok(Meaning::Zone);
+            return Ok(Resolution::Zone);
         }
         let public = PUBLIC_NAMESPACE.as_bytes();
         let grouped = self.find_service(app, caller, &[labels, &[public][..]].concat())?;
-        if matches!(grouped, Meaning::Service(_)) {
+        if matches!(grouped, Resolution::Service(_)) {
             return Ok(grouped);
         }
         let ungrouped =
             self.find_service(app, caller, &[labels, &[DEFAULT_GROUP, public][..]].concat())?;
         Ok(match (grouped, ungrouped) {
-            (Meaning::Denied(_), ungrouped) => ungrouped,
-            (grouped, Meaning::Unknown | Meaning::Denied(_)) => grouped,
+            (Resolution::Denied(_), ungrouped) => ungrouped,
+            (grouped, Resolution::NotFound | Resolution::Denied(_)) => grouped,
             (_, ungrouped) => ungrouped,
         })
     }
 
     /// Resolves labels that end with a namespace.
-    fn find_service(&self, app: &App, caller: &Caller, labels: &[&[u8]]) -> Result<Meaning, Old> {
-        let Some(text) = joined(labels) else { return Ok(Meaning::Unknown) };
-        Ok(match self.look_up(&text.to_lowercase(), app.access.changes())? {
-            Some(Some(service)) => Meaning::Service(service),
-            Some(None) => Meaning::Between,
+    fn find_service(
+        &self,
+        app: &App,
+        caller: &Caller,
+        labels: &[&[u8]],
+    ) -> Result<Resolution, StaleIndex> {
+        let Some(text) = joined(labels) else { return Ok(Resolution::NotFound) };
+        Ok(match self.look_up(&text.to_lowercase(), app.auth.permissions_version())? {
+            Some(Some(service)) => Resolution::Service(service),
+            Some(None) => Resolution::EmptyNonTerminal,
             None => match ServiceKey::from_record(&text) {
                 Ok(service)
                     if caller.can(&service, Action::Read)
                         && services::is_known(&app.node, &service) =>
                 {
-                    Meaning::Service(service)
+                    Resolution::Service(service)
                 }
                 Ok(_) | Err(_) => {
                     let name = QueriedName::new(&text);
                     if caller.can_read_ignoring_case(&name) {
-                        Meaning::Unknown
+                        Resolution::NotFound
                     } else {
-                        Meaning::Denied(name)
+                        Resolution::Denied(name)
                     }
                 }
             },
         })
     }
 
-    fn look_up(&self, text: &str, access_changes: u64) -> Result<Option<Option<ServiceKey>>, Old> {
-        let known = self.known.lock();
-        let fresh = if known.names.contains_key(text) { OLD } else { FRESH };
-        if known.access_changes != access_changes
-            || known.read.is_none_or(|read| read.elapsed() > fresh)
+    fn look_up(
+        &self,
+        text: &str,
+        permissions_version: u64,
+    ) -> Result<Option<Option<ServiceKey>>, StaleIndex> {
+        let index = self.index.lock();
+        let fresh = if index.names.contains_key(text) { MAX_INDEX_AGE } else { MISS_REBUILD_AFTER };
+        if index.permissions_version != permissions_version
+            || index.built_at.is_none_or(|build_index| build_index.elapsed() > fresh)
         {
-            return Err(Old);
+            return Err(StaleIndex);
         }
-        Ok(known.names.get(text).cloned())
+        Ok(index.names.get(text).cloned())
     }
 }
 
@@ -229,7 +249,9 @@ fn joined(labels: &[&[u8]]) -> Option<String> {
     Some(text)
 }
 
-fn read(services: impl IntoIterator<Item = ServiceKey>) -> HashMap<String, Option<ServiceKey>> {
+fn build_index(
+    services: impl IntoIterator<Item = ServiceKey>,
+) -> HashMap<String, Option<ServiceKey>> {
     let mut names: HashMap<String, Option<ServiceKey>> = HashMap::new();
     for service in services {
         let text = service.as_str().to_lowercase();
@@ -253,7 +275,7 @@ fn read(services: impl IntoIterator<Item = ServiceKey>) -> HashMap<String, Optio
 
 /// Returns the DNS name of an address. It always has four or eight numbers, so that it is a valid
 /// host name everywhere.
-pub(super) fn name_of(ip: IpAddr) -> String {
+pub(super) fn address_name(ip: IpAddr) -> String {
     let parts: Vec<String> = match ip {
         IpAddr::V4(ip) => ip.octets().iter().map(ToString::to_string).collect(),
         IpAddr::V6(ip) => ip.segments().iter().map(|part| format!("{part:x}")).collect(),
@@ -261,7 +283,7 @@ pub(super) fn name_of(ip: IpAddr) -> String {
     format!("{}.ip.quorate.", parts.join("-"))
 }
 
-fn address_of(label: &[u8]) -> Option<IpAddr> {
+fn parse_address(label: &[u8]) -> Option<IpAddr> {
     let parts: Vec<&str> = std::str::from_utf8(label).ok()?.split('-').collect();
     if parts.len() == 4 {
         return parts.join(".").parse::<Ipv4Addr>().ok().map(IpAddr::V4);
@@ -279,9 +301,9 @@ mod tests {
     }
 
     #[test]
-    fn services_and_what_is_above_them() {
-        let names = read([service("G.h", "com.x.Y"), service("G", "S"), service("G", "s")]);
-        for (labels, want) in [
+    fn index_contains_services_and_parent_names() {
+        let names = build_index([service("G.h", "com.x.Y"), service("G", "S"), service("G", "s")]);
+        for (labels, expected) in [
             (&["com", "x", "y", "g.H", "public"][..], Some(Some(service("G.h", "com.x.Y")))),
             (&["com.x.Y", "g.h", "public"], Some(Some(service("G.h", "com.x.Y")))),
             (&["x", "y", "g.h", "public"], Some(None)),
@@ -294,23 +316,23 @@ mod tests {
         ] {
             let labels: Vec<&[u8]> = labels.iter().map(|label| label.as_bytes()).collect();
             let text = joined(&labels).unwrap().to_lowercase();
-            assert_eq!(names.get(&text).cloned(), want, "{text:?}");
+            assert_eq!(names.get(&text).cloned(), expected, "{text:?}");
         }
     }
 
     #[test]
-    fn addresses_have_names() {
+    fn address_names_round_trip() {
         for (ip, name) in [
             ("10.0.0.1", "10-0-0-1.ip.quorate."),
             ("2001:db8::1", "2001-db8-0-0-0-0-0-1.ip.quorate."),
         ] {
             let ip: IpAddr = ip.parse().unwrap();
-            assert_eq!(name_of(ip), name);
+            assert_eq!(address_name(ip), name);
             let label = name.split('.').next().unwrap();
-            assert_eq!(address_of(label.as_bytes()), Some(ip));
+            assert_eq!(parse_address(label.as_bytes()), Some(ip));
         }
         for bad in ["10-0-0", "10-0-0-256", "2001-db8--1", "1-2-3-4-5-6-7-x", ""] {
-            assert_eq!(address_of(bad.as_bytes()), None, "{bad}");
+            assert_eq!(parse_address(bad.as_bytes()), None, "{bad}");
         }
     }
 }

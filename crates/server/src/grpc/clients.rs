@@ -13,15 +13,15 @@ use tokio::time::timeout;
 
 use super::Server;
 use super::connection::Connection;
-use super::wire::{Object, push};
+use super::wire::{JsonObject, push};
 
 /// Timeout for a client's response.
-const PATIENCE: Duration = Duration::from_secs(1);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of clients queried per address.
-const MAX_ASKED: usize = 100;
+const MAX_QUERIED_CLIENTS: usize = 100;
 
 impl Server {
-    fn set_up(&self) -> Vec<Arc<Connection>> {
+    fn registered_connections(&self) -> Vec<Arc<Connection>> {
         let all = self.connections.lock();
         all.values().filter(|connection| connection.setup().is_some()).cloned().collect()
     }
@@ -34,53 +34,59 @@ impl Server {
     /// Queries the metrics of the clients at an address, optionally for one key. Clients that do
     /// not respond within a second are omitted.
     pub(crate) async fn client_metrics(&self, ip: &str, key: Option<&str>) -> Map<String, Value> {
-        let mut asked = JoinSet::new();
-        let of_ip = |it: &Arc<Connection>| it.setup().is_some_and(|setup| setup.client_ip == ip);
-        for connection in self.set_up().into_iter().filter(of_ip).take(MAX_ASKED) {
-            let (answer, answered) = oneshot::channel();
+        let mut queries = JoinSet::new();
+        let has_ip = |it: &Arc<Connection>| it.setup().is_some_and(|setup| setup.client_ip == ip);
+        for connection in
+            self.registered_connections().into_iter().filter(has_ip).take(MAX_QUERIED_CLIENTS)
+        {
+            let (sender, response) = oneshot::channel();
             let id = self.push_id();
             let keys = key.iter().flat_map(|key| {
                 ["cacheData", "snapshotData"]
-                    .map(|kind| Object::new().text("type", kind).text("key", key))
+                    .map(|kind| JsonObject::new().text("type", kind).text("key", key))
             });
-            let object = Object::request(Some(id)).list("metricsKeys", keys);
+            let object = JsonObject::request(Some(id)).list("metricsKeys", keys);
             let payload =
                 push("ClientConfigMetricRequest", self.ip(), object.text("module", "config"));
-            if connection.outbox.lock().ask(id, payload, answer) {
-                asked.spawn(timeout(PATIENCE, answered));
+            if connection.outbox.lock().send_request(id, payload, sender) {
+                queries.spawn(timeout(CLIENT_TIMEOUT, response));
             }
         }
         let mut metrics = Map::new();
-        while let Some(answered) = asked.join_next().await {
-            if let Ok(Ok(Ok(body))) = answered {
-                metrics.extend(metrics_of(&body));
+        while let Some(response) = queries.join_next().await {
+            if let Ok(Ok(Ok(body))) = response {
+                metrics.extend(parse_metrics(&body));
             }
         }
         metrics
     }
 
     /// Describes the registered connections, by connection ID.
-    pub(crate) fn rows(&self) -> BTreeMap<String, Value> {
-        self.set_up().iter().filter_map(|it| Some((it.id.clone(), row(it)?))).collect()
+    pub(crate) fn describe_connections(&self) -> BTreeMap<String, Value> {
+        self.registered_connections()
+            .iter()
+            .filter_map(|it| Some((it.id.clone(), describe_connection(it)?)))
+            .collect()
     }
 
     /// Tells a client to reconnect to another node, or to `redirect` if given. Returns false if the
     /// client is unknown.
     pub(crate) fn reset(&self, id: &str, redirect: Option<&str>) -> bool {
-        let found = self.set_up().into_iter().find(|connection| connection.id == id);
-        found.is_some_and(|connection| self.send_away(&connection, redirect))
+        let found =
+            self.registered_connections().into_iter().find(|connection| connection.id == id);
+        found.is_some_and(|connection| self.redirect_client(&connection, redirect))
     }
 
     /// Redirects clients until at most `count` remain.
     pub(crate) fn reload_to(&self, count: usize, redirect: Option<&str>) {
-        let all = self.set_up();
+        let all = self.registered_connections();
         for connection in all.iter().take(all.len().saturating_sub(count)) {
-            self.send_away(connection, redirect);
+            self.redirect_client(connection, redirect);
         }
     }
 
-    fn send_away(&self, connection: &Connection, redirect: Option<&str>) -> bool {
-        let object = Object::request(Some(self.push_id()));
+    fn redirect_client(&self, connection: &Connection, redirect: Option<&str>) -> bool {
+        let object = JsonObject::request(Some(self.push_id()));
         let object = match redirect.and_then(|address| address.rsplit_once(':')) {
             Some((ip, port)) => object
                 .text("serverIp", ip)
@@ -94,15 +100,15 @@ impl Server {
 }
 
 /// Extracts the metrics from a client's response.
-fn metrics_of(body: &Bytes) -> Map<String, Value> {
-    let answer: Value = serde_json::from_slice(body).unwrap_or_default();
-    match answer.get("metrics") {
+fn parse_metrics(body: &Bytes) -> Map<String, Value> {
+    let response: Value = serde_json::from_slice(body).unwrap_or_default();
+    match response.get("metrics") {
         Some(Value::Object(metrics)) => metrics.clone(),
         _ => Map::new(),
     }
 }
 
-fn row(connection: &Connection) -> Option<Value> {
+fn describe_connection(connection: &Connection) -> Option<Value> {
     let setup = connection.setup()?;
     let labels: Map<String, Value> =
         setup.labels.iter().map(|(name, value)| (name.clone(), value.clone().into())).collect();

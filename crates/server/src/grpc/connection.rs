@@ -13,20 +13,20 @@ use std::task::{Context, Waker};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::Labels;
+use quorate_core::kind::gray::ClientLabels;
 use quorate_core::naming::ClientId;
 use quorate_core::subscribe::Subscriber;
-use quorate_core::watch::{Announcement, ClientMd5, ListenerId, WaiterId};
+use quorate_core::watch::{ClientMd5, ListenerId, Notification, WaiterId};
 use quorate_raft::node::Node;
 use tokio::sync::Notify;
 use tokio::time::{Duration, Instant, timeout};
 
-pub(super) use self::holder::Lost;
+pub(super) use self::holder::RevokedResource;
 
-use self::holder::Holder;
-use super::naming::Services;
+use self::holder::ConnectionAuth;
+use super::naming::ConnectionServices;
 use super::outbox::Outbox;
-use crate::access::{LastCaller, Origin};
+use crate::access::{LastCaller, RequestOrigin};
 use crate::clock;
 
 /// Maximum number of keys that one connection may listen to. Clients spread more than 3000 over
@@ -34,7 +34,7 @@ use crate::clock;
 pub(super) const MAX_WATCHES: usize = 10_000;
 
 /// Clients that sometimes drop change notifications.
-const FORGETFUL: [&str; 6] = [
+const DROPS_NOTIFICATIONS: [&str; 6] = [
     "Nacos-Go-Client",
     "Nacos-Python-Client",
     "Nacos-CSharp-Client",
@@ -43,9 +43,9 @@ const FORGETFUL: [&str; 6] = [
     "Nacos-Java-Client:v2.0.2",
 ];
 /// Clients that stop receiving while three notifications are pending.
-const ONE_BY_ONE: [&str; 1] = ["Nacos-Hyperf-Client"];
+const ONE_PUSH_AT_A_TIME: [&str; 1] = ["Nacos-Hyperf-Client"];
 /// How long a request waits for a setup that was sent earlier but has not arrived yet.
-const SETUP_LIMIT: Duration = Duration::from_millis(300);
+const SETUP_WAIT: Duration = Duration::from_millis(300);
 
 /// The client information from `ConnectionSetupRequest`.
 #[derive(Debug, Default)]
@@ -55,12 +55,12 @@ pub(super) struct Setup {
     pub(super) client_ip: String,
     pub(super) version: String,
     /// The version followed by the application name, if the client sent one.
-    pub(super) of_app: Option<Box<str>>,
+    pub(super) version_and_app: Option<Box<str>>,
     /// The client's namespace, which may be empty.
     pub(super) namespace: String,
     pub(super) labels: Vec<(String, String)>,
     /// The labels that select a gray release: the address, and the tag in `app_Vipserver-Tag`.
-    pub(super) gray: Labels,
+    pub(super) gray: ClientLabels,
 }
 
 impl Setup {
@@ -72,12 +72,12 @@ impl Setup {
 
 /// The result of a setup request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SetUp {
+pub(super) enum SetupResult {
     First,
     /// The connection was already set up, and nothing changed.
-    Again,
+    Repeated,
     /// The connection is closed, or a limit is reached.
-    Refused,
+    Rejected,
 }
 
 /// A client connection.
@@ -93,12 +93,12 @@ pub(super) struct Connection {
     pub(super) created_ms: u64,
     node: Node,
     setup: OnceLock<Setup>,
-    no_labels: Labels,
+    no_labels: ClientLabels,
     waiter: OnceLock<WaiterId>,
     /// Signaled when the setup completes.
     registered: Notify,
     /// The authentication state.
-    holder: Mutex<Holder>,
+    auth: Mutex<ConnectionAuth>,
     pub(super) last_caller: LastCaller,
     /// The config listeners. `None` after the connection has closed, so that an in-flight request
     /// registers nothing. Lock order: before a shard of the watch index. The notification
@@ -106,28 +106,28 @@ pub(super) struct Connection {
     watches: Mutex<Option<HashMap<GroupKey, ListenerId>>>,
     /// The registrations and subscriptions, or `None` after the connection has closed. Lock order:
     /// before the registry.
-    services: Mutex<Option<Services>>,
+    services: Mutex<Option<ConnectionServices>>,
     /// Lock order: the notification dispatcher takes this while it holds a shard of the watch
     /// index.
     pub(super) outbox: Mutex<Outbox>,
-    begun: Instant,
-    /// Time of the last activity, in milliseconds after `begun`.
+    opened_at: Instant,
+    /// Time of the last activity, in milliseconds after `opened_at`.
     active_ms: AtomicU64,
     /// Since when a message has been incomplete, and since when a response has been stalled, in
-    /// milliseconds after `begun`. 0 means that there is none.
-    half_since_ms: AtomicU64,
-    stuck_since_ms: AtomicU64,
+    /// milliseconds after `opened_at`. 0 means that there is none.
+    incomplete_since_ms: AtomicU64,
+    stalled_since_ms: AtomicU64,
     streams: AtomicU32,
     /// The number of the stream that receives pushes, or 0 if there is none.
-    pushes_to: AtomicU32,
+    push_stream: AtomicU32,
     is_closing: AtomicBool,
     /// The connection is closed so that the client reconnects and authenticates. Its instances get
     /// a grace period.
-    is_sent_back: AtomicBool,
+    is_reconnect_forced: AtomicBool,
     /// Whether a health check arrived before the setup.
-    was_asked: AtomicBool,
+    had_early_health_check: AtomicBool,
     /// Whether the client has made an authorized request that is not open to everyone.
-    was_let: AtomicBool,
+    was_authorized: AtomicBool,
     /// Wakes the task that serves the connection.
     task: AtomicWaker,
 }
@@ -137,75 +137,75 @@ impl Connection {
         let created_ms = clock::unix_ms();
         let id = format!("{created_ms}_{}_{}", peer.ip(), peer.port());
         Self {
-            client: ClientId::of_connection(&id),
+            client: ClientId::for_connection(&id),
             id,
             peer,
             local_port,
             created_ms,
             node,
             setup: OnceLock::new(),
-            no_labels: Labels::default(),
+            no_labels: ClientLabels::default(),
             waiter: OnceLock::new(),
             registered: Notify::new(),
-            holder: Mutex::default(),
+            auth: Mutex::default(),
             last_caller: LastCaller::default(),
             watches: Mutex::new(Some(HashMap::new())),
-            services: Mutex::new(Some(Services::default())),
+            services: Mutex::new(Some(ConnectionServices::default())),
             outbox: Mutex::default(),
-            begun: Instant::now(),
+            opened_at: Instant::now(),
             active_ms: AtomicU64::new(0),
-            half_since_ms: AtomicU64::new(0),
-            stuck_since_ms: AtomicU64::new(0),
+            incomplete_since_ms: AtomicU64::new(0),
+            stalled_since_ms: AtomicU64::new(0),
             streams: AtomicU32::new(0),
-            pushes_to: AtomicU32::new(0),
+            push_stream: AtomicU32::new(0),
             is_closing: AtomicBool::new(false),
-            is_sent_back: AtomicBool::new(false),
-            was_asked: AtomicBool::new(false),
-            was_let: AtomicBool::new(false),
+            is_reconnect_forced: AtomicBool::new(false),
+            had_early_health_check: AtomicBool::new(false),
+            was_authorized: AtomicBool::new(false),
             task: AtomicWaker::new(),
         }
     }
 
     /// Registers the connection with the client's setup.
-    pub(super) fn set_up(self: &Arc<Self>, setup: Setup) -> SetUp {
+    pub(super) fn set_up(self: &Arc<Self>, setup: Setup) -> SetupResult {
         self.touch();
         let watches = self.watches.lock();
         if watches.is_none() {
-            return SetUp::Refused;
+            return SetupResult::Rejected;
         }
         if self.waiter.get().is_some() {
-            return SetUp::Again;
+            return SetupResult::Repeated;
         }
         let subscriber = Arc::<Self>::clone(self);
-        let Some(waiter) = self.node.subscribers().enter(subscriber) else {
-            return SetUp::Refused;
+        let Some(waiter) = self.node.subscribers().register(subscriber) else {
+            return SetupResult::Rejected;
         };
         // Only this function sets these, and it holds the lock.
         drop((self.setup.set(setup), self.waiter.set(waiter)));
         {
             let mut outbox = self.outbox.lock();
-            outbox.is_forgetful = self.is_of(&FORGETFUL);
-            outbox.is_one_by_one = self.is_of(&ONE_BY_ONE);
+            outbox.drops_notifications = self.is_client(&DROPS_NOTIFICATIONS);
+            outbox.one_push_at_a_time = self.is_client(&ONE_PUSH_AT_A_TIME);
         }
         self.registered.notify_waiters();
-        SetUp::First
+        SetupResult::First
     }
 
     /// Returns whether the client's version string starts with one of the given prefixes.
-    pub(super) fn is_of(&self, clients: &[&str]) -> bool {
+    pub(super) fn is_client(&self, clients: &[&str]) -> bool {
         let version = self.setup().map_or("", |setup| &setup.version);
         clients.iter().any(|name| version.starts_with(name))
     }
 
     /// Returns whether the connection is set up, waiting briefly if needed. A client that has
     /// opened its stream may send a request that overtakes its setup.
-    pub(super) async fn is_set_up_soon(&self) -> bool {
+    pub(super) async fn wait_for_setup(&self) -> bool {
         let mut registered = pin!(self.registered.notified());
         registered.as_mut().enable();
         if self.setup().is_some() {
             return true;
         }
-        self.streams.load(Ordering::SeqCst) > 0 && timeout(SETUP_LIMIT, registered).await.is_ok()
+        self.streams.load(Ordering::SeqCst) > 0 && timeout(SETUP_WAIT, registered).await.is_ok()
     }
 
     /// Returns the client's setup, or `None` if it has not been registered yet.
@@ -215,8 +215,8 @@ impl Connection {
 
     /// Records a health check that arrived before the setup. Returns whether there was an earlier
     /// one.
-    pub(super) fn was_asked_unregistered(&self) -> bool {
-        self.was_asked.swap(true, Ordering::Relaxed)
+    pub(super) fn record_early_health_check(&self) -> bool {
+        self.had_early_health_check.swap(true, Ordering::Relaxed)
     }
 
     /// Tells the serving task to close the connection.
@@ -226,13 +226,13 @@ impl Connection {
     }
 
     /// Closes the connection so that the client reconnects and authenticates.
-    pub(super) fn send_back(&self) {
-        self.is_sent_back.store(true, Ordering::SeqCst);
+    pub(super) fn force_reconnect(&self) {
+        self.is_reconnect_forced.store(true, Ordering::SeqCst);
         self.close();
     }
 
-    pub(super) fn is_sent_back(&self) -> bool {
-        self.is_sent_back.load(Ordering::SeqCst)
+    pub(super) fn is_reconnect_forced(&self) -> bool {
+        self.is_reconnect_forced.load(Ordering::SeqCst)
     }
 
     /// Returns whether the connection is closing or closed.
@@ -248,38 +248,38 @@ impl Connection {
 
     /// Records activity from the client.
     pub(super) fn touch(&self) {
-        let now = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let now = u64::try_from(self.opened_at.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.active_ms.fetch_max(now, Ordering::Relaxed);
     }
 
     /// Records since when a message has been incomplete, and whether a response is stalled or
     /// making progress.
-    pub(super) fn note_what_waits(
+    pub(super) fn record_progress(
         &self,
-        half_since: Option<Instant>,
-        is_stuck: bool,
+        incomplete_since: Option<Instant>,
+        is_stalled: bool,
         is_moving: bool,
     ) {
-        let note = |held: &AtomicU64, since: Option<Instant>| {
+        let store = |stored: &AtomicU64, since: Option<Instant>| {
             let since = since.map_or(0, |since| {
-                let since = since.saturating_duration_since(self.begun).as_millis();
+                let since = since.saturating_duration_since(self.opened_at).as_millis();
                 u64::try_from(since).unwrap_or(u64::MAX).max(1)
             });
-            if held.load(Ordering::Relaxed) != since {
-                held.store(since, Ordering::Relaxed);
+            if stored.load(Ordering::Relaxed) != since {
+                stored.store(since, Ordering::Relaxed);
             }
         };
-        note(&self.half_since_ms, half_since);
-        let was_stuck = self.stuck_since_ms.load(Ordering::Relaxed) != 0;
-        if !is_stuck || !was_stuck || is_moving {
-            note(&self.stuck_since_ms, is_stuck.then(Instant::now));
+        store(&self.incomplete_since_ms, incomplete_since);
+        let was_stuck = self.stalled_since_ms.load(Ordering::Relaxed) != 0;
+        if !is_stalled || !was_stuck || is_moving {
+            store(&self.stalled_since_ms, is_stalled.then(Instant::now));
         }
     }
 
     /// Returns whether an incomplete message or a stalled response has exceeded `limit`.
-    pub(super) fn keeps_waiting(&self, limit: Duration) -> bool {
-        let now = self.begun.elapsed();
-        [&self.half_since_ms, &self.stuck_since_ms].into_iter().any(|since| {
+    pub(super) fn is_stalled_for(&self, limit: Duration) -> bool {
+        let now = self.opened_at.elapsed();
+        [&self.incomplete_since_ms, &self.stalled_since_ms].into_iter().any(|since| {
             let since = since.load(Ordering::Relaxed);
             since != 0 && now > Duration::from_millis(since) + limit
         })
@@ -290,8 +290,8 @@ impl Connection {
         self.created_ms.saturating_add(self.active_ms.load(Ordering::Relaxed))
     }
 
-    pub(super) fn active(&self) -> Instant {
-        self.begun + Duration::from_millis(self.active_ms.load(Ordering::Relaxed))
+    pub(super) fn last_active(&self) -> Instant {
+        self.opened_at + Duration::from_millis(self.active_ms.load(Ordering::Relaxed))
     }
 
     /// Allocates a number for a push stream.
@@ -301,35 +301,36 @@ impl Connection {
 
     /// Returns whether this stream receives the pushes. The first stream to ask does, until it
     /// closes.
-    pub(super) fn takes_pushes(&self, number: u32) -> bool {
-        let taken = self.pushes_to.compare_exchange(0, number, Ordering::SeqCst, Ordering::SeqCst);
+    pub(super) fn claim_pushes(&self, number: u32) -> bool {
+        let taken =
+            self.push_stream.compare_exchange(0, number, Ordering::SeqCst, Ordering::SeqCst);
         taken.is_ok() || taken == Err(number)
     }
 
     pub(super) fn close_stream(&self, number: u32) {
-        let left = self.pushes_to.compare_exchange(number, 0, Ordering::SeqCst, Ordering::SeqCst);
+        let left = self.push_stream.compare_exchange(number, 0, Ordering::SeqCst, Ordering::SeqCst);
         if left.is_ok() {
             self.outbox.lock().wake();
         }
     }
 
     /// Returns the client's address and name, for authorization records.
-    pub(super) fn origin(&self) -> Origin<'_> {
+    pub(super) fn origin(&self) -> RequestOrigin<'_> {
         let client = match self.setup() {
-            Some(setup) => setup.of_app.as_deref().unwrap_or(&setup.version),
+            Some(setup) => setup.version_and_app.as_deref().unwrap_or(&setup.version),
             None => "",
         };
-        Origin { address: self.peer.ip(), client, is_here: false }
+        RequestOrigin { address: self.peer.ip(), client, is_local: false }
     }
 
     /// Records that the client has made an authorized request.
-    pub(super) fn note_let(&self) {
-        self.was_let.store(true, Ordering::Relaxed);
+    pub(super) fn mark_authorized(&self) {
+        self.was_authorized.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether the connection has been open for `time` without an authorized request.
-    pub(super) fn is_strange_for(&self, time: Duration) -> bool {
-        !self.was_let.load(Ordering::Relaxed) && self.begun.elapsed() >= time
+    pub(super) fn is_unauthorized_for(&self, time: Duration) -> bool {
+        !self.was_authorized.load(Ordering::Relaxed) && self.opened_at.elapsed() >= time
     }
 
     /// Adds a listener for a key, or updates its MD5. Compare the MD5 only after this call. Returns
@@ -340,7 +341,7 @@ impl Connection {
         let mut watches = self.watches.lock();
         let Some(watches) = watches.as_mut() else { return false };
         if let Some(listener) = watches.get(key) {
-            index.claim(listener, md5, tag);
+            index.update_md5(listener, md5, tag);
             self.outbox.lock().acted(key);
             return true;
         }
@@ -367,12 +368,15 @@ impl Connection {
 
     /// Runs `work` on the registrations and subscriptions. Returns `None` if the connection has
     /// closed.
-    pub(super) fn with_services<T>(&self, work: impl FnOnce(&mut Services) -> T) -> Option<T> {
+    pub(super) fn with_services<T>(
+        &self,
+        work: impl FnOnce(&mut ConnectionServices) -> T,
+    ) -> Option<T> {
         self.services.lock().as_mut().map(work)
     }
 
     /// Takes the registrations and subscriptions, and prevents new ones.
-    pub(super) fn end_services(&self) -> Option<Services> {
+    pub(super) fn end_services(&self) -> Option<ConnectionServices> {
         self.services.lock().take()
     }
 
@@ -383,22 +387,22 @@ impl Connection {
             self.node.watch_index().unlisten(listener);
         }
         if let Some(waiter) = self.waiter.get() {
-            self.node.subscribers().leave(*waiter);
+            self.node.subscribers().unregister(*waiter);
         }
         self.close();
     }
 }
 
 impl Subscriber for Connection {
-    fn changed(&self, change: &Arc<Announcement>, tag: u8) -> Option<Waker> {
+    fn changed(&self, change: &Arc<Notification>, tag: u8) -> Option<Waker> {
         self.outbox.lock().changed(&change.key, tag)
     }
 
-    fn has_heard(&self, key: &GroupKey) -> bool {
-        !self.outbox.lock().is_waiting(key)
+    fn has_acknowledged(&self, key: &GroupKey) -> bool {
+        !self.outbox.lock().is_pending(key)
     }
 
-    fn labels(&self) -> &Labels {
+    fn labels(&self) -> &ClientLabels {
         self.setup.get().map_or(&self.no_labels, |setup| &setup.gray)
     }
 }

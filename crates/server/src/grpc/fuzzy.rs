@@ -1,6 +1,6 @@
 //! Fuzzy watch of configs and services. Each written key is matched against this node's few watched
 //! patterns. The pending notifications of each watcher are kept with its connection
-//! ([`Matching`](super::outbox::matching::Matching)).
+//! ([`FuzzySync`](super::outbox::matching::FuzzySync)).
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,26 +8,26 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::watch::Fed;
+use quorate_core::watch::ChangedKeys;
 use quorate_raft::node::Node;
 
 use super::Server;
 use super::connection::Connection;
-use super::outbox::Watched;
-use super::outbox::matching::MATCHES;
+use super::outbox::PatternKey;
+use super::outbox::matching::MAX_MATCHES;
 use super::outbox::topic::{Module, Topic};
-use super::unary::{Answered, Asker};
-use super::wire::{Object, Refusal};
+use super::unary::{HandlerOutput, RequestContext};
+use super::wire::{GrpcError, JsonObject};
 use crate::access::Caller;
 use crate::naming::Naming;
 use crate::operations::naming::services;
 use crate::operations::{config, search};
-use crate::text::fields::{Fields, Unreadable};
+use crate::text::fields::{JsonError, JsonFields};
 
 /// Maximum number of patterns per node and module (`nacos.config.fuzzy.watch.max.pattern.count`).
-const PATTERNS: usize = 20;
+const MAX_PATTERNS: usize = 20;
 /// Maximum length of a pattern in bytes, enough for two names and a namespace.
-const PATTERN_BYTES: usize = 1024;
+const MAX_PATTERN_BYTES: usize = 1024;
 /// Maximum number of keys that a client may report as known.
 const MAX_KNOWN: usize = 10_000;
 
@@ -91,7 +91,7 @@ impl WatchPattern {
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split(">>");
         let (namespace, group, name) = (parts.next()?.trim(), parts.next()?, parts.next()?);
-        if parts.next().is_some() || text.len() > PATTERN_BYTES {
+        if parts.next().is_some() || text.len() > MAX_PATTERN_BYTES {
             return None;
         }
         let namespace = NamespaceId::parse_or_public(namespace).ok()?;
@@ -104,18 +104,19 @@ impl WatchPattern {
     }
 
     /// Returns the existing keys that match and that the caller may read, up to the match limit.
-    fn all(&self, node: &Node, module: Module, caller: &Caller) -> BTreeSet<Topic> {
-        let matches = |topic: &Topic| self.matches(topic) && caller.sees(topic);
+    fn matching_keys(&self, node: &Node, module: Module, caller: &Caller) -> BTreeSet<Topic> {
+        let matches = |topic: &Topic| self.matches(topic) && caller.can_list(topic);
         match module {
             Module::Config => {
-                let is_one = |key: &GroupKey| matches(&Topic::Config(key.clone()));
-                let keys = search::keys(node, &self.namespace, MATCHES, is_one);
+                let is_match = |key: &GroupKey| matches(&Topic::Config(key.clone()));
+                let keys = search::keys(node, &self.namespace, MAX_MATCHES, is_match);
                 keys.into_iter().map(Topic::Config).collect()
             }
             Module::Naming => {
-                let services = services::known(node, Some(self.namespace.as_str())).into_iter();
-                let there = services.map(Topic::Service).filter(matches);
-                there.take(MATCHES).collect()
+                let services =
+                    services::all_unchecked(node, Some(self.namespace.as_str())).into_iter();
+                let existing = services.map(Topic::Service).filter(matches);
+                existing.take(MAX_MATCHES).collect()
             }
         }
     }
@@ -129,37 +130,37 @@ struct Feed<'a> {
 }
 
 impl<'a> Feed<'a> {
-    fn of(server: &'a Server, module: Module) -> Self {
+    fn new(server: &'a Server, module: Module) -> Self {
         Self { node: &server.app.node, naming: &server.app.naming, module }
     }
 
-    fn switch(&self, is_on: bool) {
-        let (configs, services) = (self.node.announce_queue().feed(), &self.naming.feed);
+    fn set_enabled(&self, is_on: bool) {
+        let (configs, services) = (self.node.notify_queue().feed(), &self.naming.feed);
         match (self.module, is_on) {
-            (Module::Config, true) => configs.switch_on(),
-            (Module::Config, false) => configs.switch_off(),
-            (Module::Naming, true) => services.switch_on(),
-            (Module::Naming, false) => services.switch_off(),
+            (Module::Config, true) => configs.enable(),
+            (Module::Config, false) => configs.disable(),
+            (Module::Naming, true) => services.enable(),
+            (Module::Naming, false) => services.disable(),
         }
     }
 
     /// Waits for the next written keys. Returns `None` if any key may have changed.
     async fn next(&self) -> Option<BTreeSet<Topic>> {
         match self.module {
-            Module::Config => match self.node.announce_queue().feed().next().await {
-                Fed::Keys(keys) => Some(keys.into_iter().map(Topic::Config).collect()),
-                Fed::Any => None,
+            Module::Config => match self.node.notify_queue().feed().next().await {
+                ChangedKeys::Keys(keys) => Some(keys.into_iter().map(Topic::Config).collect()),
+                ChangedKeys::Any => None,
             },
             Module::Naming => match self.naming.feed.next().await {
-                Fed::Keys(keys) => Some(keys.into_iter().map(Topic::Service).collect()),
-                Fed::Any => None,
+                ChangedKeys::Keys(keys) => Some(keys.into_iter().map(Topic::Service).collect()),
+                ChangedKeys::Any => None,
             },
         }
     }
 }
 
 #[derive(Debug)]
-struct Watching {
+struct PatternWatchers {
     pattern: WatchPattern,
     /// The watchers, by connection ID.
     watchers: BTreeMap<String, Arc<Connection>>,
@@ -167,32 +168,38 @@ struct Watching {
 
 /// The patterns watched on this node, keyed by the text that the clients sent.
 #[derive(Debug, Default)]
-pub(super) struct Patterns(Mutex<BTreeMap<Watched, Watching>>);
+pub(super) struct FuzzyPatterns(Mutex<BTreeMap<PatternKey, PatternWatchers>>);
 
-impl Patterns {
+impl FuzzyPatterns {
     /// Registers a watcher. Returns false if the pattern limit is reached.
-    fn enter(
+    fn register(
         &self,
-        watched: &Watched,
+        watched: &PatternKey,
         pattern: &WatchPattern,
         connection: &Arc<Connection>,
         feed: &Feed<'_>,
     ) -> bool {
         let mut patterns = self.0.lock();
         let count = patterns.keys().filter(|(module, _)| *module == watched.0).count();
-        if !patterns.contains_key(watched) && count >= PATTERNS {
+        if !patterns.contains_key(watched) && count >= MAX_PATTERNS {
             return false;
         }
-        feed.switch(true);
-        let watching = patterns
-            .entry(watched.clone())
-            .or_insert_with(|| Watching { pattern: pattern.clone(), watchers: BTreeMap::new() });
+        feed.set_enabled(true);
+        let watching = patterns.entry(watched.clone()).or_insert_with(|| PatternWatchers {
+            pattern: pattern.clone(),
+            watchers: BTreeMap::new(),
+        });
         watching.watchers.insert(connection.id.clone(), Arc::clone(connection));
         true
     }
 
     /// Removes a watcher from one pattern, or from all.
-    pub(super) fn leave(&self, server: &Server, connection: &Connection, only: Option<&Watched>) {
+    pub(super) fn unregister(
+        &self,
+        server: &Server,
+        connection: &Connection,
+        only: Option<&PatternKey>,
+    ) {
         let mut patterns = self.0.lock();
         patterns.retain(|watched, watching| {
             if only.is_none_or(|only| only == watched) {
@@ -202,58 +209,59 @@ impl Patterns {
         });
         for module in [Module::Config, Module::Naming] {
             if !patterns.keys().any(|(watched, _)| *watched == module) {
-                Feed::of(server, module).switch(false);
+                Feed::new(server, module).set_enabled(false);
             }
         }
     }
 
     /// Queues the written keys for their watchers. Returns the patterns that need a full
     /// comparison.
-    fn written(
+    fn queue_changes(
         &self,
         module: Module,
         topics: Option<&BTreeSet<Topic>>,
-    ) -> Vec<(Watched, WatchPattern)> {
-        let mut anew = Vec::new();
+    ) -> Vec<(PatternKey, WatchPattern)> {
+        let mut to_compare = Vec::new();
         for (watched, watching) in &*self.0.lock() {
             if watched.0 != module {
                 continue;
             }
             let Some(topics) = topics else {
-                anew.push((watched.clone(), watching.pattern.clone()));
+                to_compare.push((watched.clone(), watching.pattern.clone()));
                 continue;
             };
-            let mut is_too_much = false;
+            let mut overflowed = false;
             for topic in topics.iter().filter(|topic| watching.pattern.matches(topic)) {
-                let may = |it: &&Arc<Connection>| it.caller().sees(topic);
-                for watcher in watching.watchers.values().filter(may) {
+                let can_list = |it: &&Arc<Connection>| it.caller().can_list(topic);
+                for watcher in watching.watchers.values().filter(can_list) {
                     let mut outbox = watcher.outbox.lock();
-                    is_too_much |= !outbox.matched(watched, |matching| matching.written(topic));
+                    overflowed |= !outbox.update_fuzzy(watched, |matching| matching.written(topic));
                 }
             }
-            if is_too_much {
-                anew.push((watched.clone(), watching.pattern.clone()));
+            if overflowed {
+                to_compare.push((watched.clone(), watching.pattern.clone()));
             }
         }
-        anew
+        to_compare
     }
 
     /// Compares a pattern's watchers with its current matches. Blocks while it scans all names of
     /// the namespace: once for all unrestricted watchers, and once for each of the others.
-    fn compare(&self, node: &Node, watched: &Watched, pattern: &WatchPattern) {
+    fn compare(&self, node: &Node, watched: &PatternKey, pattern: &WatchPattern) {
         let watchers: Vec<_> = match self.0.lock().get(watched) {
             Some(watching) => watching.watchers.values().cloned().collect(),
             None => return,
         };
-        let of_all = LazyCell::new(|| pattern.all(node, watched.0, &Caller::anybody()));
+        let all_matches =
+            LazyCell::new(|| pattern.matching_keys(node, watched.0, &Caller::unrestricted()));
         for watcher in watchers {
             let caller = watcher.caller();
-            let own = caller.is_judged().then(|| pattern.all(node, watched.0, &caller));
+            let own = caller.is_enforced().then(|| pattern.matching_keys(node, watched.0, &caller));
             // Compute this before taking the outbox lock, which the notification dispatcher waits
             // for.
-            let matches = own.as_ref().unwrap_or_else(|| &*of_all);
-            watcher.outbox.lock().matched(watched, |matching| {
-                matching.written_any(matches);
+            let matches = own.as_ref().unwrap_or_else(|| &*all_matches);
+            watcher.outbox.lock().update_fuzzy(watched, |matching| {
+                matching.replace_written(matches);
                 true
             });
         }
@@ -262,10 +270,10 @@ impl Patterns {
 
 /// Forwards a module's written keys to the watchers until the server stops.
 pub(super) async fn feed(server: Server, module: Module) {
-    let feed = Feed::of(&server, module);
+    let feed = Feed::new(&server, module);
     loop {
         let topics = feed.next().await;
-        for (watched, pattern) in server.patterns.written(module, topics.as_ref()) {
+        for (watched, pattern) in server.patterns.queue_changes(module, topics.as_ref()) {
             // Keys written during the comparison arrive through the feed afterward.
             let server = server.clone();
             let compared = tokio::task::spawn_blocking(move || {
@@ -280,11 +288,11 @@ pub(super) async fn feed(server: Server, module: Module) {
 
 /// `ConfigFuzzyWatchRequest` and `NamingFuzzyWatchRequest`
 pub(super) async fn watch(
-    asker: Asker<'_>,
+    context: RequestContext<'_>,
     module: Module,
-    fields: &Fields,
-) -> Result<Answered, Unreadable> {
-    let Asker { server, connection, caller } = asker;
+    fields: &JsonFields,
+) -> Result<HandlerOutput, JsonError> {
+    let RequestContext { server, connection, caller } = context;
     let text: Arc<str> = fields.text("groupKeyPattern")?.unwrap_or_default().into();
     let kind = fields.text("watchType")?.unwrap_or_default();
     let is_first = fields.flag("initializing", false)?;
@@ -297,76 +305,78 @@ pub(super) async fn watch(
         None => WatchPattern::parse(&watched.1),
     };
     let outcome = match (pattern, kind.as_str()) {
-        (None, _) => Err(Refusal::new(
+        (None, _) => Err(GrpcError::new(
             400,
             format!("invalid groupKeyPattern {:?}: expected NAMESPACE>>GROUP>>NAME", watched.1),
         )),
-        _ if known.len() > MAX_KNOWN => {
-            Err(Refusal::new(400, format!("too many receivedGroupKeys: the limit is {MAX_KNOWN}")))
-        }
+        _ if known.len() > MAX_KNOWN => Err(GrpcError::new(
+            400,
+            format!("too many receivedGroupKeys: the limit is {MAX_KNOWN}"),
+        )),
         (Some(pattern), "WATCH") => {
             // Do not report the deletion of keys that the caller may not read.
             let known = known.iter().filter_map(|key| module.topic(key));
-            let known = known.filter(|topic| caller.sees(topic)).collect();
-            begin(server, connection, watched, pattern, (known, is_first)).await
+            let known = known.filter(|topic| caller.can_list(topic)).collect();
+            start_watch(server, connection, watched, pattern, (known, is_first)).await
         }
         (Some(_), "CANCEL_WATCH") => {
-            server.patterns.leave(server, connection, Some(&watched));
+            server.patterns.unregister(server, connection, Some(&watched));
             drop(connection.outbox.lock().unwatch(&watched));
             Ok(())
         }
         (Some(_), other) if module == Module::Naming => {
             let message = format!("Unsupported request type {other}");
-            Err(Refusal { result: 400, error: 400, message })
+            Err(GrpcError { result: 400, error: 400, message })
         }
-        (Some(_), other) => Err(Refusal::new(
+        (Some(_), other) => Err(GrpcError::new(
             400,
             format!("invalid watchType {other:?}: expected WATCH or CANCEL_WATCH"),
         )),
     };
-    let more = Object::response(&outcome);
-    Ok(Answered { outcome, more })
+    let more = JsonObject::response(&outcome);
+    Ok(HandlerOutput { outcome, body: more })
 }
 
 /// Returns whether a config or service exists.
 pub(super) fn exists(node: &Node, topic: &Topic) -> bool {
     match topic {
         Topic::Config(key) => config::exists(node, key),
-        Topic::Service(key) => services::is_there(node, key),
+        Topic::Service(key) => services::has_instances_or_settings(node, key),
     }
 }
 
-async fn begin(
+async fn start_watch(
     server: &Server,
     connection: &Arc<Connection>,
-    watched: Watched,
+    watched: PatternKey,
     pattern: WatchPattern,
     (known, is_first): (BTreeSet<Topic>, bool),
-) -> Result<(), Refusal> {
+) -> Result<(), GrpcError> {
     let (node, module) = (server.app.node.clone(), watched.0);
     // The order matters: set up the outbox, register the watcher, then compare. Later writes are
     // queued, and the comparison sees earlier ones.
     connection.outbox.lock().watch(&watched, known, is_first);
-    if !server.patterns.enter(&watched, &pattern, connection, &Feed::of(server, module)) {
+    if !server.patterns.register(&watched, &pattern, connection, &Feed::new(server, module)) {
         drop(connection.outbox.lock().unwatch(&watched));
-        return Err(Refusal::new(50310, "fuzzy watch pattern over limit"));
+        return Err(GrpcError::new(50310, "fuzzy watch pattern over limit"));
     }
     if connection.is_closing() {
         // The connection's cleanup may have run before the registration above.
-        server.patterns.leave(server, connection, None);
+        server.patterns.unregister(server, connection, None);
     }
     // This scans all names of a namespace, so run it on a blocking thread.
     let caller = connection.caller();
-    let compared = tokio::task::spawn_blocking(move || pattern.all(&node, module, &caller)).await;
+    let compared =
+        tokio::task::spawn_blocking(move || pattern.matching_keys(&node, module, &caller)).await;
     let matches =
-        compared.map_err(|_| Refusal::new(500, "internal error while matching the pattern"))?;
-    let is_over = matches.len() >= MATCHES;
-    connection.outbox.lock().matched(&watched, |matching| {
+        compared.map_err(|_| GrpcError::new(500, "internal error while matching the pattern"))?;
+    let is_over_limit = matches.len() >= MAX_MATCHES;
+    connection.outbox.lock().update_fuzzy(&watched, |matching| {
         matching.compare(&matches, |topic| exists(&server.app.node, topic));
         true
     });
-    if is_over {
-        Err(Refusal::new(50311, "fuzzy watch pattern matched count over limit"))
+    if is_over_limit {
+        Err(GrpcError::new(50311, "fuzzy watch pattern matched count over limit"))
     } else {
         Ok(())
     }
@@ -387,8 +397,8 @@ mod tests {
     }
 
     #[test]
-    fn patterns_match_as_in_the_reference() {
-        for (pattern, group, data_id, want) in [
+    fn patterns_match_like_nacos() {
+        for (pattern, group, data_id, expected) in [
             ("public>>G>>d", "G", "d", true),
             (">>G>>d", "G", "d", true),
             ("other>>G>>d", "G", "d", false),
@@ -403,10 +413,10 @@ mod tests {
             ("public>>G>>", "G", "d", false),
         ] {
             let read = WatchPattern::parse(pattern).unwrap();
-            assert_eq!(read.matches(&key("public", group, data_id)), want, "{pattern}");
+            assert_eq!(read.matches(&key("public", group, data_id)), expected, "{pattern}");
         }
-        for wrong in ["", "public", "public>>G", "public>>G>>d>>e", "a b>>G>>d"] {
-            assert_eq!(WatchPattern::parse(wrong), None, "{wrong}");
+        for invalid in ["", "public", "public>>G", "public>>G>>d>>e", "a b>>G>>d"] {
+            assert_eq!(WatchPattern::parse(invalid), None, "{invalid}");
         }
     }
 }

@@ -9,7 +9,7 @@ use prost::Message as _;
 
 use super::status::{GrpcCode, Status};
 use super::wire::Payload;
-use crate::budget::{Budget, Share};
+use crate::budget::{Budget, BudgetPermit};
 
 /// Maximum message size, as in Nacos. A config of 10 MiB does not quite fit.
 const MAX_MESSAGE: usize = 10 * 1024 * 1024;
@@ -20,13 +20,13 @@ const SMALL: usize = 1024;
 
 /// The receive buffer of one stream.
 #[derive(Debug, Default)]
-pub(super) struct Inbound {
+pub(super) struct MessageReader {
     bytes: BytesMut,
-    share: Share,
+    permit: BudgetPermit,
     has_gzip: bool,
 }
 
-impl Inbound {
+impl MessageReader {
     /// Creates a buffer for messages with the given `grpc-encoding`.
     ///
     /// # Errors
@@ -50,8 +50,8 @@ impl Inbound {
     pub(super) fn push(&mut self, bytes: &[u8], budget: &Budget) -> Result<(), Status> {
         // Health checks must get through even when other requests fill the budget.
         let is_small = self.bytes.len() + bytes.len() <= SMALL;
-        if !bytes.is_empty() && !budget.take(&mut self.share, bytes.len()) && !is_small {
-            return Err(crowded());
+        if !bytes.is_empty() && !budget.try_reserve(&mut self.permit, bytes.len()) && !is_small {
+            return Err(overloaded());
         }
         self.bytes.extend_from_slice(bytes);
         Ok(())
@@ -80,9 +80,9 @@ impl Inbound {
         let message = match (is_compressed, self.has_gzip) {
             (0, _) => message,
             (1, true) => {
-                let message = unpack(&message)?;
-                if !budget.take(&mut self.share, message.len()) {
-                    return Err(crowded());
+                let message = decompress(&message)?;
+                if !budget.try_reserve(&mut self.permit, message.len()) {
+                    return Err(overloaded());
                 }
                 message
             }
@@ -105,17 +105,17 @@ impl Inbound {
 
     /// Returns whether the stream holds an incomplete message, or a complete one that has not been
     /// handled.
-    pub(super) fn holds_some(&self) -> bool {
-        !self.bytes.is_empty() || !self.share.is_empty()
+    pub(super) fn has_pending(&self) -> bool {
+        !self.bytes.is_empty() || !self.permit.is_empty()
     }
 
     /// Takes the memory reservation, which is released when it is dropped.
-    pub(super) fn take_share(&mut self) -> Share {
-        std::mem::take(&mut self.share)
+    pub(super) fn take_permit(&mut self) -> BudgetPermit {
+        std::mem::take(&mut self.permit)
     }
 }
 
-fn crowded() -> Status {
+fn overloaded() -> Status {
     Status::new(GrpcCode::ResourceExhausted, "too many request bytes in flight, try again later")
 }
 
@@ -126,10 +126,10 @@ fn too_long(length: usize) -> Status {
     Status::new(GrpcCode::ResourceExhausted, message)
 }
 
-fn unpack(packed: &[u8]) -> Result<Bytes, Status> {
+fn decompress(compressed: &[u8]) -> Result<Bytes, Status> {
     let mut message = Vec::new();
     let limit = u64::try_from(MAX_MESSAGE).unwrap_or(u64::MAX);
-    match GzDecoder::new(packed).take(limit + 1).read_to_end(&mut message) {
+    match GzDecoder::new(compressed).take(limit + 1).read_to_end(&mut message) {
         Ok(length) if length > MAX_MESSAGE => Err(too_long(length)),
         Ok(_) => Ok(message.into()),
         Err(error) => Err(Status::new(GrpcCode::Internal, format!("invalid gzip data: {error}"))),
@@ -144,68 +144,71 @@ mod tests {
     use flate2::write::GzEncoder;
 
     use super::*;
-    use crate::grpc::wire::{Object, answer};
+    use crate::grpc::wire::{JsonObject, encode_response};
 
     fn budget() -> Budget {
         Budget::new(1 << 20)
     }
 
-    fn kinds(inbound: &mut Inbound, budget: &Budget) -> Vec<String> {
-        std::iter::from_fn(|| inbound.next(budget).unwrap())
+    fn kinds(reader: &mut MessageReader, budget: &Budget) -> Vec<String> {
+        std::iter::from_fn(|| reader.next(budget).unwrap())
             .map(|payload| payload.metadata.unwrap().r#type)
             .collect()
     }
 
     #[test]
-    fn messages_come_in_pieces_and_together() {
-        let (budget, mut inbound) = (budget(), Inbound::new("identity").unwrap());
-        let all = [answer("A", Object::new()).whole(), answer("B", Object::new()).whole()];
+    fn reader_handles_split_and_joined_messages() {
+        let (budget, mut reader) = (budget(), MessageReader::new("identity").unwrap());
+        let all = [
+            encode_response("A", JsonObject::new()).into_bytes(),
+            encode_response("B", JsonObject::new()).into_bytes(),
+        ];
         let all = all.concat();
         for byte in &all {
-            inbound.push(&[*byte], &budget).unwrap();
+            reader.push(&[*byte], &budget).unwrap();
         }
         assert_eq!(budget.used(), all.len());
-        assert_eq!(kinds(&mut inbound, &budget), ["A", "B"]);
-        drop(inbound.take_share());
+        assert_eq!(kinds(&mut reader, &budget), ["A", "B"]);
+        drop(reader.take_permit());
         assert_eq!(budget.used(), 0);
     }
 
     #[test]
     fn compressed_messages_are_read_up_to_the_limit() {
-        let packed = |text: &[u8]| {
+        let compressed = |text: &[u8]| {
             let mut gzip = GzEncoder::new(Vec::new(), Compression::default());
             gzip.write_all(text).unwrap();
-            let packed = gzip.finish().unwrap();
-            let length = u32::try_from(packed.len()).unwrap().to_be_bytes();
-            [&[1][..], &length, &packed].concat()
+            let compressed = gzip.finish().unwrap();
+            let length = u32::try_from(compressed.len()).unwrap().to_be_bytes();
+            [&[1][..], &length, &compressed].concat()
         };
-        let message = answer("A", Object::new()).whole();
-        let (budget, mut inbound) = (budget(), Inbound::new("gzip").unwrap());
-        inbound.push(&packed(&message[5..]), &budget).unwrap();
-        inbound.push(&message, &budget).unwrap();
+        let message = encode_response("A", JsonObject::new()).into_bytes();
+        let (budget, mut reader) = (budget(), MessageReader::new("gzip").unwrap());
+        reader.push(&compressed(&message[5..]), &budget).unwrap();
+        reader.push(&message, &budget).unwrap();
         assert_eq!(
-            kinds(&mut inbound, &budget),
+            kinds(&mut reader, &budget),
             ["A", "A"],
             "each message has its own compression flag"
         );
-        inbound.push(&packed(&vec![0; MAX_MESSAGE + 1]), &budget).unwrap();
-        assert_eq!(inbound.next(&budget).unwrap_err().code, GrpcCode::ResourceExhausted);
-        let mut inbound = Inbound::new("").unwrap();
-        inbound.push(&packed(&message[5..]), &budget).unwrap();
+        reader.push(&compressed(&vec![0; MAX_MESSAGE + 1]), &budget).unwrap();
+        assert_eq!(reader.next(&budget).unwrap_err().code, GrpcCode::ResourceExhausted);
+        let mut reader = MessageReader::new("").unwrap();
+        reader.push(&compressed(&message[5..]), &budget).unwrap();
         assert_eq!(
-            inbound.next(&budget).unwrap_err().code,
+            reader.next(&budget).unwrap_err().code,
             GrpcCode::Internal,
             "no encoding was declared"
         );
-        assert_eq!(Inbound::new("br").unwrap_err().code, GrpcCode::Unimplemented);
+        assert_eq!(MessageReader::new("br").unwrap_err().code, GrpcCode::Unimplemented);
     }
 
     #[test]
-    fn what_is_too_much_is_refused() {
-        let (budget, mut inbound) = (budget(), Inbound::new("").unwrap());
-        let refused = inbound.push(&vec![0; (1 << 20) + 1], &budget).unwrap_err();
-        assert_eq!(refused.code, GrpcCode::ResourceExhausted);
-        inbound.push(&[0, 0x7f, 0, 0, 0], &budget).unwrap();
-        assert_eq!(inbound.next(&budget).unwrap_err().code, GrpcCode::ResourceExhausted);
+    fn oversized_messages_are_rejected() {
+        let (budget, mut reader) = (budget(), MessageReader::new("").unwrap());
+        let rejection = reader.push(&vec![0; (1 << 20) + 1], &budget).unwrap_err();
+        assert_eq!(rejection.code, GrpcCode::ResourceExhausted);
+        reader.push(&[0, 0x7f, 0, 0, 0], &budget).unwrap();
+        assert_eq!(reader.next(&budget).unwrap_err().code, GrpcCode::ResourceExhausted);
     }
 }

@@ -7,48 +7,48 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::naming::instance::weight;
-use quorate_core::naming::listing::Filter;
-use quorate_core::naming::{ClientId, Instance, InstanceId, Metadata, Place, ServiceKey};
+use quorate_core::naming::listing::InstanceFilter;
+use quorate_core::naming::{ClientId, Instance, InstanceAddress, InstanceId, Metadata, ServiceKey};
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::Server;
-use super::connection::{Connection, Lost};
-use super::stream::short;
-use super::unary::{Answered, Asker};
-use super::wire::{Object, Refusal};
+use super::connection::{Connection, RevokedResource};
+use super::stream::truncate;
+use super::unary::{HandlerOutput, RequestContext};
+use super::wire::{GrpcError, JsonObject};
 use crate::access::{Allowed, Caller, Read, Write};
-use crate::naming::info::InfoForm;
-use crate::naming::subscribe::{Listener, Subscriber};
-use crate::operations::naming::instances::LastOverlays;
+use crate::naming::info::ListFormat;
+use crate::naming::subscribe::{ServiceListener, Subscriber};
+use crate::operations::naming::instances::StaleOverrides;
 use crate::operations::naming::{NamingError, instances, services};
 use crate::parameters::naming as check;
-use crate::text::fields::{Fields, Unreadable};
+use crate::text::fields::{JsonError, JsonFields};
 
 /// Maximum number of services that one connection may register with, or subscribe to.
-const MOST: usize = 100_000;
+const MAX_SERVICES: usize = 100_000;
 /// Maximum number of instances in a batch registration.
-const MOST_INSTANCES: usize = 10_000;
+const MAX_BATCH_INSTANCES: usize = 10_000;
 /// Grace period for a client to register again after it was forced to reconnect and authenticate.
-const SENT_BACK_FOR: Duration = Duration::from_secs(15);
+const RECONNECT_GRACE: Duration = Duration::from_secs(15);
 /// Delay before a new subscriber gets the instance list as a push, in addition to the response.
-const FIRST_PUSH: Duration = Duration::from_millis(200);
+const FIRST_PUSH_DELAY: Duration = Duration::from_millis(200);
 
 /// Clients that disconnected while this process was paused or that were forced to reconnect, by
 /// service, each with its deadline to register again.
 #[derive(Debug, Default)]
-pub(super) struct Absent(HashMap<ServiceKey, Vec<(ClientId, Instant)>>);
+pub(super) struct DisconnectedClients(HashMap<ServiceKey, Vec<(ClientId, Instant)>>);
 
-impl Absent {
+impl DisconnectedClients {
     /// Deregisters the old instances of clients that have registered again or whose deadline has
     /// passed.
-    pub(super) fn look(&mut self, node: &Node, now: Instant) {
+    pub(super) fn deregister_expired(&mut self, node: &Node, now: Instant) {
         self.0.retain(|service, clients| {
-            let succeeded = node.naming().succeeded(service);
+            let succeeded = node.naming().superseded_clients(service);
             clients.retain(|(client, until)| {
                 let is_over = now >= *until || succeeded.contains(client);
                 if is_over {
-                    let service = Allowed::by_server(service.clone());
+                    let service = Allowed::unchecked(service.clone());
                     instances::deregister(node, &service, client, None);
                 }
                 !is_over
@@ -60,17 +60,17 @@ impl Absent {
 
 /// The registrations and subscriptions of a connection.
 #[derive(Debug, Default)]
-pub(super) struct Services {
+pub(super) struct ConnectionServices {
     published: HashSet<ServiceKey>,
     /// The subscribed services, each with its cluster filter.
-    subscribed: HashMap<ServiceKey, Filter>,
+    subscribed: HashMap<ServiceKey, InstanceFilter>,
     /// Recent subscriptions that still need their first push, and when they were made.
     fresh: Vec<(Instant, ServiceKey)>,
 }
 
-impl Services {
+impl ConnectionServices {
     /// Returns the filter of the subscription to a service, if there is one.
-    pub(super) fn wanted(&self, service: &ServiceKey) -> Option<&Filter> {
+    pub(super) fn subscription_filter(&self, service: &ServiceKey) -> Option<&InstanceFilter> {
         self.subscribed.get(service)
     }
 
@@ -79,7 +79,7 @@ impl Services {
     }
 }
 
-type Reading = Result<Answered, Unreadable>;
+type HandlerResult = Result<HandlerOutput, JsonError>;
 
 /// The namespace, group and service name that all naming requests have.
 struct SentService<'a> {
@@ -89,7 +89,7 @@ struct SentService<'a> {
 }
 
 impl<'a> SentService<'a> {
-    fn read(fields: &'a Fields) -> Result<Self, Unreadable> {
+    fn read(fields: &'a JsonFields) -> Result<Self, JsonError> {
         let filled = |name, default| {
             let text = fields.borrowed(name)?.filter(|text| !text.trim().is_empty());
             Ok(text.unwrap_or(Cow::Borrowed(default)))
@@ -102,43 +102,49 @@ impl<'a> SentService<'a> {
     }
 
     /// Runs the parameter check and returns the service key.
-    fn key(&self) -> Result<ServiceKey, Refusal> {
+    fn key(&self) -> Result<ServiceKey, GrpcError> {
         let Self { namespace, group, service } = self;
         check::names(namespace, group, service).map_err(invalid)?;
         ServiceKey::new(namespace, group, service)
-            .map_err(|_| thrown("Param 'serviceName' is illegal, serviceName is blank"))
+            .map_err(|_| exception("Param 'serviceName' is illegal, serviceName is blank"))
     }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "map_err passes the error by value")]
-fn invalid(why: String) -> Refusal {
-    Refusal::new(400, format!("Param check invalid:{why}"))
+fn invalid(reason: String) -> GrpcError {
+    GrpcError::new(400, format!("Param check invalid:{reason}"))
 }
 
 /// Returns the error for a case in which Nacos throws an exception. It is sent as a generic
 /// `ErrorResponse`.
-fn thrown(message: impl Into<String>) -> Refusal {
-    Refusal { result: 400, error: 400, message: message.into() }
+fn exception(message: impl Into<String>) -> GrpcError {
+    GrpcError { result: 400, error: 400, message: message.into() }
 }
 
-impl From<NamingError> for Refusal {
-    fn from(unfit: NamingError) -> Self {
-        match unfit {
-            NamingError::Refused { text, .. } => thrown(text),
+impl From<NamingError> for GrpcError {
+    fn from(error: NamingError) -> Self {
+        match error {
+            NamingError::Rejected { text, .. } => exception(text),
             NamingError::Failed(failure) => {
-                Self::new(500, failure.text().unwrap_or_else(|| failure.to_string()))
+                Self::new(500, failure.client_message().unwrap_or_else(|| failure.to_string()))
             }
         }
     }
 }
 
-fn answered(outcome: Result<(), Refusal>, more: impl FnOnce(Object) -> Object) -> Answered {
-    let object = Object::response(&outcome);
-    Answered { more: if outcome.is_ok() { more(object) } else { object }, outcome }
+fn output(
+    outcome: Result<(), GrpcError>,
+    more: impl FnOnce(JsonObject) -> JsonObject,
+) -> HandlerOutput {
+    let object = JsonObject::response(&outcome);
+    HandlerOutput { body: if outcome.is_ok() { more(object) } else { object }, outcome }
 }
 
 /// Parses an instance and runs the parameter check on it.
-fn instance(server: &Server, fields: &Fields) -> Result<Result<Instance, Refusal>, Unreadable> {
+fn instance(
+    server: &Server,
+    fields: &JsonFields,
+) -> Result<Result<Instance, GrpcError>, JsonError> {
     let (ip, port) = (fields.borrowed("ip")?.unwrap_or_default(), fields.borrowed("port")?);
     let cluster = fields.borrowed("clusterName")?.filter(|name| !name.trim().is_empty());
     let weight = fields.borrowed("weight")?.map_or(Some(1.0), |text| weight(&text));
@@ -152,9 +158,9 @@ fn instance(server: &Server, fields: &Fields) -> Result<Result<Instance, Refusal
     let metadata: Metadata =
         pairs.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let checked = || {
-        check::place(&ip, cluster.as_deref().unwrap_or_default())?;
-        let most = server.app.limits.metadata.unwrap_or(check::METADATA_OVER_GRPC);
-        check::metadata(&metadata, most)?;
+        check::address(&ip, cluster.as_deref().unwrap_or_default())?;
+        let max = server.app.limits.metadata.unwrap_or(check::METADATA_OVER_GRPC);
+        check::metadata(&metadata, max)?;
         if let InstanceId::Given(id) = &id {
             check::instance_id(id)?;
         }
@@ -162,18 +168,21 @@ fn instance(server: &Server, fields: &Fields) -> Result<Result<Instance, Refusal
     };
     let port = match checked() {
         Ok(port) => port,
-        Err(why) => return Ok(Err(invalid(why))),
+        Err(reason) => return Ok(Err(invalid(reason))),
     };
-    let Some(weight) = weight else { return Err(Unreadable::Malformed) };
-    let (ip, cluster) = (ip.into(), cluster.and_then(|name| Instance::kept_cluster(&name)));
+    let Some(weight) = weight else { return Err(JsonError::Malformed) };
+    let (ip, cluster) = (ip.into(), cluster.and_then(|name| Instance::normalize_cluster(&name)));
     Ok(Ok(Instance { ip, port, cluster, weight, enabled, healthy, metadata, id }))
 }
 
 /// Parses the `instance` field of a request.
-fn given(server: &Server, fields: &Fields) -> Result<Result<Instance, Refusal>, Unreadable> {
+fn parse_instance_field(
+    server: &Server,
+    fields: &JsonFields,
+) -> Result<Result<Instance, GrpcError>, JsonError> {
     match fields.object("instance")? {
-        Some(given) => instance(server, &given),
-        None => Ok(Err(thrown("Instance can not be null."))),
+        Some(sent) => instance(server, &sent),
+        None => Ok(Err(exception("Instance can not be null."))),
     }
 }
 
@@ -182,41 +191,47 @@ const DEREGISTER: &str = "deregisterInstance";
 const REGISTER_MANY: &str = "batchRegisterInstance";
 
 /// `InstanceRequest`
-pub(super) async fn one(asker: Asker<'_>, fields: &Fields) -> Reading {
-    let Asker { server, connection, caller } = asker;
-    let (named, kind) = (SentService::read(fields)?, fields.borrowed("type")?.unwrap_or_default());
-    let given = given(server, fields)?;
-    let done = async {
-        let (key, instance) = (caller.may(named.key()?)?, given?);
+pub(super) async fn handle_instance(
+    context: RequestContext<'_>,
+    fields: &JsonFields,
+) -> HandlerResult {
+    let RequestContext { server, connection, caller } = context;
+    let (sent_service, kind) =
+        (SentService::read(fields)?, fields.borrowed("type")?.unwrap_or_default());
+    let sent = parse_instance_field(server, fields)?;
+    let result = async {
+        let (key, instance) = (caller.authorize(sent_service.key()?)?, sent?);
         match &*kind {
             REGISTER => {
                 instances::check(&instance)?;
                 publish(server, connection, &key, Box::new([instance])).await
             }
-            DEREGISTER => take_back(server, connection, &key, &instance.place()).await,
-            other => Err(thrown(format!("Unsupported request type {other}"))),
+            DEREGISTER => deregister(server, connection, &key, &instance.instance_address()).await,
+            other => Err(exception(format!("Unsupported request type {other}"))),
         }
     };
-    Ok(answered(done.await, |object| object.text("type", &kind)))
+    Ok(output(result.await, |object| object.text("type", &kind)))
 }
 
 /// Deregisters an instance. If the connection did not register it, tries a persistent instance,
 /// because clients treat instances as ephemeral by default.
-async fn take_back(
+async fn deregister(
     server: &Server,
     connection: &Connection,
     key: &Allowed<Write, ServiceKey>,
-    place: &Place,
-) -> Result<(), Refusal> {
+    address: &InstanceAddress,
+) -> Result<(), GrpcError> {
     let (node, deadline) = (&server.app.node, server.app.deadline());
-    let last = LastOverlays::of(node, key, std::slice::from_ref(place));
+    let last = StaleOverrides::for_addresses(node, key, std::slice::from_ref(address));
     let was_published = connection.with_services(|services| {
-        instances::deregister(node, key, &connection.client, Some(place));
+        instances::deregister(node, key, &connection.client, Some(address));
         services.published.remove(&**key)
     });
     match was_published {
-        Some(true) => last.forget(node, key, deadline).await,
-        Some(false) => instances::take_back_persistent(node, key, place, deadline).await?,
+        Some(true) => last.remove(node, key, deadline).await,
+        Some(false) => {
+            instances::deregister_persistent_fallback(node, key, address, deadline).await?
+        }
         None => {}
     }
     Ok(())
@@ -229,99 +244,112 @@ async fn publish(
     connection: &Arc<Connection>,
     key: &Allowed<Write, ServiceKey>,
     published: Box<[Instance]>,
-) -> Result<(), Refusal> {
+) -> Result<(), GrpcError> {
     let (node, deadline) = (&server.app.node, server.app.deadline());
-    let left_out = LastOverlays::left_out(node, key, &connection.client, &published);
-    let done = connection.with_services(|services| {
-        if services.published.len() >= MOST {
-            let message = format!("too many services on this connection: the limit is {MOST}");
-            return Err(Refusal::new(503, message));
+    let left_out = StaleOverrides::dropped_by(node, key, &connection.client, &published);
+    let result = connection.with_services(|services| {
+        if services.published.len() >= MAX_SERVICES {
+            let message =
+                format!("too many services on this connection: the limit is {MAX_SERVICES}");
+            return Err(GrpcError::new(503, message));
         }
         if instances::register(node, key, &connection.client, published)? {
             services.published.insert(ServiceKey::clone(key));
         }
         Ok(())
     });
-    done.unwrap_or_else(|| Err(Refusal::new(301, "Connection is unregistered.")))?;
-    left_out.forget(node, key, deadline).await;
+    result.unwrap_or_else(|| Err(GrpcError::new(301, "Connection is unregistered.")))?;
+    left_out.remove(node, key, deadline).await;
     Ok(())
 }
 
 /// `BatchInstanceRequest`
-pub(super) async fn many(asker: Asker<'_>, fields: &Fields) -> Reading {
-    let Asker { server, connection, caller } = asker;
-    let (named, kind) = (SentService::read(fields)?, fields.borrowed("type")?.unwrap_or_default());
-    let given = fields.objects("instances")?;
-    let given = given.iter().map(|given| instance(server, given));
-    let given: Vec<_> = given.collect::<Result<_, _>>()?;
-    let done = async {
-        let key = caller.may(named.key()?)?;
+pub(super) async fn handle_batch(
+    context: RequestContext<'_>,
+    fields: &JsonFields,
+) -> HandlerResult {
+    let RequestContext { server, connection, caller } = context;
+    let (sent_service, kind) =
+        (SentService::read(fields)?, fields.borrowed("type")?.unwrap_or_default());
+    let sent = fields.objects("instances")?;
+    let sent = sent.iter().map(|sent| instance(server, sent));
+    let sent: Vec<_> = sent.collect::<Result<_, _>>()?;
+    let result = async {
+        let key = caller.authorize(sent_service.key()?)?;
         if kind != REGISTER_MANY {
-            return Err(thrown(format!("Unsupported request type {kind}")));
+            return Err(exception(format!("Unsupported request type {kind}")));
         }
-        if given.len() > MOST_INSTANCES {
-            return Err(thrown(format!(
-                "too many instances in one request: the limit is {MOST_INSTANCES}"
+        if sent.len() > MAX_BATCH_INSTANCES {
+            return Err(exception(format!(
+                "too many instances in one request: the limit is {MAX_BATCH_INSTANCES}"
             )));
         }
-        let instances: Vec<Instance> = given.into_iter().collect::<Result<_, _>>()?;
+        let instances: Vec<Instance> = sent.into_iter().collect::<Result<_, _>>()?;
         publish(server, connection, &key, instances.into()).await
     };
-    Ok(answered(done.await, |object| object.text("type", &kind)))
+    Ok(output(result.await, |object| object.text("type", &kind)))
 }
 
 /// `PersistentInstanceRequest`
-pub(super) async fn persistent(asker: Asker<'_>, fields: &Fields) -> Reading {
-    let Asker { server, caller, .. } = asker;
-    let (named, kind) = (SentService::read(fields)?, fields.borrowed("type")?.unwrap_or_default());
-    let given = given(server, fields)?;
+pub(super) async fn persistent(context: RequestContext<'_>, fields: &JsonFields) -> HandlerResult {
+    let RequestContext { server, caller, .. } = context;
+    let (sent_service, kind) =
+        (SentService::read(fields)?, fields.borrowed("type")?.unwrap_or_default());
+    let sent = parse_instance_field(server, fields)?;
     let (node, deadline) = (&server.app.node, server.app.deadline());
-    let done = async {
-        let (key, instance) = (caller.may(named.key()?)?, given?);
+    let result = async {
+        let (key, instance) = (caller.authorize(sent_service.key()?)?, sent?);
         match &*kind {
             REGISTER => {
                 instances::register_persistent(node, &key, &instance, deadline).await?;
             }
             DEREGISTER => {
-                instances::deregister_persistent(node, &key, &instance.place(), deadline).await?;
+                instances::deregister_persistent(
+                    node,
+                    &key,
+                    &instance.instance_address(),
+                    deadline,
+                )
+                .await?;
             }
-            other => return Err(thrown(format!("Unsupported request type {other}"))),
+            other => return Err(exception(format!("Unsupported request type {other}"))),
         }
         Ok(())
     };
-    Ok(answered(done.await, |object| object.text("type", &kind)))
+    Ok(output(result.await, |object| object.text("type", &kind)))
 }
 
 /// Handles `SubscribeServiceRequest`. The response has the instance list, and later changes are
 /// pushed.
-pub(super) async fn subscribe(asker: Asker<'_>, fields: &Fields) -> Reading {
-    let Asker { server, connection, caller } = asker;
+pub(super) async fn subscribe(context: RequestContext<'_>, fields: &JsonFields) -> HandlerResult {
+    let RequestContext { server, connection, caller } = context;
     // The C# SDK sends batch registrations with this request type.
     if fields.borrowed("type")?.as_deref() == Some(REGISTER_MANY) {
-        return many(asker, fields).await;
+        return handle_batch(context, fields).await;
     }
-    let named = SentService::read(fields)?;
+    let sent_service = SentService::read(fields)?;
     let subscribes = fields.flag("subscribe", false)?;
     let clusters = fields.text("clusters")?.unwrap_or_default();
-    let filter = Filter { clusters: clusters.as_str().into(), healthy_only: false };
+    let filter = InstanceFilter { clusters: clusters.as_str().into(), healthy_only: false };
     let naming = &server.app.naming;
-    naming.settled(server.app.deadline()).await;
-    let done = || {
+    naming.wait_for_sync(server.app.deadline()).await;
+    let result = || {
         check::clusters(&clusters).map_err(invalid)?;
-        let key = caller.may(named.key()?)?;
-        let entered = connection.with_services(|services| {
+        let key = caller.authorize(sent_service.key()?)?;
+        let registered = connection.with_services(|services| {
             if !subscribes {
                 services.subscribed.remove(&*key);
                 services.fresh.retain(|(_, fresh)| *fresh != *key);
-                naming.subscriptions.leave(&key, &connection.id);
+                naming.subscriptions.unsubscribe(&key, &connection.id);
                 return true;
             }
-            if services.subscribed.len() >= MOST && !services.subscribed.contains_key(&*key) {
+            if services.subscribed.len() >= MAX_SERVICES && !services.subscribed.contains_key(&*key)
+            {
                 return false;
             }
             let listener = Arc::<Connection>::clone(connection);
             let subscriber = subscriber(connection, &clusters);
-            let has_room = naming.subscriptions.enter(&key, subscriber, listener);
+            let has_room = naming.subscriptions.subscribe(&key, subscriber, listener);
             let service = ServiceKey::clone(&key);
             let before =
                 if has_room { services.subscribed.insert(service, filter.clone()) } else { None };
@@ -330,20 +358,18 @@ pub(super) async fn subscribe(asker: Asker<'_>, fields: &Fields) -> Reading {
             }
             has_room
         });
-        match entered {
-            None => Err(Refusal::new(301, "Connection is unregistered.")),
+        match registered {
+            None => Err(GrpcError::new(301, "Connection is unregistered.")),
             Some(false) => {
-                Err(Refusal::new(503, "too many subscriptions on this connection or node"))
+                Err(GrpcError::new(503, "too many subscriptions on this connection or node"))
             }
             // Read the list after subscribing, so that no change is missed.
-            Some(true) => Ok(naming.info(&key, InfoForm::Grpc, &filter)),
+            Some(true) => Ok(naming.info(&key, ListFormat::Grpc, &filter)),
         }
     };
-    Ok(match done() {
-        Ok(info) => {
-            answered(Ok(()), |it| it.text("message", "success").shared("serviceInfo", &info))
-        }
-        Err(refusal) => answered(Err(refusal), |object| object),
+    Ok(match result() {
+        Ok(info) => output(Ok(()), |it| it.text("message", "success").shared("serviceInfo", &info)),
+        Err(rejection) => output(Err(rejection), |object| object),
     })
 }
 
@@ -356,56 +382,56 @@ fn subscriber(connection: &Connection, clusters: &str) -> Subscriber {
         ip,
         port: 0,
         agent,
-        app: short(setup.and_then(|setup| setup.app()).unwrap_or("unknown").to_owned()),
+        app: truncate(setup.and_then(|setup| setup.app()).unwrap_or("unknown").to_owned()),
         clusters: clusters.to_owned(),
     }
 }
 
 /// `ServiceQueryRequest`
-pub(super) async fn query(asker: Asker<'_>, fields: &Fields) -> Reading {
-    let Asker { server, caller, .. } = asker;
-    let named = SentService::read(fields)?;
+pub(super) async fn query(context: RequestContext<'_>, fields: &JsonFields) -> HandlerResult {
+    let RequestContext { server, caller, .. } = context;
+    let sent_service = SentService::read(fields)?;
     let clusters = fields.text("cluster")?.unwrap_or_default();
     let healthy_only = fields.flag("healthyOnly", false)?;
-    server.app.naming.settled(server.app.deadline()).await;
-    let found = check::clusters(&clusters).map_err(invalid).and_then(|()| named.key());
-    let found = found.and_then(|key| Ok(caller.may(key)?));
+    server.app.naming.wait_for_sync(server.app.deadline()).await;
+    let found = check::clusters(&clusters).map_err(invalid).and_then(|()| sent_service.key());
+    let found = found.and_then(|key| Ok(caller.authorize(key)?));
     Ok(match found {
         Ok(key) => {
-            let filter = Filter { clusters: clusters.into(), healthy_only };
-            let info = server.app.naming.info(&key, InfoForm::Grpc, &filter);
-            answered(Ok(()), |object| object.shared("serviceInfo", &info))
+            let filter = InstanceFilter { clusters: clusters.into(), healthy_only };
+            let info = server.app.naming.info(&key, ListFormat::Grpc, &filter);
+            output(Ok(()), |object| object.shared("serviceInfo", &info))
         }
-        Err(refusal) => answered(Err(refusal), |object| object),
+        Err(rejection) => output(Err(rejection), |object| object),
     })
 }
 
 /// `ServiceListRequest`
-pub(super) async fn list(asker: Asker<'_>, fields: &Fields) -> Reading {
-    let Asker { server, caller, .. } = asker;
+pub(super) async fn list(context: RequestContext<'_>, fields: &JsonFields) -> HandlerResult {
+    let RequestContext { server, caller, .. } = context;
     let SentService { namespace, group, .. } = SentService::read(fields)?;
     let number = |name| {
         let text = fields.text(name)?.unwrap_or_default();
         Ok(text.parse::<usize>().unwrap_or_default())
     };
     let (page, size) = (number("pageNo")?, number("pageSize")?);
-    server.app.naming.settled(server.app.deadline()).await;
-    if let Err(why) = check::names(&namespace, &group, "") {
-        return Ok(answered(Err(invalid(why)), |object| object));
+    server.app.naming.wait_for_sync(server.app.deadline()).await;
+    if let Err(reason) = check::names(&namespace, &group, "") {
+        return Ok(output(Err(invalid(reason)), |object| object));
     }
     let (caller, namespace, group) = (caller.clone(), namespace.into_owned(), group.into_owned());
-    let listed = server.app.walk(&server.app.service_lists, move |app, is_waited| {
-        let names = services::names(&app.node, &caller, (&namespace, &group), is_waited);
+    let listed = server.app.scan_blocking(&server.app.service_lists, move |app, cancellation| {
+        let names = services::names(&app.node, &caller, (&namespace, &group), cancellation);
         let first = page.saturating_sub(1).saturating_mul(size);
         let shown: Vec<_> = names.iter().skip(first).take(size).collect();
         (names.len(), serde_json::to_vec(&shown).unwrap_or_default())
     });
-    let listed = listed.await.map_err(|why| Refusal::new(503, why.to_string()));
+    let listed = listed.await.map_err(|reason| GrpcError::new(503, reason.to_string()));
     Ok(match listed {
-        Ok((count, shown)) => answered(Ok(()), |object| {
+        Ok((count, shown)) => output(Ok(()), |object| {
             object.number("count", count as u64).raw("serviceNames", &shown)
         }),
-        Err(refusal) => answered(Err(refusal), |object| object),
+        Err(rejection) => output(Err(rejection), |object| object),
     })
 }
 
@@ -413,7 +439,7 @@ pub(super) async fn list(asker: Asker<'_>, fields: &Fields) -> Reading {
 /// ignore the response, and others treat a response that a push overtook as the newer list.
 pub(super) fn push_first_lists(connection: &Connection, now: Instant) {
     let due = connection.with_services(|services| {
-        let is_due = |(since, _): &(Instant, ServiceKey)| now >= *since + FIRST_PUSH;
+        let is_due = |(since, _): &(Instant, ServiceKey)| now >= *since + FIRST_PUSH_DELAY;
         services.fresh.extract_if(.., |fresh| is_due(fresh)).collect::<Vec<_>>()
     });
     for (_, service) in due.into_iter().flatten() {
@@ -423,57 +449,58 @@ pub(super) fn push_first_lists(connection: &Connection, now: Instant) {
 
 /// Removes the instances and subscriptions for which the caller has lost permission. An
 /// unauthenticated client is forced to reconnect instead, and keeps its instances meanwhile.
-pub(super) fn judge(server: &Server, connection: &Connection, caller: &Caller) {
+pub(super) fn reauthorize(server: &Server, connection: &Connection, caller: &Caller) {
     connection.with_services(|services| {
-        let is_lost = services.published.iter().any(|service| !caller.may_write(service))
-            || services.subscribed.keys().any(|service| !caller.sees(service));
-        if is_lost && caller.is_unknown() {
-            connection.send_back();
+        let is_revoked = services.published.iter().any(|service| !caller.can_write(service))
+            || services.subscribed.keys().any(|service| !caller.can_list(service));
+        if is_revoked && caller.is_unauthenticated() {
+            connection.force_reconnect();
             return;
         }
-        let Services { published, subscribed, fresh } = services;
+        let ConnectionServices { published, subscribed, fresh } = services;
         published.retain(|service| {
-            let may = caller.keeps::<Write>(service);
-            if !may {
-                connection.note_lost(Lost::Instances(service.clone()));
-                let service = Allowed::by_server(service.clone());
+            let is_allowed = caller.is_still_allowed::<Write>(service);
+            if !is_allowed {
+                connection.record_revoked(RevokedResource::Instances(service.clone()));
+                let service = Allowed::unchecked(service.clone());
                 instances::deregister(&server.app.node, &service, &connection.client, None);
             }
-            may
+            is_allowed
         });
         subscribed.retain(|service, _| {
-            let may = caller.keeps::<Read>(service);
-            if !may {
-                connection.note_lost(Lost::Subscription(service.clone()));
-                server.app.naming.subscriptions.leave(service, &connection.id);
+            let is_allowed = caller.is_still_allowed::<Read>(service);
+            if !is_allowed {
+                connection.record_revoked(RevokedResource::Subscription(service.clone()));
+                server.app.naming.subscriptions.unsubscribe(service, &connection.id);
             }
-            may
+            is_allowed
         });
         fresh.retain(|(_, service)| subscribed.contains_key(service));
     });
 }
 
 /// Removes the instances and subscriptions of a closed connection.
-pub(super) fn leave(server: &Server, connection: &Connection) {
+pub(super) fn clean_up(server: &Server, connection: &Connection) {
     let Some(services) = connection.end_services() else { return };
     let (node, client) = (&server.app.node, &connection.client);
-    let grace = if connection.is_sent_back() { SENT_BACK_FOR } else { node.grace() };
+    let grace =
+        if connection.is_reconnect_forced() { RECONNECT_GRACE } else { node.disconnect_grace() };
     // During shutdown, the other nodes clean up these instances.
     for service in services.published.iter().filter(|_| !server.app.naming.is_stopping()) {
         if grace.is_zero() {
-            let service = Allowed::by_server(service.clone());
+            let service = Allowed::unchecked(service.clone());
             instances::deregister(node, &service, client, None);
         } else {
             let until = (client.clone(), Instant::now() + grace);
-            server.absent.lock().0.entry(service.clone()).or_default().push(until);
+            server.disconnected.lock().0.entry(service.clone()).or_default().push(until);
         }
     }
     for service in services.subscribed.keys() {
-        server.app.naming.subscriptions.leave(service, &connection.id);
+        server.app.naming.subscriptions.unsubscribe(service, &connection.id);
     }
 }
 
-impl Listener for Connection {
+impl ServiceListener for Connection {
     fn service_changed(&self, service: &ServiceKey) {
         let woken = self.outbox.lock().service_changed(service);
         if let Some(waker) = woken {

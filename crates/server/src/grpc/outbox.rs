@@ -20,30 +20,30 @@ use quorate_core::naming::ServiceKey;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use self::matching::Matching;
+use self::matching::FuzzySync;
 use self::topic::{Module, Topic};
 
 use super::http2::Message;
-use super::wire::{Object, push};
+use super::wire::{JsonObject, push};
 
 /// Timeout for the acknowledgment of a notification.
-const NOTICE_LIMIT: Duration = Duration::from_secs(3);
+const ACK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for the response to a liveness check (`ClientDetectionRequest`).
-const DETECTION_LIMIT: Duration = Duration::from_secs(5);
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle time after which a liveness check is sent.
 const IDLE: Duration = Duration::from_secs(20);
 /// Delay of the first retry. Each further retry waits this much longer.
 const RETRY_STEP: Duration = Duration::from_secs(2);
 /// Time for a client to act on a notification. It doubles with each repetition.
-const ACT_LIMIT: Duration = Duration::from_secs(1);
+const ACT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of notifications of one change to a client that acknowledges but does not act.
-const MAX_TOLD: u32 = 3;
+const MAX_RENOTIFICATIONS: u32 = 3;
 /// Maximum number of unacknowledged notifications of a key before the connection is closed.
-const MAX_TRIES: u32 = 50;
+const MAX_ATTEMPTS: u32 = 50;
 /// Maximum number of queued control pushes. A client that reads none of them is disconnected.
 const MAX_CONTROL: usize = 16;
 /// Maximum number of requests to the client that await a response.
-const MAX_QUESTIONS: usize = 16;
+const MAX_CLIENT_REQUESTS: usize = 16;
 
 /// The client omitted the namespace to mean `public`, so notifications must omit it too.
 pub(super) const TENANT_ABSENT: u8 = 0;
@@ -51,11 +51,11 @@ pub(super) const TENANT_ABSENT: u8 = 0;
 pub(super) const TENANT_NAMED: u8 = 1;
 
 #[derive(Debug)]
-struct Notice {
+struct PendingPush {
     tag: u8,
-    tries: u32,
+    attempts: u32,
     /// Number of times that this change has been acknowledged.
-    told: u32,
+    acknowledgments: u32,
     stage: PushStage,
     /// The ID of a timed-out push whose acknowledgment may still arrive.
     late: Option<u64>,
@@ -77,13 +77,13 @@ enum PushStage {
         until: Instant,
     },
     /// Acknowledged. The notification is repeated unless the client acts first.
-    Told {
+    Acknowledged {
         until: Instant,
     },
 }
 
 /// The source of a push's content, which is read when the push is sent.
-pub(super) trait Facts {
+pub(super) trait PushSource {
     /// Returns whether a config or service exists.
     fn exists(&self, topic: &Topic) -> bool;
     /// Returns a service's instance list for this client, or `None` if it is not subscribed.
@@ -91,38 +91,38 @@ pub(super) trait Facts {
 }
 
 /// A fuzzy watch pattern, as the client sent it.
-pub(super) type Watched = (Module, Arc<str>);
+pub(super) type PatternKey = (Module, Arc<str>);
 
 /// The subject of an in-flight push.
 #[derive(Debug)]
 enum SentPush {
-    Notice(Topic),
-    Matching(Watched),
+    Notification(Topic),
+    Fuzzy(PatternKey),
 }
 
 /// The result of checking a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
-    Fine,
+pub(super) enum ConnectionHealth {
+    Healthy,
     /// The connection must be closed for the given reason.
-    GiveUp(&'static str),
+    Close(&'static str),
 }
 
 /// The pending pushes of one connection.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     /// Whether the client's SDK may drop notifications.
-    pub(super) is_forgetful: bool,
+    pub(super) drops_notifications: bool,
     /// Whether the client accepts only one notification at a time.
-    pub(super) is_one_by_one: bool,
+    pub(super) one_push_at_a_time: bool,
     control: VecDeque<Message>,
     queue: VecDeque<Topic>,
     // B-trees avoid hashing, and these maps usually have at most one entry.
-    notices: BTreeMap<Topic, Notice>,
+    notifications: BTreeMap<Topic, PendingPush>,
     sent: BTreeMap<u64, SentPush>,
-    matching: BTreeMap<Watched, Matching>,
+    fuzzy: BTreeMap<PatternKey, FuzzySync>,
     /// Requests to the client, each with the channel that awaits its response.
-    questions: Vec<(u64, oneshot::Sender<Bytes>)>,
+    client_requests: Vec<(u64, oneshot::Sender<Bytes>)>,
     detection: Option<(u64, Instant)>,
     /// Wakes the stream that sends the pushes.
     waker: Option<Waker>,
@@ -131,34 +131,44 @@ pub(super) struct Outbox {
 impl Outbox {
     /// Queues a notification for a changed config. Returns the waker to call.
     pub(super) fn changed(&mut self, key: &GroupKey, tag: u8) -> Option<Waker> {
-        self.note(Topic::Config(key.clone()), tag)
+        self.enqueue(Topic::Config(key.clone()), tag)
     }
 
     /// Queues a notification for a changed service. Returns the waker to call.
     pub(super) fn service_changed(&mut self, service: &ServiceKey) -> Option<Waker> {
-        self.note(Topic::Service(service.clone()), TENANT_NAMED)
+        self.enqueue(Topic::Service(service.clone()), TENANT_NAMED)
     }
 
-    fn note(&mut self, topic: Topic, tag: u8) -> Option<Waker> {
-        match self.notices.get_mut(&topic) {
-            Some(Notice { stage: PushStage::Sent { again, .. }, told, tries, .. }) => {
-                (*again, *told, *tries) = (true, 0, 0);
+    fn enqueue(&mut self, topic: Topic, tag: u8) -> Option<Waker> {
+        match self.notifications.get_mut(&topic) {
+            Some(PendingPush {
+                stage: PushStage::Sent { again, .. },
+                acknowledgments,
+                attempts,
+                ..
+            }) => {
+                (*again, *acknowledgments, *attempts) = (true, 0, 0);
                 None
             }
             // A new change is sent immediately instead of waiting for the retry of an earlier one.
-            Some(notice) => {
-                (notice.told, notice.tries) = (0, 0);
-                if notice.stage == PushStage::Queued {
+            Some(pending) => {
+                (pending.acknowledgments, pending.attempts) = (0, 0);
+                if pending.stage == PushStage::Queued {
                     return None;
                 }
-                notice.stage = PushStage::Queued;
+                pending.stage = PushStage::Queued;
                 self.queue.push_back(topic);
                 self.waker.take()
             }
             None => {
-                let notice =
-                    Notice { tag, tries: 0, told: 0, stage: PushStage::Queued, late: None };
-                self.notices.insert(topic.clone(), notice);
+                let pending = PendingPush {
+                    tag,
+                    attempts: 0,
+                    acknowledgments: 0,
+                    stage: PushStage::Queued,
+                    late: None,
+                };
+                self.notifications.insert(topic.clone(), pending);
                 self.queue.push_back(topic);
                 self.waker.take()
             }
@@ -168,13 +178,13 @@ impl Outbox {
     /// Records that the client read a key or listened to it again, so it has the change. Returns
     /// whether a notification was pending.
     pub(super) fn acted(&mut self, key: &GroupKey) -> bool {
-        if self.notices.is_empty() {
+        if self.notifications.is_empty() {
             return false;
         }
         let topic = Topic::Config(key.clone());
-        match self.notices.get_mut(&topic) {
-            Some(Notice { stage: PushStage::Sent { acted, .. }, .. }) => *acted = true,
-            Some(notice) if notice.told > 0 => drop(self.notices.remove(&topic)),
+        match self.notifications.get_mut(&topic) {
+            Some(PendingPush { stage: PushStage::Sent { acted, .. }, .. }) => *acted = true,
+            Some(pending) if pending.acknowledgments > 0 => drop(self.notifications.remove(&topic)),
             Some(_) => {}
             None => return false,
         }
@@ -183,64 +193,70 @@ impl Outbox {
 
     /// Discards the pending notification for a key that the client no longer listens to.
     pub(super) fn forget(&mut self, key: &GroupKey) {
-        if let Some(notice) = self.notices.remove(&Topic::Config(key.clone())) {
-            let sent = if let PushStage::Sent { id, .. } = notice.stage { Some(id) } else { None };
-            sent.iter().chain(&notice.late).for_each(|id| drop(self.sent.remove(id)));
+        if let Some(pending) = self.notifications.remove(&Topic::Config(key.clone())) {
+            let sent = if let PushStage::Sent { id, .. } = pending.stage { Some(id) } else { None };
+            sent.iter().chain(&pending.late).for_each(|id| drop(self.sent.remove(id)));
         }
     }
 
     /// Starts a fuzzy watch with the keys that the client knows. Discards the pattern's queued
     /// pushes, but treats the keys in flight as known.
-    pub(super) fn watch(&mut self, pattern: &Watched, mut known: BTreeSet<Topic>, is_first: bool) {
+    pub(super) fn watch(
+        &mut self,
+        pattern: &PatternKey,
+        mut known: BTreeSet<Topic>,
+        is_first: bool,
+    ) {
         if let Some(before) = self.unwatch(pattern) {
-            known.extend(before.under_way().cloned());
+            known.extend(before.in_flight().cloned());
         }
-        self.matching.insert(pattern.clone(), Matching::new(pattern.0, known, is_first));
+        self.fuzzy.insert(pattern.clone(), FuzzySync::new(pattern.0, known, is_first));
     }
 
     /// Ends a fuzzy watch.
-    pub(super) fn unwatch(&mut self, pattern: &Watched) -> Option<Matching> {
-        let before = self.matching.remove(pattern)?;
+    pub(super) fn unwatch(&mut self, pattern: &PatternKey) -> Option<FuzzySync> {
+        let before = self.fuzzy.remove(pattern)?;
         if let Some(id) = before.sent() {
             self.sent.remove(&id);
         }
         Some(before)
     }
 
-    /// Applies `note` to a pattern's state. Returns false if too many keys are queued and the
+    /// Applies `update` to a pattern's state. Returns false if too many keys are queued and the
     /// pattern needs a full comparison.
-    pub(super) fn matched(
+    pub(super) fn update_fuzzy(
         &mut self,
-        pattern: &Watched,
-        note: impl FnOnce(&mut Matching) -> bool,
+        pattern: &PatternKey,
+        update: impl FnOnce(&mut FuzzySync) -> bool,
     ) -> bool {
-        let is_fine = self.matching.get_mut(pattern).is_none_or(note);
+        let is_fine = self.fuzzy.get_mut(pattern).is_none_or(update);
         self.wake();
         is_fine
     }
 
     /// Queues a request to the client. Returns false if too many are pending.
-    pub(super) fn ask(
+    pub(super) fn send_request(
         &mut self,
         id: u64,
         message: Message,
-        answer: oneshot::Sender<Bytes>,
+        responder: oneshot::Sender<Bytes>,
     ) -> bool {
-        self.questions.retain(|(_, waiting)| !waiting.is_closed());
-        if self.questions.len() >= MAX_QUESTIONS || !self.control(message) {
+        self.client_requests.retain(|(_, waiting)| !waiting.is_closed());
+        if self.client_requests.len() >= MAX_CLIENT_REQUESTS || !self.control(message) {
             return false;
         }
-        self.questions.push((id, answer));
+        self.client_requests.push((id, responder));
         true
     }
 
     /// Passes a client's response to the waiting request, and returns whether there was one.
-    pub(super) fn answered(&mut self, id: u64, body: &Bytes) -> bool {
-        let Some(at) = self.questions.iter().position(|(asked, _)| *asked == id) else {
+    pub(super) fn complete_request(&mut self, id: u64, body: &Bytes) -> bool {
+        let Some(at) = self.client_requests.iter().position(|(request_id, _)| *request_id == id)
+        else {
             return false;
         };
         // The requester may have timed out.
-        drop(self.questions.swap_remove(at).1.send(body.clone()));
+        drop(self.client_requests.swap_remove(at).1.send(body.clone()));
         true
     }
 
@@ -257,8 +273,8 @@ impl Outbox {
     /// Registers `waker` to be called when there is something to send.
     pub(super) fn wait(&mut self, waker: &Waker) {
         // An empty B-tree may still hold a node for eleven entries, so free it.
-        if self.notices.is_empty() {
-            self.notices = BTreeMap::new();
+        if self.notifications.is_empty() {
+            self.notifications = BTreeMap::new();
         }
         if self.sent.is_empty() {
             self.sent = BTreeMap::new();
@@ -280,40 +296,40 @@ impl Outbox {
         &mut self,
         now: Instant,
         server_ip: &str,
-        facts: &dyn Facts,
+        source: &dyn PushSource,
         mut id: impl FnMut() -> u64,
     ) -> Option<Message> {
         if let Some(message) = self.control.pop_front() {
             return Some(message);
         }
-        let is_sent = |notice: &Notice| matches!(notice.stage, PushStage::Sent { .. });
-        if self.is_one_by_one && self.notices.values().any(is_sent) {
+        let is_sent = |pending: &PendingPush| matches!(pending.stage, PushStage::Sent { .. });
+        if self.one_push_at_a_time && self.notifications.values().any(is_sent) {
             return None;
         }
         while let Some(topic) = self.queue.pop_front() {
             // Skip a notification that was discarded after it was queued.
-            let Some(notice) = self.notices.get_mut(&topic) else { continue };
-            if notice.stage != PushStage::Queued {
+            let Some(pending) = self.notifications.get_mut(&topic) else { continue };
+            if pending.stage != PushStage::Queued {
                 continue;
             }
-            let (tag, id) = (notice.tag, id());
-            let Some((kind, object)) = written(&topic, tag, Object::request(Some(id)), facts)
+            let (tag, id) = (pending.tag, id());
+            let Some((kind, object)) = render(&topic, tag, JsonObject::request(Some(id)), source)
             else {
-                self.notices.remove(&topic);
+                self.notifications.remove(&topic);
                 continue;
             };
-            notice.stage = PushStage::Sent { id, at: now, again: false, acted: false };
-            if let Some(late) = notice.late.take() {
+            pending.stage = PushStage::Sent { id, at: now, again: false, acted: false };
+            if let Some(late) = pending.late.take() {
                 self.sent.remove(&late);
             }
-            self.sent.insert(id, SentPush::Notice(topic));
+            self.sent.insert(id, SentPush::Notification(topic));
             return Some(push(kind, server_ip, object));
         }
-        for (pattern, matching) in &mut self.matching {
+        for (pattern, fuzzy) in &mut self.fuzzy {
             if let Some((id, kind, object)) =
-                matching.next(&pattern.1, now, &|key| facts.exists(key), &mut id)
+                fuzzy.next(&pattern.1, now, &|key| source.exists(key), &mut id)
             {
-                self.sent.insert(id, SentPush::Matching(pattern.clone()));
+                self.sent.insert(id, SentPush::Fuzzy(pattern.clone()));
                 return Some(push(kind, server_ip, object));
             }
         }
@@ -322,10 +338,10 @@ impl Outbox {
 
     /// Handles the client's acknowledgment or rejection of a push.
     pub(super) fn acknowledged(&mut self, id: u64, is_success: bool, now: Instant) {
-        if self.is_one_by_one {
+        if self.one_push_at_a_time {
             self.wake();
         }
-        if self.detection.is_some_and(|(asked, _)| asked == id) {
+        if self.detection.is_some_and(|(request_id, _)| request_id == id) {
             if is_success {
                 self.detection = None;
             }
@@ -333,92 +349,99 @@ impl Outbox {
         }
         let key = match self.sent.remove(&id) {
             None => return,
-            Some(SentPush::Notice(key)) => key,
-            Some(SentPush::Matching(pattern)) => {
-                let matching = self.matching.get_mut(&pattern);
-                if matching.is_some_and(|matching| matching.acknowledged(is_success, now)) {
+            Some(SentPush::Notification(key)) => key,
+            Some(SentPush::Fuzzy(pattern)) => {
+                let fuzzy = self.fuzzy.get_mut(&pattern);
+                if fuzzy.is_some_and(|fuzzy| fuzzy.acknowledged(is_success, now)) {
                     self.wake();
                 }
                 return;
             }
         };
-        let Some(notice) = self.notices.get_mut(&key) else { return };
-        if notice.late == Some(id) {
-            notice.late = None;
-            if is_success && matches!(notice.stage, PushStage::Waiting { .. }) {
-                self.notices.remove(&key);
+        let Some(pending) = self.notifications.get_mut(&key) else { return };
+        if pending.late == Some(id) {
+            pending.late = None;
+            if is_success && matches!(pending.stage, PushStage::Waiting { .. }) {
+                self.notifications.remove(&key);
             }
             return;
         }
-        let PushStage::Sent { id: sent, again, acted, .. } = notice.stage else { return };
+        let PushStage::Sent { id: sent, again, acted, .. } = pending.stage else { return };
         if sent != id {
             return;
         }
-        let may_have_forgotten = self.is_forgetful && matches!(key, Topic::Config(_));
-        let is_done = acted || !may_have_forgotten || notice.told + 1 >= MAX_TOLD;
+        let may_have_dropped = self.drops_notifications && matches!(key, Topic::Config(_));
+        let is_done =
+            acted || !may_have_dropped || pending.acknowledgments + 1 >= MAX_RENOTIFICATIONS;
         if !is_success {
-            notice.tries += 1;
-            notice.stage = PushStage::Waiting { until: now + RETRY_STEP * notice.tries };
+            pending.attempts += 1;
+            pending.stage = PushStage::Waiting { until: now + RETRY_STEP * pending.attempts };
         } else if again {
-            (notice.tries, notice.told, notice.stage) = (0, 0, PushStage::Queued);
+            (pending.attempts, pending.acknowledgments, pending.stage) = (0, 0, PushStage::Queued);
             self.queue.push_back(key);
             self.wake();
         } else if is_done {
-            self.notices.remove(&key);
+            self.notifications.remove(&key);
         } else {
-            notice.stage = PushStage::Told { until: now + ACT_LIMIT * (1 << notice.told) };
-            (notice.tries, notice.told) = (0, notice.told + 1);
+            pending.stage = PushStage::Acknowledged {
+                until: now + ACT_TIMEOUT * (1 << pending.acknowledgments),
+            };
+            (pending.attempts, pending.acknowledgments) = (0, pending.acknowledgments + 1);
         }
     }
 
     /// Handles acknowledgment timeouts, retries and liveness checks. `active` is the time of the
     /// client's last activity. Also returns the number of notifications that timed out.
-    pub(super) fn look(
+    pub(super) fn check_timeouts(
         &mut self,
         now: Instant,
         active: Instant,
         server_ip: &str,
         id: impl FnOnce() -> u64,
-    ) -> (Verdict, u64) {
-        let mut lost = 0;
-        for (key, notice) in &mut self.notices {
-            match notice.stage {
-                PushStage::Sent { id, at, again, .. } if now >= at + NOTICE_LIMIT => {
-                    lost += 1;
+    ) -> (ConnectionHealth, u64) {
+        let mut timed_out = 0;
+        for (key, pending) in &mut self.notifications {
+            match pending.stage {
+                PushStage::Sent { id, at, again, .. } if now >= at + ACK_TIMEOUT => {
+                    timed_out += 1;
                     // A late acknowledgment is useless if the key has changed since.
                     if again {
                         self.sent.remove(&id);
                     } else {
-                        notice.late = Some(id);
+                        pending.late = Some(id);
                     }
-                    notice.tries += 1;
-                    notice.stage = PushStage::Waiting { until: now + RETRY_STEP * notice.tries };
-                    if notice.tries >= MAX_TRIES {
+                    pending.attempts += 1;
+                    pending.stage =
+                        PushStage::Waiting { until: now + RETRY_STEP * pending.attempts };
+                    if pending.attempts >= MAX_ATTEMPTS {
                         return (
-                            Verdict::GiveUp("change notifications were not acknowledged"),
-                            lost,
+                            ConnectionHealth::Close("change notifications were not acknowledged"),
+                            timed_out,
                         );
                     }
                 }
                 PushStage::Waiting { until } if now >= until => {
-                    notice.stage = PushStage::Queued;
+                    pending.stage = PushStage::Queued;
                     self.queue.push_back(key.clone());
                 }
                 PushStage::Queued
                 | PushStage::Sent { .. }
                 | PushStage::Waiting { .. }
-                | PushStage::Told { .. } => {}
+                | PushStage::Acknowledged { .. } => {}
             }
         }
         let mut is_due = !self.queue.is_empty();
-        for matching in self.matching.values_mut() {
-            let (late, again) = matching.look(now);
+        for fuzzy in self.fuzzy.values_mut() {
+            let (late, again) = fuzzy.check_timeouts(now);
             if let Some(id) = late {
-                lost += 1;
+                timed_out += 1;
                 self.sent.remove(&id);
             }
-            if matching.is_hopeless() {
-                return (Verdict::GiveUp("fuzzy watch notifications were not acknowledged"), lost);
+            if fuzzy.is_exhausted() {
+                return (
+                    ConnectionHealth::Close("fuzzy watch notifications were not acknowledged"),
+                    timed_out,
+                );
             }
             is_due |= again;
         }
@@ -426,57 +449,59 @@ impl Outbox {
             self.wake();
         }
         match self.detection {
-            Some((_, asked)) if active > asked => self.detection = None,
-            Some((_, asked)) if now >= asked + DETECTION_LIMIT => {
-                return (Verdict::GiveUp("no response to the liveness check"), lost);
+            Some((_, sent_at)) if active > sent_at => self.detection = None,
+            Some((_, sent_at)) if now >= sent_at + DETECTION_TIMEOUT => {
+                return (ConnectionHealth::Close("no response to the liveness check"), timed_out);
             }
             None if now >= active + IDLE => {
                 let id = id();
                 self.detection = Some((id, now));
-                let object = Object::request(Some(id)).text("module", "internal");
+                let object = JsonObject::request(Some(id)).text("module", "internal");
                 if !self.control(push("ClientDetectionRequest", server_ip, object)) {
-                    return (Verdict::GiveUp("the push queue is full"), lost);
+                    return (ConnectionHealth::Close("the push queue is full"), timed_out);
                 }
             }
             Some(_) | None => {}
         }
-        (Verdict::Fine, lost)
+        (ConnectionHealth::Healthy, timed_out)
     }
 
     /// Repeats one notification that the client has not acted on, or returns false if there is
     /// none. Sends only one at a time, because these clients drop notifications while they act on
     /// another.
-    pub(super) fn tell_again(&mut self, now: Instant) -> bool {
-        let is_due =
-            |notice: &Notice| matches!(notice.stage, PushStage::Told { until } if now >= until);
-        let Some((topic, notice)) = self.notices.iter_mut().find(|(_, notice)| is_due(notice))
+    pub(super) fn renotify(&mut self, now: Instant) -> bool {
+        let is_due = |pending: &PendingPush| matches!(pending.stage, PushStage::Acknowledged { until } if now >= until);
+        let Some((topic, pending)) =
+            self.notifications.iter_mut().find(|(_, pending)| is_due(pending))
         else {
             return false;
         };
-        notice.stage = PushStage::Queued;
+        pending.stage = PushStage::Queued;
         self.queue.push_back(topic.clone());
         self.wake();
         true
     }
 
     /// Returns whether a notification for the key is queued or unacknowledged.
-    pub(super) fn is_waiting(&self, key: &GroupKey) -> bool {
-        self.notices.get(&Topic::Config(key.clone())).is_some_and(|notice| notice.told == 0)
+    pub(super) fn is_pending(&self, key: &GroupKey) -> bool {
+        self.notifications
+            .get(&Topic::Config(key.clone()))
+            .is_some_and(|pending| pending.acknowledgments == 0)
     }
 
     /// Returns the number of queued or unacknowledged notifications.
     pub(super) fn len(&self) -> usize {
-        self.notices.values().filter(|notice| notice.told == 0).count()
+        self.notifications.values().filter(|pending| pending.acknowledgments == 0).count()
     }
 }
 
 /// Returns the type and fields of a notification, or `None` if it is no longer needed.
-fn written(
+fn render(
     topic: &Topic,
     tag: u8,
-    object: Object,
-    facts: &dyn Facts,
-) -> Option<(&'static str, Object)> {
+    object: JsonObject,
+    source: &dyn PushSource,
+) -> Option<(&'static str, JsonObject)> {
     match topic {
         Topic::Config(key) => {
             let object = object.text("dataId", key.data_id()).text("group", key.group());
@@ -487,7 +512,7 @@ fn written(
             Some(("ConfigChangeNotifyRequest", object.text("module", "config")))
         }
         Topic::Service(service) => {
-            let object = object.shared("serviceInfo", &facts.info(service)?);
+            let object = object.shared("serviceInfo", &source.info(service)?);
             Some(("NotifySubscriberRequest", object.text("module", "naming")))
         }
     }

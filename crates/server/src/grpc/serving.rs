@@ -17,34 +17,34 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::time::{Duration, Instant, timeout};
 
 use super::connection::Connection;
-use super::http2::{Event, Head, Http2, Message, Reason};
-use super::inbound::Inbound;
+use super::http2::{ErrorCode, Event, Http2, Message, RequestHeaders};
+use super::inbound::MessageReader;
 use super::status::{GrpcCode, Status};
 use super::stream::PushStream;
-use super::wire::{Payload, Refusal};
+use super::wire::{GrpcError, Payload};
 use super::{Server, unary};
-use crate::budget::{Budget, Share};
+use crate::budget::{Budget, BudgetPermit};
 
 /// Size of one socket read. A maximum-size frame nearly fits.
-const READ: usize = 16 * 1024;
+const READ_BYTES: usize = 16 * 1024;
 /// Number of read and write rounds before the task yields.
-const TURN: usize = 8;
+const ROUNDS_PER_POLL: usize = 8;
 /// Maximum number of push streams per connection. One is active, and another takes over when it
 /// ends.
 const MAX_PUSH_STREAMS: usize = 16;
 /// Maximum number of concurrently handled requests per connection. Further requests wait.
-const MAX_ANSWERING: usize = 128;
+const MAX_IN_FLIGHT: usize = 128;
 /// Maximum unsent response bytes before new requests wait. It exceeds the largest response, so a
 /// single response never blocks others.
 const MAX_UNSENT: usize = 16 * 1024 * 1024;
 /// Grace period for in-flight requests when a connection closes, the same as for HTTP.
-const LAST_WORDS: Duration = Duration::from_secs(6);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(6);
 
 /// The prefix of every gRPC content type.
 const GRPC: &str = "application/grpc";
 
 /// A connection and its in-flight requests.
-pub(super) struct Serving<S> {
+pub(super) struct ConnectionDriver<S> {
     socket: S,
     server: Server,
     connection: Arc<Connection>,
@@ -54,10 +54,10 @@ pub(super) struct Serving<S> {
     calls: Vec<Call>,
     /// Complete requests that wait because too many bytes are unsent or too many requests are in
     /// flight.
-    asked: VecDeque<Received>,
+    queued: VecDeque<ReceivedRequest>,
     /// Requests that could not complete immediately. A canceled request runs to completion and
     /// counts against the limit until then.
-    answering: FuturesUnordered<PendingAnswer>,
+    in_flight: FuturesUnordered<PendingResponse>,
     /// Unsent response bytes at the last check.
     unsent: usize,
 }
@@ -65,40 +65,40 @@ pub(super) struct Serving<S> {
 /// A stream that is still receiving a request, or that carries pushes.
 struct Call {
     stream: u32,
-    inbound: Inbound,
+    reader: MessageReader,
     /// Since when a message has been incomplete.
-    half_since: Option<Instant>,
-    to: To,
+    incomplete_since: Option<Instant>,
+    kind: CallKind,
 }
 
-enum To {
+enum CallKind {
     /// A unary call, with its request once that has arrived.
-    Ask(Option<Box<Payload>>),
-    Listen(PushStream),
+    Unary(Option<Box<Payload>>),
+    Push(PushStream),
 }
 
-struct Received {
+struct ReceivedRequest {
     stream: u32,
     payload: Box<Payload>,
-    share: Share,
+    permit: BudgetPermit,
 }
 
-struct PendingAnswer {
+struct PendingResponse {
     stream: u32,
-    answer: Pin<Box<dyn Future<Output = Message> + Send>>,
-    _share: Share,
+    response: Pin<Box<dyn Future<Output = Message> + Send>>,
+    _permit: BudgetPermit,
 }
 
-impl Future for PendingAnswer {
+impl Future for PendingResponse {
     type Output = (u32, Message);
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<(u32, Message)> {
-        let message = ready!(self.answer.as_mut().poll(context));
+        let message = ready!(self.response.as_mut().poll(context));
         Poll::Ready((self.stream, message))
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
     pub(super) fn new(socket: S, server: Server, connection: Arc<Connection>) -> Self {
         Self {
             socket,
@@ -107,8 +107,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
             http2: Http2::new(),
             input: BytesMut::new(),
             calls: Vec::new(),
-            asked: VecDeque::new(),
-            answering: FuturesUnordered::new(),
+            queued: VecDeque::new(),
+            in_flight: FuturesUnordered::new(),
             unsent: 0,
         }
     }
@@ -125,16 +125,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
             self.poll(context).map_ok(|()| false)
         });
         if is_closing.await? {
-            return timeout(LAST_WORDS, self.part()).await.unwrap_or(Ok(()));
+            return timeout(SHUTDOWN_GRACE, self.shut_down()).await.unwrap_or(Ok(()));
         }
         Ok(())
     }
 
     /// Completes the in-flight requests and closes the connection.
-    async fn part(&mut self) -> io::Result<()> {
-        self.http2.part();
+    async fn shut_down(&mut self) -> io::Result<()> {
+        self.http2.begin_shutdown();
         for call in &mut self.calls {
-            if let To::Listen(pushes) = &mut call.to {
+            if let CallKind::Push(pushes) = &mut call.kind {
                 pushes.end();
             }
         }
@@ -144,50 +144,50 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
             if polled.is_pending() && is_done { Poll::Ready(Ok(())) } else { polled }
         })
         .await?;
-        self.http2.leave(Reason::Fine);
+        self.http2.finish_shutdown(ErrorCode::NoError);
         self.socket.write_all_buf(&mut self.http2.out).await?;
         self.socket.shutdown().await
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut has_said_all = false;
-        for _ in 0..TURN {
+        let mut is_flushed = false;
+        for _ in 0..ROUNDS_PER_POLL {
             let is_read = match self.read(context) {
                 Poll::Ready(Ok(0)) => return Poll::Ready(Ok(())),
                 Poll::Ready(Ok(_)) => true,
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
-                Poll::Pending if has_said_all => {
-                    self.note_what_waits();
+                Poll::Pending if is_flushed => {
+                    self.report_progress();
                     return Poll::Pending;
                 }
                 Poll::Pending => false,
             };
-            self.answer(context);
+            self.handle_requests(context);
             let (http2, calls) = (&mut self.http2, self.calls.len());
             // Flush first, because a stream with an unsent message takes no new push.
             http2.advance();
-            self.calls.retain_mut(|call| call.tell(http2, context));
+            self.calls.retain_mut(|call| call.send_pushes(http2, context));
             http2.advance();
             // If a push stream has ended, poll again so that another one takes over.
-            has_said_all = !http2.is_full() && http2.unsent() == 0 && self.calls.len() == calls;
+            is_flushed = !http2.is_full() && http2.unsent() == 0 && self.calls.len() == calls;
             let is_written = !http2.out.is_empty() && self.write(context)?.is_ready();
-            if !is_read && (has_said_all || !is_written) {
-                self.note_what_waits();
+            if !is_read && (is_flushed || !is_written) {
+                self.report_progress();
                 return Poll::Pending;
             }
         }
-        self.note_what_waits();
+        self.report_progress();
         context.waker().wake_by_ref();
         Poll::Pending
     }
 
     /// Reports incomplete messages and stalled responses to the maintenance task.
-    fn note_what_waits(&mut self) {
-        let half_since = self.calls.iter().filter_map(|call| call.half_since).min();
+    fn report_progress(&mut self) {
+        let incomplete_since = self.calls.iter().filter_map(|call| call.incomplete_since).min();
         let unsent = self.http2.unsent();
         let is_moving = unsent < self.unsent;
         self.unsent = unsent;
-        self.connection.note_what_waits(half_since, unsent > 0, is_moving);
+        self.connection.record_progress(incomplete_since, unsent > 0, is_moving);
     }
 
     /// Reads from the socket once and processes the complete frames. Returns 0 at end of stream.
@@ -195,16 +195,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
         if self.http2.is_full() {
             return Poll::Pending;
         }
-        let mut space = [const { MaybeUninit::uninit() }; READ];
+        let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
         let mut read = ReadBuf::uninit(&mut space);
         ready!(Pin::new(&mut self.socket).poll_read(context, &mut read))?;
         let read = read.filled();
         let taken = if self.input.is_empty() {
-            self.take_in(read).map(|rest| self.input = BytesMut::from(rest))
+            self.process_input(read).map(|rest| self.input = BytesMut::from(rest))
         } else {
             let mut input = std::mem::take(&mut self.input);
             input.extend_from_slice(read);
-            self.take_in(&input).map(<[u8]>::len).map(|rest| {
+            self.process_input(&input).map(<[u8]>::len).map(|rest| {
                 if rest > 0 {
                     input.advance(input.len() - rest);
                     self.input = input;
@@ -212,9 +212,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
             })
         };
         if let Err(reason) = taken {
-            self.http2.leave(reason);
+            self.http2.finish_shutdown(reason);
             // Send GOAWAY on a best-effort basis, without waiting for a misbehaving client.
-            let _as_far = self.write(context)?;
+            let _best_effort = self.write(context)?;
             let error = io::Error::new(io::ErrorKind::InvalidData, format!("{reason:?}"));
             return Poll::Ready(Err(error));
         }
@@ -222,30 +222,34 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
     }
 
     /// Processes the complete frames, and returns the bytes of a trailing incomplete one.
-    fn take_in<'a>(&mut self, mut input: &'a [u8]) -> Result<&'a [u8], Reason> {
+    fn process_input<'a>(&mut self, mut input: &'a [u8]) -> Result<&'a [u8], ErrorCode> {
         while let Some(event) = self.http2.receive(&mut input)? {
             match event {
-                Event::Opened { stream, head, is_over } => match self.open(stream, &head) {
-                    Ok(()) if is_over => self.data(stream, &[], is_over),
-                    Ok(()) => {}
-                    Err(status) => self.http2.end(stream, Err(status)),
-                },
-                Event::Data { stream, bytes, is_over } => self.data(stream, bytes, is_over),
+                Event::Opened { stream, headers, end_stream: is_over } => {
+                    match self.open(stream, &headers) {
+                        Ok(()) if is_over => self.data(stream, &[], is_over),
+                        Ok(()) => {}
+                        Err(status) => self.http2.end(stream, Err(status)),
+                    }
+                }
+                Event::Data { stream, bytes, end_stream: is_over } => {
+                    self.data(stream, bytes, is_over)
+                }
                 Event::Reset { stream } => {
                     self.calls.retain(|call| call.stream != stream);
-                    self.asked.retain(|asked| asked.stream != stream);
+                    self.queued.retain(|queued| queued.stream != stream);
                 }
             }
         }
         Ok(input)
     }
 
-    fn open(&mut self, stream: u32, head: &Head) -> Result<(), Status> {
-        refuse_pages(head)?;
-        let to = match head.path.as_str() {
-            "/Request/request" => To::Ask(None),
+    fn open(&mut self, stream: u32, headers: &RequestHeaders) -> Result<(), Status> {
+        reject_browsers(headers)?;
+        let kind = match headers.path.as_str() {
+            "/Request/request" => CallKind::Unary(None),
             "/BiRequestStream/requestBiStream" => {
-                let is_stream = |call: &&Call| matches!(call.to, To::Listen(_));
+                let is_stream = |call: &&Call| matches!(call.kind, CallKind::Push(_));
                 if self.calls.iter().filter(is_stream).count() >= MAX_PUSH_STREAMS {
                     return Err(Status::new(
                         GrpcCode::ResourceExhausted,
@@ -253,7 +257,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
                     ));
                 }
                 let (server, connection) = (self.server.clone(), Arc::clone(&self.connection));
-                To::Listen(PushStream::new(server, connection))
+                CallKind::Push(PushStream::new(server, connection))
             }
             other => {
                 let method = other.trim_start_matches('/');
@@ -261,12 +265,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
                 return Err(Status::new(GrpcCode::Unimplemented, message));
             }
         };
-        let inbound = Inbound::new(&head.encoding)?;
-        if matches!(to, To::Listen(_)) {
+        let reader = MessageReader::new(&headers.encoding)?;
+        if matches!(kind, CallKind::Push(_)) {
             // Clients wait for the response headers before they send anything.
-            self.http2.begin(stream);
+            self.http2.send_headers(stream);
         }
-        self.calls.push(Call { stream, inbound, half_since: None, to });
+        self.calls.push(Call { stream, reader, incomplete_since: None, kind });
         Ok(())
     }
 
@@ -276,65 +280,67 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
         let Some(call) = self.calls.get_mut(at) else { return };
         let taken = {
             let budget = &self.server.app.bodies;
-            call.inbound.push(bytes, budget).and_then(|()| call.take_in(budget))
+            call.reader.push(bytes, budget).and_then(|()| call.process_input(budget))
         };
-        let asked = match (taken, &mut call.to) {
+        let queued = match (taken, &mut call.kind) {
             (Err(status), _) => Err(status),
-            (Ok(()), To::Listen(pushes)) => {
+            (Ok(()), CallKind::Push(pushes)) => {
                 if is_over {
                     pushes.end();
                 }
                 return;
             }
-            (Ok(()), To::Ask(_)) if !is_over => return,
-            (Ok(()), To::Ask(payload)) => payload
+            (Ok(()), CallKind::Unary(_)) if !is_over => return,
+            (Ok(()), CallKind::Unary(payload)) => payload
                 .take()
                 .ok_or_else(|| Status::new(GrpcCode::Internal, "Missing request message.")),
         };
         let mut call = self.calls.swap_remove(at);
-        match asked {
+        match queued {
             Ok(payload) => {
-                let share = call.inbound.take_share();
-                self.asked.push_back(Received { stream, payload, share });
+                let permit = call.reader.take_permit();
+                self.queued.push_back(ReceivedRequest { stream, payload, permit });
             }
             Err(status) => self.http2.end(stream, Err(status)),
         }
     }
 
-    fn answer(&mut self, context: &mut Context<'_>) {
+    fn handle_requests(&mut self, context: &mut Context<'_>) {
         loop {
-            while self.answering.len() < MAX_ANSWERING && self.http2.unsent() < MAX_UNSENT {
-                let Some(asked) = self.asked.pop_front() else { break };
-                self.begin(asked, context);
+            while self.in_flight.len() < MAX_IN_FLIGHT && self.http2.unsent() < MAX_UNSENT {
+                let Some(queued) = self.queued.pop_front() else { break };
+                self.start_request(queued, context);
             }
-            if self.answering.is_empty() {
+            if self.in_flight.is_empty() {
                 return;
             }
-            let Poll::Ready(Some((stream, message))) = self.answering.poll_next_unpin(context)
+            let Poll::Ready(Some((stream, message))) = self.in_flight.poll_next_unpin(context)
             else {
                 return;
             };
-            self.http2.answer(stream, message);
+            self.http2.respond(stream, message);
         }
     }
 
-    fn begin(&mut self, asked: Received, context: &mut Context<'_>) {
-        let Received { stream, payload, share } = asked;
+    fn start_request(&mut self, queued: ReceivedRequest, context: &mut Context<'_>) {
+        let ReceivedRequest { stream, payload, permit } = queued;
         let (server, connection) = (self.server.clone(), Arc::clone(&self.connection));
         // A panic fails only this request. The connection has other requests and owns the client's
         // instances.
         let panics = self.server.app.metrics.panics.clone();
-        let mut answer = Box::pin(async move {
-            let answer = unary::answer_to(&server, &connection, *payload);
-            AssertUnwindSafe(answer).catch_unwind().await.unwrap_or_else(|_| {
+        let mut response = Box::pin(async move {
+            let response = unary::handle_unary(&server, &connection, *payload);
+            AssertUnwindSafe(response).catch_unwind().await.unwrap_or_else(|_| {
                 panics.inc();
-                Refusal::new(500, "internal error while handling the request").error_response()
+                GrpcError::new(500, "internal error while handling the request").error_response()
             })
         });
         // Most responses are ready immediately.
-        match answer.as_mut().poll(context) {
-            Poll::Ready(message) => self.http2.answer(stream, message),
-            Poll::Pending => self.answering.push(PendingAnswer { stream, answer, _share: share }),
+        match response.as_mut().poll(context) {
+            Poll::Ready(message) => self.http2.respond(stream, message),
+            Poll::Pending => {
+                self.in_flight.push(PendingResponse { stream, response, _permit: permit })
+            }
         }
     }
 
@@ -354,48 +360,49 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
 
 /// Rejects requests from web pages. A page can make a browser send anything, but the browser then
 /// adds `Origin`. gRPC clients never send that header, and always send a gRPC content type.
-fn refuse_pages(head: &Head) -> Result<(), Status> {
-    if head.has_origin {
+fn reject_browsers(headers: &RequestHeaders) -> Result<(), Status> {
+    if headers.has_origin {
         return Err(Status::new(
             GrpcCode::PermissionDenied,
             "gRPC requests from web pages are not allowed",
         ));
     }
     let is_grpc =
-        head.content_type.get(..GRPC.len()).is_some_and(|it| it.eq_ignore_ascii_case(GRPC));
+        headers.content_type.get(..GRPC.len()).is_some_and(|it| it.eq_ignore_ascii_case(GRPC));
     if is_grpc {
         return Ok(());
     }
-    let message = format!("Content-Type '{}' is not supported", head.content_type);
+    let message = format!("Content-Type '{}' is not supported", headers.content_type);
     Err(Status::new(GrpcCode::Internal, message))
 }
 
 impl Call {
     /// Processes the complete messages in the buffer.
-    fn take_in(&mut self, budget: &Budget) -> Result<(), Status> {
-        while let Some(payload) = self.inbound.next(budget)? {
-            self.half_since = None;
-            match &mut self.to {
-                To::Ask(asked @ None) => *asked = Some(Box::new(payload)),
-                To::Ask(Some(_)) => {
+    fn process_input(&mut self, budget: &Budget) -> Result<(), Status> {
+        while let Some(payload) = self.reader.next(budget)? {
+            self.incomplete_since = None;
+            match &mut self.kind {
+                CallKind::Unary(request @ None) => *request = Some(Box::new(payload)),
+                CallKind::Unary(Some(_)) => {
                     return Err(Status::new(GrpcCode::Internal, "more than one request message"));
                 }
-                To::Listen(pushes) => {
+                CallKind::Push(pushes) => {
                     pushes.received(payload);
-                    drop(self.inbound.take_share());
+                    drop(self.reader.take_permit());
                 }
             }
         }
-        let is_half = self.inbound.holds_some();
-        self.half_since = is_half.then(|| self.half_since.unwrap_or_else(Instant::now));
+        let is_incomplete = self.reader.has_pending();
+        self.incomplete_since =
+            is_incomplete.then(|| self.incomplete_since.unwrap_or_else(Instant::now));
         Ok(())
     }
 
     /// Sends pending pushes while flow control allows. Returns false when the push stream has
     /// ended.
-    fn tell(&mut self, http2: &mut Http2, context: &mut Context<'_>) -> bool {
-        let To::Listen(pushes) = &mut self.to else { return true };
-        while http2.takes_more(self.stream) {
+    fn send_pushes(&mut self, http2: &mut Http2, context: &mut Context<'_>) -> bool {
+        let CallKind::Push(pushes) = &mut self.kind else { return true };
+        while http2.can_send(self.stream) {
             match pushes.poll_next(context) {
                 Poll::Pending => break,
                 Poll::Ready(Some(message)) => {
@@ -403,7 +410,7 @@ impl Call {
                     http2.advance();
                 }
                 Poll::Ready(None) => {
-                    http2.end(self.stream, pushes.ending());
+                    http2.end(self.stream, pushes.final_status());
                     return false;
                 }
             }
@@ -417,8 +424,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_and_whatever_is_no_client_of_grpc_are_refused() {
-        for (content_type, has_origin, refused) in [
+    fn browsers_and_non_grpc_content_types_are_rejected() {
+        for (content_type, has_origin, rejection) in [
             ("application/grpc", false, None),
             ("Application/gRPC+proto", false, None),
             ("application/grpc", true, Some(GrpcCode::PermissionDenied)),
@@ -426,8 +433,12 @@ mod tests {
             ("", false, Some(GrpcCode::Internal)),
         ] {
             let content_type = content_type.to_owned();
-            let head = Head { content_type, has_origin, ..Head::default() };
-            assert_eq!(refuse_pages(&head).err().map(|status| status.code), refused, "{head:?}");
+            let headers = RequestHeaders { content_type, has_origin, ..RequestHeaders::default() };
+            assert_eq!(
+                reject_browsers(&headers).err().map(|status| status.code),
+                rejection,
+                "{headers:?}"
+            );
         }
     }
 }

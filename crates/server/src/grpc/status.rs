@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_fits_into_a_head() {
+    fn status_message_is_encoded_and_truncated() {
         let encoded = |text: &str| Status::new(GrpcCode::Internal, text).encoded();
         assert_eq!(encoded("50% of é\n"), "50%25 of %C3%A9%0A");
         assert_eq!(encoded(&"é".repeat(9000)).len(), 3 * MAX_TEXT);

@@ -6,20 +6,20 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use quorate_core::kind::gray::Labels;
+use quorate_core::kind::gray::ClientLabels;
 use quorate_core::naming::ServiceKey;
 use tokio::time::Instant;
 
 use super::connection::{Connection, Setup};
 use super::http2::Message;
-use super::naming::Services;
-use super::outbox::Facts;
+use super::naming::ConnectionServices;
+use super::outbox::PushSource;
 use super::outbox::topic::Topic;
 use super::status::{GrpcCode, Status};
-use super::wire::{Object, Payload, parts, push};
+use super::wire::{JsonObject, Payload, parts, push};
 use super::{Server, fuzzy};
-use crate::naming::info::InfoForm;
-use crate::text::fields::{Fields, Unreadable};
+use crate::naming::info::ListFormat;
+use crate::text::fields::{JsonError, JsonFields};
 
 /// The server side of a bidirectional stream.
 pub(super) struct PushStream {
@@ -28,25 +28,25 @@ pub(super) struct PushStream {
     number: u32,
     /// Pushes for this stream only, which bypass the connection's outbox.
     own: VecDeque<Message>,
-    is_over: bool,
+    has_ended: bool,
 }
 
 impl PushStream {
     pub(super) fn new(server: Server, connection: Arc<Connection>) -> Self {
         let number = connection.open_stream();
-        let is_over = connection.is_closing();
-        Self { server, connection, number, own: VecDeque::new(), is_over }
+        let has_ended = connection.is_closing();
+        Self { server, connection, number, own: VecDeque::new(), has_ended }
     }
 
     /// Ends the stream, because the client ended its half or the connection is closing.
     pub(super) const fn end(&mut self) {
-        self.is_over = true;
+        self.has_ended = true;
     }
 
     /// Returns the final status. The Python SDK switches servers only if the stream ends with an
     /// error.
-    pub(super) fn ending(&self) -> Result<(), Status> {
-        if self.connection.is_closing() && self.connection.is_of(&["Nacos-Python-Client"]) {
+    pub(super) fn final_status(&self) -> Result<(), Status> {
+        if self.connection.is_closing() && self.connection.is_client(&["Nacos-Python-Client"]) {
             return Err(Status::new(GrpcCode::Unavailable, "the server is closing the connection"));
         }
         Ok(())
@@ -54,7 +54,7 @@ impl PushStream {
 
     /// Handles a message from the client.
     pub(super) fn received(&mut self, payload: Payload) {
-        if self.is_over {
+        if self.has_ended {
             return;
         }
         let (metadata, body) = parts(payload);
@@ -71,18 +71,18 @@ impl PushStream {
 
     /// Polls for the next push. Returns `None` when the stream has ended.
     pub(super) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Message>> {
-        if self.is_over {
+        if self.has_ended {
             return Poll::Ready(None);
         }
         if let Some(message) = self.own.pop_front() {
             return Poll::Ready(Some(message));
         }
-        if self.connection.setup().is_none() || !self.connection.takes_pushes(self.number) {
+        if self.connection.setup().is_none() || !self.connection.claim_pushes(self.number) {
             return Poll::Pending;
         }
         let mut outbox = self.connection.outbox.lock();
-        let facts = PushLookup { server: &self.server, connection: &self.connection };
-        let next = outbox.next(Instant::now(), self.server.ip(), &facts, || self.server.push_id());
+        let source = PushLookup { server: &self.server, connection: &self.connection };
+        let next = outbox.next(Instant::now(), self.server.ip(), &source, || self.server.push_id());
         match next {
             Some(message) => {
                 drop(outbox);
@@ -99,7 +99,7 @@ impl PushStream {
     fn set_up(&mut self, (setup, negotiates): (Setup, bool)) {
         if !self.server.app.node.has_started() || !self.server.admit(&self.connection, setup) {
             // Like Nacos, close without a message. The client then tries another server.
-            self.is_over = true;
+            self.has_ended = true;
             self.connection.close();
             return;
         }
@@ -108,18 +108,18 @@ impl PushStream {
             // An absent key is not the same as `false`: Java 3.2 then sends the request, receives an
             // error and marks the whole connection unhealthy.
             let abilities = br#"{"supportPersistentInstanceByGrpc":true,"fuzzyWatch":true,"lock":true,"mcp":false,"agent":false}"#;
-            let object = Object::request(None).raw("abilityTable", abilities);
+            let object = JsonObject::request(None).raw("abilityTable", abilities);
             let object = object.text("module", "internal");
             self.own.push_back(push("SetupAckRequest", self.server.ip(), object));
         }
     }
 
     fn acknowledged(&self, body: &Bytes) {
-        let Ok(fields) = Fields::parse(body) else { return };
+        let Ok(fields) = JsonFields::parse(body) else { return };
         let text = |name| fields.borrowed(name).ok().flatten();
         let Some(id) = text("requestId").and_then(|id| id.parse().ok()) else { return };
         let mut outbox = self.connection.outbox.lock();
-        if outbox.answered(id, body) {
+        if outbox.complete_request(id, body) {
             return;
         }
         let is_success = text("resultCode").is_none_or(|code| code == "200");
@@ -133,24 +133,24 @@ impl PushStream {
 const MAX_SETUP: usize = 16 * 1024;
 
 /// Parses a setup request. Also returns whether the client negotiates abilities.
-fn read_setup(body: &Bytes, client_ip: String) -> Result<(Setup, bool), Unreadable> {
+fn read_setup(body: &Bytes, client_ip: String) -> Result<(Setup, bool), JsonError> {
     if body.len() + client_ip.len() > MAX_SETUP {
-        return Err(Unreadable::Malformed);
+        return Err(JsonError::Malformed);
     }
-    let fields = Fields::parse(body)?;
-    let version = short(fields.text("clientVersion")?.unwrap_or_default());
+    let fields = JsonFields::parse(body)?;
+    let version = truncate(fields.text("clientVersion")?.unwrap_or_default());
     let namespace = fields.text("tenant")?.unwrap_or_default();
     let labels: Vec<(String, String)> =
         fields.object("labels")?.unwrap_or_default().texts().collect();
     let tag = label(&labels, "app_Vipserver-Tag");
     let app = label(&labels, "AppName");
-    let gray = Labels::new(&client_ip, tag).of_app(app);
+    let gray = ClientLabels::new(&client_ip, tag).with_app(app);
     // Most SDKs send `unknown` if the application sets no name.
-    let of_app = Some(app).filter(|app| !["", "unknown"].contains(app));
-    let of_app = of_app.map(|app| short(format!("{version} {app}")).into());
+    let version_and_app = Some(app).filter(|app| !["", "unknown"].contains(app));
+    let version_and_app = version_and_app.map(|app| truncate(format!("{version} {app}")).into());
     let negotiates = fields.object("abilityTable")?.is_some();
-    let client_ip = short(client_ip);
-    Ok((Setup { client_ip, version, of_app, namespace, labels, gray }, negotiates))
+    let client_ip = truncate(client_ip);
+    Ok((Setup { client_ip, version, version_and_app, namespace, labels, gray }, negotiates))
 }
 
 fn label<'a>(labels: &'a [(String, String)], name: &str) -> &'a str {
@@ -158,9 +158,9 @@ fn label<'a>(labels: &'a [(String, String)], name: &str) -> &'a str {
 }
 
 /// Truncates a client string to 128 characters, because each subscription keeps a copy.
-pub(super) fn short(text: String) -> String {
-    const MOST: usize = 128;
-    if text.len() <= MOST { text } else { text.chars().take(MOST).collect() }
+pub(super) fn truncate(text: String) -> String {
+    const MAX_CHARS: usize = 128;
+    if text.len() <= MAX_CHARS { text } else { text.chars().take(MAX_CHARS).collect() }
 }
 
 /// Looks up the content of pushes.
@@ -169,16 +169,17 @@ struct PushLookup<'a> {
     connection: &'a Connection,
 }
 
-impl Facts for PushLookup<'_> {
+impl PushSource for PushLookup<'_> {
     fn exists(&self, topic: &Topic) -> bool {
         fuzzy::exists(&self.server.app.node, topic)
     }
 
     fn info(&self, service: &ServiceKey) -> Option<Bytes> {
-        let wanted = |services: &mut Services| services.wanted(service).cloned();
-        let filter = self.connection.with_services(wanted)??;
-        let service = self.connection.caller().may(service.clone()).ok()?;
-        Some(self.server.app.naming.info(&service, InfoForm::Grpc, &filter))
+        let lookup =
+            |services: &mut ConnectionServices| services.subscription_filter(service).cloned();
+        let filter = self.connection.with_services(lookup)??;
+        let service = self.connection.caller().authorize(service.clone()).ok()?;
+        Some(self.server.app.naming.info(&service, ListFormat::Grpc, &filter))
     }
 }
 

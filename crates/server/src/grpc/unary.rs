@@ -11,12 +11,12 @@ use super::config::ConfigQuery;
 use super::connection::Connection;
 use super::http2::Message;
 use super::outbox::topic::Module;
-use super::wire::{Object, Payload, Refusal, answer, parts};
+use super::wire::{GrpcError, JsonObject, Payload, encode_response, parts};
 use super::{config, fuzzy, lock, naming};
-use crate::access::{Action, Busy, Caller, Credentials, Need, Stance};
-use crate::budget::{COUNTED_BYTES, Share};
-use crate::rate::OVER_RATE;
-use crate::text::fields::{Fields, Unreadable};
+use crate::access::{Action, AuthState, AuthUnavailable, Caller, Credentials, RequiredAccess};
+use crate::budget::{BudgetPermit, COUNTED_BYTES};
+use crate::rate::RATE_LIMITED;
+use crate::text::fields::{JsonError, JsonFields};
 
 /// Delay of overload responses, which keeps clients from retrying in a tight loop.
 const THROTTLE: Duration = Duration::from_secs(1);
@@ -63,19 +63,21 @@ impl RequestKind {
     }
 
     /// Returns the permission that is checked before any field is read.
-    const fn need(self) -> Need {
+    const fn required_access(self) -> RequiredAccess {
         match self {
-            Self::Health => Need::Open,
+            Self::Health => RequiredAccess::Public,
             Self::ConfigQuery | Self::ConfigListen | Self::Subscribe | Self::ServiceQuery => {
-                Need::Keys(Action::Read)
+                RequiredAccess::Keys(Action::Read)
             }
             Self::ConfigPublish
             | Self::ConfigRemove
             | Self::Instance
             | Self::Instances
             | Self::PersistentInstance
-            | Self::Lock => Need::Keys(Action::Write),
-            Self::ConfigFuzzyWatch | Self::ServiceList | Self::NamingFuzzyWatch => Need::Rows,
+            | Self::Lock => RequiredAccess::Keys(Action::Write),
+            Self::ConfigFuzzyWatch | Self::ServiceList | Self::NamingFuzzyWatch => {
+                RequiredAccess::List
+            }
         }
     }
 
@@ -100,7 +102,7 @@ impl RequestKind {
 }
 
 /// Request types that Nacos members send to each other on a separate port.
-const INNER: [&str; 5] = [
+const CLUSTER_INTERNAL: [&str; 5] = [
     "ServerLoaderInfoRequest",
     "ServerReloadRequest",
     "MemberReportRequest",
@@ -110,58 +112,59 @@ const INNER: [&str; 5] = [
 
 /// The outcome of a handler and its response body.
 #[derive(Debug)]
-pub(super) struct Answered {
-    pub(super) outcome: Result<(), Refusal>,
+pub(super) struct HandlerOutput {
+    pub(super) outcome: Result<(), GrpcError>,
     /// The response fields so far. `success` is appended later.
-    pub(super) more: Object,
+    pub(super) body: JsonObject,
 }
 
 /// The context of a request: the server, the connection and the caller.
 #[derive(Clone, Copy)]
-pub(super) struct Asker<'a> {
+pub(super) struct RequestContext<'a> {
     pub(super) server: &'a Server,
     pub(super) connection: &'a Arc<Connection>,
     pub(super) caller: &'a Caller,
 }
 
 /// Authenticates the request's credentials, and records the caller on the connection.
-async fn caller_of(
+async fn authenticate(
     server: &Server,
     connection: &Connection,
-    need: Need,
+    required: RequiredAccess,
     headers: &BTreeMap<String, String>,
-) -> Result<Caller, Busy> {
-    let access = &server.app.access;
-    if need == Need::Open || access.stance() == Stance::Open {
-        return Ok(Caller::anybody());
+) -> Result<Caller, AuthUnavailable> {
+    let access = &server.app.auth;
+    if required == RequiredAccess::Public || access.auth_state() == AuthState::Off {
+        return Ok(Caller::unrestricted());
     }
     let text = |name| headers.get(name).map(|text: &String| Cow::Borrowed(text.as_str()));
     let bearer = headers.get("Authorization").and_then(|text| text.strip_prefix("Bearer "));
     let login = || (text("username"), text("password"));
-    let given = Credentials::of(bearer.map(Cow::Borrowed), || text("accessToken"), login);
+    let credentials = Credentials::select(bearer.map(Cow::Borrowed), || text("accessToken"), login);
     let origin = connection.origin();
-    let caller = match access.caller_over(&connection.last_caller, &given, origin) {
-        Some(caller) => caller,
-        None => Box::pin(access.caller(&given, origin)).await?,
-    };
-    connection.note_caller(&caller);
+    let caller =
+        match access.authenticate_on_connection(&connection.last_caller, &credentials, origin) {
+            Some(caller) => caller,
+            None => Box::pin(access.authenticate(&credentials, origin)).await?,
+        };
+    connection.record_caller(&caller);
     Ok(caller)
 }
 
-fn over_rate(server: &Server, kind: RequestKind) -> Answered {
-    server.app.metrics.over_rate.inc();
-    refused(kind, Refusal::new(OVER_THRESHOLD, OVER_RATE))
+fn rate_limited(server: &Server, kind: RequestKind) -> HandlerOutput {
+    server.app.metrics.rate_limited.inc();
+    error_output(kind, GrpcError::new(OVER_THRESHOLD, RATE_LIMITED))
 }
 
-fn refused(kind: RequestKind, refusal: Refusal) -> Answered {
-    let outcome = Err(refusal);
-    let more = Object::response(&outcome);
-    let more = if matches!(kind, RequestKind::ConfigQuery) {
-        more.number("lastModified", 0).flag("beta", false)
+fn error_output(kind: RequestKind, rejection: GrpcError) -> HandlerOutput {
+    let outcome = Err(rejection);
+    let body = JsonObject::response(&outcome);
+    let body = if matches!(kind, RequestKind::ConfigQuery) {
+        body.number("lastModified", 0).flag("beta", false)
     } else {
-        more
+        body
     };
-    Answered { outcome, more }
+    HandlerOutput { outcome, body }
 }
 
 /// Size above which parsing a request or building a response takes long enough (0.5 ms or more) to
@@ -171,166 +174,192 @@ pub(super) const LARGE_BYTES: usize = 256 * 1024;
 /// Runs `read` inline, or on a blocking thread if the request is large.
 pub(super) async fn off_thread<T: Send + 'static>(
     bytes: usize,
-    read: impl FnOnce() -> Result<T, Unreadable> + Send + 'static,
-) -> Result<T, Unreadable> {
+    read: impl FnOnce() -> Result<T, JsonError> + Send + 'static,
+) -> Result<T, JsonError> {
     if bytes <= LARGE_BYTES {
         return read();
     }
-    Box::pin(tokio::task::spawn_blocking(read)).await.unwrap_or(Err(Unreadable::Malformed))
+    Box::pin(tokio::task::spawn_blocking(read)).await.unwrap_or(Err(JsonError::Malformed))
 }
 
 /// Handles one unary request.
-pub(super) async fn answer_to(
+pub(super) async fn handle_unary(
     server: &Server,
     connection: &Arc<Connection>,
     payload: Payload,
 ) -> Message {
     let (metadata, body) = parts(payload);
     let name = metadata.r#type.as_str();
-    if INNER.contains(&name) {
+    if CLUSTER_INTERNAL.contains(&name) {
         let message = format!(" invoke {name} from sdk is forbidden");
-        return Refusal::new(502, message).error_response();
+        return GrpcError::new(502, message).error_response();
     }
     // This error makes clients try another node until this one has started.
-    if !server.app.node.has_started() || server.app.access.stance() == Stance::Starting {
+    if !server.app.node.has_started() || server.app.auth.auth_state() == AuthState::Pending {
         let message = "Server is starting,please try later.";
-        return Refusal::new(300, message).error_response();
+        return GrpcError::new(300, message).error_response();
     }
     if name == "ServerCheckRequest" {
         // One Rust SDK sends no other heartbeat.
         connection.touch();
-        let object = Object::response(&Ok(()))
+        let object = JsonObject::response(&Ok(()))
             .text("connectionId", &connection.id)
             .flag("supportAbilityNegotiation", true);
-        return answer("ServerCheckResponse", object.flag("success", true));
+        return encode_response("ServerCheckResponse", object.flag("success", true));
     }
     let Some(kind) = RequestKind::find(name) else {
-        return Refusal::new(302, "RequestHandler Not Found").error_response();
+        return GrpcError::new(302, "RequestHandler Not Found").error_response();
     };
-    if connection.setup().is_none() && !Box::pin(connection.is_set_up_soon()).await {
+    if connection.setup().is_none() && !Box::pin(connection.wait_for_setup()).await {
         // The Python and Go SDKs treat codes 300 to 399 as healthy. A repeated health check means
         // that the client missed its disconnect because the node restarted too quickly, so return
         // 500.
-        let is_unaware = matches!(kind, RequestKind::Health) && connection.was_asked_unregistered();
+        let is_unaware =
+            matches!(kind, RequestKind::Health) && connection.record_early_health_check();
         let code = if is_unaware { 500 } else { 301 };
-        return Refusal::new(code, "Connection is unregistered.").error_response();
+        return GrpcError::new(code, "Connection is unregistered.").error_response();
     }
-    let (rates, is_counted) = (&server.app.rates, kind.need() != Need::Open);
-    if is_counted && !rates.admits_address(connection.peer.ip()) {
-        return written(server, kind, Ok(over_rate(server, kind)), Share::default()).await;
+    let (rates, is_counted) =
+        (&server.app.rate_limiter, kind.required_access() != RequiredAccess::Public);
+    if is_counted && !rates.allows_address(connection.peer.ip()) {
+        return serialize_response(
+            server,
+            kind,
+            Ok(rate_limited(server, kind)),
+            BudgetPermit::default(),
+        )
+        .await;
     }
-    let caller = match caller_of(server, connection, kind.need(), &metadata.headers).await {
-        Ok(caller) => caller,
-        Err(Busy) => return Refusal::new(503, Busy.to_string()).error_response(),
-    };
-    let caller = match caller.admitted(kind.need()) {
+    let caller =
+        match authenticate(server, connection, kind.required_access(), &metadata.headers).await {
+            Ok(caller) => caller,
+            Err(AuthUnavailable) => {
+                return GrpcError::new(503, AuthUnavailable.to_string()).error_response();
+            }
+        };
+    let caller = match caller.authorize_route(kind.required_access()) {
         Ok(caller) => {
             if is_counted {
-                connection.note_let();
+                connection.mark_authorized();
             }
             caller
         }
         Err(denied) => {
-            return written(server, kind, Ok(refused(kind, denied.into())), Share::default()).await;
+            return serialize_response(
+                server,
+                kind,
+                Ok(error_output(kind, denied.into())),
+                BudgetPermit::default(),
+            )
+            .await;
         }
     };
-    if is_counted && !rates.admits_user(&caller) {
-        return written(server, kind, Ok(over_rate(server, kind)), Share::default()).await;
+    if is_counted && !rates.allows_user(&caller) {
+        return serialize_response(
+            server,
+            kind,
+            Ok(rate_limited(server, kind)),
+            BudgetPermit::default(),
+        )
+        .await;
     }
-    let asker = Asker { server, connection, caller: &caller };
-    match off_thread(body.len(), move || Fields::parse(&body)).await {
+    let context = RequestContext { server, connection, caller: &caller };
+    match off_thread(body.len(), move || JsonFields::parse(&body)).await {
         Ok(fields) => {
             connection.touch();
-            handle(asker, kind, fields).await
+            handle(context, kind, fields).await
         }
-        Err(why) => written(server, kind, Err(why), Share::default()).await,
+        Err(reason) => serialize_response(server, kind, Err(reason), BudgetPermit::default()).await,
     }
 }
 
 /// Responds with a large config. Each reader has its own copy in memory until it is sent, so
 /// readers wait when the budget is exhausted. The config is read again after the wait.
-async fn answer_large(asker: Asker<'_>, query: ConfigQuery, bytes: usize) -> Message {
-    let Asker { server, connection, caller: _ } = asker;
-    let Some(share) = server.app.answers.wait(bytes, server.app.deadline()).await else {
-        return crowded();
+async fn respond_large(context: RequestContext<'_>, query: ConfigQuery, bytes: usize) -> Message {
+    let RequestContext { server, connection, caller: _ } = context;
+    let Some(permit) = server.app.responses.reserve(bytes, server.app.deadline()).await else {
+        return overloaded();
     };
     let (node, connection) = (server.app.node.clone(), Arc::clone(connection));
-    let answer = move || Ok(query.answer(&node, &connection, query.find(&node, &connection)));
-    written(server, RequestKind::ConfigQuery, off_thread(bytes, answer).await, share).await
+    let respond = move || Ok(query.respond(&node, &connection, query.find(&node, &connection)));
+    serialize_response(server, RequestKind::ConfigQuery, off_thread(bytes, respond).await, permit)
+        .await
 }
 
-fn crowded() -> Message {
-    Refusal::new(503, "too many large responses in flight, try again later").error_response()
+fn overloaded() -> Message {
+    GrpcError::new(503, "too many large responses in flight, try again later").error_response()
 }
 
-/// Encodes a handler's result. `share` is the memory already reserved for the response.
-async fn written(
+/// Encodes a handler's result. `permit` is the memory already reserved for the response.
+async fn serialize_response(
     server: &Server,
     kind: RequestKind,
-    read: Result<Answered, Unreadable>,
-    mut share: Share,
+    read: Result<HandlerOutput, JsonError>,
+    mut permit: BudgetPermit,
 ) -> Message {
     match read {
         // Where Nacos throws an exception, it sends a generic `ErrorResponse`.
-        Ok(Answered { outcome: Err(refusal), .. }) if refusal.result != 500 => {
-            refusal.error_response()
+        Ok(HandlerOutput { outcome: Err(rejection), .. }) if rejection.result != 500 => {
+            rejection.error_response()
         }
-        Ok(Answered { outcome, more }) => {
-            if outcome.as_ref().is_err_and(|refusal| refusal.error == OVER_THRESHOLD) {
+        Ok(HandlerOutput { outcome, body }) => {
+            if outcome.as_ref().is_err_and(|rejection| rejection.error == OVER_THRESHOLD) {
                 tokio::time::sleep(THROTTLE).await;
             }
-            let (is_success, bytes) = (outcome.is_ok(), more.own_bytes());
-            let is_counted = bytes <= COUNTED_BYTES || !share.is_empty();
-            if !is_counted && !server.app.answers.take(&mut share, bytes) {
-                return crowded();
+            let (is_success, bytes) = (outcome.is_ok(), body.own_bytes());
+            let is_counted = bytes <= COUNTED_BYTES || !permit.is_empty();
+            if !is_counted && !server.app.responses.try_reserve(&mut permit, bytes) {
+                return overloaded();
             }
-            let message = answer(kind.response(), more.flag("success", is_success));
-            if share.is_empty() {
+            let message = encode_response(kind.response(), body.flag("success", is_success));
+            if permit.is_empty() {
                 return message;
             }
-            share.kept_by(message.whole()).into()
+            permit.attach_to(message.into_bytes()).into()
         }
-        Err(Unreadable::Malformed) => {
+        Err(JsonError::Malformed) => {
             let message = "errCode: 101, errMsg: Nacos deserialize failed.  ";
-            Refusal::new(502, message).error_response()
+            GrpcError::new(502, message).error_response()
         }
-        Err(Unreadable::Null) => Refusal::new(502, "Invalid request").error_response(),
+        Err(JsonError::Null) => GrpcError::new(502, "Invalid request").error_response(),
     }
 }
 
-async fn handle(asker: Asker<'_>, kind: RequestKind, fields: Fields) -> Message {
-    let Asker { server, connection, caller } = asker;
+async fn handle(context: RequestContext<'_>, kind: RequestKind, fields: JsonFields) -> Message {
+    let RequestContext { server, connection, caller } = context;
     // Box the handlers that wait, so that the future stays small for the majority that do not.
-    let answered = match kind {
-        RequestKind::Health => Ok(Answered { outcome: Ok(()), more: Object::response(&Ok(())) }),
+    let output = match kind {
+        RequestKind::Health => {
+            Ok(HandlerOutput { outcome: Ok(()), body: JsonObject::response(&Ok(())) })
+        }
         RequestKind::ConfigQuery => match ConfigQuery::read(caller, &fields) {
             Ok(query) => {
                 let found = query.find(&server.app.node, connection);
                 let bytes = found.as_ref().map_or(0, |seen| query.content_bytes(seen));
                 if bytes > COUNTED_BYTES {
                     drop(found);
-                    return Box::pin(answer_large(asker, query, bytes)).await;
+                    return Box::pin(respond_large(context, query, bytes)).await;
                 }
-                Ok(query.answer(&server.app.node, connection, found))
+                Ok(query.respond(&server.app.node, connection, found))
             }
-            Err(why) => Err(why),
+            Err(reason) => Err(reason),
         },
-        RequestKind::ConfigPublish => Box::pin(config::publish(asker, fields)).await,
-        RequestKind::ConfigRemove => Box::pin(config::remove(asker, &fields)).await,
-        RequestKind::ConfigListen => config::listen(asker, &fields),
+        RequestKind::ConfigPublish => Box::pin(config::publish(context, fields)).await,
+        RequestKind::ConfigRemove => Box::pin(config::remove(context, &fields)).await,
+        RequestKind::ConfigListen => config::listen(context, &fields),
         RequestKind::ConfigFuzzyWatch => {
-            Box::pin(fuzzy::watch(asker, Module::Config, &fields)).await
+            Box::pin(fuzzy::watch(context, Module::Config, &fields)).await
         }
         RequestKind::NamingFuzzyWatch => {
-            Box::pin(fuzzy::watch(asker, Module::Naming, &fields)).await
+            Box::pin(fuzzy::watch(context, Module::Naming, &fields)).await
         }
-        RequestKind::Instance => Box::pin(naming::one(asker, &fields)).await,
-        RequestKind::Instances => Box::pin(naming::many(asker, &fields)).await,
-        RequestKind::PersistentInstance => Box::pin(naming::persistent(asker, &fields)).await,
-        RequestKind::Subscribe => Box::pin(naming::subscribe(asker, &fields)).await,
-        RequestKind::ServiceQuery => Box::pin(naming::query(asker, &fields)).await,
-        RequestKind::ServiceList => Box::pin(naming::list(asker, &fields)).await,
-        RequestKind::Lock => Box::pin(lock::operate(asker, &fields)).await,
+        RequestKind::Instance => Box::pin(naming::handle_instance(context, &fields)).await,
+        RequestKind::Instances => Box::pin(naming::handle_batch(context, &fields)).await,
+        RequestKind::PersistentInstance => Box::pin(naming::persistent(context, &fields)).await,
+        RequestKind::Subscribe => Box::pin(naming::subscribe(context, &fields)).await,
+        RequestKind::ServiceQuery => Box::pin(naming::query(context, &fields)).await,
+        RequestKind::ServiceList => Box::pin(naming::list(context, &fields)).await,
+        RequestKind::Lock => Box::pin(lock::operate(context, &fields)).await,
     };
-    written(server, kind, answered, Share::default()).await
+    serialize_response(server, kind, output, BudgetPermit::default()).await
 }

@@ -31,25 +31,25 @@ pub(crate) fn parts(payload: Payload) -> (Metadata, Bytes) {
 }
 
 /// Encodes a response as a gRPC message. Its metadata has only the type.
-pub(crate) fn answer(kind: &str, json: Object) -> Message {
+pub(crate) fn encode_response(kind: &str, json: JsonObject) -> Message {
     message(kind, "", json)
 }
 
 /// Encodes a push as a gRPC message. Its metadata also has this server's address.
-pub(crate) fn push(kind: &str, server_ip: &str, json: Object) -> Message {
+pub(crate) fn push(kind: &str, server_ip: &str, json: JsonObject) -> Message {
     message(kind, server_ip, json)
 }
 
 /// Encodes an uncompressed, length-prefixed payload in one pass. Every notified client gets its own
 /// message, except for a large part that all of them share.
-fn message(kind: &str, client_ip: &str, json: Object) -> Message {
-    let of_field = |length| 1 + length_delimiter_len(length) + length;
-    let of_text = |text: &str| if text.is_empty() { 0 } else { of_field(text.len()) };
+fn message(kind: &str, client_ip: &str, json: JsonObject) -> Message {
+    let field_len = |length| 1 + length_delimiter_len(length) + length;
+    let string_len = |text: &str| if text.is_empty() { 0 } else { field_len(text.len()) };
     let (json, shared) = json.ended();
     let (at, shared) = shared.unwrap_or((json.len(), Bytes::new()));
-    let metadata = of_text(kind) + of_text(client_ip);
-    let body = of_field(json.len() + shared.len());
-    let length = of_field(metadata) + of_field(body);
+    let metadata = string_len(kind) + string_len(client_ip);
+    let body = field_len(json.len() + shared.len());
+    let length = field_len(metadata) + field_len(body);
     let mut out = BytesMut::with_capacity(5 + length - shared.len());
     out.put_u8(0);
     // Payloads are far smaller than 4 GiB, because several copies must fit in memory.
@@ -71,7 +71,7 @@ fn message(kind: &str, client_ip: &str, json: Object) -> Message {
     out.put_slice(before);
     let before = out.split().freeze();
     out.put_slice(after);
-    Message::of([before, shared, out.freeze()])
+    Message::from_pieces([before, shared, out.freeze()])
 }
 
 fn begin(out: &mut BytesMut, field: u8, length: usize) {
@@ -82,13 +82,13 @@ fn begin(out: &mut BytesMut, field: u8, length: usize) {
 
 /// A JSON object builder. Clients expect fields in Nacos's order, with nulls omitted.
 #[derive(Debug)]
-pub(crate) struct Object {
+pub(crate) struct JsonObject {
     text: Vec<u8>,
     /// A JSON value shared with other messages, and its offset in `text`.
     shared: Option<(usize, Bytes)>,
 }
 
-impl Object {
+impl JsonObject {
     pub(crate) fn new() -> Self {
         // Most objects are shorter than this and need no reallocation.
         let mut text = Vec::with_capacity(256);
@@ -106,10 +106,10 @@ impl Object {
     }
 
     /// Starts an object with the fields common to all responses.
-    pub(crate) fn response(outcome: &Result<(), Refusal>) -> Self {
+    pub(crate) fn response(outcome: &Result<(), GrpcError>) -> Self {
         match outcome {
             Ok(()) => Self::new().number("resultCode", 200).number("errorCode", 0),
-            Err(Refusal { result, error, message }) => {
+            Err(GrpcError { result, error, message }) => {
                 let object = Self::new().number("resultCode", *result).number("errorCode", *error);
                 if message.is_empty() { object } else { object.text("message", message) }
             }
@@ -198,19 +198,19 @@ impl Object {
 
 /// A request error with Nacos's result and error codes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct GrpcError {
     pub(crate) result: u64,
     pub(crate) error: u64,
     pub(crate) message: String,
 }
 
-impl From<Denied> for Refusal {
+impl From<Denied> for GrpcError {
     fn from(denied: Denied) -> Self {
         Self::new(403, denied.to_string())
     }
 }
 
-impl Refusal {
+impl GrpcError {
     /// Creates an error with result code 500 and the given error code.
     pub(crate) fn new(error: u64, message: impl Into<String>) -> Self {
         Self { result: 500, error, message: message.into() }
@@ -218,8 +218,8 @@ impl Refusal {
 
     /// Encodes the error as a generic `ErrorResponse`.
     pub(crate) fn error_response(self) -> Message {
-        let json = Object::response(&Err(self)).flag("success", false);
-        answer("ErrorResponse", json)
+        let json = JsonObject::response(&Err(self)).flag("success", false);
+        encode_response("ErrorResponse", json)
     }
 }
 
@@ -230,10 +230,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_a_payload() {
+    fn encoded_message_decodes_as_payload() {
         let long = "x".repeat(300);
         for (kind, ip, text) in [("A", "", ""), ("B", "10.0.0.1", "y"), ("C", "::1", &long)] {
-            let message = push(kind, ip, Object::new().text("t", text)).whole();
+            let message = push(kind, ip, JsonObject::new().text("t", text)).into_bytes();
             let (head, payload) = message.split_at(5);
             let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
             assert_eq!(head, [&[0][..], &length].concat());
@@ -246,16 +246,17 @@ mod tests {
     }
 
     #[test]
-    fn what_is_large_and_the_same_for_all_is_in_memory_once() {
+    fn large_shared_value_is_not_copied() {
         let list = Bytes::from(format!("[{}1]", "1,".repeat(COUNTED_BYTES)));
-        let object = || Object::new().number("a", 1).shared("list", &list).flag("b", true);
+        let object = || JsonObject::new().number("a", 1).shared("list", &list).flag("b", true);
         assert!(object().own_bytes() < 100);
         let mut message = push("A", "10.0.0.1", object());
         let before = message.take(usize::MAX);
         assert_eq!(message.take(usize::MAX).as_ptr(), list.as_ptr(), "not a copy");
         assert!(before.len() + message.len() < 100);
-        let payload = Payload::decode(push("A", "", object()).whole().split_off(5)).unwrap();
-        let want = format!("{{\"a\":1,\"list\":{},\"b\":true}}", str::from_utf8(&list).unwrap());
-        assert_eq!(parts(payload).1, want);
+        let payload = Payload::decode(push("A", "", object()).into_bytes().split_off(5)).unwrap();
+        let expected =
+            format!("{{\"a\":1,\"list\":{},\"b\":true}}", str::from_utf8(&list).unwrap());
+        assert_eq!(parts(payload).1, expected);
     }
 }

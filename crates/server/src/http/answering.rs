@@ -12,24 +12,24 @@ use crate::app::App;
 
 /// A response that is ready or pending. hyper reserves space for one in every connection, so the
 /// pending future is boxed to keep this type small.
-pub(crate) struct Answering(AnswerState);
+pub(crate) struct ResponseFuture(ResponseState);
 
-enum AnswerState {
-    Now(Option<Response>),
-    Later(Pin<Box<dyn Future<Output = Response> + Send>>),
+enum ResponseState {
+    Ready(Option<Response>),
+    Pending(Pin<Box<dyn Future<Output = Response> + Send>>),
 }
 
-impl Answering {
-    pub(super) const fn now(response: Response) -> Self {
-        Self(AnswerState::Now(Some(response)))
+impl ResponseFuture {
+    pub(super) const fn from_ready(response: Response) -> Self {
+        Self(ResponseState::Ready(Some(response)))
     }
 
-    pub(super) fn later(answer: impl Future<Output = Response> + Send + 'static) -> Self {
-        Self(AnswerState::Later(Box::pin(answer)))
+    pub(super) fn pending(future: impl Future<Output = Response> + Send + 'static) -> Self {
+        Self(ResponseState::Pending(Box::pin(future)))
     }
 }
 
-impl Answering {
+impl ResponseFuture {
     /// Waits for the response.
     pub(super) async fn response(self) -> Response {
         match self.await {
@@ -41,22 +41,22 @@ impl Answering {
     /// Like [`Self::map`], for a change that needs the application state and the request path.
     /// Nearly all responses are ready, and are changed in place.
     #[inline]
-    pub(super) fn change_at(
+    pub(super) fn map_in_place(
         &mut self,
         (app, uri): (&App, &Uri),
         change: fn(&App, &mut Response, &str),
     ) {
         match &mut self.0 {
-            AnswerState::Now(None) => {}
-            AnswerState::Now(Some(response)) => change(app, response, uri.path()),
-            AnswerState::Later(_) => {
+            ResponseState::Ready(None) => {}
+            ResponseState::Ready(Some(response)) => change(app, response, uri.path()),
+            ResponseState::Pending(_) => {
                 // Cloning the URI would keep the whole read buffer alive while a long poll waits.
                 let (app, path) = (app.clone(), uri.path().to_owned());
-                if let AnswerState::Later(answer) =
-                    mem::replace(&mut self.0, AnswerState::Now(None))
+                if let ResponseState::Pending(future) =
+                    mem::replace(&mut self.0, ResponseState::Ready(None))
                 {
-                    *self = Self::later(async move {
-                        let mut response = answer.await;
+                    *self = Self::pending(async move {
+                        let mut response = future.await;
                         change(&app, &mut response, &path);
                         response
                     });
@@ -68,21 +68,21 @@ impl Answering {
     /// Transforms the response once it is ready.
     pub(super) fn map(self, change: impl FnOnce(Response) -> Response + Send + 'static) -> Self {
         match self.0 {
-            AnswerState::Now(response) => Self(AnswerState::Now(response.map(change))),
-            AnswerState::Later(answer) => Self::later(async move { change(answer.await) }),
+            ResponseState::Ready(response) => Self(ResponseState::Ready(response.map(change))),
+            ResponseState::Pending(future) => Self::pending(async move { change(future.await) }),
         }
     }
 }
 
-impl Future for Answering {
+impl Future for ResponseFuture {
     type Output = Result<Response, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         match &mut self.0 {
-            AnswerState::Now(response) => {
+            ResponseState::Ready(response) => {
                 Poll::Ready(Ok(response.take().expect("the future is not polled after completion")))
             }
-            AnswerState::Later(answer) => answer.as_mut().poll(context).map(Ok),
+            ResponseState::Pending(future) => future.as_mut().poll(context).map(Ok),
         }
     }
 }

@@ -5,16 +5,16 @@ use std::time::Duration;
 use hyper::StatusCode;
 use hyper::http::request::Parts;
 
-use super::client::{Client, ONLY_HERE};
+use super::client::{Client, LOCAL_ONLY};
 use super::denial::forbidden;
-use super::response::{PLAIN_JSON, Refused, Response, error_page, json, malformed};
-use super::users::may_here;
+use super::response::{EarlyResponse, PLAIN_JSON, Response, error_page, json, malformed};
+use super::users::is_permitted_or_local;
 use crate::app::App;
 use crate::audit::AuditFilter;
 use crate::clock;
 use crate::config::duration;
 use crate::operations::audit;
-use crate::text::pairs::{Form, Pairs};
+use crate::text::pairs::{Form, FormParams};
 
 /// The audit log routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,31 +28,31 @@ pub(crate) enum AuditRoute {
 const DAY: Duration = Duration::from_hours(24);
 
 /// Handles an audit log request.
-pub(crate) async fn answer(app: App, client: Client, asked: AuditRoute, head: Parts) -> Response {
-    let path = head.uri.path();
-    if !client.caller.is_judged() && !may_here(&client, &head) {
-        return forbidden(ONLY_HERE, path);
+pub(crate) async fn handle(app: App, client: Client, route: AuditRoute, parts: Parts) -> Response {
+    let path = parts.uri.path();
+    if !client.caller.is_enforced() && !is_permitted_or_local(&client, &parts) {
+        return forbidden(LOCAL_ONLY, path);
     }
-    match asked {
+    match route {
         AuditRoute::Check => json(StatusCode::OK, &PLAIN_JSON, &audit::check(&app.node).await),
-        AuditRoute::List => match wanted(head.uri.query().unwrap_or_default(), path) {
-            Ok(wanted) => json(StatusCode::OK, &PLAIN_JSON, &audit::list(&app.node, wanted).await),
-            Err(refused) => *refused,
+        AuditRoute::List => match parse_filter(parts.uri.query().unwrap_or_default(), path) {
+            Ok(filter) => json(StatusCode::OK, &PLAIN_JSON, &audit::list(&app.node, filter).await),
+            Err(rejection) => *rejection,
         },
     }
 }
 
-fn wanted(query: &str, path: &str) -> Result<AuditFilter, Refused> {
-    let pairs = Pairs::parse(query, Form::None).map_err(malformed)?;
+fn parse_filter(query: &str, path: &str) -> Result<AuditFilter, EarlyResponse> {
+    let params = FormParams::parse(query, Form::None).map_err(malformed)?;
     let text = |name| {
-        let text = pairs.first(name).map_err(malformed)?;
-        Ok::<_, Refused>(text.filter(|text| !text.trim().is_empty()))
+        let text = params.first(name).map_err(malformed)?;
+        Ok::<_, EarlyResponse>(text.filter(|text| !text.trim().is_empty()))
     };
     let since = match text("since")? {
-        Some(text) => duration(&text).map_err(|why| {
+        Some(text) => duration(&text).map_err(|reason| {
             Box::new(error_page(
                 StatusCode::BAD_REQUEST,
-                &format!("invalid since parameter: {why}"),
+                &format!("invalid since parameter: {reason}"),
                 path,
             ))
         })?,
@@ -62,6 +62,6 @@ fn wanted(query: &str, path: &str) -> Result<AuditFilter, Refused> {
     Ok(AuditFilter {
         since_ms: clock::unix_ms().saturating_sub(since_ms),
         user: text("user")?.map(|user| user.into_owned()),
-        is_refused: pairs.is("refused", "true"),
+        is_refused: params.is("refused", "true"),
     })
 }

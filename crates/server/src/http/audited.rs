@@ -11,57 +11,60 @@ use super::cluster::ClusterRoute;
 use super::manage::{ConfigOperation, ConfigRoute};
 use super::naming::{NamingOperation, NamingRoute};
 use super::response::Response;
-use super::route::Route;
-use super::subject::{AuditSubject, NotDone};
-use super::table::Row;
+use super::route::HandlerId;
+use super::subject::{AuditSubject, FailedMarker};
+use super::table::RouteSpec;
 use super::views::ViewRoute;
-use crate::access::{Action, Area, Denied, Need};
+use crate::access::{Action, Area, Denied, RequiredAccess};
 use crate::app::App;
-use crate::audit::{Audit, AuditEvent, Outcome};
+use crate::audit::{AuditEvent, AuditLog, Outcome};
 use crate::operations::audit;
 
 /// Returns whether the route is an administrative action that the config history does not cover.
 /// Access control changes write their own audit records.
-pub(super) fn is_noted(row: &Row) -> bool {
-    match row.need {
-        Need::Area(area, action) => area != Area::Access && action != Action::Read,
-        Need::Keys(Action::Administer) => true,
-        Need::Keys(Action::Write) => {
-            row.route == Route::View(ViewRoute::ChangeInstances)
-                || matches!(row.route, Route::Naming(it) if it.operation.is_by_operators(it.dialect))
+pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
+    match route_spec.required_access {
+        RequiredAccess::Area(area, action) => area != Area::Access && action != Action::Read,
+        RequiredAccess::Keys(Action::Administer) => true,
+        RequiredAccess::Keys(Action::Write) => {
+            route_spec.route == HandlerId::View(ViewRoute::ChangeInstances)
+                || matches!(route_spec.route, HandlerId::Naming(it) if it.operation.is_operator_action(it.version))
         }
-        Need::Keys(Action::Read) | Need::Open | Need::Known(_) | Need::Rows => false,
+        RequiredAccess::Keys(Action::Read)
+        | RequiredAccess::Public
+        | RequiredAccess::Authenticated(_)
+        | RequiredAccess::List => false,
     }
 }
 
 /// Returns whether the route changes members, namespaces, switches or capacities. That state is
 /// replicated, and so is its audit record.
-pub(super) const fn is_shared(route: Route) -> bool {
+pub(super) const fn is_replicated(route: HandlerId) -> bool {
     matches!(
         route,
-        Route::Cluster(ClusterRoute::Change | ClusterRoute::Ops | ClusterRoute::OpsV3)
-            | Route::Manage(ConfigRoute {
+        HandlerId::Cluster(ClusterRoute::Change | ClusterRoute::Ops | ClusterRoute::OpsV3)
+            | HandlerId::ConfigAdmin(ConfigRoute {
                 operation: ConfigOperation::NamespaceCreate
                     | ConfigOperation::NamespaceEdit
                     | ConfigOperation::NamespaceRemove
                     | ConfigOperation::SetCapacity,
                 ..
             })
-            | Route::Naming(NamingRoute { operation: NamingOperation::SetSwitch, .. })
+            | HandlerId::Naming(NamingRoute { operation: NamingOperation::SetSwitch, .. })
     )
 }
 
 /// The pending audit event of a request. It is recorded on drop, with the outcome `Unfinished` if
 /// the client disconnected first.
-pub(super) struct Note {
+pub(super) struct AuditGuard {
     event: Option<AuditEvent>,
-    audit: Arc<Audit>,
+    audit: Arc<AuditLog>,
 }
 
-impl Note {
+impl AuditGuard {
     /// Starts the audit event. Returns `None` if the request is not audited.
-    pub(super) fn of<B>(app: &App, client: &Client, request: &Request<B>) -> Option<Self> {
-        client.is_noted.then(|| {
+    pub(super) fn start<B>(app: &App, client: &Client, request: &Request<B>) -> Option<Self> {
+        client.is_audited.then(|| {
             let actor = caller::actor(app, client, request.headers());
             let action = format!("{} {}", request.method(), request.uri().path());
             let (resource, outcome) = (String::new(), Outcome::Unfinished);
@@ -70,28 +73,28 @@ impl Note {
         })
     }
 
-    pub(super) fn end(mut self, response: &mut Response) {
-        self.see(response);
+    pub(super) fn finish(mut self, response: &mut Response) {
+        self.record_outcome(response);
     }
 
     /// Completes the event of a change to replicated state, and replicates the record. If
     /// replication fails, the record goes to this node's audit files.
-    pub(super) async fn end_shared(mut self, app: &App, response: &mut Response) {
-        self.see(response);
-        let done = self.event.as_ref().filter(|event| event.outcome == Outcome::Done);
-        if let Some(event) = done
-            && audit::share(&app.node, &app.audit, event).await
+    pub(super) async fn finish_replicated(mut self, app: &App, response: &mut Response) {
+        self.record_outcome(response);
+        let result = self.event.as_ref().filter(|event| event.outcome == Outcome::Done);
+        if let Some(event) = result
+            && audit::replicate(&app.node, &app.audit, event).await
         {
             self.event = None;
         }
     }
 
-    fn see(&mut self, response: &mut Response) {
+    fn record_outcome(&mut self, response: &mut Response) {
         let subject = response.extensions_mut().remove::<AuditSubject>();
-        let is_done = response.status().as_u16() < 400 && !NotDone::is_told(response);
+        let is_done = response.status().as_u16() < 400 && !FailedMarker::is_marked(response);
         // The authorization check has already recorded a denial.
-        let is_refused = response.extensions().get::<Denied>().is_some();
-        let event = self.event.take().filter(|_| !is_refused);
+        let is_denied = response.extensions().get::<Denied>().is_some();
+        let event = self.event.take().filter(|_| !is_denied);
         self.event = event.map(|event| AuditEvent {
             resource: subject.map(AuditSubject::into_text).unwrap_or_default(),
             outcome: if is_done { Outcome::Done } else { Outcome::Failed },
@@ -100,10 +103,10 @@ impl Note {
     }
 }
 
-impl Drop for Note {
+impl Drop for AuditGuard {
     fn drop(&mut self) {
         if let Some(event) = self.event.take() {
-            self.audit.note(event);
+            self.audit.record(event);
         }
     }
 }

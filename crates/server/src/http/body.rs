@@ -9,28 +9,28 @@ use hyper::body::{Body, Frame};
 use hyper::header::{CONTENT_TYPE, HeaderMap};
 use tokio::time::{Instant, timeout_at};
 
-use super::response::{Refused, error_page, failed};
+use super::response::{EarlyResponse, error_page, failed};
 use crate::app::App;
-use crate::budget::{Budget, Share};
-use crate::failure::Failure;
+use crate::budget::{Budget, BudgetPermit};
+use crate::failure::OperationError;
 use crate::text::pairs::Form;
 
 /// Maximum total time to receive a body, even if data keeps arriving.
-const LONGEST: Duration = Duration::from_mins(10);
+const MAX_BODY_TIME: Duration = Duration::from_mins(10);
 
 /// A buffered body and its reservation in the memory budget.
 #[derive(Debug, Default)]
-pub(crate) struct Whole {
+pub(crate) struct BufferedBody {
     pub(crate) bytes: Bytes,
     /// Released when the body is dropped.
-    share: Share,
+    permit: BudgetPermit,
 }
 
-impl Whole {
+impl BufferedBody {
     /// Drops the bytes and returns their reservation, for the caller to hold while the parsed
     /// request is in flight.
-    pub(crate) fn into_share(self) -> Share {
-        self.share
+    pub(crate) fn into_permit(self) -> BudgetPermit {
+        self.permit
     }
 }
 
@@ -40,7 +40,7 @@ impl Whole {
 /// # Errors
 /// 413 if the body exceeds the limit, 503 if the budget is exhausted, 408 on timeout, and 400 if
 /// the body is incomplete.
-pub(crate) async fn read<B>(app: &App, body: B, path: &str) -> Result<Whole, Refused>
+pub(crate) async fn read<B>(app: &App, body: B, path: &str) -> Result<BufferedBody, EarlyResponse>
 where
     B: Body<Data = Bytes> + Unpin,
 {
@@ -51,7 +51,11 @@ where
 ///
 /// # Errors
 /// See [`read`].
-pub(crate) async fn read_import<B>(app: &App, body: B, path: &str) -> Result<Whole, Refused>
+pub(crate) async fn read_import<B>(
+    app: &App,
+    body: B,
+    path: &str,
+) -> Result<BufferedBody, EarlyResponse>
 where
     B: Body<Data = Bytes> + Unpin,
 {
@@ -63,63 +67,67 @@ where
 ///
 /// # Errors
 /// See [`read`].
-pub(super) async fn read_of_stranger<B>(app: &App, body: B, path: &str) -> Result<Whole, Refused>
+pub(super) async fn read_unauthenticated<B>(
+    app: &App,
+    body: B,
+    path: &str,
+) -> Result<BufferedBody, EarlyResponse>
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    BodyReader::new(app, &app.strangers).read(body, path).await
+    BodyReader::new(app, &app.unauthenticated_bodies).read(body, path).await
 }
 
 struct BodyReader<'a> {
     budget: &'a Budget,
-    largest: usize,
+    max_bytes: usize,
     /// Maximum time between two frames.
-    patience: Duration,
+    idle_timeout: Duration,
 }
 
 impl<'a> BodyReader<'a> {
     fn new(app: &App, budget: &'a Budget) -> Self {
-        Self { budget, largest: app.limits.body_bytes, patience: app.limits.body_patience }
+        Self { budget, max_bytes: app.limits.body_bytes, idle_timeout: app.limits.body_timeout }
     }
 
-    async fn read<B>(&self, mut body: B, path: &str) -> Result<Whole, Refused>
+    async fn read<B>(&self, mut body: B, path: &str) -> Result<BufferedBody, EarlyResponse>
     where
         B: Body<Data = Bytes> + Unpin,
     {
-        if body.size_hint().lower() > u64::try_from(self.largest).unwrap_or(u64::MAX) {
+        if body.size_hint().lower() > u64::try_from(self.max_bytes).unwrap_or(u64::MAX) {
             return Err(self.too_large(path));
         }
-        let mut whole = Whole::default();
+        let mut buffered = BufferedBody::default();
         if body.is_end_stream() {
-            return Ok(whole);
+            return Ok(buffered);
         }
-        let end = Instant::now() + LONGEST;
+        let end = Instant::now() + MAX_BODY_TIME;
         let mut joined = BytesMut::new();
         while let Some(frame) = self.next(&mut body, end, path).await? {
             let Ok(data) = frame.into_data() else { continue };
-            let length = whole.bytes.len() + joined.len() + data.len();
-            if length > self.largest {
+            let length = buffered.bytes.len() + joined.len() + data.len();
+            if length > self.max_bytes {
                 return Err(self.too_large(path));
             }
-            if !self.budget.take(&mut whole.share, data.len()) {
-                return Err(Box::new(failed(&Failure::BodiesInFlight)));
+            if !self.budget.try_reserve(&mut buffered.permit, data.len()) {
+                return Err(Box::new(failed(&OperationError::BodiesInFlight)));
             }
             if length == data.len() {
                 // Most bodies are a single frame, which needs no copy.
-                whole.bytes = data;
+                buffered.bytes = data;
                 continue;
             }
             if joined.is_empty() {
                 let rest = usize::try_from(body.size_hint().lower()).unwrap_or_default();
-                joined.reserve((length + rest).min(self.largest));
-                joined.extend_from_slice(&std::mem::take(&mut whole.bytes));
+                joined.reserve((length + rest).min(self.max_bytes));
+                joined.extend_from_slice(&std::mem::take(&mut buffered.bytes));
             }
             joined.extend_from_slice(&data);
         }
         if !joined.is_empty() {
-            whole.bytes = joined.freeze();
+            buffered.bytes = joined.freeze();
         }
-        Ok(whole)
+        Ok(buffered)
     }
 
     async fn next<B>(
@@ -127,23 +135,23 @@ impl<'a> BodyReader<'a> {
         body: &mut B,
         end: Instant,
         path: &str,
-    ) -> Result<Option<Frame<Bytes>>, Refused>
+    ) -> Result<Option<Frame<Bytes>>, EarlyResponse>
     where
         B: Body<Data = Bytes> + Unpin,
     {
-        let refused = |status, text| Err(Box::new(error_page(status, text, path)));
-        match timeout_at(end.min(Instant::now() + self.patience), body.frame()).await {
+        let rejection = |status, text| Err(Box::new(error_page(status, text, path)));
+        match timeout_at(end.min(Instant::now() + self.idle_timeout), body.frame()).await {
             Ok(Some(Ok(frame))) => Ok(Some(frame)),
             Ok(None) => Ok(None),
             Ok(Some(Err(_))) => {
-                refused(StatusCode::BAD_REQUEST, "request body is incomplete or malformed")
+                rejection(StatusCode::BAD_REQUEST, "request body is incomplete or malformed")
             }
-            Err(_) => refused(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body"),
+            Err(_) => rejection(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body"),
         }
     }
 
-    fn too_large(&self, path: &str) -> Refused {
-        let message = format!("request body exceeds the limit of {} bytes", self.largest);
+    fn too_large(&self, path: &str) -> EarlyResponse {
+        let message = format!("request body exceeds the limit of {} bytes", self.max_bytes);
         Box::new(error_page(StatusCode::PAYLOAD_TOO_LARGE, &message, path))
     }
 }
@@ -158,8 +166,8 @@ pub(crate) const LARGE_BYTES: usize = 256 * 1024;
 /// Any error of `read`, or 500 if it panicked on the blocking thread.
 pub(crate) async fn off_thread<T: Send + 'static>(
     large: bool,
-    read: impl FnOnce() -> Result<T, Refused> + Send + 'static,
-) -> Result<T, Refused> {
+    read: impl FnOnce() -> Result<T, EarlyResponse> + Send + 'static,
+) -> Result<T, EarlyResponse> {
     if !large {
         return read();
     }
@@ -202,7 +210,7 @@ mod tests {
 
     use tokio::time::{Sleep, sleep};
 
-    use super::super::response::tests::seen;
+    use super::super::response::tests::response_parts;
     use super::*;
 
     /// A body of unknown length that yields the given frames.
@@ -220,38 +228,41 @@ mod tests {
         }
     }
 
-    async fn read(budget: &Budget, frames: &[&'static str]) -> Result<Whole, u16> {
+    async fn read(budget: &Budget, frames: &[&'static str]) -> Result<BufferedBody, u16> {
         let body = Frames(frames.iter().copied().collect());
-        let reader = BodyReader { budget, largest: 10, patience: Duration::from_secs(1) };
-        reader.read(body, "/nacos/v1/cs/configs").await.map_err(|refused| seen(*refused).0)
+        let reader = BodyReader { budget, max_bytes: 10, idle_timeout: Duration::from_secs(1) };
+        reader
+            .read(body, "/nacos/v1/cs/configs")
+            .await
+            .map_err(|rejection| response_parts(*rejection).0)
     }
 
     #[tokio::test]
     async fn bodies_are_joined_and_bounded() {
         // Two bytes of this budget are reserved for small bodies.
         let budget = Budget::new(22);
-        for (frames, want) in [
+        for (frames, expected) in [
             (&[][..], Ok("")),
             (&["abc"], Ok("abc")),
             (&["abc", "", "def", "g"], Ok("abcdefg")),
             (&["0123456789"], Ok("0123456789")),
             (&["0123456789", "a"], Err(413)),
         ] {
-            let got = read(&budget, frames).await;
-            let got = got.as_ref().map(|whole| &*whole.bytes).map_err(|status| *status);
-            assert_eq!(got, want.map(str::as_bytes));
+            let actual = read(&budget, frames).await;
+            let actual = actual.as_ref().map(|buffered| &*buffered.bytes).map_err(|status| *status);
+            assert_eq!(actual, expected.map(str::as_bytes));
         }
         let first = read(&budget, &["01234", "56789"]).await.unwrap();
         let second = read(&budget, &["0123456789"]).await.unwrap();
         assert_eq!((budget.used(), read(&budget, &["abc"]).await.err()), (20, Some(503)));
-        let share = second.into_share();
+        let permit = second.into_permit();
         assert_eq!((budget.used(), read(&budget, &["abc"]).await.err()), (20, Some(503)));
-        drop((first, share));
+        drop((first, permit));
         assert_eq!((budget.used(), read(&budget, &["a"]).await.is_ok()), (0, true));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn bodies_may_be_slow_but_not_silent() {
+    async fn slow_body_is_accepted_until_it_stalls() {
         /// A body that yields the given number of bytes, with a pause before each, and then stalls.
         struct Slow(usize, Duration, Option<Pin<Box<Sleep>>>);
         impl Body for Slow {
@@ -274,18 +285,18 @@ mod tests {
         }
         let budget = Budget::new(1 << 20);
         let reader =
-            BodyReader { budget: &budget, largest: 1000, patience: Duration::from_secs(30) };
+            BodyReader { budget: &budget, max_bytes: 1000, idle_timeout: Duration::from_secs(30) };
         for (bytes, pause, seconds) in [(0, 1, 30), (4, 29, 4 * 29 + 30), (100, 29, 600)] {
-            let begun = Instant::now();
+            let started = Instant::now();
             let body = Slow(bytes, Duration::from_secs(pause), None);
-            let refused = reader.read(body, "/").await.expect_err("the body never ends");
-            assert_eq!((seen(*refused).0, begun.elapsed().as_secs()), (408, seconds));
+            let rejection = reader.read(body, "/").await.expect_err("the body never ends");
+            assert_eq!((response_parts(*rejection).0, started.elapsed().as_secs()), (408, seconds));
         }
     }
 
     #[test]
-    fn media_types() {
-        for (content_type, want) in [
+    fn form_follows_content_type() {
+        for (content_type, expected) in [
             ("application/x-www-form-urlencoded", "UrlEncoded"),
             ("Application/X-WWW-Form-UrlEncoded; charset=utf8", "UrlEncoded"),
             ("multipart/form-data; boundary=\"x y\"", "Multipart { boundary: \"x y\""),
@@ -294,7 +305,7 @@ mod tests {
         ] {
             let mut headers = HeaderMap::new();
             headers.insert(CONTENT_TYPE, content_type.parse().unwrap());
-            assert!(format!("{:?}", form(&headers, b"")).starts_with(want), "{content_type}");
+            assert!(format!("{:?}", form(&headers, b"")).starts_with(expected), "{content_type}");
         }
         assert!(matches!(form(&HeaderMap::new(), b""), Form::None));
     }

@@ -5,13 +5,13 @@ use std::net::IpAddr;
 
 use hyper::Uri;
 use hyper::header::{HOST, HeaderMap, HeaderName, HeaderValue, ORIGIN, USER_AGENT};
-use quorate_core::kind::gray::Labels;
+use quorate_core::kind::gray::ClientLabels;
 
 use super::client::Client;
 use super::forwarded::{FORWARDED_FOR, REAL_IP, is_forwarded};
 use crate::app::App;
 use crate::audit::Actor;
-use crate::sockets::is_this_machine;
+use crate::sockets::is_localhost;
 use crate::text::digits;
 
 static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -40,8 +40,8 @@ pub(crate) fn ip(headers: &HeaderMap, peer: IpAddr) -> Cow<'_, str> {
 }
 
 /// Returns the address for audit records and limits, which the client cannot choose.
-pub(crate) fn proven_address(app: &App, headers: &HeaderMap, peer: IpAddr) -> IpAddr {
-    if app.edge.trusted_proxies.is_empty() {
+pub(crate) fn verified_address(app: &App, headers: &HeaderMap, peer: IpAddr) -> IpAddr {
+    if app.http.trusted_proxies.is_empty() {
         return peer;
     }
     // `forwarded::normalize` has replaced this header with the verified address.
@@ -51,7 +51,7 @@ pub(crate) fn proven_address(app: &App, headers: &HeaderMap, peer: IpAddr) -> Ip
 /// Returns the address to store with a config change, which the audit log also shows. With access control off it
 /// is the reported address, as in Nacos.
 pub(super) fn author_address(client: &Client, headers: &HeaderMap) -> String {
-    if client.caller.is_anybody() {
+    if client.caller.is_unrestricted() {
         ip(headers, client.peer).into_owned()
     } else {
         client.address.to_canonical().to_string()
@@ -64,7 +64,7 @@ pub(super) fn actor(app: &App, client: &Client, headers: &HeaderMap) -> Actor {
     Actor {
         user: user.to_owned(),
         credential: credential.to_owned(),
-        address: proven_address(app, headers, client.peer).to_canonical().to_string(),
+        address: verified_address(app, headers, client.peer).to_canonical().to_string(),
         client: header(headers, &USER_AGENT).unwrap_or_default().to_owned(),
     }
 }
@@ -72,7 +72,7 @@ pub(super) fn actor(app: &App, client: &Client, headers: &HeaderMap) -> Actor {
 /// Returns whether a request comes directly from a program on this host. A forwarded request is never local,
 /// whatever address it reports, and neither is a browser request made by a page of another site.
 pub(crate) fn is_local(headers: &HeaderMap, peer: IpAddr) -> bool {
-    is_this_machine(peer) && !is_forwarded(headers) && !is_of_foreign_page(headers)
+    is_localhost(peer) && !is_forwarded(headers) && !is_from_remote_page(headers)
 }
 
 /// Returns whether a browser marks the request as coming from a non-loopback page.
@@ -80,14 +80,14 @@ pub(crate) fn is_local(headers: &HeaderMap, peer: IpAddr) -> bool {
 /// For loads such as images, browsers send no `Origin`, only `Sec-Fetch-Site` (Fetch Metadata). Its
 /// value `same-site` also covers other hosts of the domain and, on localhost, pages served by other
 /// programs.
-fn is_of_foreign_page(headers: &HeaderMap) -> bool {
+fn is_from_remote_page(headers: &HeaderMap) -> bool {
     let mut origins = headers.get_all(ORIGIN).iter().peekable();
     if origins.peek().is_none() {
         let site = header(headers, &FETCH_SITE);
         return site == Some("cross-site")
-            || site == Some("same-site") && !names_this_machine(headers);
+            || site == Some("same-site") && !has_loopback_host(headers);
     }
-    !origins.all(|value| value.to_str().is_ok_and(names_loopback))
+    !origins.all(|value| value.to_str().is_ok_and(is_loopback_authority))
 }
 
 /// Returns whether a browser sent the request for a page that this server did not serve. Pages of
@@ -95,42 +95,42 @@ fn is_of_foreign_page(headers: &HeaderMap) -> bool {
 ///
 /// With DNS rebinding, a remote page can point its own name at this host and appear same-origin. A
 /// browser on this host must therefore use a loopback name.
-pub(crate) fn is_of_page_elsewhere(headers: &HeaderMap, peer: IpAddr) -> bool {
+pub(crate) fn is_cross_site(headers: &HeaderMap, peer: IpAddr) -> bool {
     let site = header(headers, &FETCH_SITE);
     let host = header(headers, &HOST).unwrap_or_default();
     let is_own = |origin: &HeaderValue| {
         let origin = origin.to_str().unwrap_or_default();
-        origin.split_once("://").is_some_and(|(_, place)| place.eq_ignore_ascii_case(host))
+        origin.split_once("://").is_some_and(|(_, authority)| authority.eq_ignore_ascii_case(host))
     };
-    let is_of_this_site = match site {
+    let is_same_origin = match site {
         Some(site) => site == "same-origin" || site == "none",
         None => headers.get_all(ORIGIN).iter().all(is_own),
     };
-    if !is_of_this_site {
-        return is_of_foreign_page(headers);
+    if !is_same_origin {
+        return is_from_remote_page(headers);
     }
     let is_browser = site.is_some() || headers.contains_key(ORIGIN);
-    is_browser && is_this_machine(peer) && !is_forwarded(headers) && !names_this_machine(headers)
+    is_browser && is_localhost(peer) && !is_forwarded(headers) && !has_loopback_host(headers)
 }
 
 /// Returns whether the `Host` header (RFC 9110 §7.2) is `localhost` or a loopback address.
-pub(crate) fn names_this_machine(headers: &HeaderMap) -> bool {
-    headers.get_all(HOST).iter().all(|host| host.to_str().is_ok_and(names_loopback))
+pub(crate) fn has_loopback_host(headers: &HeaderMap) -> bool {
+    headers.get_all(HOST).iter().all(|host| host.to_str().is_ok_and(is_loopback_authority))
 }
 
 /// Returns whether an origin (RFC 6454 §7) or a `host:port` is `localhost` or a loopback address.
-fn names_loopback(place: &str) -> bool {
-    let place = place.parse::<Uri>();
-    let host = place.as_ref().ok().and_then(Uri::host).unwrap_or_default();
+fn is_loopback_authority(authority: &str) -> bool {
+    let authority = authority.parse::<Uri>();
+    let host = authority.as_ref().ok().and_then(Uri::host).unwrap_or_default();
     let address = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
     host == "localhost" || address.is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
 /// Returns the labels that select a gray release: the client address, and the requested tag or else
 /// the `Vipserver-Tag` header.
-pub(crate) fn labels(headers: &HeaderMap, peer: IpAddr, tag: Option<&str>) -> Labels {
+pub(crate) fn labels(headers: &HeaderMap, peer: IpAddr, tag: Option<&str>) -> ClientLabels {
     let carried = || header(headers, &VIPSERVER_TAG).unwrap_or_default();
-    Labels::new(&ip(headers, peer), tag.unwrap_or_else(carried))
+    ClientLabels::new(&ip(headers, peer), tag.unwrap_or_else(carried))
 }
 
 /// Returns the application name that the client reports.
@@ -143,9 +143,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_before_the_connection() {
+    fn forwarding_headers_take_precedence_over_peer() {
         let long = "1".repeat(65);
-        for (forwarded, real, want) in [
+        for (forwarded, real, expected) in [
             (None, None, "127.0.0.1"),
             (Some(" 10.0.0.1 , 10.0.0.2"), Some("10.0.0.3"), "10.0.0.1"),
             (Some(""), Some("10.0.0.3"), "10.0.0.3"),
@@ -159,13 +159,13 @@ mod tests {
                 }
             }
             let peer = IpAddr::from([127, 0, 0, 1]);
-            assert_eq!(ip(&headers, peer), want, "{forwarded:?}");
+            assert_eq!(ip(&headers, peer), expected, "{forwarded:?}");
         }
     }
 
     #[test]
-    fn names_of_this_machine() {
-        for (host, want) in [
+    fn loopback_hosts_are_recognized() {
+        for (host, expected) in [
             ("localhost:8848", true),
             ("127.0.0.1:8848", true),
             ("127.9.9.9", true),
@@ -174,17 +174,17 @@ mod tests {
             ("", false),
         ] {
             let headers = HeaderMap::from_iter([(HOST, host.parse().unwrap())]);
-            assert_eq!(names_this_machine(&headers), want, "{host}");
+            assert_eq!(has_loopback_host(&headers), expected, "{host}");
         }
-        assert!(names_this_machine(&HeaderMap::new()));
+        assert!(has_loopback_host(&HeaderMap::new()));
     }
 
     #[test]
-    fn pages_of_other_sites() {
+    fn cross_site_requests_are_detected() {
         let (here, there) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([10, 0, 0, 1]));
         let (evil, own) = ("http://evil.example", "http://q.example:8848");
         // Expected results: for a browser on this host, and for one on another host.
-        for (sent, want) in [
+        for (sent, expected) in [
             (&[("host", "q.example:8848")][..], (false, false)),
             (&[("host", "localhost:8848"), ("origin", evil)], (true, true)),
             (&[("host", "localhost:8848"), ("origin", "null")], (true, true)),
@@ -213,16 +213,15 @@ mod tests {
             for (name, value) in sent {
                 headers.append(HeaderName::from_static(name), value.parse().unwrap());
             }
-            let found =
-                (is_of_page_elsewhere(&headers, here), is_of_page_elsewhere(&headers, there));
-            assert_eq!(found, want, "{sent:?}");
+            let found = (is_cross_site(&headers, here), is_cross_site(&headers, there));
+            assert_eq!(found, expected, "{sent:?}");
         }
     }
 
     #[test]
-    fn who_is_of_this_machine() {
+    fn only_direct_loopback_requests_are_local() {
         let here = IpAddr::from([127, 0, 0, 1]);
-        for (sent, want) in [
+        for (sent, expected) in [
             (&[][..], true),
             (&[("x-forwarded-for", "127.0.0.1, ::1"), ("x-real-ip", "127.0.0.1")], false),
             (&[("x-real-ip", "::1")], false),
@@ -249,7 +248,7 @@ mod tests {
             for (name, value) in sent {
                 headers.append(HeaderName::from_static(name), value.parse().unwrap());
             }
-            assert_eq!(is_local(&headers, here), want, "{sent:?}");
+            assert_eq!(is_local(&headers, here), expected, "{sent:?}");
             assert!(!is_local(&headers, IpAddr::from([10, 0, 0, 1])), "{sent:?}");
             assert!(!is_local(&headers, IpAddr::from([127, 0, 0, 6])), "{sent:?}");
         }

@@ -9,7 +9,7 @@ use hyper::StatusCode;
 use hyper::body::Body;
 use hyper::http::request::Parts;
 use quorate_core::command::{
-    Cause, ChangeItem, Describe, ExpectedMd5, Presence, Publish, Remove, Writer,
+    Cause, ChangeItem, ConfigMetadata, ExpectedMd5, Presence, Publish, Remove, WriteSource,
 };
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::time::Revision;
@@ -18,31 +18,31 @@ use serde_json::json;
 
 use super::client::Client;
 use super::options::{NO_DRY_RUN, WAIT_MS, is_dry_run};
-use super::response::{PLAIN_JSON, Response, json as answer_json, respond, stamp};
+use super::response::{PLAIN_JSON, Response, json as answer_json, respond, set_revision};
 use super::{body, caller};
 use crate::access::{Caller, Denied};
 use crate::app::App;
-use crate::failure::Failure;
-use crate::operations::changes::{self, MAX_PARTS, Undo};
-use crate::operations::config::{check_fields, check_writer};
-use crate::operations::listeners::{ListenerShare, Reached, Wait};
+use crate::failure::OperationError;
+use crate::operations::changes::{self, MAX_PARTS, RollbackTarget};
+use crate::operations::config::{check_author, check_fields};
+use crate::operations::listeners::{DeliveryReport, ListenerPercent, Wait};
 use crate::parameters;
-use crate::text::pairs::{Form, Pairs};
+use crate::text::pairs::{Form, FormParams};
 
 /// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ChangesRoute {
     /// `POST /quorate/v1/changes`
-    Make,
+    Apply,
     /// `POST /quorate/v1/changes/rollback`
-    Undo,
+    Rollback,
     /// `GET /quorate/v1/openapi.json`
     OpenApi,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Made {
+struct ChangesRequest {
     changes: Vec<ChangePart>,
     wait_for_listeners: Option<String>,
     wait_timeout_ms: Option<u64>,
@@ -54,7 +54,7 @@ struct Made {
 #[serde(deny_unknown_fields, rename_all = "lowercase")]
 enum ChangePart {
     Publish(Box<PublishPart>),
-    Remove(Removed),
+    Remove(RemovePart),
 }
 
 #[derive(Deserialize)]
@@ -81,24 +81,24 @@ struct PublishPart {
     encrypted_data_key: String,
     expected_md5: Option<String>,
     #[serde(default)]
-    only: Only,
+    only: Existence,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Removed {
+struct RemovePart {
     #[serde(default)]
     namespace: String,
     group: String,
     data_id: String,
     expected_md5: Option<String>,
     #[serde(default)]
-    only: Only,
+    only: Existence,
 }
 
 #[derive(Deserialize, Default, Clone, Copy)]
 #[serde(rename_all = "lowercase")]
-enum Only {
+enum Existence {
     #[default]
     Any,
     New,
@@ -107,7 +107,7 @@ enum Only {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Undone {
+struct RollbackRequest {
     revision: Option<u64>,
     history: Option<u64>,
     #[serde(default)]
@@ -117,119 +117,127 @@ struct Undone {
 }
 
 /// A validation error found before the change is proposed.
-struct Wrong {
+struct InvalidChange {
     /// Position of the invalid change, starting at 1. 0 refers to the whole request.
     part: usize,
     text: String,
 }
 
 /// Handles a change, rollback or OpenAPI request.
-pub(crate) async fn answer<B>(
+pub(crate) async fn handle<B>(
     app: App,
     client: Client,
-    asked: ChangesRoute,
-    head: Parts,
+    route: ChangesRoute,
+    parts: Parts,
     body: B,
 ) -> Response
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    if asked == ChangesRoute::OpenApi {
+    if route == ChangesRoute::OpenApi {
         return respond(StatusCode::OK, &PLAIN_JSON, include_str!("../../../../docs/openapi.json"));
     }
-    let query = Pairs::parse(head.uri.query().unwrap_or_default(), Form::None);
-    if !matches!(query.and_then(|pairs| is_dry_run(&pairs)), Ok(false)) {
-        return *wrong(StatusCode::BAD_REQUEST, 0, NO_DRY_RUN);
+    let query = FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None);
+    if !matches!(query.and_then(|params| is_dry_run(&params)), Ok(false)) {
+        return *error_response(StatusCode::BAD_REQUEST, 0, NO_DRY_RUN);
     }
-    let whole = match body::read(&app, body, head.uri.path()).await {
-        Ok(whole) => whole,
-        Err(refused) => return *refused,
+    let buffered = match body::read(&app, body, parts.uri.path()).await {
+        Ok(buffered) => buffered,
+        Err(rejection) => return *rejection,
     };
-    let ip = caller::author_address(&client, &head.headers);
-    let done = match asked {
-        ChangesRoute::Make => make(&app, &client.caller, ip, whole).await,
-        ChangesRoute::Undo | ChangesRoute::OpenApi => {
-            undo(&app, &client.caller, ip, &whole.bytes).await
+    let ip = caller::author_address(&client, &parts.headers);
+    let result = match route {
+        ChangesRoute::Apply => apply(&app, &client.caller, ip, buffered).await,
+        ChangesRoute::Rollback | ChangesRoute::OpenApi => {
+            rollback(&app, &client.caller, ip, &buffered.bytes).await
         }
     };
-    let mut response = done.unwrap_or_else(|response| *response);
-    stamp(response.headers_mut(), app.node.store().revision());
+    let mut response = result.unwrap_or_else(|response| *response);
+    set_revision(response.headers_mut(), app.node.store().revision());
     response
 }
 
-fn wrong(status: StatusCode, part: u64, text: &str) -> Box<Response> {
+fn error_response(status: StatusCode, part: u64, text: &str) -> Box<Response> {
     let body =
         if part == 0 { json!({"error": text}) } else { json!({"error": text, "change": part}) };
     Box::new(answer_json(status, &PLAIN_JSON, &body))
 }
 
-fn failed(failure: &Failure) -> Box<Response> {
+fn failed(failure: &OperationError) -> Box<Response> {
     let part = failure.part();
-    let is_conflict =
-        part > 0 && !matches!(failure, Failure::Invalid { .. } | Failure::OverCapacity { .. });
+    let is_conflict = part > 0
+        && !matches!(failure, OperationError::Invalid { .. } | OperationError::OverCapacity { .. });
     let status = if is_conflict { StatusCode::CONFLICT } else { failure.status() };
-    let text = failure.text().unwrap_or_else(|| failure.to_string());
-    wrong(status, part, &text)
+    let text = failure.client_message().unwrap_or_else(|| failure.to_string());
+    error_response(status, part, &text)
 }
 
-async fn make(
+async fn apply(
     app: &App,
     caller: &Caller,
     ip: String,
-    whole: body::Whole,
+    buffered: body::BufferedBody,
 ) -> Result<Response, Box<Response>> {
-    let large = whole.bytes.len() > body::LARGE_BYTES;
-    let writer = caller.clone();
-    let read = body::off_thread(large, move || Ok(read_made(&whole.bytes, &writer, ip)));
-    let (items, wait) = read.await?.map_err(|Wrong { part, text }| {
-        wrong(StatusCode::BAD_REQUEST, u64::try_from(part).unwrap_or(u64::MAX), &text)
+    let large = buffered.bytes.len() > body::LARGE_BYTES;
+    let write_source = caller.clone();
+    let read =
+        body::off_thread(large, move || Ok(parse_changes(&buffered.bytes, &write_source, ip)));
+    let (items, wait) = read.await?.map_err(|InvalidChange { part, text }| {
+        error_response(StatusCode::BAD_REQUEST, u64::try_from(part).unwrap_or(u64::MAX), &text)
     })?;
     let count = items.len();
-    let items = caller.may_each(items)?;
-    let made = changes::change_and_wait(&app.node, items, wait, app.deadline()).await;
-    let (reply, reached) = made.map_err(|it| failed(&it))?;
-    Ok(done(reply.revision, count, reached))
+    let items = caller.authorize_all(items)?;
+    let request = changes::change_and_wait(&app.node, items, wait, app.deadline()).await;
+    let (reply, delivery) = request.map_err(|it| failed(&it))?;
+    Ok(done(reply.revision, count, delivery))
 }
 
-fn done(revision: Revision, count: usize, reached: Option<Reached>) -> Response {
+fn done(revision: Revision, count: usize, delivery: Option<DeliveryReport>) -> Response {
     let mut body = json!({"revision": revision, "changes": count});
-    if let (Some(body), Some(reached)) = (body.as_object_mut(), reached) {
-        body.insert("listeners".to_owned(), json!(reached));
+    if let (Some(body), Some(delivery)) = (body.as_object_mut(), delivery) {
+        body.insert("listeners".to_owned(), json!(delivery));
     }
     answer_json(StatusCode::OK, &PLAIN_JSON, &body)
 }
 
-fn read_wait(share: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, String> {
-    let (default, most) = WAIT_MS;
-    let Some(text) = share else { return Ok(None) };
-    let share = ListenerShare::parse(text).ok_or_else(|| {
+fn read_wait(fraction: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, String> {
+    let (default, max) = WAIT_MS;
+    let Some(text) = fraction else { return Ok(None) };
+    let fraction = ListenerPercent::parse(text).ok_or_else(|| {
         format!("invalid waitForListeners {text:?}: expected all or a percentage such as 50%")
     })?;
     let ms = ms.unwrap_or(default);
-    if !(1..=most).contains(&ms) {
-        return Err(format!("waitTimeoutMs must be between 1 and {most}"));
+    if !(1..=max).contains(&ms) {
+        return Err(format!("waitTimeoutMs must be between 1 and {max}"));
     }
-    Ok(Some(Wait { share, at_most: Duration::from_millis(ms) }))
+    Ok(Some(Wait { percent: fraction, timeout: Duration::from_millis(ms) }))
 }
 
-type ReadMade = (Vec<ChangeItem>, Option<Wait>);
+type ParsedChanges = (Vec<ChangeItem>, Option<Wait>);
 
-fn read_made(bytes: &[u8], caller: &Caller, ip: String) -> Result<ReadMade, Wrong> {
-    let whole = |text: String| Wrong { part: 0, text };
-    let made: Made = serde_json::from_slice(bytes).map_err(|error| whole(error.to_string()))?;
-    if made.changes.is_empty() || made.changes.len() > MAX_PARTS {
-        return Err(whole(format!("changes must have between 1 and {MAX_PARTS} entries")));
+fn parse_changes(
+    bytes: &[u8],
+    caller: &Caller,
+    ip: String,
+) -> Result<ParsedChanges, InvalidChange> {
+    let invalid_request = |text: String| InvalidChange { part: 0, text };
+    let request: ChangesRequest =
+        serde_json::from_slice(bytes).map_err(|error| invalid_request(error.to_string()))?;
+    if request.changes.is_empty() || request.changes.len() > MAX_PARTS {
+        return Err(invalid_request(format!(
+            "changes must have between 1 and {MAX_PARTS} entries"
+        )));
     }
-    let wait =
-        read_wait(made.wait_for_listeners.as_deref(), made.wait_timeout_ms).map_err(whole)?;
-    let writer = Writer { user: caller.writes_as(Some(made.user)), ip };
-    check_writer(&writer).map_err(|failure| whole(failure.to_string()))?;
-    let mut items = Vec::with_capacity(made.changes.len());
+    let wait = read_wait(request.wait_for_listeners.as_deref(), request.wait_timeout_ms)
+        .map_err(invalid_request)?;
+    let write_source = WriteSource { user: caller.author_name(Some(request.user)), ip };
+    check_author(&write_source).map_err(|failure| invalid_request(failure.to_string()))?;
+    let mut items = Vec::with_capacity(request.changes.len());
     let mut keys = BTreeSet::new();
-    for (part, change) in (1..).zip(made.changes) {
-        let item = read_part(change, &writer).map_err(|text| Wrong { part, text })?;
+    for (part, change) in (1..).zip(request.changes) {
+        let item = read_part(change, &write_source).map_err(|text| InvalidChange { part, text })?;
         if !keys.insert(item.key().clone()) {
-            return Err(Wrong {
+            return Err(InvalidChange {
                 part,
                 text: format!("config {} appears more than once in changes", item.key()),
             });
@@ -247,21 +255,22 @@ fn expected(md5: Option<String>) -> Result<Option<ExpectedMd5>, String> {
 }
 
 /// Returns the existence precondition. An expected MD5 implies that the config must exist.
-const fn presence(only: Only, expected: Option<ExpectedMd5>) -> Presence {
+const fn presence(only: Existence, expected: Option<ExpectedMd5>) -> Presence {
     match (only, expected) {
-        (Only::New, _) => Presence::New,
-        (Only::Old, _) | (Only::Any, Some(_)) => Presence::Old,
-        (Only::Any, None) => Presence::Any,
+        (Existence::New, _) => Presence::MustNotExist,
+        (Existence::Old, _) | (Existence::Any, Some(_)) => Presence::MustExist,
+        (Existence::Any, None) => Presence::Any,
     }
 }
 
-fn read_part(part: ChangePart, writer: &Writer) -> Result<ChangeItem, String> {
+fn read_part(part: ChangePart, write_source: &WriteSource) -> Result<ChangeItem, String> {
     match part {
         ChangePart::Publish(publish) => {
             let publish = *publish;
-            let key = parameters::named(&publish.namespace, &publish.data_id, &publish.group)?;
+            let key =
+                parameters::checked_key(&publish.namespace, &publish.data_id, &publish.group)?;
             parameters::content(&publish.content)?;
-            let describe = Describe {
+            let metadata = ConfigMetadata {
                 app: publish.app,
                 tags: publish.tags,
                 description: publish.description,
@@ -271,7 +280,7 @@ fn read_part(part: ChangePart, writer: &Writer) -> Result<ChangeItem, String> {
                 encrypted_data_key: publish.encrypted_data_key,
                 keeps_type: publish.r#type.is_empty(),
             };
-            check_fields(&describe, writer).map_err(|failure| failure.to_string())?;
+            check_fields(&metadata, write_source).map_err(|failure| failure.to_string())?;
             let expected = expected(publish.expected_md5)?;
             let content_type = ContentType::parse_or_text(&publish.r#type);
             if !publish.r#type.is_empty() && content_type.as_str() != publish.r#type {
@@ -280,26 +289,27 @@ fn read_part(part: ChangePart, writer: &Writer) -> Result<ChangeItem, String> {
             let content = Bytes::from(publish.content.into_bytes().into_boxed_slice());
             Ok(ChangeItem::Publish(Publish {
                 key,
-                md5: Md5::of(&content),
+                md5: Md5::compute(&content),
                 content,
                 content_type,
-                describe,
-                writer: writer.clone(),
+                metadata,
+                source: write_source.clone(),
                 expected,
                 presence: presence(publish.only, expected),
                 cause: Cause::Publish,
             }))
         }
         ChangePart::Remove(removed) => {
-            let key = parameters::named(&removed.namespace, &removed.data_id, &removed.group)?;
+            let key =
+                parameters::checked_key(&removed.namespace, &removed.data_id, &removed.group)?;
             let expected = expected(removed.expected_md5)?;
             let presence = presence(removed.only, expected);
-            if presence == Presence::New {
+            if presence == Presence::MustNotExist {
                 return Err("only=new is not valid for a remove; use old or any".to_owned());
             }
             Ok(ChangeItem::Remove(Remove {
                 key,
-                writer: writer.clone(),
+                source: write_source.clone(),
                 expected,
                 presence,
                 cause: Cause::Publish,
@@ -308,48 +318,49 @@ fn read_part(part: ChangePart, writer: &Writer) -> Result<ChangeItem, String> {
     }
 }
 
-async fn undo(
+async fn rollback(
     app: &App,
     caller: &Caller,
     ip: String,
     bytes: &[u8],
 ) -> Result<Response, Box<Response>> {
-    let bad = |text: &str| wrong(StatusCode::BAD_REQUEST, 0, text);
-    let asked: Undone = serde_json::from_slice(bytes).map_err(|error| bad(&error.to_string()))?;
-    let what = match (asked.revision, asked.history) {
-        (Some(revision), None) => Undo::Revision(Revision(revision)),
-        (None, Some(id)) => Undo::Record(id),
+    let bad = |text: &str| error_response(StatusCode::BAD_REQUEST, 0, text);
+    let request: RollbackRequest =
+        serde_json::from_slice(bytes).map_err(|error| bad(&error.to_string()))?;
+    let undo = match (request.revision, request.history) {
+        (Some(revision), None) => RollbackTarget::Revision(Revision(revision)),
+        (None, Some(id)) => RollbackTarget::Record(id),
         _ => return Err(bad("specify exactly one of revision and history")),
     };
-    let writer = Writer { user: caller.writes_as(Some(asked.user)), ip };
-    let target = match what {
-        Undo::Revision(revision) => format!("revision {revision}"),
-        Undo::Record(id) => format!("history entry {id}"),
+    let write_source = WriteSource { user: caller.author_name(Some(request.user)), ip };
+    let target = match undo {
+        RollbackTarget::Revision(revision) => format!("revision {revision}"),
+        RollbackTarget::Record(id) => format!("history entry {id}"),
     };
-    let told = |failure: Failure| {
-        if let Failure::Absent { part: 0, .. } = failure {
+    let to_response = |failure: OperationError| {
+        if let OperationError::NotFound { part: 0, .. } = failure {
             let text = format!(
                 "cannot roll back {target}: its history is missing or incomplete, or it changed \
                  only gray releases"
             );
-            return wrong(StatusCode::NOT_FOUND, 0, &text);
+            return error_response(StatusCode::NOT_FOUND, 0, &text);
         }
-        if let Failure::CasMismatch { part } = failure {
-            let effect = match what {
-                Undo::Revision(_) => "overwrite the later change",
-                Undo::Record(_) => "restore the content that this entry shows",
+        if let OperationError::CasMismatch { part } = failure {
+            let effect = match undo {
+                RollbackTarget::Revision(_) => "overwrite the later change",
+                RollbackTarget::Record(_) => "restore the content that this entry shows",
             };
             let text = format!("the config changed after {target}; use force to {effect}");
-            return wrong(StatusCode::CONFLICT, part, &text);
+            return error_response(StatusCode::CONFLICT, part, &text);
         }
         failed(&failure)
     };
     let (node, deadline) = (&app.node, app.deadline());
-    let records = changes::find(node, what, deadline).await.map_err(told)?;
-    let records = caller.may_each(records).map_err(Denied::redacted)?;
-    let undone = changes::undo(node, (what, records), asked.force, &writer);
-    let items = undone.await.map_err(told)?;
-    let (count, items) = (items.len(), caller.may_each(items).map_err(Denied::redacted)?);
-    let reply = changes::change(node, items, deadline).await.map_err(told)?;
+    let records = changes::find(node, undo, deadline).await.map_err(to_response)?;
+    let records = caller.authorize_all(records).map_err(Denied::redacted)?;
+    let undone = changes::build_rollback(node, (undo, records), request.force, &write_source);
+    let items = undone.await.map_err(to_response)?;
+    let (count, items) = (items.len(), caller.authorize_all(items).map_err(Denied::redacted)?);
+    let reply = changes::change(node, items, deadline).await.map_err(to_response)?;
     Ok(done(reply.revision, count, None))
 }

@@ -8,47 +8,48 @@ use std::borrow::Cow;
 use hyper::header::CONTENT_TYPE;
 use quorate_core::key::GroupKey;
 
-use super::response::{Refused, check_failed, invalid, malformed};
-use crate::parameters::{self, DATA_ID, GROUP, IP, NAMESPACE, Rule};
-use crate::text::pairs::Pairs;
+use super::response::{EarlyResponse, check_failed, invalid, malformed};
+use crate::parameters::{self, DATA_ID, GROUP, IP, NAMESPACE, ParamRule};
+use crate::text::pairs::FormParams;
 
 /// Runs the parameter check for a request about one config.
-pub(crate) fn parameters(pairs: &Pairs<'_>) -> Result<(), Refused> {
-    SOURCES.into_iter().try_for_each(|source| obeys(pairs, source))
+pub(crate) fn parameters(params: &FormParams<'_>) -> Result<(), EarlyResponse> {
+    SOURCES.into_iter().try_for_each(|source| check_rule(params, source))
 }
 
 /// Runs the parameter check, with no `Content-Type` on the error. Nacos sets one only in v1.
-pub(crate) fn parameters_untyped(pairs: &Pairs<'_>) -> Result<(), Refused> {
-    parameters(pairs).map_err(untyped)
+pub(crate) fn parameters_untyped(params: &FormParams<'_>) -> Result<(), EarlyResponse> {
+    parameters(params).map_err(untyped)
 }
 
-fn untyped(mut refused: Refused) -> Refused {
-    refused.headers_mut().remove(CONTENT_TYPE);
-    refused
+fn untyped(mut rejection: EarlyResponse) -> EarlyResponse {
+    rejection.headers_mut().remove(CONTENT_TYPE);
+    rejection
 }
 
 /// Runs the parameter check for administrative routes. The error also lists the allowed characters.
-pub(crate) fn parameters_explained(pairs: &Pairs<'_>) -> Result<(), Refused> {
+pub(crate) fn parameters_explained(params: &FormParams<'_>) -> Result<(), EarlyResponse> {
     SOURCES.into_iter().try_for_each(|(rule, names)| {
-        let value = pairs.first_filled(names).map_err(malformed)?;
-        rule.check(&value).map_err(|why| untyped(check_failed(&parameters::explained(why))))
+        let value = params.first_non_blank(names).map_err(malformed)?;
+        rule.check(&value)
+            .map_err(|reason| untyped(check_failed(&parameters::with_valid_characters(reason))))
     })
 }
 
 /// Runs the parameter check on the namespace only, for a request that may select configs by
 /// pattern.
-pub(crate) fn namespace(pairs: &Pairs<'_>) -> Result<(), Refused> {
+pub(crate) fn namespace(params: &FormParams<'_>) -> Result<(), EarlyResponse> {
     let [source, ..] = SOURCES;
-    obeys(pairs, source)
+    check_rule(params, source)
 }
 
-fn obeys(pairs: &Pairs<'_>, (rule, names): ParameterRule) -> Result<(), Refused> {
-    let value = pairs.first_filled(names).map_err(malformed)?;
-    rule.check(&value).map_err(|why| check_failed(&why))
+fn check_rule(params: &FormParams<'_>, (rule, names): ParameterRule) -> Result<(), EarlyResponse> {
+    let value = params.first_non_blank(names).map_err(malformed)?;
+    rule.check(&value).map_err(|reason| check_failed(&reason))
 }
 
 /// A rule and its parameter names. The rule applies to the first of them that is not blank.
-type ParameterRule = (&'static Rule, &'static [&'static str]);
+type ParameterRule = (&'static ParamRule, &'static [&'static str]);
 
 const SOURCES: [ParameterRule; 4] = [
     (&NAMESPACE, &["namespaceId", "tenant", "namespace"]),
@@ -58,36 +59,39 @@ const SOURCES: [ParameterRule; 4] = [
 ];
 
 /// Runs the parameter check on one line of a long poll.
-pub(crate) fn listened(data_id: &str, group: &str, tenant: &str) -> Result<(), Refused> {
-    parameters::parts(tenant, data_id, group).map_err(|why| check_failed(&why))
+pub(crate) fn listen_line(data_id: &str, group: &str, tenant: &str) -> Result<(), EarlyResponse> {
+    parameters::check_key_parts(tenant, data_id, group).map_err(|reason| check_failed(&reason))
 }
 
 /// Validates the three parts of a key, starting with the namespace.
-pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, Refused> {
-    parameters::key(tenant, data_id, group).map_err(|why| invalid(&why))
+pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, EarlyResponse> {
+    parameters::key(tenant, data_id, group).map_err(|reason| invalid(&reason))
 }
 
 /// Validates that the content is not blank and not too large.
-pub(crate) fn content(content: &str) -> Result<(), Refused> {
-    parameters::content(content).map_err(|why| invalid(&why))
+pub(crate) fn content(content: &str) -> Result<(), EarlyResponse> {
+    parameters::content(content).map_err(|reason| invalid(&reason))
 }
 
 /// An optional string, `None` if blank.
 type Filled<'a> = Option<Cow<'a, str>>;
 
 /// Validates the tag of a gray release.
-pub(crate) fn tag(tag: Filled<'_>) -> Result<Filled<'_>, Refused> {
+pub(crate) fn tag(tag: Filled<'_>) -> Result<Filled<'_>, EarlyResponse> {
     filled(tag, parameters::tag)
 }
 
 /// Validates the name of a gray release.
-pub(crate) fn release(name: Filled<'_>) -> Result<Filled<'_>, Refused> {
-    filled(name, parameters::release)
+pub(crate) fn gray_name(name: Filled<'_>) -> Result<Filled<'_>, EarlyResponse> {
+    filled(name, parameters::gray_name)
 }
 
-fn filled(text: Filled<'_>, check: fn(&str) -> Result<(), String>) -> Result<Filled<'_>, Refused> {
+fn filled(
+    text: Filled<'_>,
+    check: fn(&str) -> Result<(), String>,
+) -> Result<Filled<'_>, EarlyResponse> {
     let text = text.filter(|text| !text.trim().is_empty());
-    text.as_deref().map_or(Ok(()), check).map_err(|why| invalid(&why))?;
+    text.as_deref().map_or(Ok(()), check).map_err(|reason| invalid(&reason))?;
     Ok(text)
 }
 
@@ -95,19 +99,19 @@ fn filled(text: Filled<'_>, check: fn(&str) -> Result<(), String>) -> Result<Fil
 mod tests {
     use quorate_core::content::MAX_CONTENT_UNITS;
 
-    use super::super::response::tests::seen;
+    use super::super::response::tests::response_parts;
     use super::*;
     use crate::parameters::is_longer;
     use crate::text::pairs::Form;
 
-    fn refused<T>(result: Result<T, Refused>) -> String {
-        result.err().map_or_else(String::new, |refused| seen(*refused).2)
+    fn error_body<T>(result: Result<T, EarlyResponse>) -> String {
+        result.err().map_or_else(String::new, |error_body| response_parts(*error_body).2)
     }
 
     #[test]
-    fn layer_a() {
+    fn parameter_check_returns_nacos_messages() {
         let long = |length| "x".repeat(length);
-        for (query, want) in [
+        for (query, expected) in [
             (
                 "dataId=a%20b".to_owned(),
                 "Param 'dataId' is illegal, illegal characters should not appear in the param.\r\n",
@@ -144,35 +148,35 @@ mod tests {
             ("dataId=...&group=+&tenant=".to_owned(), ""),
             ("dataId=%ff".to_owned(), "caused: a parameter is not valid percent-encoded UTF-8;"),
         ] {
-            let pairs = Pairs::parse(&query, Form::None).expect("pairs");
-            assert_eq!(refused(parameters(&pairs)), want, "{query}");
+            let params = FormParams::parse(&query, Form::None).expect("pairs");
+            assert_eq!(error_body(parameters(&params)), expected, "{query}");
         }
     }
 
     #[test]
-    fn layer_b() {
-        for (got, want) in [
-            (refused(key("", "", "G")), "caused: invalid dataId : ;"),
-            (refused(key("", "d", " ")), "caused: invalid group :  ;"),
-            (refused(key("a b", "", "")), "caused: invalid tenant;"),
-            (refused(key(&"x".repeat(129), "d", "G")), "caused: too long tenant, over 128;"),
-            (refused(content("")), "caused: content is blank : ;"),
-            (refused(content(" \n")), "caused: content is blank :  \n;"),
-            (refused(tag(Some("a@b".into()))), "caused: invalid tag : a@b;"),
-            (refused(tag(Some("x".repeat(17).into()))), "caused: too long tag, over 16;"),
-            (refused(tag(Some(" ".into()))), ""),
-            (refused(key(" ", "测", "G")), ""),
+    fn operation_validation_returns_nacos_messages() {
+        for (actual, expected) in [
+            (error_body(key("", "", "G")), "caused: invalid dataId : ;"),
+            (error_body(key("", "d", " ")), "caused: invalid group :  ;"),
+            (error_body(key("a b", "", "")), "caused: invalid tenant;"),
+            (error_body(key(&"x".repeat(129), "d", "G")), "caused: too long tenant, over 128;"),
+            (error_body(content("")), "caused: content is blank : ;"),
+            (error_body(content(" \n")), "caused: content is blank :  \n;"),
+            (error_body(tag(Some("a@b".into()))), "caused: invalid tag : a@b;"),
+            (error_body(tag(Some("x".repeat(17).into()))), "caused: too long tag, over 16;"),
+            (error_body(tag(Some(" ".into()))), ""),
+            (error_body(key(" ", "测", "G")), ""),
         ] {
-            assert_eq!(got, want);
+            assert_eq!(actual, expected);
         }
     }
 
     #[test]
     fn contents_are_counted_in_utf16_units() {
-        let most = "测".repeat(MAX_CONTENT_UNITS);
-        assert!(content(&most).is_ok());
+        let max = "测".repeat(MAX_CONTENT_UNITS);
+        assert!(content(&max).is_ok());
         assert_eq!(
-            refused(content(&format!("{most}a"))),
+            error_body(content(&format!("{max}a"))),
             "caused: invalid content, over 10485760;"
         );
         assert!(is_longer("\u{1f600}", 1) && !is_longer("\u{1f600}", 2));

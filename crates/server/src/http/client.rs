@@ -12,17 +12,17 @@ pub(super) struct Client {
     pub(super) address: IpAddr,
     pub(super) caller: Caller,
     /// Whether the request is administrative and is recorded in the audit log.
-    pub(super) is_noted: bool,
+    pub(super) is_audited: bool,
 }
 
 impl Client {
     /// Returns whether the `username` parameter may be stored as the author of a change. Once credentials are
     /// checked, a name that did not authenticate may be a misplaced password.
     pub(super) const fn is_username_author(&self) -> bool {
-        self.caller.is_anybody()
+        self.caller.is_unrestricted()
     }
 }
 
 /// Error for an administrative request that is neither local nor authorized by a permission.
-pub(super) const ONLY_HERE: &str =
+pub(super) const LOCAL_ONLY: &str =
     "access control is not enforced, so this request is accepted only from the node's own host";

@@ -15,8 +15,8 @@ use hyper::StatusCode;
 use hyper::body::Body;
 use hyper::header::{AUTHORIZATION, HeaderMap};
 use hyper::http::request::Parts;
-use quorate_raft::check::{Compared, Comparison};
-use quorate_raft::membership::{Change, MembershipError, RELEASE};
+use quorate_raft::check::{HashComparison, MemberHash};
+use quorate_raft::membership::{MembershipChange, MembershipError, RELEASE};
 use quorate_raft::status::{MemberStatus, Status};
 use quorate_raft::types::NodeId;
 use serde::{Deserialize, Serialize};
@@ -58,60 +58,61 @@ pub(crate) enum ClusterRoute {
 }
 
 /// Timeout for a membership change, which may need an election and two commits.
-const CHANGE_LIMIT: Duration = Duration::from_secs(30);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Error for a non-local request without the cluster secret.
-const NOT_HERE: &str =
+const LOCAL_OR_SECRET_REQUIRED: &str =
     "cluster administration requires a request from the node's own host, or the cluster secret";
 
 /// Handles a cluster administration request.
-pub(crate) async fn answer<B>(
+pub(crate) async fn handle<B>(
     app: App,
     client: Client,
-    asked: ClusterRoute,
-    head: Parts,
+    route: ClusterRoute,
+    parts: Parts,
     body: B,
 ) -> Response
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let path = head.uri.path();
-    let is_let_in = client.caller.is_proven() || may(&app, &head.headers, client.peer);
-    let is_open = asked == ClusterRoute::Status && !client.caller.is_judged();
-    let signature = credentials::signature(&head.headers).filter(|_| !is_let_in);
-    if !is_let_in && !is_open && signature.is_none() {
-        return forbidden(NOT_HERE, path);
+    let path = parts.uri.path();
+    let is_allowed =
+        client.caller.has_permission() || is_local_or_has_secret(&app, &parts.headers, client.peer);
+    let is_open = route == ClusterRoute::Status && !client.caller.is_enforced();
+    let signature = credentials::signature(&parts.headers).filter(|_| !is_allowed);
+    if !is_allowed && !is_open && signature.is_none() {
+        return forbidden(LOCAL_OR_SECRET_REQUIRED, path);
     }
-    let whole = match body::read(&app, body, path).await {
-        Ok(whole) => whole,
-        Err(refused) => return *refused,
+    let buffered = match body::read(&app, body, path).await {
+        Ok(buffered) => buffered,
+        Err(rejection) => return *rejection,
     };
     let signed = signature::SignedRequest {
-        method: head.method.as_str(),
-        path: head.uri.path_and_query().map_or("/", |path| path.as_str()),
-        body: &whole.bytes,
+        method: parts.method.as_str(),
+        path: parts.uri.path_and_query().map_or("/", |path| path.as_str()),
+        body: &buffered.bytes,
     };
-    let is_let_in =
-        is_let_in || signature.is_some_and(|given| app.access.is_signed(&signed, given));
-    if !is_let_in {
+    let is_allowed =
+        is_allowed || signature.is_some_and(|given| app.auth.verify_signature(&signed, given));
+    if !is_allowed {
         return if is_open {
-            json(StatusCode::OK, &PLAIN_JSON, &describe(&app.node.status()).for_everybody())
+            json(StatusCode::OK, &PLAIN_JSON, &describe(&app.node.status()).redacted())
         } else {
-            forbidden(NOT_HERE, path)
+            forbidden(LOCAL_OR_SECRET_REQUIRED, path)
         };
     }
-    let subject = AuditSubject::of_body(&client, &whole.bytes);
-    let mut response = run(&app, asked, &head, &whole.bytes).await;
-    AuditSubject::tell(subject, &mut response);
+    let subject = AuditSubject::from_body(&client, &buffered.bytes);
+    let mut response = run(&app, route, &parts, &buffered.bytes).await;
+    AuditSubject::attach(subject, &mut response);
     response
 }
 
-async fn run(app: &App, asked: ClusterRoute, head: &Parts, bytes: &[u8]) -> Response {
-    let path = head.uri.path();
-    match asked {
+async fn run(app: &App, route: ClusterRoute, parts: &Parts, bytes: &[u8]) -> Response {
+    let path = parts.uri.path();
+    match route {
         ClusterRoute::Status => json(StatusCode::OK, &PLAIN_JSON, &describe(&app.node.status())),
         ClusterRoute::Change => match serde_json::from_slice::<MembersChange>(bytes) {
-            Ok(wanted) => changed(app, wanted).await,
+            Ok(change) => change_membership(app, change).await,
             Err(error) => error_page(StatusCode::BAD_REQUEST, &error.to_string(), path),
         },
         ClusterRoute::Snapshot => match app.node.take_snapshot().await {
@@ -124,22 +125,27 @@ async fn run(app: &App, asked: ClusterRoute, head: &Parts, bytes: &[u8]) -> Resp
         ClusterRoute::Join => match serde_json::from_slice::<Join>(bytes) {
             Ok(Join { address, give_up_data }) => {
                 let joined = app.node.join(&address, give_up_data).await;
-                decided(joined.map(|(cluster, done)| (Some(Id(cluster)), done)), path)
+                conflict_response(
+                    joined.map(|(cluster, result)| (Some(HexId(cluster)), result)),
+                    path,
+                )
             }
             Err(error) => error_page(StatusCode::BAD_REQUEST, &error.to_string(), path),
         },
-        ClusterRoute::Keep => decided(app.node.keep().await.map(|done| (None, done)), path),
+        ClusterRoute::Keep => {
+            conflict_response(app.node.keep_data().await.map(|result| (None, result)), path)
+        }
         ClusterRoute::BeginBackup => backup::begin(app, path).await,
         ClusterRoute::BackupPart => {
-            backup::part(app, head.uri.query().unwrap_or_default(), path).await
+            backup::part(app, parts.uri.query().unwrap_or_default(), path).await
         }
-        ClusterRoute::Ops => ops::answer(app, bytes).await,
-        ClusterRoute::OpsV3 => ops::answer_v3(app, bytes).await,
+        ClusterRoute::Ops => ops::handle(app, bytes).await,
+        ClusterRoute::OpsV3 => ops::handle_v3(app, bytes).await,
     }
 }
 
 /// Returns whether the request is local or carries the cluster secret as a bearer token.
-fn may(app: &App, headers: &HeaderMap, peer: IpAddr) -> bool {
+fn is_local_or_has_secret(app: &App, headers: &HeaderMap, peer: IpAddr) -> bool {
     if caller::is_local(headers, peer) {
         return true;
     }
@@ -151,9 +157,9 @@ fn may(app: &App, headers: &HeaderMap, peer: IpAddr) -> bool {
 /// A node ID in JSON, written as 16 hexadecimal digits because JSON numbers cannot safely hold 64
 /// bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Id(NodeId);
+struct HexId(NodeId);
 
-impl<'de> Deserialize<'de> for Id {
+impl<'de> Deserialize<'de> for HexId {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         let id = u64::from_str_radix(&text, 16);
@@ -165,7 +171,7 @@ impl<'de> Deserialize<'de> for Id {
     }
 }
 
-impl Serialize for Id {
+impl Serialize for HexId {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&format_args!("{:016x}", self.0))
     }
@@ -181,19 +187,19 @@ enum MembersChange {
         #[serde(default)]
         stays_learner: bool,
     },
-    Remove(Vec<Id>),
+    Remove(Vec<HexId>),
     Replace {
-        old: Id,
-        new: Id,
+        old: HexId,
+        new: HexId,
     },
     Transfer {
-        to: Option<Id>,
+        to: Option<HexId>,
     },
 }
 
-impl From<MembersChange> for Change {
-    fn from(wanted: MembersChange) -> Self {
-        match wanted {
+impl From<MembersChange> for MembershipChange {
+    fn from(change: MembersChange) -> Self {
+        match change {
             MembersChange::Add { address, stays_learner } => Self::Add { address, stays_learner },
             MembersChange::Remove(ids) => {
                 Self::Remove { ids: ids.into_iter().map(|id| id.0).collect() }
@@ -221,25 +227,30 @@ struct ChangeBody {
     done: String,
     /// The cluster that this node is joining.
     #[serde(skip_serializing_if = "Option::is_none")]
-    cluster_id: Option<Id>,
+    cluster_id: Option<HexId>,
 }
 
 /// Renders the result of `join` or `keep`, which affect only this node.
-fn decided(done: Result<(Option<Id>, String), MembershipError>, path: &str) -> Response {
-    match done {
-        Ok((cluster_id, done)) => {
-            json(StatusCode::OK, &PLAIN_JSON, &ChangeBody { done, cluster_id })
+fn conflict_response(
+    result: Result<(Option<HexId>, String), MembershipError>,
+    path: &str,
+) -> Response {
+    match result {
+        Ok((cluster_id, result)) => {
+            json(StatusCode::OK, &PLAIN_JSON, &ChangeBody { done: result, cluster_id })
         }
         Err(error) => error_page(StatusCode::CONFLICT, &error.to_string(), path),
     }
 }
 
-async fn changed(app: &App, wanted: MembersChange) -> Response {
+async fn change_membership(app: &App, change: MembersChange) -> Response {
     let path = "/quorate/v1/cluster/change";
-    match app.node.administer(wanted.into(), Instant::now() + CHANGE_LIMIT).await {
-        Ok(done) => json(StatusCode::OK, &PLAIN_JSON, &ChangeBody { done, cluster_id: None }),
-        Err(MembershipError::Refused(why)) => error_page(StatusCode::CONFLICT, &why, path),
-        Err(error @ (MembershipError::NoLeader | MembershipError::Unknown(_))) => {
+    match app.node.change_membership(change.into(), Instant::now() + CHANGE_TIMEOUT).await {
+        Ok(result) => {
+            json(StatusCode::OK, &PLAIN_JSON, &ChangeBody { done: result, cluster_id: None })
+        }
+        Err(MembershipError::Rejected(reason)) => error_page(StatusCode::CONFLICT, &reason, path),
+        Err(error @ (MembershipError::NoLeader | MembershipError::OutcomeUnknown(_))) => {
             error_page(StatusCode::SERVICE_UNAVAILABLE, &error.to_string(), path)
         }
     }
@@ -253,11 +264,11 @@ struct Snapshot {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ClusterStatus {
-    cluster_id: Option<Id>,
-    node_id: Id,
+    cluster_id: Option<HexId>,
+    node_id: HexId,
     role: &'static str,
     term: u64,
-    leader: Option<Id>,
+    leader: Option<HexId>,
     leader_http: Option<String>,
     is_ready: bool,
     feature_level: u32,
@@ -279,7 +290,7 @@ struct ClusterStatus {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct MemberBody {
-    id: Id,
+    id: HexId,
     peer: String,
     http: String,
     grpc: String,
@@ -296,7 +307,7 @@ struct MemberBody {
 
 impl ClusterStatus {
     /// Removes the alarms and wait reasons, which only operators may see.
-    fn for_everybody(mut self) -> Self {
+    fn redacted(mut self) -> Self {
         self.problems.clear();
         self.waits_for.clear();
         self.members.iter_mut().for_each(|it| it.waits = None);
@@ -307,7 +318,7 @@ impl ClusterStatus {
 fn describe(status: &Status) -> ClusterStatus {
     let leader = status.members.iter().find(|it| Some(it.id) == status.leader);
     let member = |it: &MemberStatus| MemberBody {
-        id: Id(it.id),
+        id: HexId(it.id),
         peer: it.member.peer.clone(),
         http: it.member.http.clone(),
         grpc: it.member.grpc.clone(),
@@ -320,16 +331,16 @@ fn describe(status: &Status) -> ClusterStatus {
         is_reachable: it.is_reachable,
         round_trip_ms: it.round_trip.map(|time| (time.as_secs_f64() * 1e6).round() / 1e3),
         matching_index: it.matching_index,
-        waits: it.waits.clone(),
+        waits: it.learner_reason.clone(),
         release: it.release.clone(),
         feature_level: it.feature_level,
     };
     ClusterStatus {
-        cluster_id: status.cluster_id.map(Id),
-        node_id: Id(status.id),
+        cluster_id: status.cluster_id.map(HexId),
+        node_id: HexId(status.id),
         role: role(status.role),
         term: status.term,
-        leader: status.leader.map(Id),
+        leader: status.leader.map(HexId),
         leader_http: leader.map(|it| it.member.http.clone()),
         is_ready: status.is_ready,
         feature_level: status.feature_level,
@@ -341,10 +352,10 @@ fn describe(status: &Status) -> ClusterStatus {
         revision: status.fingerprint.revision.0,
         configs: status.fingerprint.configs,
         members: status.members.iter().map(member).collect(),
-        peer: status.me.peer.clone(),
+        peer: status.local_member.peer.clone(),
         release: RELEASE,
-        waits_for: status.waits_for.clone(),
-        problems: status.problems.iter().map(ToString::to_string).collect(),
+        waits_for: status.awaited_peers.clone(),
+        problems: status.alarms.iter().map(ToString::to_string).collect(),
     }
 }
 
@@ -359,7 +370,7 @@ struct ClusterCheck {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct CheckedMember {
-    id: Id,
+    id: HexId,
     peer: String,
     state_hash: Option<String>,
     problem: Option<String>,
@@ -373,7 +384,7 @@ async fn check(app: &App, path: &str) -> Response {
     }
     match app.node.compare(app.deadline()).await {
         Ok(comparison) => {
-            let checked = judge(&comparison, &app.node.status());
+            let checked = summarize_comparison(&comparison, &app.node.status());
             json(StatusCode::OK, &PLAIN_JSON, &checked)
         }
         Err(error) => {
@@ -385,13 +396,13 @@ async fn check(app: &App, path: &str) -> Response {
     }
 }
 
-fn judge(comparison: &Comparison, status: &Status) -> ClusterCheck {
+fn summarize_comparison(comparison: &HashComparison, status: &Status) -> ClusterCheck {
     let hashes: Vec<_> = comparison
         .members
         .iter()
         .filter_map(|(_, _, compared)| match compared {
-            Compared::Hash(hash) => Some(hash),
-            Compared::Behind(_) | Compared::Skipped | Compared::Silent(_) => None,
+            MemberHash::Hash(hash) => Some(hash),
+            MemberHash::Behind(_) | MemberHash::Skipped | MemberHash::Unreachable(_) => None,
         })
         .collect();
     let members: Vec<_> = comparison
@@ -400,11 +411,11 @@ fn judge(comparison: &Comparison, status: &Status) -> ClusterCheck {
         .map(|(id, member, compared)| {
             let hex = |hash: &[u8]| hash.iter().map(|byte| format!("{byte:02x}")).collect();
             let (state_hash, problem) = match compared {
-                Compared::Hash(hash) => (Some(hex(hash)), None),
-                Compared::Behind(at) => {
+                MemberHash::Hash(hash) => (Some(hex(hash)), None),
+                MemberHash::Behind(at) => {
                     (None, Some(format!("is behind: it has applied only revision {}", at.0)))
                 }
-                Compared::Skipped => (
+                MemberHash::Skipped => (
                     None,
                     Some(
                         "has no state hash for this revision because it restarted or installed a \
@@ -412,9 +423,11 @@ fn judge(comparison: &Comparison, status: &Status) -> ClusterCheck {
                             .to_owned(),
                     ),
                 ),
-                Compared::Silent(why) => (None, Some(format!("is unreachable: {why}"))),
+                MemberHash::Unreachable(reason) => {
+                    (None, Some(format!("is unreachable: {reason}")))
+                }
             };
-            CheckedMember { id: Id(*id), peer: member.peer.clone(), state_hash, problem }
+            CheckedMember { id: HexId(*id), peer: member.peer.clone(), state_hash, problem }
         })
         .collect();
     let mut problems: Vec<_> = members

@@ -12,7 +12,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::Service;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use quorate_raft::room::{Seat, Who, accept};
+use quorate_raft::room::{ConnectionClass, ConnectionPermit, accept};
 use rustix::net::sockopt::set_tcp_user_timeout;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -21,37 +21,38 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, info};
 
-use super::answering::Answering;
-use super::dispatch::{handle, handle_guest};
+use super::answering::ResponseFuture;
+use super::dispatch::{handle, handle_overflow};
 use super::response::Response;
-use super::unreadable::Worded;
+use super::unreadable::ErrorBodyStream;
 use crate::access::LastCaller;
 use crate::app::App;
 use crate::metrics::Metrics;
-use crate::tls::{Arrival, Protocol};
+use crate::tls::{AcceptedStream, Protocol};
 
 /// Grace period for in-flight requests at shutdown. Waiting long polls end immediately.
-const LAST_REQUESTS: Duration = Duration::from_secs(6);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(6);
 
 /// Size of the read buffer, which limits the request headers and the read-ahead of a body.
-const HEAD_BYTES: usize = 128 << 10;
+const MAX_HEADER_BYTES: usize = 128 << 10;
 
 /// How long sent data may stay unread by the client. A large response stays in memory until then.
-const UNREAD_MS: u32 = 60_000;
+const SEND_TIMEOUT_MS: u32 = 60_000;
 
 /// Header timeout of an overflow connection, which is accepted after the client limit is reached.
-const GUEST_PATIENCE: Duration = Duration::from_secs(5);
+const OVERFLOW_HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Idle timeout of a connection that was accepted near the connection limit.
-const CROWD_PATIENCE: Duration = Duration::from_secs(10);
+const NEAR_LIMIT_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The response when both the client limit and the overflow limit are reached.
-const CROWDED: &[u8] =
+const TOO_MANY_CONNECTIONS: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain;charset=UTF-8\r\n\
     Retry-After: 1\r\nConnection: close\r\nContent-Length: 29\r\n\r\ncaused: too many connections;";
 
 /// The response to a plaintext connection when TLS is required.
-const PLAIN: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain;charset=UTF-8\r\n\
+const HTTPS_REQUIRED: &[u8] =
+    b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain;charset=UTF-8\r\n\
     Connection: close\r\nContent-Length: 33\r\n\r\n\
           caused: this port requires HTTPS;";
 
@@ -66,41 +67,41 @@ pub(crate) async fn serve(listener: TcpListener, app: App, stop: CancellationTok
     drop(listener);
     info!(open = connections.len(), "stopping HTTP listener");
     app.node.polls().close();
-    app.changing.close();
+    app.detached_writes.close();
     connections.close();
     connections.wait().await;
-    app.changing.wait().await;
+    app.detached_writes.wait().await;
 }
 
 struct Builders {
     client: Arc<http1::Builder>,
-    in_crowd: Arc<http1::Builder>,
-    guest: Arc<http1::Builder>,
+    near_limit: Arc<http1::Builder>,
+    overflow: Arc<http1::Builder>,
 }
 
 impl Builders {
     fn new(app: &App) -> Self {
-        let mut guest = builder(GUEST_PATIENCE);
+        let mut overflow = builder(OVERFLOW_HEADER_TIMEOUT);
         // Close after one response to free the slot.
-        guest.keep_alive(false);
-        let patience = app.limits.header_patience;
+        overflow.keep_alive(false);
+        let idle_timeout = app.limits.header_timeout;
         Self {
-            client: Arc::new(builder(patience)),
-            in_crowd: Arc::new(builder(patience.min(CROWD_PATIENCE))),
-            guest: Arc::new(guest),
+            client: Arc::new(builder(idle_timeout)),
+            near_limit: Arc::new(builder(idle_timeout.min(NEAR_LIMIT_IDLE_TIMEOUT))),
+            overflow: Arc::new(overflow),
         }
     }
 }
 
-fn builder(header_patience: Duration) -> http1::Builder {
+fn builder(header_timeout: Duration) -> http1::Builder {
     let mut http = http1::Builder::new();
     // hyper ignores the timeout unless it has a timer.
-    http.timer(TokioTimer::new()).header_read_timeout(header_patience);
+    http.timer(TokioTimer::new()).header_read_timeout(header_timeout);
     // Old clients look up header names in Nacos's capitalization, especially `Config-Type`.
     http.title_case_headers(true);
     // Limits the header memory of a connection. One SDK sends config content in the request line,
     // which may be 64 KiB long.
-    http.max_buf_size(HEAD_BYTES);
+    http.max_buf_size(MAX_HEADER_BYTES);
     http
 }
 
@@ -113,23 +114,26 @@ async fn accept_all(
 ) {
     loop {
         let (stream, peer) = accept(listener).await;
-        let room = &app.limits.room;
-        let Some(place) = room.place(Who::Client).or_else(|| room.place(Who::Guest)) else {
-            app.metrics.connections_refused.inc();
-            say(&stream, CROWDED);
+        let limiter = &app.limits.connection_limiter;
+        let Some(permit) = limiter
+            .try_acquire(ConnectionClass::Client)
+            .or_else(|| limiter.try_acquire(ConnectionClass::Overflow))
+        else {
+            app.metrics.connections_rejected.inc();
+            write_now(&stream, TOO_MANY_CONNECTIONS);
             continue;
         };
         if let Err(error) = stream.set_nodelay(true) {
             debug!(%error, "failed to set TCP_NODELAY");
         }
-        if let Err(error) = set_tcp_user_timeout(&stream, UNREAD_MS) {
+        if let Err(error) = set_tcp_user_timeout(&stream, SEND_TIMEOUT_MS) {
             debug!(%error, "failed to set TCP_USER_TIMEOUT");
         }
-        let is_guest = place.who() == Who::Guest;
-        let http = if is_guest {
-            &http.guest
-        } else if app.is_crowded() {
-            &http.in_crowd
+        let is_overflow = permit.class() == ConnectionClass::Overflow;
+        let http = if is_overflow {
+            &http.overflow
+        } else if app.is_near_connection_limit() {
+            &http.near_limit
         } else {
             &http.client
         };
@@ -137,30 +141,30 @@ async fn accept_all(
         let handler = Handler {
             app: app.clone(),
             peer: peer.ip().to_canonical(),
-            is_guest,
+            is_overflow,
             last_caller: LastCaller::default(),
         };
-        let open = Open::new(&app.metrics, place);
-        match &app.edge.tls {
+        let open = OpenConnection::new(&app.metrics, permit);
+        match &app.http.tls {
             None => drop(connections.spawn(run(http, stream, handler, stop.clone(), open))),
             Some(tls) => {
                 let tracker = connections;
                 let (tls, connections, stop) = (Arc::clone(tls), connections.clone(), stop.clone());
                 let receive = async move {
-                    let received = tls.receive(stream, peer.ip(), Protocol::Http, &open.metrics);
+                    let received = tls.accept(stream, peer.ip(), Protocol::Http, &open.metrics);
                     // Spawn a new task, so that the memory of the handshake is released.
                     match stop.run_until_cancelled(received).await {
-                        Some(Ok(Arrival::Plain(stream))) => {
+                        Some(Ok(AcceptedStream::Plain(stream))) => {
                             connections.spawn(run(http, stream, handler, stop, open));
                         }
-                        Some(Ok(Arrival::Secure(stream))) => {
+                        Some(Ok(AcceptedStream::Tls(stream))) => {
                             connections.spawn(run(http, stream, handler, stop, open));
                         }
-                        Some(Ok(Arrival::Unwanted(stream))) => {
+                        Some(Ok(AcceptedStream::PlaintextRejected(stream))) => {
                             // Closing with unread data resets the connection and would discard the
                             // response.
                             drop(stream.try_read(&mut [0; 4096]));
-                            say(&stream, PLAIN);
+                            write_now(&stream, HTTPS_REQUIRED);
                         }
                         Some(Err(error)) => {
                             debug!(%error, %peer, "failed to accept HTTP connection")
@@ -176,8 +180,8 @@ async fn accept_all(
 
 /// Writes a short response without waiting. It fits into any empty send buffer, and the connection
 /// is closed even if the write fails.
-fn say(stream: &TcpStream, answer: &[u8]) {
-    if let Err(error) = stream.try_write(answer) {
+fn write_now(stream: &TcpStream, response: &[u8]) {
+    if let Err(error) = stream.try_write(response) {
         debug!(%error, "failed to send error response before closing connection");
     }
 }
@@ -189,9 +193,9 @@ async fn run<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     handler: Handler,
     stop: CancellationToken,
-    _open: Open,
+    _open: OpenConnection,
 ) {
-    let stream = TokioIo::new(Worded::new(stream));
+    let stream = TokioIo::new(ErrorBodyStream::new(stream));
     let mut connection = pin!(http.serve_connection(stream, handler));
     tokio::select! {
         ended = connection.as_mut() => {
@@ -203,7 +207,7 @@ async fn run<S: AsyncRead + AsyncWrite + Unpin>(
         () = stop.cancelled() => {}
     }
     connection.as_mut().graceful_shutdown();
-    match timeout(LAST_REQUESTS, connection).await {
+    match timeout(SHUTDOWN_GRACE, connection).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => debug!(%error, "HTTP connection failed during shutdown"),
         Err(_) => debug!("closing HTTP connection: request exceeded the shutdown timeout"),
@@ -211,20 +215,20 @@ async fn run<S: AsyncRead + AsyncWrite + Unpin>(
 }
 
 /// A guard that counts an open connection, and counts a panic that ends it.
-struct Open {
+struct OpenConnection {
     metrics: Arc<Metrics>,
     /// Released when the connection closes.
-    _place: Seat,
+    _permit: ConnectionPermit,
 }
 
-impl Open {
-    fn new(metrics: &Arc<Metrics>, place: Seat) -> Self {
+impl OpenConnection {
+    fn new(metrics: &Arc<Metrics>, permit: ConnectionPermit) -> Self {
         metrics.connections.inc();
-        Self { metrics: Arc::clone(metrics), _place: place }
+        Self { metrics: Arc::clone(metrics), _permit: permit }
     }
 }
 
-impl Drop for Open {
+impl Drop for OpenConnection {
     fn drop(&mut self) {
         self.metrics.connections.dec();
         if std::thread::panicking() {
@@ -236,18 +240,18 @@ impl Drop for Open {
 struct Handler {
     app: App,
     peer: IpAddr,
-    is_guest: bool,
+    is_overflow: bool,
     last_caller: LastCaller,
 }
 
 impl Service<Request<Incoming>> for Handler {
     type Response = Response;
     type Error = Infallible;
-    type Future = Answering;
+    type Future = ResponseFuture;
 
-    fn call(&self, request: Request<Incoming>) -> Answering {
-        if self.is_guest {
-            handle_guest(&self.app, self.peer, request)
+    fn call(&self, request: Request<Incoming>) -> ResponseFuture {
+        if self.is_overflow {
+            handle_overflow(&self.app, self.peer, request)
         } else {
             handle(&self.app, self.peer, &self.last_caller, request)
         }
@@ -259,9 +263,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_refusal_is_well_formed() {
-        for answer in [CROWDED, PLAIN] {
-            let text = std::str::from_utf8(answer).unwrap();
+    fn canned_responses_are_well_formed() {
+        for response in [TOO_MANY_CONNECTIONS, HTTPS_REQUIRED] {
+            let text = std::str::from_utf8(response).unwrap();
             let (head, body) = text.split_once("\r\n\r\n").unwrap();
             assert!(head.contains(&format!("Content-Length: {}", body.len())), "{head}");
             assert!(head.lines().all(|line| !line.starts_with(' ')), "{head}");
@@ -273,8 +277,8 @@ mod tests {
     }
 
     #[test]
-    fn the_room_in_a_connection_is_small() {
-        assert!(size_of::<Answering>() <= 256, "{}", size_of::<Answering>());
+    fn connection_future_is_small() {
+        assert!(size_of::<ResponseFuture>() <= 256, "{}", size_of::<ResponseFuture>());
         let task = output_bytes(run::<TcpStream>);
         assert!(task <= 1536, "{task}");
     }

@@ -26,10 +26,10 @@ const WELCOME: &str =
 
 /// A path segment that changes with the content of the files, so browsers can cache them
 /// indefinitely.
-const PLACE: &str = env!("CONSOLE_PLACE");
+const ASSET_HASH: &str = env!("CONSOLE_PLACE");
 
 /// A weak ETag, shared by the compressed and uncompressed page.
-const PAGE_TAG: &str = concat!("W/\"", env!("CONSOLE_PLACE"), "\"");
+const PAGE_ETAG: &str = concat!("W/\"", env!("CONSOLE_PLACE"), "\"");
 
 /// The Content Security Policy. It allows only this server's files and forbids creating markup from
 /// strings.
@@ -42,7 +42,7 @@ struct Asset {
     name: &'static str,
     kind: &'static str,
     /// The gzip-compressed content.
-    packed: &'static [u8],
+    gzipped: &'static [u8],
     /// Decompressed on first use and then shared, so unauthenticated requests cannot increase
     /// memory use.
     plain: OnceLock<Bytes>,
@@ -52,7 +52,7 @@ impl Asset {
     fn plain(&self) -> Bytes {
         let unpack = || {
             let mut plain = Vec::new();
-            let read = GzDecoder::new(self.packed).read_to_end(&mut plain);
+            let read = GzDecoder::new(self.gzipped).read_to_end(&mut plain);
             read.expect("the build script embeds valid gzip data");
             Bytes::from(plain)
         };
@@ -65,7 +65,7 @@ macro_rules! file {
         Asset {
             name: $name,
             kind: $kind,
-            packed: include_bytes!(concat!(env!("OUT_DIR"), "/console/", $name)),
+            gzipped: include_bytes!(concat!(env!("OUT_DIR"), "/console/", $name)),
             plain: OnceLock::new(),
         }
     };
@@ -83,12 +83,12 @@ static FILES: [Asset; 5] = [
 
 /// Handles a `GET` at or below [`PATH`]. Any path that is not a static file returns the page, which
 /// does its own routing.
-pub(super) fn answer(headers: &HeaderMap, path: &str) -> Response {
-    let Some(asked) = path.strip_prefix("/console/-/") else { return page(headers) };
-    let name = asked.strip_prefix(PLACE).and_then(|rest| rest.strip_prefix('/'));
+pub(super) fn handle(headers: &HeaderMap, path: &str) -> Response {
+    let Some(asset_path) = path.strip_prefix("/console/-/") else { return page(headers) };
+    let name = asset_path.strip_prefix(ASSET_HASH).and_then(|rest| rest.strip_prefix('/'));
     match name.and_then(|name| FILES.iter().find(|file| file.name == name)) {
         Some(file) => {
-            let mut response = unpacked_if_needed(headers, file);
+            let mut response = respond_with_asset(headers, file);
             let lasting = HeaderValue::from_static("public, max-age=31536000, immutable");
             response.headers_mut().insert(CACHE_CONTROL, lasting);
             response
@@ -104,15 +104,15 @@ pub(super) fn answer(headers: &HeaderMap, path: &str) -> Response {
 
 fn page(headers: &HeaderMap) -> Response {
     let known = header(headers, &IF_NONE_MATCH).unwrap_or_default();
-    let is_known = known.split(',').any(|tag| tag.trim() == PAGE_TAG);
-    let mut response = unpacked_if_needed(headers, &PAGE);
+    let is_known = known.split(',').any(|tag| tag.trim() == PAGE_ETAG);
+    let mut response = respond_with_asset(headers, &PAGE);
     if is_known {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         *response.body_mut() = Bytes::new().into();
     }
     let more = [
         (CACHE_CONTROL, "no-cache"),
-        (ETAG, PAGE_TAG),
+        (ETAG, PAGE_ETAG),
         (CONTENT_SECURITY_POLICY, POLICY),
         (REFERRER_POLICY, "no-referrer"),
         (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
@@ -123,10 +123,10 @@ fn page(headers: &HeaderMap) -> Response {
     response
 }
 
-fn unpacked_if_needed(headers: &HeaderMap, file: &Asset) -> Response {
+fn respond_with_asset(headers: &HeaderMap, file: &Asset) -> Response {
     let kind = HeaderValue::from_static(file.kind);
-    let mut response = if takes_gzip(headers) {
-        let mut response = respond(StatusCode::OK, &kind, file.packed);
+    let mut response = if accepts_gzip(headers) {
+        let mut response = respond(StatusCode::OK, &kind, file.gzipped);
         response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         response
     } else {
@@ -136,9 +136,9 @@ fn unpacked_if_needed(headers: &HeaderMap, file: &Asset) -> Response {
     response
 }
 
-fn takes_gzip(headers: &HeaderMap) -> bool {
-    let said = header(headers, &ACCEPT_ENCODING).unwrap_or_default();
-    said.split(',').any(|part| {
+fn accepts_gzip(headers: &HeaderMap) -> bool {
+    let accepted = header(headers, &ACCEPT_ENCODING).unwrap_or_default();
+    accepted.split(',').any(|part| {
         let (name, weight) = part.split_once(';').unwrap_or((part, ""));
         let refuses = ["q=0", "q=0.0", "q=0.00", "q=0.000"].contains(&weight.trim());
         name.trim().eq_ignore_ascii_case("gzip") && !refuses
@@ -160,18 +160,18 @@ pub(super) fn welcome(headers: &HeaderMap) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use super::super::response::bytes_of;
+    use super::super::response::body_bytes;
     use super::*;
 
-    fn asked(path: &str, sent: &[(HeaderName, &'static str)]) -> Response {
+    fn get(path: &str, sent: &[(HeaderName, &'static str)]) -> Response {
         let headers =
             sent.iter().map(|(name, value)| (name.clone(), HeaderValue::from_static(value)));
-        answer(&headers.collect(), path)
+        handle(&headers.collect(), path)
     }
 
     #[test]
-    fn views_are_the_page_and_files_are_kept() {
-        let script = format!("/console/-/{PLACE}/app.js");
+    fn routes_serve_page_and_assets_are_cacheable() {
+        let script = format!("/console/-/{ASSET_HASH}/app.js");
         for (path, status, kind, cache) in [
             ("/console", 200, "text/html;charset=UTF-8", "no-cache"),
             ("/console/config", 200, "text/html;charset=UTF-8", "no-cache"),
@@ -180,7 +180,7 @@ mod tests {
             ("/console/-/0123456789abcdef/app.js", 404, "application/json", ""),
             ("/console/-/", 404, "application/json", ""),
         ] {
-            let response = asked(path, &[]);
+            let response = get(path, &[]);
             let seen = |name: &HeaderName| header(response.headers(), name).unwrap_or_default();
             let found = (
                 response.status().as_u16(),
@@ -192,28 +192,28 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_is_known_is_not_sent_again() {
-        for (tag, status) in [(PAGE_TAG, 304), ("\"a\", W/\"b\"", 200)] {
-            assert_eq!(asked("/console/", &[(IF_NONE_MATCH, tag)]).status(), status, "{tag}");
+    fn matching_etag_returns_not_modified() {
+        for (tag, status) in [(PAGE_ETAG, 304), ("\"a\", W/\"b\"", 200)] {
+            assert_eq!(get("/console/", &[(IF_NONE_MATCH, tag)]).status(), status, "{tag}");
         }
     }
 
     #[test]
-    fn all_are_sent_the_same_bytes() {
-        for path in ["/console".to_owned(), format!("/console/-/{PLACE}/editor.js")] {
-            let [one, other] = [(); 2].map(|()| bytes_of(asked(&path, &[]).into_body()));
+    fn decompressed_assets_are_shared() {
+        for path in ["/console".to_owned(), format!("/console/-/{ASSET_HASH}/editor.js")] {
+            let [one, other] = [(); 2].map(|()| body_bytes(get(&path, &[]).into_body()));
             assert!(!one.is_empty(), "{path}");
             assert_eq!(one.as_ptr(), other.as_ptr(), "{path}");
         }
     }
 
     #[test]
-    fn who_takes_no_gzip_gets_none() {
-        for (said, want) in
+    fn gzip_follows_accept_encoding() {
+        for (accepted, expected) in
             [("gzip, br", true), ("br;q=1, GZIP;q=0.5", true), ("gzip;q=0", false), ("br", false)]
         {
-            let response = asked("/console/", &[(ACCEPT_ENCODING, said)]);
-            assert_eq!(response.headers().contains_key(CONTENT_ENCODING), want, "{said}");
+            let response = get("/console/", &[(ACCEPT_ENCODING, accepted)]);
+            assert_eq!(response.headers().contains_key(CONTENT_ENCODING), expected, "{accepted}");
         }
     }
 }

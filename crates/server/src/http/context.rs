@@ -7,16 +7,16 @@ use http_body_util::Full;
 use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Request, Uri};
 
-use super::response::{ErrorPageMark, Response, bytes_of};
-use super::route::Route;
+use super::response::{ErrorPageMark, Response, body_bytes};
+use super::route::HandlerId;
 use super::{console, table};
 
 /// The default context path of Nacos clients. The route table always uses this one.
-pub(super) const USUAL: &str = "/nacos";
+pub(super) const DEFAULT_CONTEXT_PATH: &str = "/nacos";
 
-/// Maps a path below `context` to the same path below [`USUAL`]. Returns `None` if the path stays
+/// Maps a path below `context` to the same path below [`DEFAULT_CONTEXT_PATH`]. Returns `None` if the path stays
 /// unchanged.
-fn entered(context: &str, path: &str) -> Option<String> {
+fn canonical_path(context: &str, path: &str) -> Option<String> {
     // Quorate's own routes ignore the context path. So does the address-server list, whose path
     // several SDKs hard-code.
     let own = ["/quorate", "/metrics", console::PATH, "/nacos/serverlist"];
@@ -24,9 +24,11 @@ fn entered(context: &str, path: &str) -> Option<String> {
         return None;
     }
     match path.strip_prefix(context).filter(|rest| is_rest(rest)) {
-        Some(rest) => Some(format!("{USUAL}{rest}")),
+        Some(rest) => Some(format!("{DEFAULT_CONTEXT_PATH}{rest}")),
         // The default context path is not in use, so map the path to one that has no route.
-        None if path.strip_prefix(USUAL).is_some_and(is_rest) => Some(format!("/-{path}")),
+        None if path.strip_prefix(DEFAULT_CONTEXT_PATH).is_some_and(is_rest) => {
+            Some(format!("/-{path}"))
+        }
         None => None,
     }
 }
@@ -37,13 +39,14 @@ fn is_rest(rest: &str) -> bool {
 
 /// Returns the path as it appears in the route table.
 pub(super) fn inner<'a>(context: &str, path: &'a str) -> Cow<'a, str> {
-    let entered = if context == USUAL { None } else { entered(context, path) };
-    entered.map_or(Cow::Borrowed(path), Cow::Owned)
+    let canonical =
+        if context == DEFAULT_CONTEXT_PATH { None } else { canonical_path(context, path) };
+    canonical.map_or(Cow::Borrowed(path), Cow::Owned)
 }
 
 /// Rewrites the request's path to the form that the route table uses.
-pub(super) fn enter<B>(context: &str, request: &mut Request<B>) {
-    let Some(path) = entered(context, request.uri().path()) else { return };
+pub(super) fn rewrite_request<B>(context: &str, request: &mut Request<B>) {
+    let Some(path) = canonical_path(context, request.uri().path()) else { return };
     let text = match request.uri().query() {
         Some(query) => format!("{path}?{query}"),
         None => path,
@@ -56,7 +59,7 @@ pub(super) fn enter<B>(context: &str, request: &mut Request<B>) {
 }
 
 /// Replaces the rewritten path in an error page with the path that the client requested.
-pub(super) fn leave(response: Response, inner: &str, asked: &str) -> Response {
+pub(super) fn restore_path(response: Response, inner: &str, requested: &str) -> Response {
     if response.extensions().get::<ErrorPageMark>().is_none() {
         return response;
     }
@@ -65,9 +68,9 @@ pub(super) fn leave(response: Response, inner: &str, asked: &str) -> Response {
         let text = serde_json::to_string(path.trim_start_matches('/')).unwrap_or_default();
         text.trim_matches('"').to_owned()
     };
-    let (inner, asked) = (written(inner), written(asked));
+    let (inner, requested) = (written(inner), written(requested));
     response.map(|body| {
-        let page = String::from_utf8_lossy(&bytes_of(body)).replace(&inner, &asked);
+        let page = String::from_utf8_lossy(&body_bytes(body)).replace(&inner, &requested);
         Full::new(page.into())
     })
 }
@@ -77,7 +80,8 @@ pub(super) fn leave(response: Response, inner: &str, asked: &str) -> Response {
 pub(super) fn hint(context: &str, method: &Method, path: &str) -> String {
     let path = path.strip_prefix("/-").unwrap_or(path);
     let inner = path.find("/v").and_then(|at| path.get(at..)).unwrap_or_default();
-    let is_known = table::find(method, &format!("{USUAL}{inner}"), None).route != Route::Unknown;
+    let is_known = table::find(method, &format!("{DEFAULT_CONTEXT_PATH}{inner}"), None).route
+        != HandlerId::Unknown;
     let context = if context.is_empty() { "/" } else { context };
     if path.contains("//") {
         return " The path contains a double slash; remove one.".to_owned();
@@ -95,13 +99,13 @@ pub(super) fn hint(context: &str, method: &Method, path: &str) -> String {
 mod tests {
     use hyper::StatusCode;
 
-    use super::super::response::tests::seen;
+    use super::super::response::tests::response_parts;
     use super::super::response::{TEXT, error_page, respond};
     use super::*;
 
     #[test]
-    fn routes_move_with_the_context() {
-        for (context, path, want) in [
+    fn routes_follow_context_path() {
+        for (context, path, expected) in [
             ("/a", "/a/v1/cs/configs", Some("/nacos/v1/cs/configs")),
             ("/a", "/a", Some("/nacos")),
             ("/a", "/ab/v1/cs/configs", None),
@@ -115,13 +119,13 @@ mod tests {
             ("", "/console/config", None),
             ("", "/", Some("/nacos/")),
         ] {
-            assert_eq!(entered(context, path).as_deref(), want, "{context} {path}");
+            assert_eq!(canonical_path(context, path).as_deref(), expected, "{context} {path}");
         }
     }
 
     #[test]
-    fn pages_name_the_path_that_was_asked_for() {
-        for (inner, asked, message) in [
+    fn error_page_names_requested_path() {
+        for (inner, requested, message) in [
             (
                 "/-/nacos/v1/cs/configs",
                 "/nacos/v1/cs/configs",
@@ -135,17 +139,21 @@ mod tests {
             ("/nacos/v1/ns/x", "/v1/ns/x", "no such api:GET:/nacos/v1/ns/x"),
         ] {
             let page = error_page(StatusCode::NOT_FOUND, message, inner);
-            let text = seen(leave(page, inner, asked)).2;
+            let text = response_parts(restore_path(page, inner, requested)).2;
             let page: serde_json::Value = serde_json::from_str(&text).unwrap();
-            assert_eq!(page["path"], asked);
+            assert_eq!(page["path"], requested);
             assert!(!text.contains(inner) && !text.contains("/-"), "{text}");
         }
         let content = respond(StatusCode::OK, &TEXT, "/nacos/x");
-        assert_eq!(seen(leave(content, "/nacos/x", "/a/x")).2, "/nacos/x", "no page");
+        assert_eq!(
+            response_parts(restore_path(content, "/nacos/x", "/a/x")).2,
+            "/nacos/x",
+            "no page"
+        );
     }
 
     #[test]
-    fn who_is_set_to_another_context_is_told() {
+    fn wrong_context_path_gets_hint() {
         let hint = |context, path| hint(context, &Method::GET, path);
         assert!(hint("/nacos", "/other/v1/cs/configs").contains("context path is /nacos:"));
         assert!(hint("/nacos", "/v1/cs/configs").contains("context path is /nacos:"));

@@ -9,7 +9,7 @@ use super::caller::header;
 use crate::access::Credentials;
 use crate::access::signature::SCHEME;
 use crate::text::base64;
-use crate::text::pairs::{Pairs, decode};
+use crate::text::pairs::{FormParams, decode};
 
 static TOKEN: HeaderName = HeaderName::from_static("accesstoken");
 static NAME: HeaderName = HeaderName::from_static("username");
@@ -17,44 +17,47 @@ static PASSWORD: HeaderName = HeaderName::from_static("password");
 
 /// Returns the value that follows the given scheme in the `Authorization` header.
 #[inline]
-fn authorized<'a>(headers: &'a HeaderMap, word: &str) -> Option<&'a str> {
-    header(headers, &AUTHORIZATION)?.strip_prefix(word)
+fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    header(headers, &AUTHORIZATION)?.strip_prefix(scheme)
 }
 
 /// Returns the credentials in the headers and query. A parameter takes precedence over a header of
 /// the same name.
 #[inline]
-pub(super) fn of_head<B>(request: &Request<B>) -> Credentials<'_> {
+pub(super) fn from_headers<B>(request: &Request<B>) -> Credentials<'_> {
     let query = request.uri().query().unwrap_or_default();
-    of(request.headers(), |name| first_of_query(query, name))
+    extract(request.headers(), |name| first_query_value(query, name))
 }
 
 /// Returns the first value of a query parameter whose name is not percent-encoded. This runs for
 /// every request, so it does not parse the rest of the query.
 #[inline]
-fn first_of_query<'a>(query: &'a str, name: &str) -> Option<Cow<'a, str>> {
+fn first_query_value<'a>(query: &'a str, name: &str) -> Option<Cow<'a, str>> {
     // Scanning bytes is faster than scanning characters.
-    let mut pairs = query.as_bytes().split(|byte| *byte == b'&');
-    decode(pairs.find_map(|pair| pair.strip_prefix(name.as_bytes())?.strip_prefix(b"="))?).ok()
+    let mut params = query.as_bytes().split(|byte| *byte == b'&');
+    decode(params.find_map(|pair| pair.strip_prefix(name.as_bytes())?.strip_prefix(b"="))?).ok()
 }
 
 /// Returns the credentials in the headers and parsed parameters, including the form.
-pub(super) fn of_form<'a>(headers: &'a HeaderMap, pairs: &Pairs<'a>) -> Credentials<'a> {
-    of(headers, |name| pairs.first(name).ok().flatten())
+pub(super) fn from_form<'a>(headers: &'a HeaderMap, params: &FormParams<'a>) -> Credentials<'a> {
+    extract(headers, |name| params.first(name).ok().flatten())
 }
 
 #[inline]
-fn of<'a>(headers: &'a HeaderMap, sent: impl Fn(&str) -> Option<Cow<'a, str>>) -> Credentials<'a> {
+fn extract<'a>(
+    headers: &'a HeaderMap,
+    sent: impl Fn(&str) -> Option<Cow<'a, str>>,
+) -> Credentials<'a> {
     let either = |name, known| sent(name).or_else(|| header(headers, known).map(Cow::Borrowed));
-    let bearer = authorized(headers, "Bearer ").map(Cow::Borrowed);
+    let bearer = authorization(headers, "Bearer ").map(Cow::Borrowed);
     let login = || (either("username", &NAME), either("password", &PASSWORD));
-    Credentials::of(bearer, || either("accessToken", &TOKEN), login)
+    Credentials::select(bearer, || either("accessToken", &TOKEN), login)
 }
 
 /// Returns HTTP Basic credentials, which Prometheus sends. Browsers add them automatically, so they
 /// are valid only for reads.
 pub(super) fn basic(headers: &HeaderMap) -> Credentials<'static> {
-    let text = authorized(headers, "Basic ").and_then(base64::decoded);
+    let text = authorization(headers, "Basic ").and_then(base64::decode);
     let Some(text) = text.and_then(|bytes| String::from_utf8(bytes).ok()) else {
         return Credentials::None;
     };
@@ -69,7 +72,7 @@ pub(super) fn basic(headers: &HeaderMap) -> Credentials<'static> {
 
 /// Returns the request signature made with the cluster secret, if present.
 pub(super) fn signature(headers: &HeaderMap) -> Option<&str> {
-    authorized(headers, SCHEME)
+    authorization(headers, SCHEME)
 }
 
 #[cfg(test)]
@@ -81,7 +84,7 @@ mod tests {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        match of_head(&request.body(()).unwrap()) {
+        match from_headers(&request.body(()).unwrap()) {
             Credentials::None => "-".to_owned(),
             Credentials::Token(token) => token.into_owned(),
             Credentials::Password { name, password } => format!("{name}:{password}"),
@@ -89,9 +92,9 @@ mod tests {
     }
 
     #[test]
-    fn the_first_of_several_places_counts() {
+    fn credential_sources_have_fixed_precedence() {
         let bearer = ("Authorization", "Bearer b");
-        for (uri, headers, want) in [
+        for (uri, headers, expected) in [
             ("/", &[bearer][..], "b"),
             ("/?accessToken=q", &[bearer], "b"),
             ("/?accessToken=q", &[("accessToken", "h")], "q"),
@@ -106,13 +109,13 @@ mod tests {
             ("/?x=accessToken&xaccessToken=y&accessToken=%71%2B&accessToken=z", &[bearer], "b"),
             ("/?x=accessToken&xaccessToken=y&accessToken=%71%2B&accessToken=z", &[], "q+"),
         ] {
-            assert_eq!(found(uri, headers), want, "{uri} {headers:?}");
+            assert_eq!(found(uri, headers), expected, "{uri} {headers:?}");
         }
     }
 
     #[test]
     fn basic_credentials_are_read() {
-        for (value, want) in [
+        for (value, expected) in [
             ("Basic dXNlcjpwYXNzOndvcmQ=", Some(("user", "pass:word"))),
             ("Basic dXNlcg==", None),
             ("Basic ???", None),
@@ -121,11 +124,10 @@ mod tests {
             let mut headers = HeaderMap::new();
             headers.insert(AUTHORIZATION, value.parse().unwrap());
             let read = basic(&headers);
-            let want = want.map_or(Credentials::None, |(name, password)| Credentials::Password {
-                name: name.into(),
-                password: password.into(),
+            let expected = expected.map_or(Credentials::None, |(name, password)| {
+                Credentials::Password { name: name.into(), password: password.into() }
             });
-            assert_eq!(read, want, "{value}");
+            assert_eq!(read, expected, "{value}");
         }
     }
 }

@@ -8,14 +8,15 @@ use hyper::header::ALLOW;
 use hyper::http::request::Parts;
 use hyper::{Method, Request, StatusCode};
 
-use super::answering::Answering;
+use super::answering::ResponseFuture;
 use super::client::Client;
 use super::gate::{self, RequestBody};
 use super::response::{
-    Response, STARTS, TEXT, busy, error_page, never_store, respond, retry_soon, value,
+    Response, STARTING, TEXT, default_to_no_store, error_page, respond, set_retry_after,
+    unavailable, value,
 };
-use super::route::Route;
-use super::table::{self, Row};
+use super::route::HandlerId;
+use super::table::{self, RouteSpec};
 use super::{
     audit, body, caller, changes, cluster, console, context, gone, large, locks, login, manage,
     members, naming, probe, raft, rights, targets, users, v1, v3, views,
@@ -29,137 +30,161 @@ pub(super) fn handle<B>(
     peer: IpAddr,
     last: &LastCaller,
     mut request: Request<B>,
-) -> Answering
+) -> ResponseFuture
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    super::forwarded::normalize(&mut request, peer, &app.edge);
-    if app.edge.context_path == context::USUAL {
-        return handle_here(app, peer, last, request);
+    super::forwarded::normalize(&mut request, peer, &app.http);
+    if app.http.context_path == context::DEFAULT_CONTEXT_PATH {
+        return handle_canonical(app, peer, last, request);
     }
-    let asked = request.uri().path().to_owned();
-    context::enter(&app.edge.context_path, &mut request);
+    let requested = request.uri().path().to_owned();
+    context::rewrite_request(&app.http.context_path, &mut request);
     let inner = request.uri().path().to_owned();
-    let answering = handle_here(app, peer, last, request);
-    answering.map(move |response| context::leave(response, &inner, &asked))
+    let future = handle_canonical(app, peer, last, request);
+    future.map(move |response| context::restore_path(response, &inner, &requested))
 }
 
 /// Handles a request whose path has been rewritten to the default context path.
-fn handle_here<B>(app: &App, peer: IpAddr, last: &LastCaller, request: Request<B>) -> Answering
+fn handle_canonical<B>(
+    app: &App,
+    peer: IpAddr,
+    last: &LastCaller,
+    request: Request<B>,
+) -> ResponseFuture
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     let (method, uri) = (request.method(), request.uri());
-    let row = table::find(method, uri.path(), uri.query());
-    if let Some(refused) = refused(app, peer, row, &request) {
-        return now(app, row, refused);
+    let route_spec = table::find(method, uri.path(), uri.query());
+    if let Some(rejection) = reject_early(app, peer, route_spec, &request) {
+        return respond_now(app, route_spec, rejection);
     }
-    gate::enter(app, peer, last, row, request.map(RequestBody::Coming))
+    gate::authenticate_and_serve(app, peer, last, route_spec, request.map(RequestBody::Streaming))
 }
 
 /// Calls the handler for a request that passed the route's authorization check.
 pub(super) fn serve<B>(
     app: &App,
     client: Client,
-    row: &'static Row,
+    route_spec: &'static RouteSpec,
     request: Request<B>,
-) -> Answering
+) -> ResponseFuture
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    if let Some(gone) = gone::switched_off(app, row.switch, request.uri().path()) {
-        return now(app, row, gone);
+    if let Some(deprecated) = gone::reject_if_disabled(app, route_spec.switch, request.uri().path())
+    {
+        return respond_now(app, route_spec, deprecated);
     }
-    match row.route {
-        Route::Manage(asked) => {
-            let (head, body) = request.into_parts();
-            later(app, row, manage::answer(app.clone(), client, asked, head, body))
+    match route_spec.route {
+        HandlerId::ConfigAdmin(asked) => {
+            let (parts, body) = request.into_parts();
+            respond_later(app, route_spec, manage::handle(app.clone(), client, asked, parts, body))
         }
-        Route::Publish | Route::Remove => {
-            let (head, body) = request.into_parts();
-            Answering::later(serve_by_form(app.clone(), client, row, head, body))
+        HandlerId::Publish | HandlerId::Remove => {
+            let (parts, body) = request.into_parts();
+            ResponseFuture::pending(serve_by_form(app.clone(), client, route_spec, parts, body))
         }
-        Route::Listen => later(app, row, v1::listen::listen(app.clone(), client, request)),
-        Route::Get => {
-            let (head, _) = request.into_parts();
-            match v1::get_now(app, &client, &head) {
-                Some(response) => now(app, row, response),
-                None => later(app, row, v1::get_later(app.clone(), client, head)),
+        HandlerId::Listen => {
+            respond_later(app, route_spec, v1::listen::listen(app.clone(), client, request))
+        }
+        HandlerId::Get => {
+            let (parts, _) = request.into_parts();
+            match v1::get_now(app, &client, &parts) {
+                Some(response) => respond_now(app, route_spec, response),
+                None => respond_later(app, route_spec, v1::get_later(app.clone(), client, parts)),
             }
         }
-        Route::Cluster(asked) => {
-            let (head, body) = request.into_parts();
-            later(app, row, cluster::answer(app.clone(), client, asked, head, body))
+        HandlerId::Cluster(asked) => {
+            let (parts, body) = request.into_parts();
+            respond_later(app, route_spec, cluster::handle(app.clone(), client, asked, parts, body))
         }
-        Route::Changes(asked) => {
-            let (head, body) = request.into_parts();
-            later(app, row, changes::answer(app.clone(), client, asked, head, body))
+        HandlerId::Changes(asked) => {
+            let (parts, body) = request.into_parts();
+            respond_later(app, route_spec, changes::handle(app.clone(), client, asked, parts, body))
         }
-        Route::Locks(asked) => {
-            let (head, body) = request.into_parts();
-            later(app, row, locks::answer(app.clone(), client.caller, asked, head, body))
+        HandlerId::Locks(asked) => {
+            let (parts, body) = request.into_parts();
+            respond_later(
+                app,
+                route_spec,
+                locks::handle(app.clone(), client.caller, asked, parts, body),
+            )
         }
-        Route::Targets => later(
+        HandlerId::Targets => respond_later(
             app,
-            row,
-            targets::answer(app.clone(), client.caller, request.uri().path().to_owned()),
+            route_spec,
+            targets::handle(app.clone(), client.caller, request.uri().path().to_owned()),
         ),
-        Route::Naming(asked) => {
-            let (head, body) = request.into_parts();
-            let request = naming::NamingRequest::new(app.clone(), client, asked, head);
-            match request.answer_now(!body.is_end_stream()) {
-                Some(response) => now(app, row, response),
-                None => later(app, row, request.answer(body)),
+        HandlerId::Naming(asked) => {
+            let (parts, body) = request.into_parts();
+            let request = naming::NamingRequest::new(app.clone(), client, asked, parts);
+            match request.try_handle_now(!body.is_end_stream()) {
+                Some(response) => respond_now(app, route_spec, response),
+                None => respond_later(app, route_spec, request.handle(body)),
             }
         }
-        Route::GetV3 => {
-            let (head, _) = request.into_parts();
-            later(app, row, v3::get(app.clone(), client, head))
+        HandlerId::GetV3 => {
+            let (parts, _) = request.into_parts();
+            respond_later(app, route_spec, v3::get(app.clone(), client, parts))
         }
-        Route::Users(asked) => {
-            let (head, body) = request.into_parts();
-            later(app, row, users::answer(app.clone(), client, asked, head, body))
+        HandlerId::Users(asked) => {
+            let (parts, body) = request.into_parts();
+            respond_later(app, route_spec, users::handle(app.clone(), client, asked, parts, body))
         }
-        Route::Rights(asked) => {
-            let (head, body) = request.into_parts();
-            later(app, row, rights::answer(app.clone(), client, asked, head, body))
+        HandlerId::Access(asked) => {
+            let (parts, body) = request.into_parts();
+            respond_later(app, route_spec, rights::handle(app.clone(), client, asked, parts, body))
         }
-        Route::Audit(asked) => {
-            let (head, _) = request.into_parts();
-            later(app, row, audit::answer(app.clone(), client, asked, head))
+        HandlerId::Audit(asked) => {
+            let (parts, _) = request.into_parts();
+            respond_later(app, route_spec, audit::handle(app.clone(), client, asked, parts))
         }
-        Route::View(asked) => {
-            let (head, body) = request.into_parts();
-            later(app, row, views::answer(app.clone(), client, asked, head, body))
+        HandlerId::View(asked) => {
+            let (parts, body) = request.into_parts();
+            respond_later(app, route_spec, views::handle(app.clone(), client, asked, parts, body))
         }
-        Route::Events => {
-            let (head, _) = request.into_parts();
-            later(app, row, views::events::answer(app.clone(), client.caller, &head))
+        HandlerId::Events => {
+            let (parts, _) = request.into_parts();
+            respond_later(
+                app,
+                route_spec,
+                views::events::handle(app.clone(), client.caller, &parts),
+            )
         }
-        Route::Login => {
-            let (head, body) = request.into_parts();
-            later(app, row, login::answer(app.clone(), client.peer, head, body))
+        HandlerId::Login => {
+            let (parts, body) = request.into_parts();
+            respond_later(app, route_spec, login::handle(app.clone(), client.peer, parts, body))
         }
-        Route::Browser(asked) => {
-            let (head, body) = request.into_parts();
-            later(app, row, login::browser::answer(app.clone(), client.peer, asked, head, body))
+        HandlerId::Oidc(asked) => {
+            let (parts, body) = request.into_parts();
+            respond_later(
+                app,
+                route_spec,
+                login::browser::handle(app.clone(), client.peer, asked, parts, body),
+            )
         }
-        Route::Readiness(_)
-        | Route::Liveness(_)
-        | Route::ServerState(_)
-        | Route::Welcome
-        | Route::Console
-        | Route::Announcement { .. }
-        | Route::Members(_)
-        | Route::RaftState
-        | Route::RaftLeader
-        | Route::RaftPeer
-        | Route::Metrics
-        | Route::WrongMethod
-        | Route::Unknown => now(app, row, plain(app, &client, row.route, &request)),
-        Route::RaftDatum => {
-            later(app, row, raft::datum(app.clone(), client.caller, request.uri().clone()))
+        HandlerId::Readiness(_)
+        | HandlerId::Liveness(_)
+        | HandlerId::ServerState(_)
+        | HandlerId::Welcome
+        | HandlerId::Console
+        | HandlerId::Announcement { .. }
+        | HandlerId::Members(_)
+        | HandlerId::RaftState
+        | HandlerId::RaftLeader
+        | HandlerId::RaftPeer
+        | HandlerId::Metrics
+        | HandlerId::WrongMethod
+        | HandlerId::Unknown => {
+            respond_now(app, route_spec, serve_immediate(app, &client, route_spec.route, &request))
         }
+        HandlerId::RaftDatum => respond_later(
+            app,
+            route_spec,
+            raft::datum(app.clone(), client.caller, request.uri().clone()),
+        ),
     }
 }
 
@@ -167,41 +192,52 @@ where
 async fn serve_by_form<B>(
     app: App,
     client: Client,
-    plain: &'static Row,
-    head: Parts,
+    default_route: &'static RouteSpec,
+    parts: Parts,
     body: B,
 ) -> Response
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let whole = match body::read(&app, body, head.uri.path()).await {
-        Ok(whole) => whole,
-        Err(refused) => return finish(&app, plain, *refused),
+    let buffered = match body::read(&app, body, parts.uri.path()).await {
+        Ok(buffered) => buffered,
+        Err(rejection) => return finish(&app, default_route, *rejection),
     };
-    let row = table::find_by_form(&head, &whole.bytes).unwrap_or(plain);
-    let response = if let Some(gone) = gone::switched_off(&app, row.switch, head.uri.path()) {
-        gone
-    } else if let Route::Manage(asked) = row.route {
-        Box::pin(manage::answer_form(app.clone(), client, asked, head, whole)).await
-    } else if row.route == Route::Publish {
-        v1::publish(app.clone(), client, head, whole).await
+    let route_spec = table::find_by_form(&parts, &buffered.bytes).unwrap_or(default_route);
+    let response = if let Some(deprecated) =
+        gone::reject_if_disabled(&app, route_spec.switch, parts.uri.path())
+    {
+        deprecated
+    } else if let HandlerId::ConfigAdmin(asked) = route_spec.route {
+        Box::pin(manage::handle_form(app.clone(), client, asked, parts, buffered)).await
+    } else if route_spec.route == HandlerId::Publish {
+        v1::publish(app.clone(), client, parts, buffered).await
     } else {
-        v1::remove(app.clone(), client, head, whole).await
+        v1::remove(app.clone(), client, parts, buffered).await
     };
-    finish(&app, row, response)
+    finish(&app, route_spec, response)
 }
 
 /// Returns an error if the node cannot serve data yet, or if the request is a cross-site write.
-fn refused<B>(app: &App, peer: IpAddr, row: &Row, request: &Request<B>) -> Option<Response> {
-    if row.route.is_of_data() && !app.node.may_serve() {
-        return Some(probe::undecided());
+fn reject_early<B>(
+    app: &App,
+    peer: IpAddr,
+    route_spec: &RouteSpec,
+    request: &Request<B>,
+) -> Option<Response> {
+    if route_spec.route.serves_data() && !app.node.may_serve() {
+        return Some(probe::cluster_conflict());
     }
     // Writes are not rejected here, because they wait for a leader.
-    if row.route.is_of_data() && !row.need.changes() && !app.node.has_state() {
-        return Some(busy(STARTS));
+    if route_spec.route.serves_data()
+        && !route_spec.required_access.is_write()
+        && !app.node.has_state()
+    {
+        return Some(unavailable(STARTING));
     }
-    let is_foreign = row.need.changes() && caller::is_of_page_elsewhere(request.headers(), peer);
-    is_foreign.then(|| {
+    let is_cross_site =
+        route_spec.required_access.is_write() && caller::is_cross_site(request.headers(), peer);
+    is_cross_site.then(|| {
         let message = "cross-site request rejected: a page from another site cannot make changes";
         error_page(StatusCode::FORBIDDEN, message, request.uri().path())
     })
@@ -209,110 +245,116 @@ fn refused<B>(app: &App, peer: IpAddr, row: &Row, request: &Request<B>) -> Optio
 
 /// Handles a request on an overflow connection. Only health probes, metrics and cluster
 /// administration are served.
-pub(super) fn handle_guest<B>(app: &App, peer: IpAddr, request: Request<B>) -> Answering
+pub(super) fn handle_overflow<B>(app: &App, peer: IpAddr, request: Request<B>) -> ResponseFuture
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    let context = &app.edge.context_path;
-    let row = table::find(request.method(), &context::inner(context, request.uri().path()), None);
+    let context = &app.http.context_path;
+    let route_spec =
+        table::find(request.method(), &context::inner(context, request.uri().path()), None);
     if matches!(
-        row.route,
-        Route::Readiness(_)
-            | Route::Liveness(_)
-            | Route::ServerState(_)
-            | Route::RaftState
-            | Route::Metrics
-            | Route::Cluster(_)
+        route_spec.route,
+        HandlerId::Readiness(_)
+            | HandlerId::Liveness(_)
+            | HandlerId::ServerState(_)
+            | HandlerId::RaftState
+            | HandlerId::Metrics
+            | HandlerId::Cluster(_)
     ) {
         return handle(app, peer, &LastCaller::default(), request);
     }
-    app.metrics.connections_refused.inc();
-    let mut crowded =
+    app.metrics.connections_rejected.inc();
+    let mut response =
         respond(StatusCode::SERVICE_UNAVAILABLE, &TEXT, "caused: too many connections;");
-    retry_soon(&mut crowded);
-    Answering::now(crowded)
+    set_retry_after(&mut response);
+    ResponseFuture::from_ready(response)
 }
 
 /// Handles the routes that read no body and never wait.
-fn plain<B>(app: &App, client: &Client, route: Route, request: &Request<B>) -> Response {
+fn serve_immediate<B>(
+    app: &App,
+    client: &Client,
+    route: HandlerId,
+    request: &Request<B>,
+) -> Response {
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
     match route {
-        Route::Readiness(form) => probe::readiness(app, form),
-        Route::Liveness(form) => probe::liveness(form),
-        Route::ServerState(is_enveloped) => probe::state(app, &client.caller, is_enveloped),
-        Route::Welcome => console::welcome(request.headers()),
-        Route::Console => login::browser::came_back(app, request.uri())
-            .unwrap_or_else(|| console::answer(request.headers(), path)),
-        Route::Announcement { is_old } => probe::announcement(query, is_old),
-        Route::Members(asked) => members::answer(app, asked, (request.method(), path, query)),
-        Route::RaftState => raft::state(app),
-        Route::RaftLeader => raft::leader(app),
-        Route::RaftPeer => raft::peer(app),
-        Route::Metrics => probe::metrics(app, path),
-        Route::WrongMethod if request.method() == Method::OPTIONS => {
+        HandlerId::Readiness(form) => probe::readiness(app, form),
+        HandlerId::Liveness(form) => probe::liveness(form),
+        HandlerId::ServerState(is_enveloped) => probe::state(app, &client.caller, is_enveloped),
+        HandlerId::Welcome => console::welcome(request.headers()),
+        HandlerId::Console => login::browser::redirect_callback(app, request.uri())
+            .unwrap_or_else(|| console::handle(request.headers(), path)),
+        HandlerId::Announcement { is_v1: is_old } => probe::announcement(query, is_old),
+        HandlerId::Members(asked) => members::handle(app, asked, (request.method(), path, query)),
+        HandlerId::RaftState => raft::state(app),
+        HandlerId::RaftLeader => raft::leader(app),
+        HandlerId::RaftPeer => raft::peer(app),
+        HandlerId::Metrics => probe::metrics(app, path),
+        HandlerId::WrongMethod if request.method() == Method::OPTIONS => {
             let mut response = respond(StatusCode::OK, &TEXT, "");
             response
                 .headers_mut()
                 .insert(ALLOW, value(format!("{}, OPTIONS", table::methods(path))));
             response
         }
-        Route::WrongMethod => {
+        HandlerId::WrongMethod => {
             let message = format!("Request method '{}' is not supported", request.method());
             let mut response = error_page(StatusCode::METHOD_NOT_ALLOWED, &message, path);
             response.headers_mut().insert(ALLOW, value(table::methods(path)));
             response
         }
-        Route::Unknown
-        | Route::Get
-        | Route::Publish
-        | Route::Remove
-        | Route::Listen
-        | Route::Manage(_)
-        | Route::GetV3
-        | Route::Changes(_)
-        | Route::Locks(_)
-        | Route::Targets
-        | Route::Naming(_)
-        | Route::Login
-        | Route::Browser(_)
-        | Route::Users(_)
-        | Route::Rights(_)
-        | Route::Audit(_)
-        | Route::View(_)
-        | Route::Events
-        | Route::RaftDatum
-        | Route::Cluster(_) => {
-            let hint = context::hint(&app.edge.context_path, request.method(), path);
+        HandlerId::Unknown
+        | HandlerId::Get
+        | HandlerId::Publish
+        | HandlerId::Remove
+        | HandlerId::Listen
+        | HandlerId::ConfigAdmin(_)
+        | HandlerId::GetV3
+        | HandlerId::Changes(_)
+        | HandlerId::Locks(_)
+        | HandlerId::Targets
+        | HandlerId::Naming(_)
+        | HandlerId::Login
+        | HandlerId::Oidc(_)
+        | HandlerId::Users(_)
+        | HandlerId::Access(_)
+        | HandlerId::Audit(_)
+        | HandlerId::View(_)
+        | HandlerId::Events
+        | HandlerId::RaftDatum
+        | HandlerId::Cluster(_) => {
+            let hint = context::hint(&app.http.context_path, request.method(), path);
             let message = format!("No static resource {}.{hint}", path.trim_start_matches('/'));
             error_page(StatusCode::NOT_FOUND, &message, path)
         }
     }
 }
 
-pub(super) fn now(app: &App, row: &Row, response: Response) -> Answering {
-    Answering::now(finish(app, row, response))
+pub(super) fn respond_now(app: &App, route_spec: &RouteSpec, response: Response) -> ResponseFuture {
+    ResponseFuture::from_ready(finish(app, route_spec, response))
 }
 
 /// Applies cache headers, the response memory budget, `Retry-After` and metrics to a response.
-pub(super) fn finish(app: &App, row: &Row, mut response: Response) -> Response {
-    if row.route.is_never_stored() {
-        never_store(response.headers_mut());
-        if row.needs_room() {
-            response = large::counted(app, response);
+pub(super) fn finish(app: &App, route_spec: &RouteSpec, mut response: Response) -> Response {
+    if route_spec.route.is_uncacheable() {
+        default_to_no_store(response.headers_mut());
+        if route_spec.needs_budget() {
+            response = large::charge_to_budget(app, response);
         }
     }
     if response.status() == StatusCode::SERVICE_UNAVAILABLE {
-        retry_soon(&mut response);
+        set_retry_after(&mut response);
     }
-    app.metrics.answered(row.counted, response.status());
+    app.metrics.record_response(route_spec.counted, response.status());
     response
 }
 
-fn later(
+fn respond_later(
     app: &App,
-    row: &'static Row,
-    answer: impl Future<Output = Response> + Send + 'static,
-) -> Answering {
+    route_spec: &'static RouteSpec,
+    future: impl Future<Output = Response> + Send + 'static,
+) -> ResponseFuture {
     let app = app.clone();
-    Answering::later(async move { finish(&app, row, answer.await) })
+    ResponseFuture::pending(async move { finish(&app, route_spec, future.await) })
 }

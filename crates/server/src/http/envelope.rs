@@ -4,36 +4,38 @@
 use hyper::StatusCode;
 use serde::Serialize;
 
-use super::response::{JSON, PLAIN_JSON, Response, caused, failed, json, respond, tell_allowed};
+use super::response::{
+    JSON, PLAIN_JSON, Response, failed, json, respond, set_allowed_header, with_cause,
+};
 use crate::access::Denied;
-use crate::app::NoWalk;
-use crate::failure::Failure;
+use crate::app::ScanError;
+use crate::failure::OperationError;
 use crate::operations::Page;
 
 /// One page of results.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct PageRow<T> {
+pub(crate) struct PageBody<T> {
     total_count: usize,
     page_number: usize,
     pages_available: usize,
     page_items: Vec<T>,
 }
 
-impl<T> PageRow<T> {
-    pub(crate) fn of<I>(page: Page<I>, row: impl FnMut(I) -> T) -> Self {
+impl<T> PageBody<T> {
+    pub(crate) fn new<I>(page: Page<I>, route_spec: impl FnMut(I) -> T) -> Self {
         Self {
             total_count: page.total,
             page_number: page.number,
             pages_available: page.pages(),
-            page_items: page.items.into_iter().map(row).collect(),
+            page_items: page.items.into_iter().map(route_spec).collect(),
         }
     }
 }
 
 /// The Nacos API version of a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Dialect {
+pub(crate) enum ApiVersion {
     /// `/v1`
     V1,
     /// `/v2`
@@ -44,7 +46,7 @@ pub(crate) enum Dialect {
     Console,
 }
 
-impl Dialect {
+impl ApiVersion {
     /// Returns whether this is a v3 API.
     pub(crate) const fn is_v3(self) -> bool {
         matches!(self, Self::Admin | Self::Console)
@@ -63,16 +65,16 @@ impl Dialect {
 
 /// A result code and its message in the v2 and v3 envelope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Code(pub(crate) u32, pub(crate) &'static str);
+pub(crate) struct ResultCode(pub(crate) u32, pub(crate) &'static str);
 
-impl Code {
+impl ResultCode {
     pub(crate) const SUCCESS: Self = Self(0, "success");
     pub(crate) const MISSING: Self = Self(10000, "parameter missing");
     pub(crate) const DENIED: Self = Self(10001, "access denied");
     pub(crate) const INVALID: Self = Self(20002, "parameter validate error");
     pub(crate) const NOT_FOUND: Self = Self(20004, "resource not found");
     pub(crate) const CONFLICT: Self = Self(20005, "resource conflict");
-    pub(crate) const TOO_MANY_RELEASES: Self =
+    pub(crate) const TOO_MANY_GRAY_RELEASES: Self =
         Self(20010, "config gray version version over max count");
     pub(crate) const ILLEGAL_NAMESPACE: Self = Self(22000, "illegal namespace");
     pub(crate) const NO_NAMESPACE: Self = Self(22001, "namespace not exist");
@@ -82,107 +84,115 @@ impl Code {
 
 /// An error of an administrative request.
 #[derive(Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum ApiError {
     /// An error with an explicit status, code and message.
-    Known(StatusCode, Code, String),
+    Status(StatusCode, ResultCode, String),
     /// A failed domain operation.
-    Failed(Failure),
+    Failed(OperationError),
     /// An already rendered response, from a check that ran before the operation.
-    Written(Box<Response>),
+    Rendered(Box<Response>),
 }
 
-impl From<Box<Response>> for Trouble {
+impl From<Box<Response>> for ApiError {
     fn from(written: Box<Response>) -> Self {
-        Self::Written(written)
+        Self::Rendered(written)
     }
 }
 
-impl From<Denied> for Trouble {
+impl From<Denied> for ApiError {
     fn from(denied: Denied) -> Self {
-        Self::Written(denied.into())
+        Self::Rendered(denied.into())
     }
 }
 
-impl From<Failure> for Trouble {
-    fn from(failure: Failure) -> Self {
+impl From<OperationError> for ApiError {
+    fn from(failure: OperationError) -> Self {
         Self::Failed(failure)
     }
 }
 
-impl From<NoWalk> for Trouble {
-    fn from(why: NoWalk) -> Self {
-        let (status, text) = match why {
-            NoWalk::Crowded => {
+impl From<ScanError> for ApiError {
+    fn from(reason: ScanError) -> Self {
+        let (status, text) = match reason {
+            ScanError::Overloaded => {
                 (StatusCode::SERVICE_UNAVAILABLE, "errCode: 503, errMsg: server limit match. ")
             }
-            NoWalk::Broken => {
+            ScanError::Internal => {
                 (StatusCode::INTERNAL_SERVER_ERROR, "internal error while building the response")
             }
         };
-        Self::Known(status, Code::SERVER, text.to_owned())
+        Self::Status(status, ResultCode::SERVER, text.to_owned())
     }
 }
 
-impl Trouble {
+impl ApiError {
     /// Returns a 400 error for an invalid parameter.
     pub(crate) fn invalid(text: impl Into<String>) -> Self {
-        Self::Known(StatusCode::BAD_REQUEST, Code::INVALID, text.into())
+        Self::Status(StatusCode::BAD_REQUEST, ResultCode::INVALID, text.into())
     }
 
     /// Returns a 400 error for a missing parameter.
     pub(crate) fn missing(text: impl Into<String>) -> Self {
-        Self::Known(StatusCode::BAD_REQUEST, Code::MISSING, text.into())
+        Self::Status(StatusCode::BAD_REQUEST, ResultCode::MISSING, text.into())
     }
 
     /// Returns a 404 error.
     pub(crate) fn not_found(text: impl Into<String>) -> Self {
-        Self::Known(StatusCode::NOT_FOUND, Code::NOT_FOUND, text.into())
+        Self::Status(StatusCode::NOT_FOUND, ResultCode::NOT_FOUND, text.into())
     }
 
     /// Renders the error in the format of the given API version.
-    pub(crate) fn write(self, dialect: Dialect) -> Response {
+    pub(crate) fn render(self, version: ApiVersion) -> Response {
         match self {
-            Self::Written(response) => *response,
-            Self::Known(status, _, text) if dialect == Dialect::V1 => caused(status, &text),
-            Self::Known(status, code, text) => {
+            Self::Rendered(response) => *response,
+            Self::Status(status, _, text) if version == ApiVersion::V1 => with_cause(status, &text),
+            Self::Status(status, code, text) => {
                 let mut response = result(status, code, &text);
-                tell_allowed(response.headers_mut(), &text);
+                set_allowed_header(response.headers_mut(), &text);
                 response
             }
-            Self::Failed(failure) if dialect == Dialect::V1 => failed(&failure),
-            Self::Failed(failure) => write_failed(&failure),
+            Self::Failed(failure) if version == ApiVersion::V1 => failed(&failure),
+            Self::Failed(failure) => render_failure(&failure),
         }
     }
 }
 
-fn write_failed(failure: &Failure) -> Response {
+fn render_failure(failure: &OperationError) -> Response {
     let (code, text) = match failure {
-        Failure::CasMismatch { .. } => {
-            (Code::CONFLICT, "Cas publish fail, server md5 may have changed.".to_owned())
+        OperationError::CasMismatch { .. } => {
+            (ResultCode::CONFLICT, "Cas publish fail, server md5 may have changed.".to_owned())
         }
-        Failure::ReleaseCasMismatch => (Code::CONFLICT, failure.to_string()),
-        Failure::TooManyReleases => (Code::TOO_MANY_RELEASES, failure.to_string()),
-        Failure::FieldTooLong(_) | Failure::Invalid { .. } => (Code::INVALID, failure.to_string()),
-        Failure::OverCapacity { what, .. } => {
-            let (code, text) = what.row();
-            (Code(code, text), failure.to_string())
+        OperationError::GrayCasMismatch => (ResultCode::CONFLICT, failure.to_string()),
+        OperationError::TooManyGrayReleases => {
+            (ResultCode::TOO_MANY_GRAY_RELEASES, failure.to_string())
         }
-        Failure::FieldDoesNotFit => (Code::SERVER, failure.to_string()),
-        Failure::Exists { .. } | Failure::InUse => (Code::CONFLICT, failure.to_string()),
-        Failure::Absent { .. } => (Code::NOT_FOUND, failure.to_string()),
-        Failure::FeatureLevel { .. }
-        | Failure::Superseded { .. }
-        | Failure::Propose { .. }
-        | Failure::History
-        | Failure::Read(_)
-        | Failure::BodiesInFlight
-        | Failure::AnswersInFlight => (Code::SERVER, failure.text().unwrap_or_default()),
+        OperationError::FieldTooLong(_) | OperationError::Invalid { .. } => {
+            (ResultCode::INVALID, failure.to_string())
+        }
+        OperationError::OverCapacity { limit: what, .. } => {
+            let (code, text) = what.code_and_message();
+            (ResultCode(code, text), failure.to_string())
+        }
+        OperationError::FieldDoesNotFit => (ResultCode::SERVER, failure.to_string()),
+        OperationError::Exists { .. } | OperationError::InUse => {
+            (ResultCode::CONFLICT, failure.to_string())
+        }
+        OperationError::NotFound { .. } => (ResultCode::NOT_FOUND, failure.to_string()),
+        OperationError::FeatureLevel { .. }
+        | OperationError::Superseded { .. }
+        | OperationError::Propose { .. }
+        | OperationError::History
+        | OperationError::Read(_)
+        | OperationError::BodiesInFlight
+        | OperationError::ResponsesInFlight => {
+            (ResultCode::SERVER, failure.client_message().unwrap_or_default())
+        }
     };
     result(failure.status(), code, &text)
 }
 
 #[derive(Serialize)]
-struct Rest<'a, T> {
+struct RestEnvelope<'a, T> {
     code: u32,
     message: Option<&'a str>,
     data: T,
@@ -193,7 +203,7 @@ struct Rest<'a, T> {
 /// Returns a response in the v1 envelope.
 pub(crate) fn rest(code: u32, message: Option<&str>, data: impl Serialize) -> Response {
     let no_right = matches!(code, 401 | 403);
-    json(StatusCode::OK, &JSON, &Rest { code, message, data, no_right })
+    json(StatusCode::OK, &JSON, &RestEnvelope { code, message, data, no_right })
 }
 
 #[derive(Serialize)]
@@ -204,14 +214,14 @@ struct Enveloped<T> {
 }
 
 /// Returns a response in the v2 and v3 envelope.
-pub(crate) fn result(status: StatusCode, code: Code, data: impl Serialize) -> Response {
-    let Code(code, message) = code;
+pub(crate) fn result(status: StatusCode, code: ResultCode, data: impl Serialize) -> Response {
+    let ResultCode(code, message) = code;
     json(status, &PLAIN_JSON, &Enveloped { code, message, data })
 }
 
 /// Returns a successful response in the v2 and v3 envelope.
 pub(crate) fn success(data: impl Serialize) -> Response {
-    result(StatusCode::OK, Code::SUCCESS, data)
+    result(StatusCode::OK, ResultCode::SUCCESS, data)
 }
 
 /// Returns a value without an envelope, as many v1 routes do.
@@ -220,6 +230,6 @@ pub(crate) fn bare(data: impl Serialize) -> Response {
 }
 
 /// Returns an empty 200 response, which v1 uses for "not found".
-pub(crate) fn nothing() -> Response {
+pub(crate) fn empty() -> Response {
     respond(StatusCode::OK, &JSON, "")
 }

@@ -10,7 +10,7 @@ use hyper::header::{FORWARDED, HeaderMap, HeaderName, HeaderValue, VIA};
 use hyper::{Request, Version};
 use ipnet::IpNet;
 
-use crate::app::Edge;
+use crate::app::HttpSettings;
 use crate::config::ProxyHeader;
 
 pub(super) static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -27,14 +27,19 @@ pub(super) fn is_forwarded(headers: &HeaderMap) -> bool {
 }
 
 /// Prepares the forwarding headers of a request. Runs before anything else reads them.
-pub(super) fn normalize<B>(request: &mut Request<B>, peer: IpAddr, edge: &Edge) {
+pub(super) fn normalize<B>(request: &mut Request<B>, peer: IpAddr, settings: &HttpSettings) {
     // A bare `proxy_pass` in nginx adds no header and rewrites `Host`. It differs from a local client only in
     // its use of HTTP/1.0.
     if request.version() == Version::HTTP_10 {
         request.headers_mut().append(VIA, HeaderValue::from_static("1.0 unknown"));
     }
-    if !edge.trusted_proxies.is_empty() {
-        resolve(request.headers_mut(), peer, &edge.trusted_proxies, edge.client_address_header);
+    if !settings.trusted_proxies.is_empty() {
+        resolve(
+            request.headers_mut(),
+            peer,
+            &settings.trusted_proxies,
+            settings.client_address_header,
+        );
     }
 }
 
@@ -66,7 +71,7 @@ fn hops(headers: &HeaderMap, source: ProxyHeader) -> impl Iterator<Item = Option
         ProxyHeader::Auto
             if !headers.contains_key(&FORWARDED_FOR) && headers.contains_key(&REAL_IP) =>
         {
-            warn_of_real_ip();
+            warn_about_real_ip();
             REAL_IP.clone()
         }
         ProxyHeader::Auto | ProxyHeader::XForwardedFor => FORWARDED_FOR.clone(),
@@ -80,7 +85,7 @@ fn hops(headers: &HeaderMap, source: ProxyHeader) -> impl Iterator<Item = Option
     })
 }
 
-fn warn_of_real_ip() {
+fn warn_about_real_ip() {
     static WARNED: Once = Once::new();
     WARNED.call_once(|| {
         tracing::warn!(

@@ -13,24 +13,27 @@ use hyper::body::{Body, Frame, SizeHint};
 use hyper::header::{CONNECTION, HeaderMap, HeaderValue, USER_AGENT};
 use hyper::{Request, StatusCode};
 
-use super::answering::Answering;
-use super::audited::{Note, is_noted, is_shared};
+use super::answering::ResponseFuture;
+use super::audited::{AuditGuard, is_audited, is_replicated};
 use super::client::Client;
-use super::response::{Refused, Response, STARTS, busy, caused, retry_soon};
-use super::table::Row;
+use super::response::{
+    EarlyResponse, Response, STARTING, set_retry_after, unavailable, with_cause,
+};
+use super::table::RouteSpec;
 use super::{body, caller, credentials, denial, dispatch};
 use crate::access::{
-    Busy, Caller, Credentials, Denied, LastCaller, Need, Origin, Stance, signature,
+    AuthState, AuthUnavailable, Caller, Credentials, Denied, LastCaller, RequestOrigin,
+    RequiredAccess, signature,
 };
 use crate::app::App;
-use crate::budget::Share;
-use crate::rate::OVER_RATE;
-use crate::text::pairs::Pairs;
+use crate::budget::BudgetPermit;
+use crate::rate::RATE_LIMITED;
+use crate::text::pairs::FormParams;
 
 /// A request body that is still streaming, or that was buffered to find the credentials in it.
 pub(super) enum RequestBody<B> {
-    Coming(B),
-    Whole(Full<Bytes>),
+    Streaming(B),
+    Buffered(Full<Bytes>),
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Body for RequestBody<B> {
@@ -42,8 +45,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for RequestBody<B> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         match &mut *self {
-            Self::Coming(body) => Pin::new(body).poll_frame(context),
-            Self::Whole(body) => {
+            Self::Streaming(body) => Pin::new(body).poll_frame(context),
+            Self::Buffered(body) => {
                 let never = |error: Infallible| match error {};
                 Pin::new(body).poll_frame(context).map(|frame| frame.map(|it| it.map_err(never)))
             }
@@ -52,90 +55,96 @@ impl<B: Body<Data = Bytes> + Unpin> Body for RequestBody<B> {
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Self::Coming(body) => body.is_end_stream(),
-            Self::Whole(body) => body.is_end_stream(),
+            Self::Streaming(body) => body.is_end_stream(),
+            Self::Buffered(body) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Self::Coming(body) => body.size_hint(),
-            Self::Whole(body) => body.size_hint(),
+            Self::Streaming(body) => body.size_hint(),
+            Self::Buffered(body) => body.size_hint(),
         }
     }
 }
 
 /// Applies rate limits and authorization, and then dispatches or rejects the request.
-pub(super) fn enter<B>(
+pub(super) fn authenticate_and_serve<B>(
     app: &App,
     peer: IpAddr,
     last: &LastCaller,
-    row: &'static Row,
+    route_spec: &'static RouteSpec,
     request: Request<RequestBody<B>>,
-) -> Answering
+) -> ResponseFuture
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    let address = caller::proven_address(app, request.headers(), peer);
-    if row.need != Need::Open && !app.rates.admits_address(address) {
-        return dispatch::now(app, row, over_rate(app));
+    let address = caller::verified_address(app, request.headers(), peer);
+    if route_spec.required_access != RequiredAccess::Public
+        && !app.rate_limiter.allows_address(address)
+    {
+        return dispatch::respond_now(app, route_spec, rate_limited(app));
     }
-    let stance = app.access.stance();
-    if stance == Stance::Open {
-        return serve(app, (peer, Caller::anybody()), row, request);
+    let auth_state = app.auth.auth_state();
+    if auth_state == AuthState::Off {
+        return serve(app, (peer, Caller::unrestricted()), route_spec, request);
     }
     // Clients discard their cached data on 403, so return 503 until the node knows the permissions.
-    if stance == Stance::Starting && row.route.is_of_data() {
-        return dispatch::now(app, row, busy(STARTS));
+    if auth_state == AuthState::Pending && route_spec.route.serves_data() {
+        return dispatch::respond_now(app, route_spec, unavailable(STARTING));
     }
-    let need = row.need;
-    let given = given(&request, need);
+    let required = route_spec.required_access;
+    let credentials = extract_credentials(&request, required);
     let headers = request.headers();
-    let is_in_body = given == Credentials::None
-        && need != Need::Open
+    let is_in_body = credentials == Credentials::None
+        && required != RequiredAccess::Public
         && (credentials::signature(headers).is_some()
             || body::has_form(headers) && !request.body().is_end_stream());
-    let known = if is_in_body {
+    let cached = if is_in_body {
         None
     } else {
-        app.access.caller_over(last, &given, origin(app, headers, peer, &given))
+        app.auth.authenticate_on_connection(
+            last,
+            &credentials,
+            origin(app, headers, peer, &credentials),
+        )
     };
-    match known {
-        Some(caller) => admit(app, peer, caller, row, request),
+    match cached {
+        Some(caller) => authorize_and_serve(app, peer, caller, route_spec, request),
         None => {
             let app = app.clone();
-            Answering::later(async move {
+            ResponseFuture::pending(async move {
                 // Boxed so that its memory is released before a long wait for the response.
-                match Box::pin(identify(&app, peer, need, request)).await {
-                    Ok((caller, request, share)) => {
-                        let answering = admit(&app, peer, caller, row, request);
+                match Box::pin(authenticate_slow(&app, peer, required, request)).await {
+                    Ok((caller, request, permit)) => {
+                        let future = authorize_and_serve(&app, peer, caller, route_spec, request);
                         // From here on, the body is charged to the budget of authenticated
                         // requests.
-                        drop(share);
-                        answering.response().await
+                        drop(permit);
+                        future.response().await
                     }
-                    Err(refused) => dispatch::finish(&app, row, *refused),
+                    Err(rejection) => dispatch::finish(&app, route_spec, *rejection),
                 }
             })
         }
     }
 }
 
-fn over_rate(app: &App) -> Response {
-    app.metrics.over_rate.inc();
-    let mut response = caused(StatusCode::TOO_MANY_REQUESTS, OVER_RATE);
-    retry_soon(&mut response);
+fn rate_limited(app: &App) -> Response {
+    app.metrics.rate_limited.inc();
+    let mut response = with_cause(StatusCode::TOO_MANY_REQUESTS, RATE_LIMITED);
+    set_retry_after(&mut response);
     response
 }
 
 /// Returns the credentials in the headers and query.
 #[inline]
-fn given<B>(request: &Request<B>, need: Need) -> Credentials<'_> {
-    let given = credentials::of_head(request);
-    if given == Credentials::None && !need.changes() {
+fn extract_credentials<B>(request: &Request<B>, required: RequiredAccess) -> Credentials<'_> {
+    let credentials = credentials::from_headers(request);
+    if credentials == Credentials::None && !required.is_write() {
         credentials::basic(request.headers())
     } else {
-        given
+        credentials
     }
 }
 
@@ -144,104 +153,113 @@ fn origin<'a>(
     app: &App,
     headers: &'a HeaderMap,
     peer: IpAddr,
-    given: &Credentials<'_>,
-) -> Origin<'a> {
-    let is_operator = matches!(given, Credentials::Token(token) if app.access.is_operator(token));
-    Origin {
-        address: caller::proven_address(app, headers, peer),
+    credentials: &Credentials<'_>,
+) -> RequestOrigin<'a> {
+    let is_operator =
+        matches!(credentials, Credentials::Token(token) if app.auth.is_operator(token));
+    RequestOrigin {
+        address: caller::verified_address(app, headers, peer),
         client: caller::header(headers, &USER_AGENT).unwrap_or_default(),
-        is_here: is_operator && caller::is_local(headers, peer),
+        is_local: is_operator && caller::is_local(headers, peer),
     }
 }
 
-impl From<Busy> for Refused {
-    fn from(Busy: Busy) -> Self {
-        Self::new(busy(&Busy.to_string()))
+impl From<AuthUnavailable> for EarlyResponse {
+    fn from(AuthUnavailable: AuthUnavailable) -> Self {
+        Self::new(unavailable(&AuthUnavailable.to_string()))
     }
 }
 
 /// Authenticates a request on the slow path, where a password must be verified or the body must be
 /// read.
-async fn identify<B>(
+async fn authenticate_slow<B>(
     app: &App,
     peer: IpAddr,
-    need: Need,
+    required: RequiredAccess,
     request: Request<RequestBody<B>>,
-) -> Result<(Caller, Request<RequestBody<B>>, Share), Refused>
+) -> Result<(Caller, Request<RequestBody<B>>, BudgetPermit), EarlyResponse>
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    let given = given(&request, need);
-    if given != Credentials::None {
-        let caller =
-            app.access.caller(&given, origin(app, request.headers(), peer, &given)).await?;
-        return Ok((caller, request, Share::default()));
+    let credentials = extract_credentials(&request, required);
+    if credentials != Credentials::None {
+        let caller = app
+            .auth
+            .authenticate(&credentials, origin(app, request.headers(), peer, &credentials))
+            .await?;
+        return Ok((caller, request, BudgetPermit::default()));
     }
-    let (head, body) = request.into_parts();
-    let whole = body::read_of_stranger(app, body, head.uri.path()).await?;
-    let (bytes, share) = (whole.bytes.clone(), whole.into_share());
-    let request = Request::from_parts(head, RequestBody::Whole(Full::new(bytes.clone())));
+    let (parts, body) = request.into_parts();
+    let buffered = body::read_unauthenticated(app, body, parts.uri.path()).await?;
+    let (bytes, permit) = (buffered.bytes.clone(), buffered.into_permit());
+    let request = Request::from_parts(parts, RequestBody::Buffered(Full::new(bytes.clone())));
     let headers = request.headers();
-    let caller = if let Some(given) = credentials::signature(request.headers()) {
+    let caller = if let Some(credentials) = credentials::signature(request.headers()) {
         let uri = request.uri();
         let signed = signature::SignedRequest {
             method: request.method().as_str(),
             path: uri.path_and_query().map_or("/", |path| path.as_str()),
             body: &bytes,
         };
-        app.access.caller_of_nodes(&signed, given, origin(app, headers, peer, &Credentials::None))
+        app.auth.authenticate_signed(
+            &signed,
+            credentials,
+            origin(app, headers, peer, &Credentials::None),
+        )
     } else {
         let is_large = bytes.len() > body::LARGE_BYTES;
-        let (request, given) = body::off_thread(is_large, move || {
-            let given = of_form(&request, &bytes);
-            Ok((request, given))
+        let (request, credentials) = body::off_thread(is_large, move || {
+            let credentials = form_credentials(&request, &bytes);
+            Ok((request, credentials))
         })
         .await?;
-        let origin = origin(app, request.headers(), peer, &given);
-        let caller = app.access.caller(&given, origin).await?;
-        return Ok((caller, request, share));
+        let origin = origin(app, request.headers(), peer, &credentials);
+        let caller = app.auth.authenticate(&credentials, origin).await?;
+        return Ok((caller, request, permit));
     };
-    Ok((caller, request, share))
+    Ok((caller, request, permit))
 }
 
 /// Returns the credentials of a request with a form body.
-fn of_form<B>(request: &Request<B>, bytes: &[u8]) -> Credentials<'static> {
+fn form_credentials<B>(request: &Request<B>, bytes: &[u8]) -> Credentials<'static> {
     let (headers, query) = (request.headers(), request.uri().query().unwrap_or_default());
-    let pairs = Pairs::parse(query, body::form(headers, bytes)).ok();
-    let given = pairs.as_ref().map(|pairs| credentials::of_form(headers, pairs));
-    given.map_or(Credentials::None, Credentials::into_owned)
+    let params = FormParams::parse(query, body::form(headers, bytes)).ok();
+    let credentials = params.as_ref().map(|params| credentials::from_form(headers, params));
+    credentials.map_or(Credentials::None, Credentials::into_owned)
 }
 
 /// Checks the route's permission and the user's rate limit, and dispatches the request if both
 /// pass.
 #[inline]
-fn admit<B>(
+fn authorize_and_serve<B>(
     app: &App,
     peer: IpAddr,
     caller: Caller,
-    row: &'static Row,
+    route_spec: &'static RouteSpec,
     request: Request<RequestBody<B>>,
-) -> Answering
+) -> ResponseFuture
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     let uri = request.uri().clone();
-    let need = row.need;
-    match caller.admitted(need) {
-        Ok(caller) if need != Need::Open && !app.rates.admits_user(&caller) => {
-            dispatch::now(app, row, over_rate(app))
+    let required = route_spec.required_access;
+    match caller.authorize_route(required) {
+        Ok(caller)
+            if required != RequiredAccess::Public && !app.rate_limiter.allows_user(&caller) =>
+        {
+            dispatch::respond_now(app, route_spec, rate_limited(app))
         }
         Ok(caller) => {
-            let mut answering = serve(app, (peer, caller), row, request);
-            answering.change_at((app, &uri), write_denial);
-            answering
+            let mut future = serve(app, (peer, caller), route_spec, request);
+            future.map_in_place((app, &uri), render_denial);
+            future
         }
         Err(denied) => {
-            let mut refused = page(app, &denied, uri.path());
-            if app.is_crowded() {
-                refused.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            let mut rejection = denial_response(app, &denied, uri.path());
+            if app.is_near_connection_limit() {
+                rejection.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
-            dispatch::now(app, row, refused)
+            dispatch::respond_now(app, route_spec, rejection)
         }
     }
 }
@@ -251,48 +269,48 @@ where
 fn serve<B>(
     app: &App,
     (peer, caller): (IpAddr, Caller),
-    row: &'static Row,
+    route_spec: &'static RouteSpec,
     request: Request<RequestBody<B>>,
-) -> Answering
+) -> ResponseFuture
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    let address = caller::proven_address(app, request.headers(), peer);
-    let client = Client { peer, address, caller, is_noted: is_noted(row) };
-    let Some(note) = Note::of(app, &client, &request) else {
-        return dispatch::serve(app, client, row, request);
+    let address = caller::verified_address(app, request.headers(), peer);
+    let client = Client { peer, address, caller, is_audited: is_audited(route_spec) };
+    let Some(audit_guard) = AuditGuard::start(app, &client, &request) else {
+        return dispatch::serve(app, client, route_spec, request);
     };
-    let answering = dispatch::serve(app, client, row, request);
-    if is_shared(row.route) {
+    let future = dispatch::serve(app, client, route_spec, request);
+    if is_replicated(route_spec.route) {
         let app = app.clone();
-        return Answering::later(async move {
-            let mut response = answering.response().await;
-            note.end_shared(&app, &mut response).await;
+        return ResponseFuture::pending(async move {
+            let mut response = future.response().await;
+            audit_guard.finish_replicated(&app, &mut response).await;
             response
         });
     }
-    answering.map(move |mut response| {
-        note.end(&mut response);
+    future.map(move |mut response| {
+        audit_guard.finish(&mut response);
         response
     })
 }
 
 /// Renders a denial. A starting node returns 503 instead, because it may not have applied a recent
 /// grant yet.
-fn page(app: &App, denied: &Denied, path: &str) -> Response {
+fn denial_response(app: &App, denied: &Denied, path: &str) -> Response {
     if app.node.has_started() {
         denial::page(denied, path)
     } else {
-        let mut response = busy(STARTS);
-        retry_soon(&mut response);
+        let mut response = unavailable(STARTING);
+        set_retry_after(&mut response);
         response
     }
 }
 
 /// Replaces a handler's denial placeholder with the final error page.
 #[inline]
-fn write_denial(app: &App, response: &mut Response, path: &str) {
+fn render_denial(app: &App, response: &mut Response, path: &str) {
     if let Some(denied) = response.extensions_mut().remove::<Denied>() {
-        *response = page(app, &denied, path);
+        *response = denial_response(app, &denied, path);
     }
 }

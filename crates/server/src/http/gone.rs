@@ -25,34 +25,38 @@ impl Compatibility {
         }
     }
 
-    const fn name_in_the_reference(self) -> &'static str {
+    const fn nacos_property(self) -> &'static str {
         match self {
             Self::Console => "nacos.core.api.compatibility.console.enabled",
             Self::Admin => "nacos.core.api.compatibility.admin.enabled",
         }
     }
 
-    const fn is_on(self, limits: &Limits) -> bool {
+    const fn is_enabled(self, limits: &Limits) -> bool {
         match self {
-            Self::Console => limits.old_console,
-            Self::Admin => limits.old_admin,
+            Self::Console => limits.compatibility_console,
+            Self::Admin => limits.compatibility_admin,
         }
     }
 }
 
 /// The setting that controls a route, and the recommended replacement as `METHOD path`, which may
 /// be empty.
-pub(crate) type Switch = (Compatibility, &'static str);
+pub(crate) type Deprecation = (Compatibility, &'static str);
 
 /// Returns the 410 response if the route is disabled.
 #[inline]
-pub(crate) fn switched_off(app: &App, switch: Option<Switch>, path: &str) -> Option<Response> {
-    let (by, instead) = switch.filter(|(by, _)| !by.is_on(&app.limits))?;
-    Some(gone(instead, by.name_in_the_reference(), path))
+pub(crate) fn reject_if_disabled(
+    app: &App,
+    switch: Option<Deprecation>,
+    path: &str,
+) -> Option<Response> {
+    let (setting, replacement) = switch.filter(|(setting, _)| !setting.is_enabled(&app.limits))?;
+    Some(deprecated(replacement, setting.nacos_property(), path))
 }
 
-fn gone(instead: &str, switch: &str, path: &str) -> Response {
-    let text = match instead.split_once(' ') {
+fn deprecated(replacement: &str, switch: &str, path: &str) -> Response {
+    let text = match replacement.split_once(' ') {
         Some((method, route)) => format!(
             "please use API(s) `{method} ${{contextPath:nacos}}{route}` instead, or set \
              `{switch}=true` in application.properties."
@@ -68,14 +72,14 @@ fn gone(instead: &str, switch: &str, path: &str) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use super::super::response::tests::seen;
+    use super::super::response::tests::response_parts;
     use super::*;
 
     #[test]
-    fn the_message_is_json_in_json() {
-        let (by, instead) = (Compatibility::Console, "GET /v3/console/cs/config");
-        let page = gone(instead, by.name_in_the_reference(), "/nacos/v1/cs/configs");
-        let (status, _, body) = seen(page);
+    fn deprecation_message_is_nested_json() {
+        let (setting, replacement) = (Compatibility::Console, "GET /v3/console/cs/config");
+        let page = deprecated(replacement, setting.nacos_property(), "/nacos/v1/cs/configs");
+        let (status, _, body) = response_parts(page);
         assert_eq!(status, 410);
         let page: serde_json::Value = serde_json::from_str(&body).unwrap();
         assert_eq!((&page["status"], &page["error"]), (&410.into(), &"Gone".into()));

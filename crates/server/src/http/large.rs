@@ -5,29 +5,33 @@ use hyper::StatusCode;
 use hyper::body::Body as _;
 
 use super::body::LARGE_BYTES;
-use super::response::{HasShare, Response, error_page, failed, hold};
+use super::response::{HasPermit, Response, attach_permit, error_page, failed};
 use crate::app::App;
-use crate::budget::{COUNTED_BYTES, Share};
-use crate::failure::Failure;
+use crate::budget::{BudgetPermit, COUNTED_BYTES};
+use crate::failure::OperationError;
 
 /// Waits for budget and then builds a response that contains `bytes` of config content. A large
 /// response is built off the request threads.
 ///
 /// # Errors
-/// [`Failure::AnswersInFlight`] if no budget became available before the deadline.
+/// [`OperationError::ResponsesInFlight`] if no budget became available before the deadline.
 pub(super) async fn with_content(
     app: &App,
     bytes: usize,
     write: impl FnOnce() -> Response + Send + 'static,
-) -> Result<Response, Failure> {
+) -> Result<Response, OperationError> {
     if bytes <= COUNTED_BYTES {
         return Ok(write());
     }
-    let share = app.answers.wait(bytes, app.deadline()).await.ok_or(Failure::AnswersInFlight)?;
+    let permit = app
+        .responses
+        .reserve(bytes, app.deadline())
+        .await
+        .ok_or(OperationError::ResponsesInFlight)?;
     if bytes <= LARGE_BYTES {
-        return Ok(hold(write(), share));
+        return Ok(attach_permit(write(), permit));
     }
-    let written = tokio::task::spawn_blocking(move || hold(write(), share)).await;
+    let written = tokio::task::spawn_blocking(move || attach_permit(write(), permit)).await;
     let broken = |_| {
         error_page(
             StatusCode::INTERNAL_SERVER_ERROR,
@@ -40,15 +44,15 @@ pub(super) async fn with_content(
 
 /// Charges a finished response to the budget unless it already has a reservation. Replaces it with
 /// an error if the budget is exhausted.
-pub(super) fn counted(app: &App, response: Response) -> Response {
+pub(super) fn charge_to_budget(app: &App, response: Response) -> Response {
     let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
-    if bytes <= COUNTED_BYTES || response.extensions().get::<HasShare>().is_some() {
+    if bytes <= COUNTED_BYTES || response.extensions().get::<HasPermit>().is_some() {
         return response;
     }
-    let mut share = Share::default();
-    if app.answers.take(&mut share, bytes) {
-        hold(response, share)
+    let mut permit = BudgetPermit::default();
+    if app.responses.try_reserve(&mut permit, bytes) {
+        attach_permit(response, permit)
     } else {
-        failed(&Failure::AnswersInFlight)
+        failed(&OperationError::ResponsesInFlight)
     }
 }

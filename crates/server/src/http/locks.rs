@@ -12,12 +12,12 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::response::{PLAIN_JSON, Response, json as answer_json, stamp};
+use super::response::{PLAIN_JSON, Response, json as answer_json, set_revision};
 use super::{body, response};
 use crate::access::{Caller, Denied};
 use crate::app::App;
-use crate::failure::Failure;
-use crate::operations::lock::{self, LONGEST, LockName, Owner};
+use crate::failure::OperationError;
+use crate::operations::lock::{self, LockName, MAX_TTL, Owner};
 
 /// The lock routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(crate) enum LockRoute {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Acquired {
+struct AcquireRequest {
     name: String,
     owner: String,
     ttl_ms: u64,
@@ -40,7 +40,7 @@ struct Acquired {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Renewed {
+struct RenewRequest {
     name: String,
     token: u64,
     ttl_ms: u64,
@@ -48,98 +48,99 @@ struct Renewed {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Released {
+struct ReleaseRequest {
     name: String,
     token: u64,
 }
 
 /// An error of a lock request.
-enum LockRefusal {
+enum LockApiError {
     /// The status and JSON body of the response.
-    Told(StatusCode, Value),
+    Response(StatusCode, Value),
     Denied(Denied),
 }
 
-impl From<Denied> for LockRefusal {
+impl From<Denied> for LockApiError {
     fn from(denied: Denied) -> Self {
         Self::Denied(denied)
     }
 }
 
-fn bad(text: impl Into<String>) -> LockRefusal {
-    LockRefusal::Told(StatusCode::BAD_REQUEST, json!({"error": text.into()}))
+fn bad_request(text: impl Into<String>) -> LockApiError {
+    LockApiError::Response(StatusCode::BAD_REQUEST, json!({"error": text.into()}))
 }
 
-impl From<Failure> for LockRefusal {
-    fn from(failure: Failure) -> Self {
-        if matches!(failure, Failure::CasMismatch { .. }) {
+impl From<OperationError> for LockApiError {
+    fn from(failure: OperationError) -> Self {
+        if matches!(failure, OperationError::CasMismatch { .. }) {
             let text = "the lock is not held with this token: the token is wrong, or the lock has \
                  expired or been released";
-            return Self::Told(StatusCode::CONFLICT, json!({"error": text}));
+            return Self::Response(StatusCode::CONFLICT, json!({"error": text}));
         }
-        let text = failure.text().unwrap_or_else(|| failure.to_string());
-        Self::Told(failure.status(), json!({"error": text}))
+        let text = failure.client_message().unwrap_or_else(|| failure.to_string());
+        Self::Response(failure.status(), json!({"error": text}))
     }
 }
 
 /// Handles a lock request.
-pub(crate) async fn answer<B>(
+pub(crate) async fn handle<B>(
     app: App,
     caller: Caller,
-    asked: LockRoute,
-    head: Parts,
+    route: LockRoute,
+    parts: Parts,
     body: B,
 ) -> Response
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let whole = match body::read(&app, body, head.uri.path()).await {
-        Ok(whole) => whole,
-        Err(refused) => return *refused,
+    let buffered = match body::read(&app, body, parts.uri.path()).await {
+        Ok(buffered) => buffered,
+        Err(rejection) => return *rejection,
     };
-    let done = match asked {
-        LockRoute::Acquire => acquire(&app, &caller, &whole.bytes).await,
-        LockRoute::Renew => renew(&app, &caller, &whole.bytes).await,
-        LockRoute::Release => release(&app, &caller, &whole.bytes).await,
+    let result = match route {
+        LockRoute::Acquire => acquire(&app, &caller, &buffered.bytes).await,
+        LockRoute::Renew => renew(&app, &caller, &buffered.bytes).await,
+        LockRoute::Release => release(&app, &caller, &buffered.bytes).await,
     };
-    let (status, body) = match done {
+    let (status, body) = match result {
         Ok(body) => (StatusCode::OK, body),
-        Err(LockRefusal::Told(status, body)) => (status, body),
-        Err(LockRefusal::Denied(denied)) => return *response::Refused::from(denied),
+        Err(LockApiError::Response(status, body)) => (status, body),
+        Err(LockApiError::Denied(denied)) => return *response::EarlyResponse::from(denied),
     };
     let mut response = answer_json(status, &PLAIN_JSON, &body);
-    stamp(response.headers_mut(), app.node.store().revision());
+    set_revision(response.headers_mut(), app.node.store().revision());
     response
 }
 
-fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, LockRefusal> {
-    serde_json::from_slice(bytes).map_err(|error| bad(error.to_string()))
+fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, LockApiError> {
+    serde_json::from_slice(bytes).map_err(|error| bad_request(error.to_string()))
 }
 
-fn name(text: &str) -> Result<LockName, LockRefusal> {
-    LockName::parse(text)
-        .ok_or_else(|| bad("name must be 1 to 512 bytes long and contain no control characters"))
+fn name(text: &str) -> Result<LockName, LockApiError> {
+    LockName::parse(text).ok_or_else(|| {
+        bad_request("name must be 1 to 512 bytes long and contain no control characters")
+    })
 }
 
-fn time(ttl_ms: u64) -> Result<Duration, LockRefusal> {
-    let time = Duration::from_millis(ttl_ms);
-    if time.is_zero() || time > LONGEST {
-        return Err(bad(format!("ttlMs must be between 1 and {}", LONGEST.as_millis())));
+fn ttl(ttl_ms: u64) -> Result<Duration, LockApiError> {
+    let ttl = Duration::from_millis(ttl_ms);
+    if ttl.is_zero() || ttl > MAX_TTL {
+        return Err(bad_request(format!("ttlMs must be between 1 and {}", MAX_TTL.as_millis())));
     }
-    Ok(time)
+    Ok(ttl)
 }
 
-async fn acquire(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, LockRefusal> {
-    let Acquired { name: text, owner, ttl_ms } = read(bytes)?;
-    let (name, time) = (caller.may(name(&text)?)?, time(ttl_ms)?);
+async fn acquire(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, LockApiError> {
+    let AcquireRequest { name: text, owner, ttl_ms } = read(bytes)?;
+    let (name, ttl) = (caller.authorize(name(&text)?)?, ttl(ttl_ms)?);
     let owner = Owner::parse(&owner).ok_or_else(|| {
-        bad("owner must be 1 to 512 bytes long and contain no control characters")
+        bad_request("owner must be 1 to 512 bytes long and contain no control characters")
     })?;
-    match lock::acquire(&app.node, &name, &owner, time, app.deadline()).await {
+    match lock::acquire(&app.node, &name, &owner, ttl, app.deadline()).await {
         Ok(token) => Ok(json!({"name": text, "token": token, "ttlMs": ttl_ms})),
-        Err(Failure::Exists { .. }) => {
+        Err(OperationError::Exists { .. }) => {
             let owner = lock::owner(&app.node, &name);
-            Err(LockRefusal::Told(
+            Err(LockApiError::Response(
                 StatusCode::CONFLICT,
                 json!({"error": "the lock is already held", "owner": owner}),
             ))
@@ -148,15 +149,16 @@ async fn acquire(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, Lock
     }
 }
 
-async fn renew(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, LockRefusal> {
-    let Renewed { name: text, token, ttl_ms } = read(bytes)?;
-    let (name, time) = (caller.may(name(&text)?)?, time(ttl_ms)?);
-    lock::renew(&app.node, &name, Revision(token), time, app.deadline()).await?;
+async fn renew(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, LockApiError> {
+    let RenewRequest { name: text, token, ttl_ms } = read(bytes)?;
+    let (name, ttl) = (caller.authorize(name(&text)?)?, ttl(ttl_ms)?);
+    lock::renew(&app.node, &name, Revision(token), ttl, app.deadline()).await?;
     Ok(json!({"name": text, "token": token, "ttlMs": ttl_ms}))
 }
 
-async fn release(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, LockRefusal> {
-    let Released { name: text, token } = read(bytes)?;
-    lock::release(&app.node, &caller.may(name(&text)?)?, Revision(token), app.deadline()).await?;
+async fn release(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, LockApiError> {
+    let ReleaseRequest { name: text, token } = read(bytes)?;
+    lock::release(&app.node, &caller.authorize(name(&text)?)?, Revision(token), app.deadline())
+        .await?;
     Ok(json!({"name": text}))
 }

@@ -9,9 +9,9 @@ use std::borrow::Cow;
 use crate::text::pairs::{decode, encode};
 
 /// The field separator.
-const WORD: char = '\u{2}';
+const FIELD_SEPARATOR: char = '\u{2}';
 /// The line terminator.
-const LINE: char = '\u{1}';
+const LINE_TERMINATOR: char = '\u{1}';
 
 /// One line of `Listening-Configs`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,52 +39,55 @@ pub(crate) struct CheckedLine<'a> {
 
 /// The `Listening-Configs` value is malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct InvalidProbe;
+pub(crate) struct InvalidListeningConfigs;
 
 /// Decodes the parameter a second time, after form decoding. Clients encode it once or twice.
 ///
 /// # Errors
-/// [`InvalidProbe`] if it is not valid percent-encoded UTF-8.
-pub(crate) fn decode_again(parameter: &str) -> Result<Cow<'_, str>, InvalidProbe> {
-    decode(parameter.as_bytes()).map_err(|_| InvalidProbe)
+/// [`InvalidListeningConfigs`] if it is not valid percent-encoded UTF-8.
+pub(crate) fn decode_again(parameter: &str) -> Result<Cow<'_, str>, InvalidListeningConfigs> {
+    decode(parameter.as_bytes()).map_err(|_| InvalidListeningConfigs)
 }
 
 /// Splits lines like Nacos's parameter check, which ignores trailing empty parts and includes an
 /// unterminated line. Returns an iterator, because a large value may have millions of lines.
 pub(crate) fn checked_lines(
     text: &str,
-) -> impl Iterator<Item = Result<CheckedLine<'_>, InvalidProbe>> {
-    let text = text.trim_end_matches(LINE);
-    let pieces = (!text.is_empty()).then(|| text.split(LINE));
+) -> impl Iterator<Item = Result<CheckedLine<'_>, InvalidListeningConfigs>> {
+    let text = text.trim_end_matches(LINE_TERMINATOR);
+    let pieces = (!text.is_empty()).then(|| text.split(LINE_TERMINATOR));
     pieces.into_iter().flatten().map(checked_line)
 }
 
-fn checked_line(text: &str) -> Result<CheckedLine<'_>, InvalidProbe> {
-    let mut words = text.trim_end_matches(WORD).split(WORD);
-    let (Some(data_id), Some(group)) = (words.next(), words.next()) else {
-        return Err(InvalidProbe);
+fn checked_line(text: &str) -> Result<CheckedLine<'_>, InvalidListeningConfigs> {
+    let mut fields = text.trim_end_matches(FIELD_SEPARATOR).split(FIELD_SEPARATOR);
+    let (Some(data_id), Some(group)) = (fields.next(), fields.next()) else {
+        return Err(InvalidListeningConfigs);
     };
-    let (_md5, tenant) = (words.next(), words.next());
-    if words.next().is_some() {
-        return Err(InvalidProbe);
+    let (_md5, tenant) = (fields.next(), fields.next());
+    if fields.next().is_some() {
+        return Err(InvalidListeningConfigs);
     }
     Ok(CheckedLine { data_id, group, tenant })
 }
 
 /// Splits lines like Nacos's controller, which ignores any text after the last terminator.
-pub(crate) fn lines(text: &str) -> impl Iterator<Item = Result<ListenLine<'_>, InvalidProbe>> {
-    let ended = text.rsplit_once(LINE).map(|(ended, _)| ended.split(LINE));
+pub(crate) fn lines(
+    text: &str,
+) -> impl Iterator<Item = Result<ListenLine<'_>, InvalidListeningConfigs>> {
+    let ended = text.rsplit_once(LINE_TERMINATOR).map(|(ended, _)| ended.split(LINE_TERMINATOR));
     ended.into_iter().flatten().map(line)
 }
 
-fn line(text: &str) -> Result<ListenLine<'_>, InvalidProbe> {
-    let mut words = text.split(WORD);
-    let (Some(data_id), Some(group), Some(md5)) = (words.next(), words.next(), words.next()) else {
-        return Err(InvalidProbe);
+fn line(text: &str) -> Result<ListenLine<'_>, InvalidListeningConfigs> {
+    let mut fields = text.split(FIELD_SEPARATOR);
+    let (Some(data_id), Some(group), Some(md5)) = (fields.next(), fields.next(), fields.next())
+    else {
+        return Err(InvalidListeningConfigs);
     };
-    let tenant = words.next().unwrap_or_default();
-    if words.next().is_some() {
-        return Err(InvalidProbe);
+    let tenant = fields.next().unwrap_or_default();
+    if fields.next().is_some() {
+        return Err(InvalidListeningConfigs);
     }
     Ok(ListenLine { data_id, group, md5, tenant })
 }
@@ -109,12 +112,19 @@ pub(crate) fn fuzz_probe(bytes: &[u8]) {
     let Ok(text) = decode_again(parameter) else { return };
     let checked: Result<Vec<_>, _> = checked_lines(&text).collect();
     let Ok(lines) = lines(&text).collect::<Result<Vec<_>, _>>() else { return };
-    let words = |line: &ListenLine<'_>| {
-        let tenant =
-            if line.tenant.is_empty() { String::new() } else { format!("{WORD}{}", line.tenant) };
-        format!("{}{WORD}{}{WORD}{}{tenant}", line.data_id, line.group, line.md5)
+    let fields = |line: &ListenLine<'_>| {
+        let tenant = if line.tenant.is_empty() {
+            String::new()
+        } else {
+            format!("{FIELD_SEPARATOR}{}", line.tenant)
+        };
+        format!(
+            "{}{FIELD_SEPARATOR}{}{FIELD_SEPARATOR}{}{tenant}",
+            line.data_id, line.group, line.md5
+        )
     };
-    let again: String = lines.iter().map(|line| format!("{}{LINE}", words(line))).collect();
+    let again: String =
+        lines.iter().map(|line| format!("{}{LINE_TERMINATOR}", fields(line))).collect();
     let kept: Result<Vec<_>, _> = self::lines(&again).collect();
     assert_eq!(kept.as_deref(), Ok(&*lines), "accepted lines are kept");
     if let Ok(checked) = checked {
@@ -130,19 +140,19 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn seen(text: &str) -> String {
+    fn unescape(text: &str) -> String {
         text.replace("^1", "\u{1}").replace("^2", "\u{2}")
     }
 
-    fn check(text: &str, want: Result<&[(&str, &str, &str, &str)], InvalidProbe>) {
-        let text = seen(text);
-        let words = |ListenLine { data_id, group, md5, tenant }| (data_id, group, md5, tenant);
-        let got: Result<Vec<_>, _> = lines(&text).map(|line| line.map(words)).collect();
-        assert_eq!(got, want.map(<[_]>::to_vec), "{text:?}");
+    fn check(text: &str, expected: Result<&[(&str, &str, &str, &str)], InvalidListeningConfigs>) {
+        let text = unescape(text);
+        let fields = |ListenLine { data_id, group, md5, tenant }| (data_id, group, md5, tenant);
+        let actual: Result<Vec<_>, _> = lines(&text).map(|line| line.map(fields)).collect();
+        assert_eq!(actual, expected.map(<[_]>::to_vec), "{text:?}");
     }
 
     #[test]
-    fn lines_as_in_the_table_of_the_reference() {
+    fn lines_are_split_like_nacos() {
         check("d^2g^2m^1", Ok(&[("d", "g", "m", "")]));
         check("d^2g^2m^2^1", Ok(&[("d", "g", "m", "")]));
         check("d^2g^2^1", Ok(&[("d", "g", "", "")]));
@@ -150,39 +160,39 @@ mod tests {
         check("d^2g^2m^2public^1", Ok(&[("d", "g", "m", "public")]));
         check("d^2g^2m", Ok(&[]));
         check("d^2g^2m^1e^2g^2n^2t^1rest", Ok(&[("d", "g", "m", ""), ("e", "g", "n", "t")]));
-        for wrong in ["d^2g^1", "d^1", "^1", "d^2g^2m^2t^2x^1", "d^2g^2m^1^1"] {
-            check(wrong, Err(InvalidProbe));
+        for invalid in ["d^2g^1", "d^1", "^1", "d^2g^2m^2t^2x^1", "d^2g^2m^1^1"] {
+            check(invalid, Err(InvalidListeningConfigs));
         }
     }
 
     #[test]
-    fn the_check_sees_other_lines_than_the_controller() {
+    fn parameter_check_splits_lines_differently() {
         let plain = |tenant| CheckedLine { data_id: "d", group: "g", tenant };
-        let refused = || Err(InvalidProbe);
-        for (text, want) in [
+        let rejection = || Err(InvalidListeningConfigs);
+        for (text, expected) in [
             ("d^2g^1", Ok(vec![plain(None)])),
             ("d^2g^2m^2^1", Ok(vec![plain(None)])),
             ("d^2g^2^2t^1^1", Ok(vec![plain(Some("t"))])),
             ("d^2g^2m", Ok(vec![plain(None)])),
             ("^1", Ok(vec![])),
-            ("d^1", refused()),
-            ("d", refused()),
-            ("^1d^2g^2m^1", refused()),
-            ("d^2^2^1", refused()),
-            ("d^2g^2m^2t^2x^1", refused()),
+            ("d^1", rejection()),
+            ("d", rejection()),
+            ("^1d^2g^2m^1", rejection()),
+            ("d^2^2^1", rejection()),
+            ("d^2g^2m^2t^2x^1", rejection()),
         ] {
-            let text = seen(text);
-            let got: Result<Vec<_>, _> = checked_lines(&text).collect();
-            assert_eq!(got, want, "{text:?}");
+            let text = unescape(text);
+            let actual: Result<Vec<_>, _> = checked_lines(&text).collect();
+            assert_eq!(actual, expected, "{text:?}");
         }
     }
 
     #[test]
-    fn encoded_once_or_twice_is_the_same() {
+    fn single_and_double_encoding_are_equivalent() {
         for parameter in ["d\u{2}g\u{2}m\u{1}", "d%02g%02m%01"] {
             assert_eq!(decode_again(parameter).as_deref(), Ok("d\u{2}g\u{2}m\u{1}"));
         }
-        assert_eq!(decode_again("100%"), Err(InvalidProbe));
+        assert_eq!(decode_again("100%"), Err(InvalidListeningConfigs));
     }
 
     #[test]
@@ -195,7 +205,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_survived(text in "([a-c%+]|\u{1}|\u{2}){0,24}") {
+        fn arbitrary_input_does_not_panic(text in "([a-c%+]|\u{1}|\u{2}){0,24}") {
             fuzz_probe(text.as_bytes());
         }
     }

@@ -20,121 +20,128 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::body::Body;
 use hyper::http::request::Parts;
-use quorate_core::command::Writer;
+use quorate_core::command::WriteSource;
 use quorate_core::key::{GroupKey, NamespaceId};
 
 pub(crate) use self::routes::{ConfigOperation, ConfigRoute};
-use super::body::{self, Whole};
-use super::client::{Client, ONLY_HERE};
+use super::body::{self, BufferedBody};
+use super::client::{Client, LOCAL_ONLY};
 use super::denial::with_reason;
-use super::envelope::{Code, Dialect, Trouble};
+use super::envelope::{ApiError, ApiVersion, ResultCode};
 use super::options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
-use super::response::{Response, malformed, stamp};
+use super::response::{Response, malformed, set_revision};
 use super::subject::AuditSubject;
 use super::{caller, check};
-use crate::access::{Allowed, Doing};
+use crate::access::{ActionMarker, Allowed};
 use crate::app::App;
-use crate::failure::Failure;
-use crate::operations::config::await_freshness;
+use crate::failure::OperationError;
+use crate::operations::config::await_consistency;
 use crate::parameters;
 use crate::text::flag;
-use crate::text::pairs::Pairs;
+use crate::text::pairs::FormParams;
 
 /// A config administration request with its buffered body.
-pub(crate) struct ManageRequest {
+pub(crate) struct AdminRequest {
     app: App,
-    dialect: Dialect,
+    version: ApiVersion,
     operation: ConfigOperation,
     writes: bool,
     client: Client,
-    head: Parts,
-    whole: Whole,
+    parts: Parts,
+    body: BufferedBody,
 }
 
 /// Handles a config administration request.
-pub(crate) async fn answer<B>(
+pub(crate) async fn handle<B>(
     app: App,
     client: Client,
-    asked: ConfigRoute,
-    head: Parts,
+    route: ConfigRoute,
+    parts: Parts,
     body: B,
 ) -> Response
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    if let Some(refused) = refusal(&client, asked, &head) {
-        return refused;
+    if let Some(rejection) = operator_denial(&client, route, &parts) {
+        return rejection;
     }
-    let path = head.uri.path();
-    let read = if asked.operation == ConfigOperation::Import {
+    let path = parts.uri.path();
+    let read = if route.operation == ConfigOperation::Import {
         body::read_import(&app, body, path).await
     } else {
         body::read(&app, body, path).await
     };
     match read {
-        Ok(whole) => answer_whole(app, client, asked, head, whole).await,
-        Err(refused) => *refused,
+        Ok(buffered) => handle_buffered(app, client, route, parts, buffered).await,
+        Err(rejection) => *rejection,
     }
 }
 
 /// Returns a denial, before the body is read, if an operator-only route is called by a non-local,
 /// unauthorized client.
-fn refusal(client: &Client, asked: ConfigRoute, head: &Parts) -> Option<Response> {
+fn operator_denial(client: &Client, route: ConfigRoute, parts: &Parts) -> Option<Response> {
     // With DNS rebinding, a page can make a local browser send any `GET`, so check the `Host` too.
-    let is_asked_here = !head.method.is_safe() || caller::names_this_machine(&head.headers);
-    let is_here = || caller::is_local(&head.headers, client.peer) && is_asked_here;
-    let is_allowed = !asked.is_for_operators() || client.caller.is_proven() || is_here();
+    let has_safe_host = !parts.method.is_safe() || caller::has_loopback_host(&parts.headers);
+    let is_here = || caller::is_local(&parts.headers, client.peer) && has_safe_host;
+    let is_allowed = !route.is_for_operators() || client.caller.has_permission() || is_here();
     (!is_allowed).then(|| {
-        let text = ONLY_HERE;
-        let denied = Trouble::Known(StatusCode::FORBIDDEN, Code::DENIED, text.to_owned());
-        with_reason(denied.write(asked.dialect), text)
+        let text = LOCAL_ONLY;
+        let denied = ApiError::Status(StatusCode::FORBIDDEN, ResultCode::DENIED, text.to_owned());
+        with_reason(denied.render(route.version), text)
     })
 }
 
 /// Handles a request whose body has already been read to select the route.
-pub(crate) async fn answer_form(
+pub(crate) async fn handle_form(
     app: App,
     client: Client,
-    asked: ConfigRoute,
-    head: Parts,
-    whole: Whole,
+    route: ConfigRoute,
+    parts: Parts,
+    buffered: BufferedBody,
 ) -> Response {
-    match refusal(&client, asked, &head) {
-        Some(refused) => refused,
-        None => answer_whole(app, client, asked, head, whole).await,
+    match operator_denial(&client, route, &parts) {
+        Some(rejection) => rejection,
+        None => handle_buffered(app, client, route, parts, buffered).await,
     }
 }
 
-async fn answer_whole(
+async fn handle_buffered(
     app: App,
     client: Client,
-    asked: ConfigRoute,
-    head: Parts,
-    whole: Whole,
+    route: ConfigRoute,
+    parts: Parts,
+    buffered: BufferedBody,
 ) -> Response {
-    let ConfigRoute { dialect, operation, writes } = asked;
-    let subject = AuditSubject::of(&client, &head, &whole.bytes);
-    let request =
-        ManageRequest { app: app.clone(), dialect, operation, writes, client, head, whole };
+    let ConfigRoute { version, operation, writes } = route;
+    let subject = AuditSubject::from_params(&client, &parts, &buffered.bytes);
+    let request = AdminRequest {
+        app: app.clone(),
+        version,
+        operation,
+        writes,
+        client,
+        parts,
+        body: buffered,
+    };
     let mut response = match request.run().await {
         Ok(response) => response,
-        Err(trouble) => trouble.write(dialect),
+        Err(error) => error.render(version),
     };
-    AuditSubject::tell(subject, &mut response);
-    stamp(response.headers_mut(), app.node.store().revision());
+    AuditSubject::attach(subject, &mut response);
+    set_revision(response.headers_mut(), app.node.store().revision());
     response
 }
 
-impl ManageRequest {
-    async fn run(self) -> Result<Response, Trouble> {
+impl AdminRequest {
+    async fn run(self) -> Result<Response, ApiError> {
         // Publish supports dry runs. Import checks the option itself when it reads its file.
         let can_be_dry =
             matches!(self.operation, ConfigOperation::Publish | ConfigOperation::Import);
         if self.writes && !can_be_dry && self.is_dry_run()? {
-            return Err(Trouble::invalid(NO_DRY_RUN));
+            return Err(ApiError::invalid(NO_DRY_RUN));
         }
         if !self.writes {
-            self.fresh().await?;
+            self.await_consistency().await?;
         }
         match self.operation {
             ConfigOperation::Detail => config::detail(&self).await,
@@ -143,7 +150,7 @@ impl ManageRequest {
             ConfigOperation::Remove => config::remove(self).await,
             ConfigOperation::RemoveMany => config::remove_many(self).await,
             ConfigOperation::Catalog => config::catalog(&self),
-            ConfigOperation::Describe => config::describe_anew(self).await,
+            ConfigOperation::UpdateMetadata => config::update_metadata(self).await,
             ConfigOperation::Search => config::search(self).await,
             ConfigOperation::Clone => copy::clone(self).await,
             ConfigOperation::Beta => grays::beta(&self).await,
@@ -166,9 +173,9 @@ impl ManageRequest {
             ConfigOperation::Ids => Ok(other::ids(&self)),
             ConfigOperation::Derby => other::derby(&self),
             ConfigOperation::Health => Ok(other::health()),
-            ConfigOperation::ListenersOfKey => listening::of_key(self).await,
-            ConfigOperation::ListenersOfIp => listening::of_ip(self).await,
-            ConfigOperation::ClientMetrics | ConfigOperation::ClientMetricsHere => {
+            ConfigOperation::ListenersOfKey => listening::by_key(self).await,
+            ConfigOperation::ListenersOfIp => listening::by_ip(self).await,
+            ConfigOperation::ClientMetrics | ConfigOperation::LocalClientMetrics => {
                 connected::metrics(self).await
             }
             ConfigOperation::Loader => connected::current(&self).await,
@@ -183,153 +190,157 @@ impl ManageRequest {
 
     /// Waits until this node has applied all earlier writes. Otherwise a bulk change could miss a
     /// config that was just written on another node.
-    async fn settled(&self) -> Result<(), Trouble> {
+    async fn read_barrier(&self) -> Result<(), ApiError> {
         let barrier = self.app.node.read_barrier(self.app.deadline()).await;
-        barrier.map_err(|error| Failure::Read(error).into())
+        barrier.map_err(|error| OperationError::Read(error).into())
     }
 
     /// Waits until this node's state meets the request's consistency options.
-    async fn fresh(&self) -> Result<(), Trouble> {
+    async fn await_consistency(&self) -> Result<(), ApiError> {
         let freshness = {
-            let pairs = self.pairs()?;
-            options::freshness(&pairs).map_err(|why| match why {
-                InvalidOption::Malformed(why) => Trouble::from(malformed(why)),
-                InvalidOption::Value(text) => Trouble::invalid(text),
+            let params = self.params()?;
+            options::freshness(&params).map_err(|reason| match reason {
+                InvalidOption::Malformed(reason) => ApiError::from(malformed(reason)),
+                InvalidOption::Value(text) => ApiError::invalid(text),
             })?
         };
-        Ok(await_freshness(&self.app.node, freshness, self.app.deadline()).await?)
+        Ok(await_consistency(&self.app.node, freshness, self.app.deadline()).await?)
     }
 
     /// Returns whether the request asks for a dry run.
-    fn is_dry_run(&self) -> Result<bool, Trouble> {
-        Ok(is_dry_run(&self.pairs()?).map_err(malformed)?)
+    fn is_dry_run(&self) -> Result<bool, ApiError> {
+        Ok(is_dry_run(&self.params()?).map_err(malformed)?)
     }
 
-    fn pairs(&self) -> Result<Pairs<'_>, Trouble> {
-        let query = self.head.uri.query().unwrap_or_default();
-        let form = body::form(&self.head.headers, &self.whole.bytes);
-        Ok(Pairs::parse(query, form).map_err(malformed)?)
+    fn params(&self) -> Result<FormParams<'_>, ApiError> {
+        let query = self.parts.uri.query().unwrap_or_default();
+        let form = body::form(&self.parts.headers, &self.body.bytes);
+        Ok(FormParams::parse(query, form).map_err(malformed)?)
     }
 
     /// Returns the parameters after running the parameter check.
-    fn checked(&self) -> Result<Pairs<'_>, Trouble> {
-        let pairs = self.pairs()?;
-        match self.dialect {
-            Dialect::V1 => check::parameters(&pairs),
-            Dialect::V2 => check::parameters_untyped(&pairs),
-            Dialect::Admin | Dialect::Console => check::parameters_explained(&pairs),
+    fn checked_params(&self) -> Result<FormParams<'_>, ApiError> {
+        let params = self.params()?;
+        match self.version {
+            ApiVersion::V1 => check::parameters(&params),
+            ApiVersion::V2 => check::parameters_untyped(&params),
+            ApiVersion::Admin | ApiVersion::Console => check::parameters_explained(&params),
         }?;
-        Ok(pairs)
+        Ok(params)
     }
 
     /// Returns a parameter, or `None` if it is missing or blank.
-    fn filled(&self, pairs: &Pairs<'_>, name: &str) -> Result<Option<String>, Trouble> {
-        let value = pairs.first(name).map_err(malformed)?;
+    fn non_blank(&self, params: &FormParams<'_>, name: &str) -> Result<Option<String>, ApiError> {
+        let value = params.first(name).map_err(malformed)?;
         Ok(value.filter(|value| !value.trim().is_empty()).map(|value| value.into_owned()))
     }
 
     /// Parses a boolean parameter like Spring does in Nacos.
-    fn flag(&self, pairs: &Pairs<'_>, name: &str, default: bool) -> Result<bool, Trouble> {
-        let Some(text) = self.filled(pairs, name)? else { return Ok(default) };
-        let wrong = || Trouble::invalid(format!("Invalid boolean value [{text}]"));
-        flag::parse(text.trim()).ok_or_else(wrong)
+    fn flag(&self, params: &FormParams<'_>, name: &str, default: bool) -> Result<bool, ApiError> {
+        let Some(text) = self.non_blank(params, name)? else { return Ok(default) };
+        let invalid = || ApiError::invalid(format!("Invalid boolean value [{text}]"));
+        flag::parse(text.trim()).ok_or_else(invalid)
     }
 
     /// Returns a required parameter.
-    fn required(&self, pairs: &Pairs<'_>, name: &'static str) -> Result<String, Trouble> {
-        if self.dialect == Dialect::V1 {
-            let value = pairs.first(name).map_err(malformed)?;
-            let missing = || super::response::missing(name, self.head.uri.path());
+    fn required(&self, params: &FormParams<'_>, name: &'static str) -> Result<String, ApiError> {
+        if self.version == ApiVersion::V1 {
+            let value = params.first(name).map_err(malformed)?;
+            let missing = || super::response::missing(name, self.parts.uri.path());
             return Ok(value.map(|value| value.into_owned()).ok_or_else(missing)?);
         }
-        if self.dialect == Dialect::V2
+        if self.version == ApiVersion::V2
             && matches!(self.operation, ConfigOperation::Get | ConfigOperation::Remove)
         {
             // Nacos does not bind these routes to a form object, so a blank value counts as
             // present.
-            let value = pairs.first(name).map_err(malformed)?;
+            let value = params.first(name).map_err(malformed)?;
             let text = format!(
                 "Required request parameter '{name}' for method parameter type String is not present"
             );
-            return value.map(Cow::into_owned).ok_or_else(|| Trouble::missing(text));
+            return value.map(Cow::into_owned).ok_or_else(|| ApiError::missing(text));
         }
         let missing = || {
             let text = format!("Required parameter '{name}' type String is not present");
-            Trouble::missing(text)
+            ApiError::missing(text)
         };
-        self.filled(pairs, name)?.ok_or_else(missing)
+        self.non_blank(params, name)?.ok_or_else(missing)
     }
 
     /// Fails if the parameter is missing. A blank value is accepted.
-    fn sent(&self, pairs: &Pairs<'_>, name: &'static str) -> Result<(), Trouble> {
-        match pairs.first(name).map_err(malformed)? {
+    fn require_present(&self, params: &FormParams<'_>, name: &'static str) -> Result<(), ApiError> {
+        match params.first(name).map_err(malformed)? {
             Some(_) => Ok(()),
-            None => self.required(pairs, name).map(drop),
+            None => self.required(params, name).map(drop),
         }
     }
 
     /// Returns the key of the requested config.
-    fn key(&self, pairs: &Pairs<'_>) -> Result<GroupKey, Trouble> {
-        let (data_id, group) = if self.dialect.is_v3() {
-            let group = self.required(pairs, "groupName")?;
-            (self.required(pairs, "dataId")?, group)
+    fn key(&self, params: &FormParams<'_>) -> Result<GroupKey, ApiError> {
+        let (data_id, group) = if self.version.is_v3() {
+            let group = self.required(params, "groupName")?;
+            (self.required(params, "dataId")?, group)
         } else {
-            let data_id = self.required(pairs, "dataId")?;
-            (data_id, self.required(pairs, "group")?)
+            let data_id = self.required(params, "dataId")?;
+            (data_id, self.required(params, "group")?)
         };
-        let mut namespace = pairs.first(self.dialect.namespace()).map_err(malformed)?;
+        let mut namespace = params.first(self.version.namespace()).map_err(malformed)?;
         if self.operation == ConfigOperation::Get {
             // This route also accepts the v1 parameter name.
-            namespace = namespace.or(pairs.first("tenant").map_err(malformed)?);
+            namespace = namespace.or(params.first("tenant").map_err(malformed)?);
         }
         let namespace = namespace.unwrap_or_default();
-        if self.dialect == Dialect::V1 {
+        if self.version == ApiVersion::V1 {
             return Ok(check::key(&namespace, &data_id, &group)?);
         }
         parameters::key(&namespace, &data_id, &group)
-            .map_err(|why| Trouble::invalid(why.replace("tenant", "namespaceId")))
+            .map_err(|reason| ApiError::invalid(reason.replace("tenant", "namespaceId")))
     }
 
     /// Returns the key of the requested config, authorized for action `A`.
-    fn allowed<A: Doing>(&self, pairs: &Pairs<'_>) -> Result<Allowed<A, GroupKey>, Trouble> {
-        Ok(self.client.caller.may(self.key(pairs)?)?)
+    fn authorized_key<A: ActionMarker>(
+        &self,
+        params: &FormParams<'_>,
+    ) -> Result<Allowed<A, GroupKey>, ApiError> {
+        Ok(self.client.caller.authorize(self.key(params)?)?)
     }
 
     /// Returns the requested namespace. Blank means `public`.
-    fn namespace(&self, pairs: &Pairs<'_>, name: &str) -> Result<NamespaceId, Trouble> {
-        let text = pairs.first(name).map_err(malformed)?.unwrap_or_default();
-        NamespaceId::parse_or_public(&text).map_err(|_| Trouble::invalid(format!("invalid {name}")))
+    fn namespace(&self, params: &FormParams<'_>, name: &str) -> Result<NamespaceId, ApiError> {
+        let text = params.first(name).map_err(malformed)?.unwrap_or_default();
+        NamespaceId::parse_or_public(&text)
+            .map_err(|_| ApiError::invalid(format!("invalid {name}")))
     }
 
     /// Returns the requested page number and page size.
     fn page(
         &self,
-        pairs: &Pairs<'_>,
+        params: &FormParams<'_>,
         default_size: usize,
-        largest: usize,
-    ) -> Result<(usize, usize), Trouble> {
+        max_size: usize,
+    ) -> Result<(usize, usize), ApiError> {
         let number = |name, default: usize| {
-            let Some(text) = self.filled(pairs, name)? else { return Ok(default) };
+            let Some(text) = self.non_blank(params, name)? else { return Ok(default) };
             match text.trim().parse::<i64>() {
                 Ok(number) if number > 0 => Ok(usize::try_from(number).unwrap_or(usize::MAX)),
-                Ok(number) => Err(Trouble::invalid(format!(
+                Ok(number) => Err(ApiError::invalid(format!(
                     "Required parameter '{name}' should be positive integer, current is {number}"
                 ))),
-                Err(_) => Err(Trouble::invalid(format!("For input string: \"{text}\""))),
+                Err(_) => Err(ApiError::invalid(format!("For input string: \"{text}\""))),
             }
         };
-        Ok((number("pageNo", 1)?, number("pageSize", default_size)?.min(largest)))
+        Ok((number("pageNo", 1)?, number("pageSize", default_size)?.min(max_size)))
     }
 
     /// Returns the author to record with a change.
-    fn writer(&self, pairs: &Pairs<'_>) -> Result<Writer, Trouble> {
+    fn write_source(&self, params: &FormParams<'_>) -> Result<WriteSource, ApiError> {
         let mut user = None;
         for name in ["src_user", "srcUser"] {
-            user = user.or(self.filled(pairs, name)?);
+            user = user.or(self.non_blank(params, name)?);
         }
-        let username = self.filled(pairs, "username")?;
+        let username = self.non_blank(params, "username")?;
         let user = user.or(username.filter(|_| self.client.is_username_author()));
-        let ip = caller::author_address(&self.client, &self.head.headers);
-        Ok(Writer { user: self.client.caller.writes_as(user), ip })
+        let ip = caller::author_address(&self.client, &self.parts.headers);
+        Ok(WriteSource { user: self.client.caller.author_name(user), ip })
     }
 }

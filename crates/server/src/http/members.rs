@@ -8,13 +8,13 @@ use quorate_raft::status::{MemberStatus, Status};
 use serde::Serialize;
 
 use super::response::{PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond};
-use super::subject::NotDone;
+use super::subject::FailedMarker;
 use crate::app::App;
-use crate::text::pairs::{Form, Malformed, Pairs};
+use crate::text::pairs::{Form, FormError, FormParams};
 
 /// The Nacos version whose protocol this server implements. It is reported to Nacos members and
 /// tools.
-pub(super) const SPOKEN_RELEASE: &str = "3.1.0";
+pub(super) const NACOS_VERSION: &str = "3.1.0";
 
 /// The cluster member routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(crate) enum MembersRoute {
     /// `GET /nacos/v1/core/cluster/health`
     HealthV1,
     /// `GET /nacos/v2/core/cluster/node/self` and its v3 equivalent
-    This,
+    SelfV2,
     /// `GET /nacos/v2/core/cluster/node/list` and its v3 equivalent
     List,
     /// `GET /nacos/v3/console/core/cluster/nodes`
@@ -40,7 +40,7 @@ pub(crate) enum MembersRoute {
     /// `POST /nacos/v1/core/cluster/report`, used between Nacos members before 3.0
     Report,
     /// `GET /nacos/v1/cs/communication/…`, used between Nacos members before 3.0
-    Inner,
+    Internal,
     /// A membership change through the v1 API.
     ChangeV1,
     /// A membership change through the v2 or v3 API.
@@ -48,40 +48,40 @@ pub(crate) enum MembersRoute {
 }
 
 /// Handles a member request from local state, without waiting.
-pub(super) fn answer(app: &App, asked: MembersRoute, request: (&Method, &str, &str)) -> Response {
+pub(super) fn handle(app: &App, asked: MembersRoute, request: (&Method, &str, &str)) -> Response {
     let (method, path, query) = request;
     let filter = match MemberFilter::parse(query) {
         Ok(filter) => filter,
-        Err(why) => return *malformed(why),
+        Err(reason) => return *malformed(reason),
     };
     let status = app.node.status();
     match asked {
         MembersRoute::ServerList => server_list(&status),
-        MembersRoute::SelfV1 => old(this(&status)),
-        MembersRoute::ListV1 => old(begin_with(&status, &filter.keyword)),
+        MembersRoute::SelfV1 => v1_response(local_member(&status)),
+        MembersRoute::ListV1 => v1_response(with_address_prefix(&status, &filter.keyword)),
         MembersRoute::Reachable => {
             let up = list(&status).into_iter().filter(|member| member.state == UP);
-            old(up.map(|member| member.address).collect::<Vec<_>>())
+            v1_response(up.map(|member| member.address).collect::<Vec<_>>())
         }
-        MembersRoute::HealthV1 => old(UP),
-        MembersRoute::This => new(this(&status)),
+        MembersRoute::HealthV1 => v1_response(UP),
+        MembersRoute::SelfV2 => v2_response(local_member(&status)),
         MembersRoute::List => filtered(&status, &filter),
-        MembersRoute::ListByKeyword => new(begin_with(&status, &filter.keyword)),
-        MembersRoute::Health => new(UP),
-        MembersRoute::Report | MembersRoute::Inner => {
-            let why = format!("Old Inner API {path} is deprecated");
-            let message = format!("{{\"code\":40000,\"message\":\"{why}\"}}");
+        MembersRoute::ListByKeyword => v2_response(with_address_prefix(&status, &filter.keyword)),
+        MembersRoute::Health => v2_response(UP),
+        MembersRoute::Report | MembersRoute::Internal => {
+            let reason = format!("Old Inner API {path} is deprecated");
+            let message = format!("{{\"code\":40000,\"message\":\"{reason}\"}}");
             error_page(StatusCode::GONE, &message, path)
         }
         MembersRoute::ChangeV1 => {
             let message = Some(not_allowed(below_context(path)));
             let body = MembersEnvelope { code: 405, message, data: (), no_right: false };
-            NotDone::tell(json(StatusCode::OK, &PLAIN_JSON, &body))
+            FailedMarker::mark(json(StatusCode::OK, &PLAIN_JSON, &body))
         }
         MembersRoute::Change => {
             let message = not_allowed(&format!("{method} {}", below_context(path)));
             let body = Envelope { code: 405, message: &message, data: () };
-            NotDone::tell(json(StatusCode::OK, &PLAIN_JSON, &body))
+            FailedMarker::mark(json(StatusCode::OK, &PLAIN_JSON, &body))
         }
     }
 }
@@ -112,27 +112,27 @@ fn not_allowed(what: &str) -> String {
     format!("{what} API not allow to use temporarily.")
 }
 
-fn old(data: impl Serialize) -> Response {
+fn v1_response(data: impl Serialize) -> Response {
     let body = MembersEnvelope { code: 200, message: None, data, no_right: false };
     json(StatusCode::OK, &PLAIN_JSON, &body)
 }
 
-fn new(data: impl Serialize) -> Response {
+fn v2_response(data: impl Serialize) -> Response {
     json(StatusCode::OK, &PLAIN_JSON, &Envelope { code: 0, message: "success", data })
 }
 
 /// Describes this node, even if it is not a member.
-fn this(status: &Status) -> NacosMember {
-    let mine = list(status).into_iter().find(|member| member.address == status.me.http);
-    mine.unwrap_or_else(|| {
+fn local_member(status: &Status) -> NacosMember {
+    let local = list(status).into_iter().find(|member| member.address == status.local_member.http);
+    local.unwrap_or_else(|| {
         let alone = MemberStatus {
             id: status.id,
-            member: status.me.clone(),
+            member: status.local_member.clone(),
             is_voter: false,
             is_reachable: true,
             round_trip: None,
             matching_index: None,
-            waits: None,
+            learner_reason: None,
             release: None,
             feature_level: None,
         };
@@ -140,14 +140,14 @@ fn this(status: &Status) -> NacosMember {
     })
 }
 
-fn begin_with(status: &Status, keyword: &str) -> Vec<NacosMember> {
+fn with_address_prefix(status: &Status, keyword: &str) -> Vec<NacosMember> {
     let members = list(status).into_iter();
     members.filter(|member| member.address.starts_with(keyword)).collect()
 }
 
 /// Lists the members that match the address prefix and the state.
 fn filtered(status: &Status, filter: &MemberFilter) -> Response {
-    let state = match filter.state.as_deref().map(known_state) {
+    let state = match filter.state.as_deref().map(parse_state) {
         None => None,
         Some(Some(state)) => Some(state),
         Some(None) => {
@@ -156,9 +156,9 @@ fn filtered(status: &Status, filter: &MemberFilter) -> Response {
             return json(StatusCode::BAD_REQUEST, &PLAIN_JSON, &body);
         }
     };
-    let mut members = begin_with(status, &filter.address);
+    let mut members = with_address_prefix(status, &filter.address);
     members.retain(|member| state.is_none_or(|state| state == member.state));
-    new(members)
+    v2_response(members)
 }
 
 struct MemberFilter {
@@ -168,9 +168,9 @@ struct MemberFilter {
 }
 
 impl MemberFilter {
-    fn parse(query: &str) -> Result<Self, Malformed> {
-        let pairs = Pairs::parse(query, Form::None)?;
-        let text = |name| pairs.first(name).map(|text| text.unwrap_or_default().trim().to_owned());
+    fn parse(query: &str) -> Result<Self, FormError> {
+        let params = FormParams::parse(query, Form::None)?;
+        let text = |name| params.first(name).map(|text| text.unwrap_or_default().trim().to_owned());
         Ok(Self {
             address: text("address")?,
             keyword: text("keyword")?,
@@ -270,7 +270,7 @@ struct NamingAbility {
 }
 
 /// Parses a Nacos member state, ignoring case.
-fn known_state(text: &str) -> Option<&'static str> {
+fn parse_state(text: &str) -> Option<&'static str> {
     let states = ["STARTING", UP, "SUSPICIOUS", "DOWN", "ISOLATION"];
     states.into_iter().find(|state| state.eq_ignore_ascii_case(text))
 }
@@ -306,7 +306,7 @@ fn describe(member: &MemberStatus, group: &RaftGroup) -> NacosMember {
         state: if member.is_reachable { UP } else { "DOWN" },
         extend_info: ExtendInfo {
             support_gray_model: true,
-            version: SPOKEN_RELEASE,
+            version: NACOS_VERSION,
             raft_port,
             raft_meta_data: RaftMetaData {
                 meta_data_map: RaftGroups { nacos_config: group.clone() },
@@ -335,7 +335,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_written_in_the_order_of_the_reference() {
+    fn member_fields_are_in_nacos_order() {
         let at = |id, host: &str, is_reachable| MemberStatus {
             id,
             member: quorate_raft::types::Member {
@@ -348,14 +348,14 @@ mod tests {
             is_reachable,
             round_trip: None,
             matching_index: None,
-            waits: None,
+            learner_reason: None,
             release: None,
             feature_level: None,
         };
         let members = vec![at(2, "10.0.0.2", false), at(1, "10.0.0.1", true)];
         let status = Status {
             id: 1,
-            me: members[1].member.clone(),
+            local_member: members[1].member.clone(),
             cluster_id: Some(9),
             role: Role::Leader,
             term: 3,
@@ -370,8 +370,8 @@ mod tests {
             fingerprint: Store::default().fingerprint(),
             feature_level: 1,
             is_ready: true,
-            waits_for: Vec::new(),
-            problems: Vec::new(),
+            awaited_peers: Vec::new(),
+            alarms: Vec::new(),
         };
         let listed = list(&status);
         assert_eq!(
@@ -386,12 +386,12 @@ mod tests {
              \"namingAbility\":{\"supportJraft\":true}},\"failAccessCnt\":0,\
              \"grpcReportEnabled\":true}"
         );
-        assert_eq!(this(&status).address, "10.0.0.1:8848");
-        assert_eq!(begin_with(&status, "10.0.0.2").len(), 1);
+        assert_eq!(local_member(&status).address, "10.0.0.1:8848");
+        assert_eq!(with_address_prefix(&status, "10.0.0.2").len(), 1);
         let outsider = Status { members: Vec::new(), ..status };
-        assert_eq!(this(&outsider).address, "10.0.0.1:8848");
+        assert_eq!(local_member(&outsider).address, "10.0.0.1:8848");
         assert_eq!(
-            (listed[1].state, known_state("up"), known_state("x")),
+            (listed[1].state, parse_state("up"), parse_state("x")),
             ("DOWN", Some("UP"), None)
         );
     }

@@ -23,42 +23,42 @@ use hyper::http::request::Parts;
 use quorate_core::naming::ServiceKey;
 use serde::Serialize;
 
-use self::parameters::Parameters;
+use self::parameters::NamingParams;
 pub(crate) use self::routes::{NamingOperation, NamingRoute};
-use super::body::{self, Whole};
+use super::body::{self, BufferedBody};
 use super::caller;
-use super::client::{Client, ONLY_HERE};
+use super::client::{Client, LOCAL_ONLY};
 use super::denial::with_reason;
-use super::envelope::{Code, Dialect, Trouble, success};
+use super::envelope::{ApiError, ApiVersion, ResultCode, success};
 use super::response::{PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond};
 use super::subject::AuditSubject;
-use crate::access::{Allowed, Doing};
+use crate::access::{ActionMarker, Allowed};
 use crate::app::App;
 use crate::operations::naming::{NamingCode, NamingError};
-use crate::operations::waited::IsWaited;
+use crate::operations::waited::Cancellation;
 use crate::parameters::naming::METADATA_OVER_HTTP;
-use crate::text::pairs::Pairs;
+use crate::text::pairs::FormParams;
 
 /// A service discovery request.
 pub(crate) struct NamingRequest {
     app: App,
-    asked: NamingRoute,
+    route: NamingRoute,
     client: Client,
-    head: Parts,
-    whole: Whole,
+    parts: Parts,
+    body: BufferedBody,
 }
 
 /// Converts a naming error code to an envelope code.
-fn code(code: NamingCode) -> Code {
-    let (number, text) = code.row();
-    Code(number, text)
+fn code(code: NamingCode) -> ResultCode {
+    let (number, text) = code.code_and_message();
+    ResultCode(number, text)
 }
 
-impl From<NamingError> for Trouble {
-    fn from(unfit: NamingError) -> Self {
-        match unfit {
-            NamingError::Refused { status, code, text } => {
-                Self::Known(status, self::code(code), text)
+impl From<NamingError> for ApiError {
+    fn from(error: NamingError) -> Self {
+        match error {
+            NamingError::Rejected { status, code, text } => {
+                Self::Status(status, self::code(code), text)
             }
             NamingError::Failed(failure) => Self::Failed(failure),
         }
@@ -66,75 +66,76 @@ impl From<NamingError> for Trouble {
 }
 
 impl NamingRequest {
-    pub(crate) fn new(app: App, client: Client, asked: NamingRoute, head: Parts) -> Self {
-        Self { app, asked, client, head, whole: Whole::default() }
+    pub(crate) fn new(app: App, client: Client, route: NamingRoute, parts: Parts) -> Self {
+        Self { app, route, client, parts, body: BufferedBody::default() }
     }
 
     /// Handles an instance list or a heartbeat synchronously. Returns `None` if the request has to
     /// wait.
-    pub(crate) fn answer_now(&self, has_body: bool) -> Option<Response> {
-        let operation = self.asked.operation;
-        let answer: fn(&Self) -> _ =
+    pub(crate) fn try_handle_now(&self, has_body: bool) -> Option<Response> {
+        let operation = self.route.operation;
+        let handler: fn(&Self) -> _ =
             if matches!(operation, NamingOperation::List | NamingOperation::Hosts) {
-                self.app.naming.is_settled().then_some(listing::list)?
+                self.app.naming.is_synced().then_some(listing::list)?
             } else {
                 (operation == NamingOperation::Beat && !has_body).then_some(instances::beat)?
             };
-        let answered = || answer(self).unwrap_or_else(|trouble| self.write(trouble));
-        Some(self.refused().unwrap_or_else(answered))
+        let response = || handler(self).unwrap_or_else(|error| self.render_error(error));
+        Some(self.early_rejection().unwrap_or_else(response))
     }
 
     /// Reads the body and handles the request.
-    pub(crate) async fn answer<B>(mut self, body: B) -> Response
+    pub(crate) async fn handle<B>(mut self, body: B) -> Response
     where
         B: Body<Data = Bytes> + Unpin,
     {
-        if let Some(refused) = self.refused() {
-            return refused;
+        if let Some(rejection) = self.early_rejection() {
+            return rejection;
         }
-        self.whole = match body::read(&self.app, body, self.head.uri.path()).await {
-            Ok(whole) => whole,
-            Err(refused) => return *refused,
+        self.body = match body::read(&self.app, body, self.parts.uri.path()).await {
+            Ok(buffered) => buffered,
+            Err(rejection) => return *rejection,
         };
-        if self.asked.reads_services() {
-            self.app.naming.settled(self.app.deadline()).await;
+        if self.route.reads_services() {
+            self.app.naming.wait_for_sync(self.app.deadline()).await;
         }
         let request = Arc::new(self);
-        let answered = Self::run(&request).await;
-        let mut response = answered.unwrap_or_else(|trouble| request.write(trouble));
-        let subject = AuditSubject::of(&request.client, &request.head, &request.whole.bytes);
-        AuditSubject::tell(subject, &mut response);
+        let result = Self::run(&request).await;
+        let mut response = result.unwrap_or_else(|error| request.render_error(error));
+        let subject =
+            AuditSubject::from_params(&request.client, &request.parts, &request.body.bytes);
+        AuditSubject::attach(subject, &mut response);
         response
     }
 
     /// Returns an error that applies before any parameter is read: a server status override, or a
     /// non-local operator request.
-    fn refused(&self) -> Option<Response> {
-        if let Some(refused) = operators::held_off(self) {
-            return Some(refused);
+    fn early_rejection(&self) -> Option<Response> {
+        if let Some(early_rejection) = operators::blocked_by_switch(self) {
+            return Some(early_rejection);
         }
-        let is_here = || caller::is_local(&self.head.headers, self.client.peer);
-        if self.asked.is_for_operators() && !self.client.caller.is_proven() && !is_here() {
-            let text = ONLY_HERE.to_owned();
-            let denied = Trouble::Known(StatusCode::FORBIDDEN, Code::DENIED, text);
-            return Some(with_reason(self.write(denied), ONLY_HERE));
+        let is_here = || caller::is_local(&self.parts.headers, self.client.peer);
+        if self.route.is_for_operators() && !self.client.caller.has_permission() && !is_here() {
+            let text = LOCAL_ONLY.to_owned();
+            let denied = ApiError::Status(StatusCode::FORBIDDEN, ResultCode::DENIED, text);
+            return Some(with_reason(self.render_error(denied), LOCAL_ONLY));
         }
         None
     }
 
     /// Runs a scan over all services on a blocking thread, so that it does not delay other
     /// requests.
-    async fn walk<T: Send + 'static>(
+    async fn scan<T: Send + 'static>(
         self: &Arc<Self>,
-        look: fn(&Self, &IsWaited) -> Result<T, Trouble>,
-    ) -> Result<T, Trouble> {
+        work: fn(&Self, &Cancellation) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
         let request = Arc::clone(self);
-        let look = move |_: &App, is_waited: &IsWaited| look(&request, is_waited);
-        self.app.walk(&self.app.service_lists, look).await?
+        let work = move |_: &App, cancellation: &Cancellation| work(&request, cancellation);
+        self.app.scan_blocking(&self.app.service_lists, work).await?
     }
 
-    async fn run(self: &Arc<Self>) -> Result<Response, Trouble> {
-        match self.asked.operation {
+    async fn run(self: &Arc<Self>) -> Result<Response, ApiError> {
+        match self.route.operation {
             NamingOperation::Register => instances::register(self).await,
             NamingOperation::RegisterOrBeat => instances::register_or_beat(self).await,
             NamingOperation::Deregister => instances::deregister(self).await,
@@ -143,85 +144,85 @@ impl NamingRequest {
             NamingOperation::List | NamingOperation::Hosts => listing::list(self),
             NamingOperation::Detail => listing::detail(self),
             NamingOperation::Beat => instances::beat(self),
-            NamingOperation::PutMetadata | NamingOperation::TakeMetadata => {
+            NamingOperation::PutMetadata | NamingOperation::RemoveMetadata => {
                 instances::edit_metadata(self).await
             }
             NamingOperation::Statuses => listing::statuses(self),
-            NamingOperation::Names => self.walk(listing::names).await,
+            NamingOperation::Names => self.scan(listing::names).await,
             NamingOperation::Instances => services::instances(self),
             NamingOperation::CreateService => services::create(self).await,
             NamingOperation::RemoveService => services::remove(self).await,
             NamingOperation::UpdateService => services::update(self).await,
             NamingOperation::Service => services::get(self),
-            NamingOperation::CatalogService => services::of_catalog(self),
-            NamingOperation::AllNames => self.walk(services::all_names).await,
-            NamingOperation::AllDomNames => self.walk(services::all_dom_names).await,
-            NamingOperation::Services => self.walk(services::list).await,
+            NamingOperation::CatalogService => services::catalog_service(self),
+            NamingOperation::AllNames => self.scan(services::all_names).await,
+            NamingOperation::AllDomNames => self.scan(services::all_dom_names).await,
+            NamingOperation::Services => self.scan(services::list).await,
             NamingOperation::Subscribers => services::subscribers(self).await,
             NamingOperation::SelectorTypes => Ok(services::selector_types(self)),
             NamingOperation::SetCluster => services::set_cluster(self).await,
-            NamingOperation::Greeting => self.walk(operators::greeting).await,
+            NamingOperation::Greeting => self.scan(operators::greeting).await,
             NamingOperation::SetHealth => operators::set_health(self).await,
             NamingOperation::Checkers => Ok(operators::checkers(self)),
             NamingOperation::PushState => operators::push_state(self),
             NamingOperation::Switches => Ok(operators::switches(self)),
             NamingOperation::SetSwitch => operators::set_switch(self).await,
             NamingOperation::Metrics => operators::metrics(self).await,
-            NamingOperation::Responsible => self.walk(operators::responsible).await,
+            NamingOperation::Responsible => self.scan(operators::responsible).await,
             NamingOperation::SetLog => operators::set_log(self),
             NamingOperation::Members => Ok(operators::members(self, "servers")),
             NamingOperation::MemberStatus => Ok(operators::members(self, "status")),
-            NamingOperation::Clients => self.walk(clients::list).await,
+            NamingOperation::Clients => self.scan(clients::list).await,
             NamingOperation::Client => clients::get(self).await,
-            NamingOperation::Published => self.walk(clients::published).await,
-            NamingOperation::Subscribed => self.walk(clients::subscribed).await,
-            NamingOperation::PublishersOf => clients::publishers_of(self),
-            NamingOperation::SubscribersOf => clients::subscribers_of(self),
+            NamingOperation::Published => self.scan(clients::published).await,
+            NamingOperation::Subscribed => self.scan(clients::subscribed).await,
+            NamingOperation::PublishersOf => clients::list_publishers(self),
+            NamingOperation::SubscribersOf => clients::list_subscribers(self),
             NamingOperation::Unknown => Ok(self.no_such_api()),
         }
     }
 
     /// Returns the v1 response for an unknown path or method.
     fn no_such_api(&self) -> Response {
-        let path = self.head.uri.path();
-        let message = format!("no such api:{}:{path}", self.head.method);
+        let path = self.parts.uri.path();
+        let message = format!("no such api:{}:{path}", self.parts.method);
         error_page(StatusCode::NOT_IMPLEMENTED, &message, path)
     }
 
     /// Returns the parameters after running the parameter check.
-    fn parameters(&self) -> Result<Parameters<'_>, Trouble> {
-        let query = self.head.uri.query().unwrap_or_default();
-        let form = body::form(&self.head.headers, &self.whole.bytes);
-        Parameters::checked(self, Pairs::parse(query, form).map_err(malformed)?)
+    fn parameters(&self) -> Result<NamingParams<'_>, ApiError> {
+        let query = self.parts.uri.query().unwrap_or_default();
+        let form = body::form(&self.parts.headers, &self.body.bytes);
+        NamingParams::checked(self, FormParams::parse(query, form).map_err(malformed)?)
     }
 
     /// Returns the key of the requested service, authorized for action `A`.
-    fn allowed<A: Doing>(
+    fn authorized_key<A: ActionMarker>(
         &self,
-        parameters: &Parameters<'_>,
-    ) -> Result<Allowed<A, ServiceKey>, Trouble> {
-        Ok(self.client.caller.may(parameters.key()?)?)
+        parameters: &NamingParams<'_>,
+    ) -> Result<Allowed<A, ServiceKey>, ApiError> {
+        Ok(self.client.caller.authorize(parameters.key()?)?)
     }
 
     /// Returns the maximum length of instance metadata, in characters.
-    fn longest_metadata(&self) -> usize {
+    fn max_metadata(&self) -> usize {
         self.app.limits.metadata.unwrap_or(METADATA_OVER_HTTP)
     }
 
     const fn is_v1(&self) -> bool {
-        matches!(self.asked.dialect, Dialect::V1)
+        matches!(self.route.version, ApiVersion::V1)
     }
 
     /// Renders an error. v1 returns only the message, as plain text.
-    fn write(&self, trouble: Trouble) -> Response {
-        match trouble {
-            Trouble::Known(status, _, text) if self.is_v1() => respond(status, &TEXT, text),
-            Trouble::Failed(failure) if self.is_v1() => {
-                let text = failure.text().unwrap_or_else(|| failure.to_string());
+    fn render_error(&self, error: ApiError) -> Response {
+        match error {
+            ApiError::Status(status, _, text) if self.is_v1() => respond(status, &TEXT, text),
+            ApiError::Failed(failure) if self.is_v1() => {
+                let text = failure.client_message().unwrap_or_else(|| failure.to_string());
                 respond(failure.status(), &TEXT, text)
             }
-            Trouble::Known(..) | Trouble::Failed(_) | Trouble::Written(_) => {
-                trouble.write(self.asked.dialect)
+            ApiError::Status(..) | ApiError::Failed(_) | ApiError::Rendered(_) => {
+                error.render(self.route.version)
             }
         }
     }

@@ -5,21 +5,21 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
-use quorate_core::command::{Describe, ExpectedMd5};
+use quorate_core::command::{ConfigMetadata, ExpectedMd5};
 use quorate_core::content::ContentType;
 use quorate_core::content::Md5;
-use quorate_core::kind::gray::Rule;
+use quorate_core::kind::gray::GrayRule;
 use quorate_core::time::Revision;
 
-use crate::operations::config::{self, Freshness};
-use crate::operations::listeners::{ListenerShare, Reached, Wait};
-use crate::text::pairs::{Malformed, Pairs};
+use crate::operations::config::{self, Consistency};
+use crate::operations::listeners::{DeliveryReport, ListenerPercent, Wait};
+use crate::text::pairs::{FormError, FormParams};
 
 static BETA_IPS: HeaderName = HeaderName::from_static("betaips");
 static CAS_MD5: HeaderName = HeaderName::from_static("casmd5");
 static LISTENERS: HeaderName = HeaderName::from_static("quorate-listeners");
 static REACHED: HeaderName = HeaderName::from_static("quorate-listeners-reached");
-static SILENT: HeaderName = HeaderName::from_static("quorate-nodes-silent");
+static UNREACHABLE_NODES: HeaderName = HeaderName::from_static("quorate-nodes-silent");
 
 /// Default and maximum time that a publish waits for listeners, in milliseconds.
 pub(crate) const WAIT_MS: (u64, u64) = (5000, 60_000);
@@ -30,8 +30,8 @@ pub(crate) const NO_DRY_RUN: &str =
     "dry-run is supported only for publishing a single config; nothing was changed";
 
 /// Parses the read consistency options `consistency` and `min-revision`.
-pub(crate) fn freshness(pairs: &Pairs<'_>) -> Result<Freshness, InvalidOption> {
-    let linearizable = match pairs.first("consistency")?.as_deref() {
+pub(crate) fn freshness(params: &FormParams<'_>) -> Result<Consistency, InvalidOption> {
+    let linearizable = match params.first("consistency")?.as_deref() {
         None | Some("local") => false,
         Some("linearizable") => true,
         Some(other) => {
@@ -39,7 +39,7 @@ pub(crate) fn freshness(pairs: &Pairs<'_>) -> Result<Freshness, InvalidOption> {
             return Err(InvalidOption::Value(text));
         }
     };
-    let at_least = match pairs.first("min-revision")? {
+    let at_least = match params.first("min-revision")? {
         None => None,
         Some(text) => match text.parse() {
             Ok(revision) => Some(Revision(revision)),
@@ -51,22 +51,22 @@ pub(crate) fn freshness(pairs: &Pairs<'_>) -> Result<Freshness, InvalidOption> {
         },
     };
     Ok(match (linearizable, at_least) {
-        (false, None) => Freshness::Local,
-        (true, None) => Freshness::Linearizable,
-        (false, Some(revision)) => Freshness::AtLeast(revision),
-        (true, Some(revision)) => Freshness::LinearizableAtLeast(revision),
+        (false, None) => Consistency::Local,
+        (true, None) => Consistency::Linearizable,
+        (false, Some(revision)) => Consistency::AtLeast(revision),
+        (true, Some(revision)) => Consistency::LinearizableAtLeast(revision),
     })
 }
 
 /// Returns whether `dry-run` is present with any value other than `false`.
-pub(crate) fn is_dry_run(pairs: &Pairs<'_>) -> Result<bool, Malformed> {
-    let said = pairs.first("dry-run")?;
-    Ok(said.is_some_and(|said| said.trim() != "false"))
+pub(crate) fn is_dry_run(params: &FormParams<'_>) -> Result<bool, FormError> {
+    let value = params.first("dry-run")?;
+    Ok(value.is_some_and(|value| value.trim() != "false"))
 }
 
 /// The options of a publish request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Options {
+pub(crate) struct PublishOptions {
     /// `wait-for-listeners=all|N%`, `wait-timeout-ms`
     pub(crate) wait: Option<Wait>,
     /// `dry-run=true`
@@ -76,44 +76,45 @@ pub(crate) struct Options {
 /// An error in parsing an option.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum InvalidOption {
-    Malformed(Malformed),
+    Malformed(FormError),
     Value(String),
 }
 
-impl From<Malformed> for InvalidOption {
-    fn from(malformed: Malformed) -> Self {
+impl From<FormError> for InvalidOption {
+    fn from(malformed: FormError) -> Self {
         Self::Malformed(malformed)
     }
 }
 
-impl Options {
-    pub(crate) fn read(pairs: &Pairs<'_>) -> Result<Self, InvalidOption> {
-        let wrong = |name: &str, value: &str, expected: &str| {
+impl PublishOptions {
+    pub(crate) fn read(params: &FormParams<'_>) -> Result<Self, InvalidOption> {
+        let invalid = |name: &str, value: &str, expected: &str| {
             InvalidOption::Value(format!("invalid {name} {value:?}: expected {expected}"))
         };
-        let wait = match pairs.first("wait-for-listeners")? {
+        let wait = match params.first("wait-for-listeners")? {
             None => None,
             Some(text) => {
-                let share = ListenerShare::parse(text.trim());
+                let fraction = ListenerPercent::parse(text.trim());
                 let expected = "all or a percentage such as 50%";
-                let share = share.ok_or_else(|| wrong("wait-for-listeners", &text, expected))?;
-                let (default, most) = WAIT_MS;
-                let at_most = match pairs.first("wait-timeout-ms")? {
+                let fraction =
+                    fraction.ok_or_else(|| invalid("wait-for-listeners", &text, expected))?;
+                let (default, max) = WAIT_MS;
+                let at_most = match params.first("wait-timeout-ms")? {
                     None => default,
                     Some(text) => {
-                        let number = text.trim().parse().ok().filter(|ms| (1..=most).contains(ms));
+                        let number = text.trim().parse().ok().filter(|ms| (1..=max).contains(ms));
                         number.ok_or_else(|| {
-                            wrong("wait-timeout-ms", &text, &format!("1 to {most}"))
+                            invalid("wait-timeout-ms", &text, &format!("1 to {max}"))
                         })?
                     }
                 };
-                Some(Wait { share, at_most: Duration::from_millis(at_most) })
+                Some(Wait { percent: fraction, timeout: Duration::from_millis(at_most) })
             }
         };
-        let is_dry_run = match pairs.first("dry-run")?.as_deref().map(str::trim) {
+        let is_dry_run = match params.first("dry-run")?.as_deref().map(str::trim) {
             None | Some("false") => false,
             Some("true") => true,
-            Some(other) => return Err(wrong("dry-run", other, "true or false")),
+            Some(other) => return Err(invalid("dry-run", other, "true or false")),
         };
         Ok(Self { wait, is_dry_run })
     }
@@ -126,7 +127,7 @@ impl Options {
 pub(crate) fn conditions(
     headers: &HeaderMap,
     tag: Option<&str>,
-) -> (Option<Rule>, Option<ExpectedMd5>) {
+) -> (Option<GrayRule>, Option<ExpectedMd5>) {
     let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
     let expected = text(&CAS_MD5)
         .filter(|md5| !md5.trim().is_empty())
@@ -135,12 +136,12 @@ pub(crate) fn conditions(
 }
 
 /// Adds response headers with the number of listeners and how many of them received the change.
-pub(crate) fn tell(headers: &mut HeaderMap, reached: Option<Reached>) {
-    if let Some(Reached { total, reached, silent_nodes }) = reached {
+pub(crate) fn add_delivery_headers(headers: &mut HeaderMap, reached: Option<DeliveryReport>) {
+    if let Some(DeliveryReport { total, reached, silent_nodes: unreachable_nodes }) = reached {
         headers.insert(&LISTENERS, HeaderValue::from(total));
         headers.insert(&REACHED, HeaderValue::from(reached));
-        if silent_nodes > 0 {
-            headers.insert(&SILENT, HeaderValue::from(silent_nodes));
+        if unreachable_nodes > 0 {
+            headers.insert(&UNREACHABLE_NODES, HeaderValue::from(unreachable_nodes));
         }
     }
 }
@@ -150,15 +151,15 @@ pub(crate) fn tell(headers: &mut HeaderMap, reached: Option<Reached>) {
 ///
 /// # Errors
 /// Fails if a parameter cannot be decoded.
-pub(crate) fn describe(
-    pairs: &Pairs<'_>,
+pub(crate) fn read_metadata(
+    params: &FormParams<'_>,
     tags: &str,
-) -> Result<(ContentType, Describe), Malformed> {
+) -> Result<(ContentType, ConfigMetadata), FormError> {
     let text = |name: &str| {
-        if name == tags { pairs.list(name) } else { Ok(pairs.first(name)?.map(Cow::into_owned)) }
+        if name == tags { params.list(name) } else { Ok(params.first(name)?.map(Cow::into_owned)) }
     };
-    let (content_type, describe) = config::read_described(tags, text)?;
-    Ok((content_type.unwrap_or_default(), describe))
+    let (content_type, metadata) = config::read_metadata(tags, text)?;
+    Ok((content_type.unwrap_or_default(), metadata))
 }
 
 #[cfg(test)]
@@ -167,24 +168,27 @@ mod tests {
     use crate::text::pairs::Form;
 
     #[test]
-    fn options_are_read_or_refused() {
-        let read = |query| Options::read(&Pairs::parse(query, Form::None).unwrap());
+    fn options_are_parsed_or_rejected() {
+        let read = |query| PublishOptions::read(&FormParams::parse(query, Form::None).unwrap());
         let wait = |text, ms| {
             Some(Wait {
-                share: ListenerShare::parse(text).unwrap(),
-                at_most: Duration::from_millis(ms),
+                percent: ListenerPercent::parse(text).unwrap(),
+                timeout: Duration::from_millis(ms),
             })
         };
-        for (query, want) in [
-            ("", Options::default()),
-            ("dry-run=true", Options { wait: None, is_dry_run: true }),
-            ("wait-for-listeners=all", Options { wait: wait("100%", 5000), is_dry_run: false }),
+        for (query, expected) in [
+            ("", PublishOptions::default()),
+            ("dry-run=true", PublishOptions { wait: None, is_dry_run: true }),
+            (
+                "wait-for-listeners=all",
+                PublishOptions { wait: wait("100%", 5000), is_dry_run: false },
+            ),
             (
                 "wait-for-listeners=50%25&wait-timeout-ms=60000&dry-run=false",
-                Options { wait: wait("50%", 60_000), is_dry_run: false },
+                PublishOptions { wait: wait("50%", 60_000), is_dry_run: false },
             ),
         ] {
-            assert_eq!(read(query), Ok(want), "{query}");
+            assert_eq!(read(query), Ok(expected), "{query}");
         }
         for query in [
             "dry-run=yes",

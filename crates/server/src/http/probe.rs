@@ -3,20 +3,20 @@
 use hyper::StatusCode;
 use hyper::header::HeaderName;
 use quorate_core::content::MAX_CONTENT_UNITS;
-use quorate_raft::problem::Problem;
+use quorate_raft::problem::Alarm;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::envelope::{bare, rest, success};
-use super::members::SPOKEN_RELEASE;
-use super::response::{PLAIN_JSON, Response, TEXT, busy, error_page, json, respond, value};
-use crate::access::{Action, Area, Caller, Stance};
+use super::members::NACOS_VERSION;
+use super::response::{PLAIN_JSON, Response, TEXT, error_page, json, respond, unavailable, value};
+use crate::access::{Action, Area, AuthState, Caller};
 use crate::app::App;
-use crate::text::pairs::Pairs;
+use crate::text::pairs::FormParams;
 
 /// The response format of a health probe, which differs between API versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ProbeForm {
+pub(crate) enum ProbeFormat {
     /// Plain text, with status 500 on failure.
     Text,
     /// The v2 envelope, always with status 200.
@@ -28,36 +28,36 @@ pub(crate) enum ProbeForm {
 }
 
 /// Readiness responses have one such header for each active alarm.
-static PROBLEM: HeaderName = HeaderName::from_static("quorate-problem");
+static ALARM_HEADER: HeaderName = HeaderName::from_static("quorate-problem");
 
 /// Handles a readiness probe. A node is ready when it is serving, knows the access control mode,
 /// and has nearly caught up with the leader. Alarms are reported in headers, and also in the body
 /// if the node is not ready.
-pub(crate) fn readiness(app: &App, form: ProbeForm) -> Response {
-    ready_or_not(app.is_ready(), &app.node.problems(), form)
+pub(crate) fn readiness(app: &App, form: ProbeFormat) -> Response {
+    readiness_response(app.is_ready(), &app.node.alarms(), form)
 }
 
-fn ready_or_not(is_ready: bool, problems: &[Problem], form: ProbeForm) -> Response {
+fn readiness_response(is_ready: bool, problems: &[Alarm], form: ProbeFormat) -> Response {
     let mut response = if is_ready { liveness(form) } else { not_ready(problems, form) };
-    for problem in problems {
-        response.headers_mut().append(&PROBLEM, value(problem.to_string()));
+    for alarm in problems {
+        response.headers_mut().append(&ALARM_HEADER, value(alarm.to_string()));
     }
     response
 }
 
-fn not_ready(problems: &[Problem], form: ProbeForm) -> Response {
+fn not_ready(problems: &[Alarm], form: ProbeFormat) -> Response {
     let text = "config not in readiness";
     let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();
-    if form == ProbeForm::Text {
+    if form == ProbeFormat::Text {
         let lines = std::iter::once(text).chain(problems.iter().map(String::as_str));
         let lines: Vec<_> = lines.collect();
         return respond(StatusCode::INTERNAL_SERVER_ERROR, &TEXT, lines.join("\n"));
     }
     let status = match form {
-        ProbeForm::Text | ProbeForm::Console | ProbeForm::Spring => {
+        ProbeFormat::Text | ProbeFormat::Console | ProbeFormat::Spring => {
             StatusCode::INTERNAL_SERVER_ERROR
         }
-        ProbeForm::Result => StatusCode::OK,
+        ProbeFormat::Result => StatusCode::OK,
     };
     let body = NotReady { code: 30000, message: text, data: (), problems };
     json(status, &PLAIN_JSON, &body)
@@ -75,18 +75,18 @@ struct NotReady {
 
 /// Returns the response to reads and writes while a cluster ID conflict awaits an operator's
 /// decision.
-pub(crate) fn undecided() -> Response {
+pub(crate) fn cluster_conflict() -> Response {
     let text = "this node is not serving requests until an operator resolves a cluster ID conflict; see \
          `quorate cluster status`";
-    busy(text)
+    unavailable(text)
 }
 
 /// Handles a liveness probe, which always succeeds.
-pub(crate) fn liveness(form: ProbeForm) -> Response {
+pub(crate) fn liveness(form: ProbeFormat) -> Response {
     match form {
-        ProbeForm::Text => respond(StatusCode::OK, &TEXT, "OK"),
-        ProbeForm::Result | ProbeForm::Console => success("ok"),
-        ProbeForm::Spring => bare(json!({"status": "UP"})),
+        ProbeFormat::Text => respond(StatusCode::OK, &TEXT, "OK"),
+        ProbeFormat::Result | ProbeFormat::Console => success("ok"),
+        ProbeFormat::Spring => bare(json!({"status": "UP"})),
     }
 }
 
@@ -94,18 +94,18 @@ pub(crate) fn liveness(form: ProbeForm) -> Response {
 const LANGUAGES: [&str; 2] = ["zh-CN", "en-US"];
 
 /// Returns the console announcement, which is always empty.
-pub(crate) fn announcement(query: &str, is_old: bool) -> Response {
-    let pairs = Pairs::parse(query, crate::text::pairs::Form::None);
-    let language = pairs.as_ref().ok().and_then(|pairs| pairs.first("language").ok().flatten());
+pub(crate) fn announcement(query: &str, is_v1: bool) -> Response {
+    let params = FormParams::parse(query, crate::text::pairs::Form::None);
+    let language = params.as_ref().ok().and_then(|params| params.first("language").ok().flatten());
     match language {
         Some(language) if !LANGUAGES.contains(&&*language) => {
             let text = format!("Unsupported language: {language}");
-            if is_old {
+            if is_v1 {
                 return rest(500, Some(&text), Value::Null);
             }
             bare(json!({"code": 30000, "message": text, "data": null}))
         }
-        Some(_) | None if is_old => rest(200, None, Value::Null),
+        Some(_) | None if is_v1 => rest(200, None, Value::Null),
         Some(_) | None => success(Value::Null),
     }
 }
@@ -114,10 +114,10 @@ pub(crate) fn announcement(query: &str, is_old: bool) -> Response {
 /// enforced, a caller without read permission on `cluster/state` gets only the fields needed to log
 /// in.
 pub(crate) fn state(app: &App, caller: &Caller, is_enveloped: bool) -> Response {
-    let needs_login = caller.is_judged();
+    let needs_login = caller.is_enforced();
     let mode = if app.node.members().len() > 1 { "cluster" } else { "standalone" };
     let mut state = json!({
-        "version": SPOKEN_RELEASE,
+        "version": NACOS_VERSION,
         "startup_mode": mode,
         "function_mode": null,
         "auth_enabled": needs_login.to_string(),
@@ -126,7 +126,7 @@ pub(crate) fn state(app: &App, caller: &Caller, is_enveloped: bool) -> Response 
         "login_page_enabled": needs_login.to_string(),
         "console_ui_enabled": "false",
     });
-    if caller.may_in(Area::State, Action::Read)
+    if caller.can_in_area(Area::State, Action::Read)
         && let Some(state) = state.as_object_mut()
     {
         let more = [
@@ -144,9 +144,9 @@ pub(crate) fn state(app: &App, caller: &Caller, is_enveloped: bool) -> Response 
 /// Returns all metrics in the OpenMetrics text format.
 pub(crate) fn metrics(app: &App, path: &str) -> Response {
     let polls = app.node.polls();
-    app.metrics.auth.set(u64::from(app.access.stance() == Stance::Enforcing));
-    let bodies = app.bodies.used() + app.strangers.used() + app.imports.used();
-    app.metrics.sample(polls.held(), polls.named_keys(), bodies);
+    app.metrics.auth.set(u64::from(app.auth.auth_state() == AuthState::Enforcing));
+    let bodies = app.bodies.used() + app.unauthenticated_bodies.used() + app.imports.used();
+    app.metrics.sample(polls.open_polls(), polls.total_keys(), bodies);
     let mut text = String::new();
     match prometheus_client::encoding::text::encode(&mut text, &app.registry) {
         Ok(()) => {
@@ -159,36 +159,38 @@ pub(crate) fn metrics(app: &App, path: &str) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use super::super::response::tests::seen;
+    use super::super::response::tests::response_parts;
     use super::*;
 
     #[test]
-    fn problems_are_told_beside_the_answers_that_probes_know() {
+    fn readiness_reports_alarms_in_nacos_formats() {
         let what = "`peers` names nodes of other clusters".to_owned();
-        let problems = [Problem { what, todo: "correct it".to_owned() }];
-        let told = "`peers` names nodes of other clusters: correct it";
-        let forms = [ProbeForm::Text, ProbeForm::Result, ProbeForm::Console];
+        let problems = [Alarm { condition: what, remedy: "correct it".to_owned() }];
+        let message = "`peers` names nodes of other clusters: correct it";
+        let forms = [ProbeFormat::Text, ProbeFormat::Result, ProbeFormat::Console];
         for (is_ready, form, status, body) in [
             (true, forms[0], 200, "OK".to_owned()),
             (true, forms[1], 200, r#"{"code":0,"message":"success","data":"ok"}"#.to_owned()),
-            (false, forms[0], 500, format!("config not in readiness\n{told}")),
+            (false, forms[0], 500, format!("config not in readiness\n{message}")),
             (
                 false,
                 forms[1],
                 200,
                 format!(
-                    r#"{{"code":30000,"message":"config not in readiness","data":null,"problems":["{told}"]}}"#
+                    r#"{{"code":30000,"message":"config not in readiness","data":null,"problems":["{message}"]}}"#
                 ),
             ),
         ] {
-            let (seen_status, headers, seen_body) = seen(ready_or_not(is_ready, &problems, form));
+            let (seen_status, headers, seen_body) =
+                response_parts(readiness_response(is_ready, &problems, form));
             assert_eq!((seen_status, &seen_body), (status, &body));
             assert!(
-                headers.contains(&("quorate-problem".to_owned(), told.to_owned())),
+                headers.contains(&("quorate-problem".to_owned(), message.to_owned())),
                 "{headers:?}"
             );
         }
-        let (status, headers, body) = seen(ready_or_not(false, &[], ProbeForm::Console));
+        let (status, headers, body) =
+            response_parts(readiness_response(false, &[], ProbeFormat::Console));
         let plain = r#"{"code":30000,"message":"config not in readiness","data":null}"#;
         assert_eq!((status, body.as_str()), (500, plain));
         assert!(headers.iter().all(|(name, _)| name != "quorate-problem"));

@@ -4,16 +4,18 @@
 use hyper::header::{CACHE_CONTROL, HeaderName, HeaderValue};
 use hyper::{StatusCode, Uri};
 use quorate_core::key::GroupKey;
-use quorate_core::kind::config::ConfigDatum;
+use quorate_core::kind::config::ConfigEntry;
 use quorate_raft::status::{Role, Status};
 use serde::Serialize;
 
 use super::large;
-use super::response::{Refused, Response, error_page, failed, json, malformed, missing, stamp};
+use super::response::{
+    EarlyResponse, Response, error_page, failed, json, malformed, missing, set_revision,
+};
 use crate::access::{Allowed, Caller, Read};
 use crate::app::App;
 use crate::operations::config;
-use crate::text::pairs::{Form, Pairs};
+use crate::text::pairs::{Form, FormParams};
 
 static FORM: HeaderValue = HeaderValue::from_static("application/json; charset=UTF-8");
 static NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
@@ -24,7 +26,7 @@ static GZIP: HeaderValue = HeaderValue::from_static("gzip");
 /// Maximum number of keys per request, which is the batch size of Nacos 1.x nodes.
 const MAX_KEYS: usize = 50;
 /// Maximum total size of config content in one response.
-const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
+const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 
 /// A member in the format of Nacos 1.x.
 #[derive(Debug, Serialize)]
@@ -90,7 +92,7 @@ fn peers(status: &Status) -> Vec<Peer> {
     };
     let mut peers: Vec<_> = status.members.iter().map(|it| peer(it.id, &it.member.peer)).collect();
     if !status.members.iter().any(|it| it.id == status.id) {
-        peers.push(peer(status.id, &status.me.peer));
+        peers.push(peer(status.id, &status.local_member.peer));
     }
     peers.sort_by(|one, other| one.ip.cmp(&other.ip));
     peers
@@ -116,7 +118,7 @@ fn describe(status: &Status) -> RaftStateBody {
     }
 }
 
-fn answer(body: &impl Serialize) -> Response {
+fn respond(body: &impl Serialize) -> Response {
     let mut response = json(StatusCode::OK, &FORM, body);
     response.headers_mut().insert(CACHE_CONTROL, NO_CACHE.clone());
     response.headers_mut().insert(&CONTENT_ENCODE, GZIP.clone());
@@ -126,15 +128,15 @@ fn answer(body: &impl Serialize) -> Response {
 /// `GET /state`
 pub(crate) fn state(app: &App) -> Response {
     let status = app.node.status();
-    let mut response = answer(&describe(&status));
-    stamp(response.headers_mut(), status.fingerprint.revision);
+    let mut response = respond(&describe(&status));
+    set_revision(response.headers_mut(), status.fingerprint.revision);
     response
 }
 
 /// `GET /peer`: describes this node.
 pub(crate) fn peer(app: &App) -> Response {
     let status = app.node.status();
-    answer(&peers(&status).into_iter().find(|peer| peer.ip == status.me.peer))
+    respond(&peers(&status).into_iter().find(|peer| peer.ip == status.local_member.peer))
 }
 
 #[derive(Serialize)]
@@ -151,7 +153,7 @@ fn leader_text(status: &Status) -> String {
 
 /// `GET /leader`
 pub(crate) fn leader(app: &App) -> Response {
-    answer(&Leader { leader: leader_text(&app.node.status()) })
+    respond(&Leader { leader: leader_text(&app.node.status()) })
 }
 
 /// A config in the datum format. `timestamp` is its version, starting at 1.
@@ -164,43 +166,43 @@ struct Datum {
 
 /// `GET /datum?keys=dataId+group+namespace,…`: returns the configs in request order, with null for
 /// missing ones.
-pub(crate) async fn datum(app: App, caller: Caller, asked: Uri) -> Response {
-    let path = asked.path();
-    let keys = match keys(asked.query().unwrap_or_default(), path) {
+pub(crate) async fn datum(app: App, caller: Caller, uri: Uri) -> Response {
+    let path = uri.path();
+    let keys = match keys(uri.query().unwrap_or_default(), path) {
         Ok(keys) => keys,
-        Err(refused) => return *refused,
+        Err(rejection) => return *rejection,
     };
     let revision = app.node.store().revision();
     let find = |key: Option<GroupKey>| {
-        let key = caller.may(key?).ok()?;
-        config::datum(&app.node, &key).map(|datum| (key, datum))
+        let key = caller.authorize(key?).ok()?;
+        config::entry(&app.node, &key).map(|datum| (key, datum))
     };
     let found: Vec<_> = keys.into_iter().map(find).collect();
     let bytes = found.iter().flatten().map(|(_, datum)| datum.content_bytes()).sum();
-    if bytes > MAX_ANSWER_BYTES {
+    if bytes > MAX_RESPONSE_BYTES {
         let message = format!(
-            "the requested configs exceed {MAX_ANSWER_BYTES} bytes in total; request fewer keys"
+            "the requested configs exceed {MAX_RESPONSE_BYTES} bytes in total; request fewer keys"
         );
         return error_page(StatusCode::BAD_REQUEST, &message, path);
     }
     let write = move || {
-        let datum = |(key, datum): &(Allowed<Read, GroupKey>, ConfigDatum)| Datum {
+        let datum = |(key, datum): &(Allowed<Read, GroupKey>, ConfigEntry)| Datum {
             key: key.to_string(),
             value: String::from_utf8_lossy(&datum.content()).into_owned(),
             timestamp: datum.version(),
         };
         let mut response =
-            answer(&found.iter().map(|it| it.as_ref().map(datum)).collect::<Vec<_>>());
-        stamp(response.headers_mut(), revision);
+            respond(&found.iter().map(|it| it.as_ref().map(datum)).collect::<Vec<_>>());
+        set_revision(response.headers_mut(), revision);
         response
     };
     let written = large::with_content(&app, bytes, write).await;
     written.unwrap_or_else(|failure| failed(&failure))
 }
 
-fn keys(query: &str, path: &str) -> Result<Vec<Option<GroupKey>>, Refused> {
-    let pairs = Pairs::parse(query, Form::None).map_err(malformed)?;
-    let text = pairs.first("keys").map_err(malformed)?;
+fn keys(query: &str, path: &str) -> Result<Vec<Option<GroupKey>>, EarlyResponse> {
+    let params = FormParams::parse(query, Form::None).map_err(malformed)?;
+    let text = params.first("keys").map_err(malformed)?;
     let text = text.ok_or_else(|| missing("keys", path))?;
     let keys: Vec<_> = text.split(',').take(MAX_KEYS + 1).map(group_key).collect();
     if keys.len() > MAX_KEYS {
@@ -222,14 +224,14 @@ mod tests {
     use quorate_raft::status::MemberStatus;
     use quorate_raft::types::Member;
 
-    use super::super::response::tests::seen;
+    use super::super::response::tests::response_parts;
     use super::*;
 
     fn status(role: Role, leader: Option<u64>) -> Status {
         let member = |id: u64| Member { peer: format!("n{id}:7848"), ..Member::default() };
         Status {
             id: 1,
-            me: member(1),
+            local_member: member(1),
             cluster_id: Some(255),
             role,
             term: 4,
@@ -243,7 +245,7 @@ mod tests {
                     is_reachable: true,
                     round_trip: None,
                     matching_index: None,
-                    waits: None,
+                    learner_reason: None,
                     release: None,
                     feature_level: None,
                 })
@@ -256,13 +258,13 @@ mod tests {
             fingerprint: Store::default().fingerprint(),
             feature_level: 1,
             is_ready: true,
-            waits_for: Vec::new(),
-            problems: Vec::new(),
+            awaited_peers: Vec::new(),
+            alarms: Vec::new(),
         }
     }
 
     #[test]
-    fn state_has_the_fields_of_the_contract() {
+    fn state_has_documented_fields() {
         let text = serde_json::to_string(&describe(&status(Role::Follower, Some(2)))).unwrap();
         let (before, after) = text.split_once("\"stateHash\":\"").unwrap();
         assert_eq!(
@@ -283,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_is_json_in_json() {
+    fn leader_is_nested_json() {
         let text = leader_text(&status(Role::Follower, Some(2)));
         assert!(text.starts_with("{\"ip\":\"n2:7848\""), "{text}");
         assert_eq!(leader_text(&status(Role::Candidate, None)), "null");
@@ -296,19 +298,19 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_datums() {
-        for (query, want) in [
+    fn datum_keys_are_parsed_and_limited() {
+        for (query, expected) in [
             ("keys=d%2BG%2Bdev", "d+G+dev"),
             ("keys=d+G", "d+G+public"),
             ("keys=d%2BG%2B,e+G+dev", "d+G+public e+G+dev"),
             ("keys=d,d+G+n+x,,d%25+G", "- - - -"),
         ] {
-            let keys = keys(query, "/").map_err(|refused| seen(*refused)).unwrap();
+            let keys = keys(query, "/").map_err(|rejection| response_parts(*rejection)).unwrap();
             let text =
                 |key: &Option<GroupKey>| key.as_ref().map_or("-".to_owned(), ToString::to_string);
-            assert_eq!(keys.iter().map(text).collect::<Vec<_>>().join(" "), want, "{query}");
+            assert_eq!(keys.iter().map(text).collect::<Vec<_>>().join(" "), expected, "{query}");
         }
-        assert_eq!(keys("", "/").map_err(|refused| seen(*refused).0), Err(400));
+        assert_eq!(keys("", "/").map_err(|rejection| response_parts(*rejection).0), Err(400));
         assert!(keys(&format!("keys={}", ",".repeat(MAX_KEYS)), "/").is_err());
     }
 }

@@ -18,18 +18,18 @@ use quorate_core::time::Revision;
 use serde::Serialize;
 
 use crate::access::Denied;
-use crate::budget::Share;
+use crate::budget::BudgetPermit;
 use crate::clock;
-use crate::failure::Failure;
+use crate::failure::OperationError;
 use crate::parameters::allowed;
 use crate::text::date::iso8601;
-use crate::text::pairs::{MAX_PAIRS, Malformed};
+use crate::text::pairs::{FormError, MAX_PAIRS};
 
 /// The response type of all handlers.
 pub(crate) type Response = hyper::Response<Full<Bytes>>;
 
 /// A response that ends a request early. It is boxed because errors are rare.
-pub(crate) type Refused = Box<Response>;
+pub(crate) type EarlyResponse = Box<Response>;
 
 /// The default content type of `/v1/cs/*`.
 pub(crate) static JSON: HeaderValue = HeaderValue::from_static("application/json;charset=UTF-8");
@@ -44,12 +44,12 @@ static ALLOWED: HeaderName = HeaderName::from_static("quorate-allowed");
 /// Gives the reason for a failure when the body has no field for it.
 static REASON: HeaderName = HeaderName::from_static("quorate-reason");
 static NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
-static LONG_AGO: HeaderValue = HeaderValue::from_static("Thu, 01 Jan 1970 00:00:00 GMT");
+static EPOCH: HeaderValue = HeaderValue::from_static("Thu, 01 Jan 1970 00:00:00 GMT");
 static NEVER_STORE: HeaderValue =
     HeaderValue::from_static("no-cache, no-store, max-age=0, must-revalidate");
 static NO_STORE: HeaderValue = HeaderValue::from_static("no-cache,no-store");
 static CLOSE: HeaderValue = HeaderValue::from_static("close");
-static SOON: HeaderValue = HeaderValue::from_static("1");
+static ONE_SECOND: HeaderValue = HeaderValue::from_static("1");
 
 /// Builds a response with the common headers.
 pub(crate) fn respond(
@@ -61,28 +61,28 @@ pub(crate) fn respond(
     *response.status_mut() = status;
     response.headers_mut().reserve(8);
     response.headers_mut().insert(CONTENT_TYPE, content_type.clone());
-    never_guess(response.headers_mut());
-    close_as_the_reference(&mut response);
+    disable_sniffing(response.headers_mut());
+    close_like_nacos(&mut response);
     response
 }
 
 /// Disables MIME sniffing, so that browsers never render user-controlled content or names as HTML.
-pub(crate) fn never_guess(headers: &mut HeaderMap) {
+pub(crate) fn disable_sniffing(headers: &mut HeaderMap) {
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
 }
 
 /// Marks a response that holds a reservation in the memory budget.
 #[derive(Clone, Copy)]
-pub(super) struct HasShare;
+pub(super) struct HasPermit;
 
 /// Attaches a memory reservation to a response, to be released when the body has been sent.
-pub(crate) fn hold(mut response: Response, share: Share) -> Response {
-    response.extensions_mut().insert(HasShare);
-    response.map(|body| Full::new(share.kept_by(bytes_of(body))))
+pub(crate) fn attach_permit(mut response: Response, permit: BudgetPermit) -> Response {
+    response.extensions_mut().insert(HasPermit);
+    response.map(|body| Full::new(permit.attach_to(body_bytes(body))))
 }
 
 /// Returns the bytes of a body that has not been polled yet.
-pub(super) fn bytes_of(mut body: Full<Bytes>) -> Bytes {
+pub(super) fn body_bytes(mut body: Full<Bytes>) -> Bytes {
     let mut context = Context::from_waker(Waker::noop());
     let Poll::Ready(Some(Ok(frame))) = Pin::new(&mut body).poll_frame(&mut context) else {
         return Bytes::new();
@@ -92,7 +92,7 @@ pub(super) fn bytes_of(mut body: Full<Bytes>) -> Bytes {
 
 /// Adds `Connection: close` for the statuses after which Nacos's servlet container closes the
 /// connection.
-fn close_as_the_reference(response: &mut Response) {
+fn close_like_nacos(response: &mut Response) {
     if matches!(response.status().as_u16(), 400 | 408 | 411 | 413 | 414 | 500 | 501 | 503) {
         response.headers_mut().insert(CONNECTION, CLOSE.clone());
     }
@@ -101,16 +101,16 @@ fn close_as_the_reference(response: &mut Response) {
 /// Adds `Pragma`, `Expires` and `Cache-Control`, in Nacos's order.
 pub(crate) fn forbid_caching(headers: &mut HeaderMap) {
     headers.insert(PRAGMA, NO_CACHE.clone());
-    headers.insert(EXPIRES, LONG_AGO.clone());
+    headers.insert(EXPIRES, EPOCH.clone());
     headers.insert(CACHE_CONTROL, NO_STORE.clone());
 }
 
 /// Forbids caching by proxies, unless the response already has a `Cache-Control` header.
-pub(crate) fn never_store(headers: &mut HeaderMap) {
+pub(crate) fn default_to_no_store(headers: &mut HeaderMap) {
     headers.entry(CACHE_CONTROL).or_insert_with(|| NEVER_STORE.clone());
 }
 
-impl From<Denied> for Refused {
+impl From<Denied> for EarlyResponse {
     /// Returns a placeholder. The auth middleware, which knows the path, renders the error page.
     fn from(denied: Denied) -> Self {
         let mut response = respond(StatusCode::FORBIDDEN, &TEXT, "");
@@ -120,7 +120,7 @@ impl From<Denied> for Refused {
 }
 
 /// Adds the `quorate-revision` header with the revision that the response reflects.
-pub(crate) fn stamp(headers: &mut HeaderMap, revision: Revision) {
+pub(crate) fn set_revision(headers: &mut HeaderMap, revision: Revision) {
     headers.insert(&REVISION, HeaderValue::from(revision.0));
 }
 
@@ -143,43 +143,43 @@ pub(crate) fn json(
 }
 
 /// Builds an error in the v1 format, `caused: …;`.
-pub(crate) fn caused(status: StatusCode, message: &str) -> Response {
+pub(crate) fn with_cause(status: StatusCode, message: &str) -> Response {
     respond(status, &TEXT, format!("caused: {message};"))
 }
 
 /// Returns the v1 error for an invalid parameter.
-pub(crate) fn invalid(message: &str) -> Refused {
-    Box::new(caused(StatusCode::BAD_REQUEST, message))
+pub(crate) fn invalid(message: &str) -> EarlyResponse {
+    Box::new(with_cause(StatusCode::BAD_REQUEST, message))
 }
 
 /// Returns the v1 error for parameters that cannot be parsed.
-pub(crate) fn malformed(why: Malformed) -> Refused {
-    match why {
-        Malformed::Encoding => invalid("a parameter is not valid percent-encoded UTF-8"),
-        Malformed::Multipart => invalid("malformed multipart form"),
-        Malformed::Count => invalid(&format!("too many parameters: the limit is {MAX_PAIRS}")),
+pub(crate) fn malformed(reason: FormError) -> EarlyResponse {
+    match reason {
+        FormError::Encoding => invalid("a parameter is not valid percent-encoded UTF-8"),
+        FormError::Multipart => invalid("malformed multipart form"),
+        FormError::Count => invalid(&format!("too many parameters: the limit is {MAX_PAIRS}")),
     }
 }
 
 /// Returns an error in the format of Nacos's parameter check, which runs before the controllers.
-pub(crate) fn check_failed(message: &str) -> Refused {
+pub(crate) fn check_failed(message: &str) -> EarlyResponse {
     let mut response = respond(StatusCode::BAD_REQUEST, &JSON, format!("{message}\r\n"));
     forbid_caching(response.headers_mut());
-    tell_allowed(response.headers_mut(), message);
+    set_allowed_header(response.headers_mut(), message);
     Box::new(response)
 }
 
 /// Adds the `quorate-allowed` header if the error is about an illegal character.
-pub(super) fn tell_allowed(headers: &mut HeaderMap, refusal: &str) {
-    if let Some(allowed) = allowed(refusal) {
+pub(super) fn set_allowed_header(headers: &mut HeaderMap, message: &str) {
+    if let Some(allowed) = allowed(message) {
         headers.insert(&ALLOWED, HeaderValue::from_static(allowed));
     }
 }
 
 /// Adds the `quorate-reason` header, which explains a `false` response.
-pub(super) fn tell_reason(headers: &mut HeaderMap, reason: &str) {
+pub(super) fn set_reason_header(headers: &mut HeaderMap, reason: &str) {
     headers.insert(&REASON, value(reason.to_owned()));
-    tell_allowed(headers, reason);
+    set_allowed_header(headers, reason);
 }
 
 #[derive(Serialize)]
@@ -211,32 +211,32 @@ pub(crate) fn error_page(status: StatusCode, message: &str, path: &str) -> Respo
 }
 
 /// Returns the error page for a missing required parameter.
-pub(crate) fn missing(parameter: &str, path: &str) -> Refused {
+pub(crate) fn missing(parameter: &str, path: &str) -> EarlyResponse {
     let message = format!("Required parameter '{parameter}' is not present.");
     Box::new(error_page(StatusCode::BAD_REQUEST, &message, path))
 }
 
 /// Renders a failed operation for v1: as a message, or as `false` for failures detected after the
 /// parameters were accepted.
-pub(crate) fn failed(failure: &Failure) -> Response {
+pub(crate) fn failed(failure: &OperationError) -> Response {
     let status = failure.status();
-    match failure.text() {
-        Some(text) => caused(status, &text),
+    match failure.client_message() {
+        Some(text) => with_cause(status, &text),
         None => respond(status, &JSON, "false"),
     }
 }
 
 /// Error for requests that arrive before the node has the state to serve them.
-pub(super) const STARTS: &str = "the node is starting, try again later";
+pub(super) const STARTING: &str = "the node is starting, try again later";
 
 /// Returns a 503 error, which clients should retry.
-pub(super) fn busy(text: &str) -> Response {
-    caused(StatusCode::SERVICE_UNAVAILABLE, text)
+pub(super) fn unavailable(text: &str) -> Response {
+    with_cause(StatusCode::SERVICE_UNAVAILABLE, text)
 }
 
 /// Adds `Retry-After: 1`, which every 503 response has.
-pub(crate) fn retry_soon(response: &mut Response) {
-    response.headers_mut().insert(RETRY_AFTER, SOON.clone());
+pub(crate) fn set_retry_after(response: &mut Response) {
+    response.headers_mut().insert(RETRY_AFTER, ONE_SECOND.clone());
 }
 
 #[cfg(test)]
@@ -246,7 +246,7 @@ pub(crate) mod tests {
     use http_body_util::BodyExt;
 
     /// Returns the status, the headers in order, and the body.
-    pub(crate) fn seen(response: Response) -> (u16, Vec<(String, String)>, String) {
+    pub(crate) fn response_parts(response: Response) -> (u16, Vec<(String, String)>, String) {
         let status = response.status().as_u16();
         let headers = response
             .headers()
@@ -266,24 +266,25 @@ pub(crate) mod tests {
     fn errors_close_the_connection() {
         for (status, closes) in [(400, true), (404, false), (500, true), (503, true), (410, false)]
         {
-            let (_, headers, body) = seen(caused(StatusCode::from_u16(status).unwrap(), "why"));
+            let (_, headers, body) =
+                response_parts(with_cause(StatusCode::from_u16(status).unwrap(), "why"));
             assert_eq!(headers.iter().any(|(name, _)| name == "connection"), closes, "{status}");
             assert_eq!(body, "caused: why;");
         }
     }
 
     #[test]
-    fn an_answer_keeps_its_share_until_it_is_sent() {
-        let (all, mut share) = (Budget::new(5), Share::default());
-        assert!(all.take(&mut share, 5));
-        let response = hold(respond(StatusCode::OK, &TEXT, "large"), share);
+    fn response_holds_permit_until_sent() {
+        let (all, mut permit) = (Budget::new(5), BudgetPermit::default());
+        assert!(all.try_reserve(&mut permit, 5));
+        let response = attach_permit(respond(StatusCode::OK, &TEXT, "large"), permit);
         assert_eq!((all.used(), response.body().size_hint().exact()), (5, Some(5)));
-        assert_eq!((seen(response).2.as_str(), all.used()), ("large", 0));
+        assert_eq!((response_parts(response).2.as_str(), all.used()), ("large", 0));
     }
 
     #[test]
-    fn the_check_ends_with_cr_lf() {
-        let (status, headers, body) = seen(*check_failed("no"));
+    fn parameter_check_error_ends_with_crlf() {
+        let (status, headers, body) = response_parts(*check_failed("no"));
         assert_eq!((status, body.as_str()), (400, "no\r\n"));
         let names: Vec<_> = headers.iter().map(|(name, _)| name.as_str()).collect();
         let [kind, guess, connection, more @ ..] = &names[..] else { panic!("{names:?}") };
@@ -296,7 +297,7 @@ pub(crate) mod tests {
 
     #[test]
     fn error_pages_are_json() {
-        let (status, _, body) = seen(*missing("dataId", "/nacos/v1/cs/configs"));
+        let (status, _, body) = response_parts(*missing("dataId", "/nacos/v1/cs/configs"));
         assert_eq!(status, 400);
         let body: serde_json::Value = serde_json::from_str(&body).unwrap();
         assert_eq!(body["message"], "Required parameter 'dataId' is not present.");

@@ -4,20 +4,20 @@
 use super::audit::AuditRoute;
 use super::changes::ChangesRoute;
 use super::cluster::ClusterRoute;
-use super::envelope::Dialect;
+use super::envelope::ApiVersion;
 use super::locks::LockRoute;
-use super::login::browser::BrowserRoute;
+use super::login::browser::OidcRoute;
 use super::manage::ConfigRoute;
 use super::members::MembersRoute;
 use super::naming::{NamingOperation, NamingRoute};
-use super::probe::ProbeForm;
-use super::rights::RightsRoute;
+use super::probe::ProbeFormat;
+use super::rights::AccessRoute;
 use super::users::UsersRoute;
 use super::views::ViewRoute;
 
 /// The handler of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Route {
+pub(crate) enum HandlerId {
     /// `GET /nacos/v1/cs/configs`
     Get,
     /// `POST /nacos/v1/cs/configs`
@@ -27,7 +27,7 @@ pub(crate) enum Route {
     /// `POST /nacos/v1/cs/configs/listener`
     Listen,
     /// Config and namespace administration.
-    Manage(ConfigRoute),
+    ConfigAdmin(ConfigRoute),
     /// `GET /nacos/v3/client/cs/config`
     GetV3,
     /// Service discovery.
@@ -39,9 +39,9 @@ pub(crate) enum Route {
     /// `GET /nacos/prometheus` and its subpaths
     Targets,
     /// `GET /nacos/v1/console/health/readiness` and its aliases
-    Readiness(ProbeForm),
+    Readiness(ProbeFormat),
     /// `GET /nacos/v1/console/health/liveness` and its aliases
-    Liveness(ProbeForm),
+    Liveness(ProbeFormat),
     /// `GET /nacos/v1/console/server/state` and its aliases. The flag says whether the response has
     /// an envelope.
     ServerState(bool),
@@ -50,15 +50,15 @@ pub(crate) enum Route {
     /// `GET /console/` and its subpaths
     Console,
     /// `GET /v3/console/server/announcement` and `/guide`: messages for console users.
-    Announcement { is_old: bool },
+    Announcement { is_v1: bool },
     /// `POST /nacos/v1/auth/login` and its aliases
     Login,
     /// OIDC login.
-    Browser(BrowserRoute),
+    Oidc(OidcRoute),
     /// Nacos's user, role and permission routes.
     Users(UsersRoute),
     /// Quorate's access control routes.
-    Rights(RightsRoute),
+    Access(AccessRoute),
     /// The audit log.
     Audit(AuditRoute),
     /// Quorate's JSON routes for the console and scripts.
@@ -85,9 +85,9 @@ pub(crate) enum Route {
     Unknown,
 }
 
-impl Route {
+impl HandlerId {
     /// Returns whether the route reads or writes client data: configs, services or locks.
-    pub(crate) const fn is_of_data(self) -> bool {
+    pub(crate) const fn serves_data(self) -> bool {
         match self {
             Self::Get
             | Self::GetV3
@@ -95,7 +95,7 @@ impl Route {
             | Self::Remove
             | Self::Listen
             | Self::Naming(_)
-            | Self::Manage(_)
+            | Self::ConfigAdmin(_)
             | Self::Changes(_)
             | Self::View(_)
             | Self::Events
@@ -109,9 +109,9 @@ impl Route {
             | Self::Console
             | Self::Announcement { .. }
             | Self::Login
-            | Self::Browser(_)
+            | Self::Oidc(_)
             | Self::Users(_)
-            | Self::Rights(_)
+            | Self::Access(_)
             | Self::Audit(_)
             | Self::Members(_)
             | Self::RaftState
@@ -126,20 +126,20 @@ impl Route {
 
     /// Returns whether responses forbid caching by default. The v1 client routes for configs set
     /// their own cache headers, as in Nacos.
-    pub(crate) const fn is_never_stored(self) -> bool {
+    pub(crate) const fn is_uncacheable(self) -> bool {
         !matches!(self, Self::Get | Self::Publish | Self::Remove | Self::Listen)
     }
 
     /// Returns whether responses bypass the memory budget, either because their bytes are in memory
     /// anyway or because operators need them most under memory pressure.
-    pub(crate) const fn is_sent_anyway(self) -> bool {
+    pub(crate) const fn bypasses_budget(self) -> bool {
         matches!(
             self,
             Self::Console
                 | Self::Metrics
                 | Self::Cluster(ClusterRoute::BackupPart)
                 | Self::Naming(NamingRoute {
-                    dialect: Dialect::V1,
+                    version: ApiVersion::V1,
                     operation: NamingOperation::List,
                     ..
                 })

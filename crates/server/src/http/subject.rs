@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::body;
 use super::client::Client;
 use super::response::Response;
-use crate::text::pairs::Pairs;
+use crate::text::pairs::FormParams;
 
 /// The parameters that identify a request's resource. No others are recorded, because they may hold
 /// config content, passwords or tokens.
@@ -49,29 +49,30 @@ pub(super) struct AuditSubject(String);
 
 impl AuditSubject {
     /// Describes a request by its parameters. Returns `None` if the request is not audited.
-    pub(super) fn of(client: &Client, head: &Parts, bytes: &[u8]) -> Option<Self> {
-        if !client.is_noted {
+    pub(super) fn from_params(client: &Client, parts: &Parts, bytes: &[u8]) -> Option<Self> {
+        if !client.is_audited {
             return None;
         }
-        let form = body::form(&head.headers, bytes);
-        let pairs = Pairs::parse(head.uri.query().unwrap_or_default(), form).ok()?;
-        let said = NAMES.iter().filter_map(|name| Some((name, pairs.first(name).ok().flatten()?)));
-        let said = said.filter(|(_, value)| !value.trim().is_empty());
-        let said: Vec<_> = said
+        let form = body::form(&parts.headers, bytes);
+        let pairs = FormParams::parse(parts.uri.query().unwrap_or_default(), form).ok()?;
+        let params =
+            NAMES.iter().filter_map(|name| Some((name, pairs.first(name).ok().flatten()?)));
+        let params = params.filter(|(_, value)| !value.trim().is_empty());
+        let params: Vec<_> = params
             .map(|(name, value)| {
                 let redacted = redacted_json(value.as_bytes());
                 format!("{name}={}", redacted.as_deref().unwrap_or(&value))
             })
             .collect();
-        Some(Self(said.join(" ")))
+        Some(Self(params.join(" ")))
     }
 
     /// Describes a request by its JSON body. Other bodies are not recorded, because a form may hold credentials.
-    pub(super) fn of_body(client: &Client, bytes: &[u8]) -> Option<Self> {
-        client.is_noted.then(|| redacted_json(bytes)).flatten().map(Self)
+    pub(super) fn from_body(client: &Client, bytes: &[u8]) -> Option<Self> {
+        client.is_audited.then(|| redacted_json(bytes)).flatten().map(Self)
     }
 
-    pub(super) fn tell(subject: Option<Self>, response: &mut Response) {
+    pub(super) fn attach(subject: Option<Self>, response: &mut Response) {
         if let Some(subject) = subject {
             response.extensions_mut().insert(subject);
         }
@@ -116,15 +117,15 @@ fn redact(value: &mut Value, is_secret: bool) -> bool {
 /// Marks a response as failed for the audit log. Older API versions report some errors with HTTP
 /// 200.
 #[derive(Clone, Copy)]
-pub(super) struct NotDone;
+pub(super) struct FailedMarker;
 
-impl NotDone {
-    pub(super) fn tell(mut response: Response) -> Response {
+impl FailedMarker {
+    pub(super) fn mark(mut response: Response) -> Response {
         response.extensions_mut().insert(Self);
         response
     }
 
-    pub(super) fn is_told(response: &Response) -> bool {
+    pub(super) fn is_marked(response: &Response) -> bool {
         response.extensions().get::<Self>().is_some()
     }
 }

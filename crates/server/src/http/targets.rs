@@ -7,7 +7,7 @@ use quorate_core::naming::instance::authority;
 use quorate_core::naming::{Instance, ServiceKey};
 use serde::Serialize;
 
-use super::response::{JSON, Response, STARTS, busy, json};
+use super::response::{JSON, Response, STARTING, json, unavailable};
 use crate::access::Caller;
 use crate::app::App;
 use crate::operations::naming::services;
@@ -17,7 +17,7 @@ use crate::text::pairs::decode;
 type TargetFilter<'a> = (Option<&'a str>, Option<&'a str>);
 
 /// Parses the filter from the path. Returns `None` if the path belongs to another route.
-pub(super) fn wanted(path: &str) -> Option<TargetFilter<'_>> {
+pub(super) fn parse_filter(path: &str) -> Option<TargetFilter<'_>> {
     let rest = path.strip_prefix("/nacos/prometheus")?;
     if rest.is_empty() {
         return Some((None, None));
@@ -32,7 +32,7 @@ pub(super) fn wanted(path: &str) -> Option<TargetFilter<'_>> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-struct Group {
+struct TargetGroup {
     targets: [String; 1],
     labels: BTreeMap<String, String>,
 }
@@ -46,7 +46,7 @@ fn label(name: &str) -> String {
 }
 
 /// Builds the target group of one instance, with labels that identify its service.
-fn group(service: &ServiceKey, instance: &Instance) -> Group {
+fn group(service: &ServiceKey, instance: &Instance) -> TargetGroup {
     let metadata = instance.metadata.iter();
     let mut labels: BTreeMap<_, _> =
         metadata.map(|(name, value)| (label(name), value.to_owned())).collect();
@@ -57,36 +57,39 @@ fn group(service: &ServiceKey, instance: &Instance) -> Group {
         ("__meta_serviceName", service.name()),
     ];
     labels.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
-    Group { targets: [authority(&instance.ip, instance.port)], labels }
+    TargetGroup { targets: [authority(&instance.ip, instance.port)], labels }
 }
 
 /// Lists instances regardless of health, because Prometheus checks its targets itself.
-pub(super) async fn answer(app: App, caller: Caller, path: String) -> Response {
-    app.naming.settled(app.deadline()).await;
-    if !app.naming.is_settled() {
+pub(super) async fn handle(app: App, caller: Caller, path: String) -> Response {
+    app.naming.wait_for_sync(app.deadline()).await;
+    if !app.naming.is_synced() {
         // Prometheus keeps its targets after an error, but drops those missing from an incomplete
         // list.
-        return busy(STARTS);
+        return unavailable(STARTING);
     }
     // In a path, `+` is a literal plus sign.
     let decoded = |part: &str| match decode(part.replace('+', "%2B").as_bytes()) {
         Ok(text) => text.into_owned(),
         Err(_) => part.to_owned(),
     };
-    let (namespace, service) = wanted(path.strip_suffix('/').unwrap_or(&path)).unwrap_or_default();
+    let (namespace, service) =
+        parse_filter(path.strip_suffix('/').unwrap_or(&path)).unwrap_or_default();
     let (namespace, service) = (namespace.map(decoded), service.map(decoded));
-    let listed = app.walk(&app.service_lists, move |app, is_waited| {
-        let mut keys = services::all(&app.node, &caller, namespace.as_deref(), is_waited);
+    let listed = app.scan_blocking(&app.service_lists, move |app, cancellation| {
+        let mut keys = services::all(&app.node, &caller, namespace.as_deref(), cancellation);
         keys.retain(|key| service.as_ref().is_none_or(|name| key.name() == name));
-        let mut groups: Vec<Group> = Vec::new();
-        for key in is_waited.during(&keys) {
-            groups.extend(services::look(&app.node, key).instances.iter().map(|it| group(key, it)));
+        let mut groups: Vec<TargetGroup> = Vec::new();
+        for key in cancellation.until_canceled(&keys) {
+            groups.extend(
+                services::snapshot(&app.node, key).instances.iter().map(|it| group(key, it)),
+            );
         }
         groups.sort_unstable();
         groups.dedup();
         json(StatusCode::OK, &JSON, &groups)
     });
-    listed.await.unwrap_or_else(|why| busy(&why.to_string()))
+    listed.await.unwrap_or_else(|reason| unavailable(&reason.to_string()))
 }
 
 #[cfg(test)]
@@ -96,8 +99,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_and_labels() {
-        for (path, want) in [
+    fn filter_and_labels_follow_prometheus_format() {
+        for (path, expected) in [
             ("/nacos/prometheus", Some((None, None))),
             ("/nacos/prometheus/namespaceId/a", Some((Some("a"), None))),
             ("/nacos/prometheus/namespaceId/a/service/b", Some((Some("a"), Some("b")))),
@@ -105,7 +108,7 @@ mod tests {
             ("/nacos/prometheus/namespaceId/a/b", None),
             ("/nacos/prometheusx", None),
         ] {
-            assert_eq!(wanted(path), want, "{path}");
+            assert_eq!(parse_filter(path), expected, "{path}");
         }
         let instance = Instance {
             ip: "1.1.1.1".into(),
@@ -119,7 +122,7 @@ mod tests {
         };
         let service = ServiceKey::new("n", "G", "s").unwrap();
         let text = serde_json::to_string(&[group(&service, &instance)]).unwrap();
-        let want = r#"[{"targets":["1.1.1.1:80"],"labels":{"_":"x","_1st":"w","__meta_clusterName":"DEFAULT","__meta_groupName":"G","__meta_namespaceId":"n","__meta_serviceName":"s","a_b_c_d":"v"}}]"#;
-        assert_eq!(text, want);
+        let expected = r#"[{"targets":["1.1.1.1:80"],"labels":{"_":"x","_1st":"w","__meta_clusterName":"DEFAULT","__meta_groupName":"G","__meta_namespaceId":"n","__meta_serviceName":"s","a_b_c_d":"v"}}]"#;
+        assert_eq!(text, expected);
     }
 }

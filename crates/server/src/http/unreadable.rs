@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The start of each bare rejection, and the response to send instead.
-const WORDS: [(&[u8], &[u8]); 3] = [
+const REPLACEMENTS: [(&[u8], &[u8]); 3] = [
     (
         b"HTTP/1.1 400 ",
         b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain;charset=UTF-8\r\nConnection: close\r\n\
@@ -35,40 +35,45 @@ const WORDS: [(&[u8], &[u8]); 3] = [
 const SMALL_BYTES: usize = 1024;
 
 /// Returns the replacement if `written` is one of hyper's bare rejections.
-fn words_for(written: &[u8]) -> Option<&'static [u8]> {
-    let (_, words) = WORDS.into_iter().find(|(begin, _)| written.starts_with(begin))?;
+fn replacement_for(written: &[u8]) -> Option<&'static [u8]> {
+    let (_, replacement) =
+        REPLACEMENTS.into_iter().find(|(begin, _)| written.starts_with(begin))?;
     // Quorate's own responses have a content type or a body.
     let has = |line: &[u8]| written.windows(line.len()).any(|part| part.eq_ignore_ascii_case(line));
-    (has(b"\r\ncontent-length: 0\r\n") && !has(b"\r\ncontent-type:")).then_some(words)
+    (has(b"\r\ncontent-length: 0\r\n") && !has(b"\r\ncontent-type:")).then_some(replacement)
 }
 
 /// A stream that replaces hyper's bare rejections with responses that have a message.
 #[derive(Debug)]
-pub(super) struct Worded<S> {
+pub(super) struct ErrorBodyStream<S> {
     stream: S,
     /// The unsent part of the current replacement.
-    left: &'static [u8],
+    remaining: &'static [u8],
 }
 
-impl<S: AsyncWrite + Unpin> Worded<S> {
+impl<S: AsyncWrite + Unpin> ErrorBodyStream<S> {
     pub(super) const fn new(stream: S) -> Self {
-        Self { stream, left: &[] }
+        Self { stream, remaining: &[] }
     }
 
     /// Sends the replacement, and reports `instead_of` bytes as written.
-    fn say(&mut self, context: &mut Context<'_>, instead_of: usize) -> Poll<io::Result<usize>> {
-        while !self.left.is_empty() {
-            let sent = ready!(Pin::new(&mut self.stream).poll_write(context, self.left))?;
+    fn write_replacement(
+        &mut self,
+        context: &mut Context<'_>,
+        instead_of: usize,
+    ) -> Poll<io::Result<usize>> {
+        while !self.remaining.is_empty() {
+            let sent = ready!(Pin::new(&mut self.stream).poll_write(context, self.remaining))?;
             if sent == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
-            self.left = self.left.get(sent..).unwrap_or_default();
+            self.remaining = self.remaining.get(sent..).unwrap_or_default();
         }
         Poll::Ready(Ok(instead_of))
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Worded<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for ErrorBodyStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -78,19 +83,19 @@ impl<S: AsyncRead + Unpin> AsyncRead for Worded<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Worded<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for ErrorBodyStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         written: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if self.left.is_empty() {
-            match words_for(written) {
-                Some(words) => self.left = words,
+        if self.remaining.is_empty() {
+            match replacement_for(written) {
+                Some(replacement) => self.remaining = replacement,
                 None => return Pin::new(&mut self.stream).poll_write(context, written),
             }
         }
-        self.say(context, written.len())
+        self.write_replacement(context, written.len())
     }
 
     fn poll_write_vectored(
@@ -104,12 +109,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Worded<S> {
             (Some(head), None, _) => self.poll_write(context, head),
             (Some(head), Some(body), None) if head.len() + body.len() <= SMALL_BYTES => {
                 // Copying is faster than a vectored write of two slices.
-                let mut whole = [0; SMALL_BYTES];
-                let (into, rest) = whole.split_at_mut(head.len());
+                let mut joined = [0; SMALL_BYTES];
+                let (into, rest) = joined.split_at_mut(head.len());
                 into.copy_from_slice(head);
                 rest.split_at_mut(body.len()).0.copy_from_slice(body);
-                let whole = whole.get(..head.len() + body.len()).unwrap_or_default();
-                Pin::new(&mut self.stream).poll_write(context, whole)
+                let joined = joined.get(..head.len() + body.len()).unwrap_or_default();
+                Pin::new(&mut self.stream).poll_write(context, joined)
             }
             _ => Pin::new(&mut self.stream).poll_write_vectored(context, written),
         }
@@ -135,9 +140,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_well_formed() {
-        for (begin, words) in WORDS {
-            let text = std::str::from_utf8(words).unwrap();
+    fn replacements_are_well_formed() {
+        for (begin, replacement) in REPLACEMENTS {
+            let text = std::str::from_utf8(replacement).unwrap();
             let (head, body) = text.split_once("\r\n\r\n").unwrap();
             assert!(
                 head.contains(&format!("Content-Length: {}", body.len())),
@@ -145,10 +150,12 @@ mod tests {
                 body.len()
             );
             assert!(
-                words.starts_with(begin) && body.starts_with("caused: ") && !body.contains("  "),
+                replacement.starts_with(begin)
+                    && body.starts_with("caused: ")
+                    && !body.contains("  "),
                 "{text}"
             );
-            assert_eq!(words_for(words), None);
+            assert_eq!(replacement_for(replacement), None);
         }
     }
 
@@ -176,30 +183,30 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn small_answers_are_written_in_one_piece() {
+    async fn small_responses_use_one_write() {
         let head = b"HTTP/1.1 200";
         for (body, written) in
             [(128, 140), (0, 12), (SMALL_BYTES - 12, SMALL_BYTES), (SMALL_BYTES, 12)]
         {
             let body = vec![b'a'; body];
-            let mut stream = Worded::new(OnePart::default());
+            let mut stream = ErrorBodyStream::new(OnePart::default());
             let parts = [IoSlice::new(head), IoSlice::new(&body)];
             assert_eq!(stream.write_vectored(&parts).await.unwrap(), written, "{}", body.len());
-            let whole = [&head[..], &body].concat();
-            assert_eq!(stream.stream.0, whole[..written]);
+            let joined = [&head[..], &body].concat();
+            assert_eq!(stream.stream.0, joined[..written]);
         }
     }
 
     #[test]
-    fn only_refusals_without_a_word_get_some() {
+    fn only_bare_rejections_are_replaced() {
         let bare = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nDate: x\r\n\r\n";
-        assert!(words_for(bare).is_some());
+        assert!(replacement_for(bare).is_some());
         for other in [
             &b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"[..],
             b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 0\r\n\r\n",
             b"HTTP/1.1 400 Bad Request\r\nContent-Length: 5\r\n\r\n",
         ] {
-            assert_eq!(words_for(other), None);
+            assert_eq!(replacement_for(other), None);
         }
     }
 }

@@ -10,16 +10,16 @@ use hyper::http::request::Parts;
 use serde_json::{Value, json};
 
 use super::client::Client;
-use super::envelope::{Code, Dialect, PageRow, Trouble, bare, rest, result, success};
-use super::response::{Response, caused, malformed};
+use super::envelope::{ApiError, ApiVersion, PageBody, ResultCode, bare, rest, result, success};
+use super::response::{Response, malformed, with_cause};
 use super::{body, caller};
 use crate::access::records::{Permission, Role};
-use crate::access::tokens::random_text;
+use crate::access::tokens::random_string;
 use crate::app::App;
 use crate::operations::Page;
-use crate::operations::access::{self, ADMIN_ROLE, AccessRecords, EditError, FIRST};
-use crate::text::pairs::Pairs;
-use crate::text::pattern::covers;
+use crate::operations::access::{self, ADMIN_ROLE, AccessChangeError, AccessRecords, FIRST_ADMIN};
+use crate::text::pairs::FormParams;
+use crate::text::pattern::matches;
 
 /// The user, role and permission operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(crate) enum UsersOperation {
     List,
     Names,
     /// Creates the first administrator.
-    First,
+    CreateFirstAdmin,
     Bind,
     Unbind,
     Roles,
@@ -44,173 +44,184 @@ pub(crate) enum UsersOperation {
 /// An operation and its API version: `V1`, or `Admin` for v3.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct UsersRoute {
-    pub(crate) dialect: Dialect,
+    pub(crate) version: ApiVersion,
     pub(crate) operation: UsersOperation,
 }
 
-impl From<EditError> for Trouble {
-    fn from(unfit: EditError) -> Self {
-        match unfit {
-            EditError::Refused(text) => {
-                Self::Written(Box::new(caused(StatusCode::BAD_REQUEST, &text)))
+impl From<AccessChangeError> for ApiError {
+    fn from(error: AccessChangeError) -> Self {
+        match error {
+            AccessChangeError::Invalid(text) => {
+                Self::Rendered(Box::new(with_cause(StatusCode::BAD_REQUEST, &text)))
             }
-            EditError::Busy => Self::Written(crate::access::Busy.into()),
-            EditError::Failed(failure) => Self::Failed(failure),
+            AccessChangeError::Busy => Self::Rendered(crate::access::AuthUnavailable.into()),
+            AccessChangeError::Failed(failure) => Self::Failed(failure),
         }
     }
 }
 
 /// Returns whether the caller may administer access control while it is not enforced: the caller
 /// has the permission, or the request is local.
-pub(super) fn may_here(client: &Client, head: &Parts) -> bool {
-    client.caller.is_proven()
-        || caller::is_local(&head.headers, client.peer) && caller::names_this_machine(&head.headers)
+pub(super) fn is_permitted_or_local(client: &Client, parts: &Parts) -> bool {
+    client.caller.has_permission()
+        || caller::is_local(&parts.headers, client.peer)
+            && caller::has_loopback_host(&parts.headers)
 }
 
-fn forbidden(reason: &str, dialect: Dialect) -> Response {
-    let error = Trouble::Known(StatusCode::FORBIDDEN, Code::DENIED, reason.to_owned());
-    super::denial::with_reason(error.write(dialect), reason)
+fn forbidden(reason: &str, version: ApiVersion) -> Response {
+    let error = ApiError::Status(StatusCode::FORBIDDEN, ResultCode::DENIED, reason.to_owned());
+    super::denial::with_reason(error.render(version), reason)
 }
 
 /// Handles a user, role or permission request.
-pub(crate) async fn answer<B>(
+pub(crate) async fn handle<B>(
     app: App,
     client: Client,
-    asked: UsersRoute,
-    head: Parts,
+    route: UsersRoute,
+    parts: Parts,
     body: B,
 ) -> Response
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let UsersRoute { dialect, operation } = asked;
-    let path = head.uri.path();
-    if operation != UsersOperation::First && !client.caller.is_judged() && !may_here(&client, &head)
+    let UsersRoute { version, operation } = route;
+    let path = parts.uri.path();
+    if operation != UsersOperation::CreateFirstAdmin
+        && !client.caller.is_enforced()
+        && !is_permitted_or_local(&client, &parts)
     {
-        return forbidden(super::client::ONLY_HERE, dialect);
+        return forbidden(super::client::LOCAL_ONLY, version);
     }
-    let whole = match body::read(&app, body, path).await {
-        Ok(whole) => whole,
-        Err(refused) => return *refused,
+    let buffered = match body::read(&app, body, path).await {
+        Ok(buffered) => buffered,
+        Err(rejection) => return *rejection,
     };
-    let done = run(&app, &client, asked, &head, &whole.bytes).await;
-    done.unwrap_or_else(|trouble| trouble.write(dialect))
+    let result = run(&app, &client, route, &parts, &buffered.bytes).await;
+    result.unwrap_or_else(|error| error.render(version))
 }
 
 async fn run(
     app: &App,
     client: &Client,
-    UsersRoute { dialect, operation }: UsersRoute,
-    head: &Parts,
+    UsersRoute { version, operation }: UsersRoute,
+    parts: &Parts,
     body: &[u8],
-) -> Result<Response, Trouble> {
-    let form = body::form(&head.headers, body);
-    let pairs = Pairs::parse(head.uri.query().unwrap_or_default(), form).map_err(malformed)?;
+) -> Result<Response, ApiError> {
+    let form = body::form(&parts.headers, body);
+    let params =
+        FormParams::parse(parts.uri.query().unwrap_or_default(), form).map_err(malformed)?;
     let optional = |name| {
-        let text = pairs.first(name).map_err(malformed)?.unwrap_or_default();
-        Ok::<String, Trouble>(text.trim().to_owned())
+        let text = params.first(name).map_err(malformed)?.unwrap_or_default();
+        Ok::<String, ApiError>(text.trim().to_owned())
     };
     let required = |name| {
-        let text = pairs.first(name).map_err(malformed)?.map(Cow::into_owned);
-        Ok::<String, Trouble>(text.ok_or_else(|| super::response::missing(name, head.uri.path()))?)
+        let text = params.first(name).map_err(malformed)?.map(Cow::into_owned);
+        Ok::<String, ApiError>(
+            text.ok_or_else(|| super::response::missing(name, parts.uri.path()))?,
+        )
     };
     let permission = || {
-        Ok::<_, Trouble>(Permission {
+        Ok::<_, ApiError>(Permission {
             resource: required("resource")?,
             action: required("action")?,
         })
     };
     // v1 uses the list path to check whether a permission exists, too.
-    let is_question = operation == UsersOperation::Permissions
-        && dialect == Dialect::V1
+    let is_existence_check = operation == UsersOperation::Permissions
+        && version == ApiVersion::V1
         && optional("search")?.is_empty()
         && !optional("resource")?.is_empty();
-    let operation = if is_question { UsersOperation::HasPermission } else { operation };
-    let (node, actor) = (&app.node, caller::actor(app, client, &head.headers));
-    let edit = app.edit(&actor);
+    let operation = if is_existence_check { UsersOperation::HasPermission } else { operation };
+    let (node, actor) = (&app.node, caller::actor(app, client, &parts.headers));
+    let transaction = app.access_transaction(&actor);
     let text = match operation {
         UsersOperation::Create => {
             let (name, password) = (required("username")?, required("password")?);
-            access::create_user(edit, &name, Some(&password), false).await?;
+            access::create_user(transaction, &name, Some(&password), false).await?;
             "create user ok!".to_owned()
         }
         UsersOperation::Remove => {
-            access::remove_user(edit, &required("username")?).await?;
+            access::remove_user(transaction, &required("username")?).await?;
             "delete user ok!".to_owned()
         }
         UsersOperation::SetPassword => {
             let (name, password) = (required("username")?, required("newPassword")?);
-            client.caller.may_speak_for(&name)?;
-            access::set_password(edit, &name, Some(&password), Duration::ZERO).await?;
+            client.caller.authorize_account_change(&name)?;
+            access::set_password(transaction, &name, Some(&password), Duration::ZERO).await?;
             "update user ok!".to_owned()
         }
-        UsersOperation::First => return first(app, client, dialect, head, &pairs).await,
+        UsersOperation::CreateFirstAdmin => {
+            return create_first_admin(app, client, version, parts, &params).await;
+        }
         UsersOperation::Bind => {
-            access::bind(edit, &required("role")?, &required("username")?).await?;
+            access::bind(transaction, &required("role")?, &required("username")?).await?;
             "add role ok!".to_owned()
         }
         UsersOperation::Unbind => {
             let (role, name) = (required("role")?, optional("username")?);
             let user = Some(&*name).filter(|name| !name.is_empty());
-            access::unbind(edit, &role, user).await?;
+            access::unbind(transaction, &role, user).await?;
             format!("delete role of user {name} ok!")
         }
         UsersOperation::Grant => {
-            access::grant(edit, &required("role")?, &permission()?).await?;
+            access::grant(transaction, &required("role")?, &permission()?).await?;
             "add permission ok!".to_owned()
         }
         UsersOperation::Revoke => {
-            access::revoke(edit, &required("role")?, &permission()?, Role::remove).await?;
+            access::revoke(transaction, &required("role")?, &permission()?, Role::remove).await?;
             "delete permission ok!".to_owned()
         }
         UsersOperation::HasPermission => {
-            let (role, wanted) = (required("role")?, permission()?);
+            let (role, requested) = (required("role")?, permission()?);
             let all = access::list(node).roles;
-            let held = all.iter().find(|(name, _)| *name == role);
+            let existing = all.iter().find(|(name, _)| *name == role);
             let is_it = |it: &Permission| {
-                it.resource == wanted.resource && (it.action == wanted.action || it.action == "rw")
+                it.resource == requested.resource
+                    && (it.action == requested.action || it.action == "rw")
             };
-            return Ok(success(held.is_some_and(|(_, it)| it.permissions.iter().any(is_it))));
+            return Ok(success(existing.is_some_and(|(_, it)| it.permissions.iter().any(is_it))));
         }
         UsersOperation::List
         | UsersOperation::Names
         | UsersOperation::Roles
         | UsersOperation::RoleNames
-        | UsersOperation::Permissions => return listed(node, dialect, operation, &pairs),
+        | UsersOperation::Permissions => return listed(node, version, operation, &params),
     };
-    Ok(if dialect == Dialect::V1 { rest(200, None, text) } else { success(text) })
+    Ok(if version == ApiVersion::V1 { rest(200, None, text) } else { success(text) })
 }
 
 /// Creates the first administrator. The request must be local, and if the node listens on a
 /// non-loopback address it must carry the operator key.
-async fn first(
+async fn create_first_admin(
     app: &App,
     client: &Client,
-    dialect: Dialect,
-    head: &Parts,
-    pairs: &Pairs<'_>,
-) -> Result<Response, Trouble> {
+    version: ApiVersion,
+    parts: &Parts,
+    params: &FormParams<'_>,
+) -> Result<Response, ApiError> {
     let is_allowed = client.caller.is_admin()
-        || !client.caller.is_judged() && !app.access.is_reachable() && may_here(client, head);
+        || !client.caller.is_enforced()
+            && !app.auth.is_exposed()
+            && is_permitted_or_local(client, parts);
     if !is_allowed {
         let text = "to create the first administrator, run `quorate user add nacos --admin` on a node's \
              host";
-        return Ok(forbidden(text, dialect));
+        return Ok(forbidden(text, version));
     }
-    let given = pairs.first("password").map_err(malformed)?.filter(|text| !text.trim().is_empty());
+    let given = params.first("password").map_err(malformed)?.filter(|text| !text.trim().is_empty());
     let password = match given {
         Some(password) => password.into_owned(),
-        None => random_text(16).map_err(Trouble::invalid)?,
+        None => random_string(16).map_err(ApiError::invalid)?,
     };
-    let actor = caller::actor(app, client, &head.headers);
-    let is_made = access::create_first(app.edit(&actor), &password).await?;
-    let made = json!({"username": FIRST, "password": password});
-    Ok(match (dialect, is_made) {
-        (Dialect::V1, true) => bare(made),
-        (Dialect::V1, false) => rest(409, None, "have admin user cannot use it"),
-        (_, true) => success(made),
+    let actor = caller::actor(app, client, &parts.headers);
+    let is_created = access::create_first_admin(app.access_transaction(&actor), &password).await?;
+    let created = json!({"username": FIRST_ADMIN, "password": password});
+    Ok(match (version, is_created) {
+        (ApiVersion::V1, true) => bare(created),
+        (ApiVersion::V1, false) => rest(409, None, "have admin user cannot use it"),
+        (_, true) => success(created),
         (_, false) => {
-            result(StatusCode::OK, Code(409, "have admin user cannot use it."), Value::Null)
+            result(StatusCode::OK, ResultCode(409, "have admin user cannot use it."), Value::Null)
         }
     })
 }
@@ -218,17 +229,17 @@ async fn first(
 /// Lists the matching rows. Name searches return all matches; the other lists are paged.
 fn listed(
     node: &quorate_raft::node::Node,
-    dialect: Dialect,
+    version: ApiVersion,
     operation: UsersOperation,
-    pairs: &Pairs<'_>,
-) -> Result<Response, Trouble> {
+    params: &FormParams<'_>,
+) -> Result<Response, ApiError> {
     let text = |name| {
-        let text = pairs.first(name).map_err(malformed)?.unwrap_or_default();
-        Ok::<String, Trouble>(text.trim().to_owned())
+        let text = params.first(name).map_err(malformed)?.unwrap_or_default();
+        Ok::<String, ApiError>(text.trim().to_owned())
     };
     let (name, role, is_blur) = (text("username")?, text("role")?, text("search")? == "blur");
-    let fits = |wanted: &str, value: &str| {
-        wanted.is_empty() || wanted == value || is_blur && covers(wanted, value)
+    let fits = |requested: &str, value: &str| {
+        requested.is_empty() || requested == value || is_blur && matches(requested, value)
     };
     let all = access::list(node);
     let rows: Vec<Value> = match operation {
@@ -248,14 +259,16 @@ fn listed(
             let of_role = all.roles.iter().filter(|(known, _)| fits(&role, known));
             let row = |role: &String, Permission { resource, action }: &Permission| json!({"role": role, "resource": resource, "action": action});
             of_role
-                .flat_map(|(role, held)| held.permissions.iter().map(move |it| row(role, it)))
+                .flat_map(|(role, existing)| {
+                    existing.permissions.iter().map(move |it| row(role, it))
+                })
                 .collect()
         }
         UsersOperation::List
         | UsersOperation::Create
         | UsersOperation::Remove
         | UsersOperation::SetPassword
-        | UsersOperation::First
+        | UsersOperation::CreateFirstAdmin
         | UsersOperation::Bind
         | UsersOperation::Unbind
         | UsersOperation::Grant
@@ -267,20 +280,20 @@ fn listed(
         }
     };
     if matches!(operation, UsersOperation::Names | UsersOperation::RoleNames) {
-        return Ok(if dialect == Dialect::V1 { bare(rows) } else { success(rows) });
+        return Ok(if version == ApiVersion::V1 { bare(rows) } else { success(rows) });
     }
     let number = |name, default| {
         let text = text(name)?;
         let number = if text.is_empty() { Ok(default) } else { text.parse::<usize>() };
-        let wrong = || {
+        let invalid = || {
             let text = "pageNo and pageSize must be greater than zero";
-            Trouble::Written(Box::new(caused(StatusCode::BAD_REQUEST, text)))
+            ApiError::Rendered(Box::new(with_cause(StatusCode::BAD_REQUEST, text)))
         };
-        number.ok().filter(|number| *number > 0).ok_or_else(wrong)
+        number.ok().filter(|number| *number > 0).ok_or_else(invalid)
     };
-    let page = Page::of(rows, number("pageNo", 1)?, number("pageSize", 100)?);
-    let page = PageRow::of(page, |row| row);
-    Ok(if dialect == Dialect::V1 { bare(page) } else { success(page) })
+    let page = Page::select(rows, number("pageNo", 1)?, number("pageSize", 100)?);
+    let page = PageBody::new(page, |row| row);
+    Ok(if version == ApiVersion::V1 { bare(page) } else { success(page) })
 }
 
 /// Returns all pairs of role and user, including the administrator role.

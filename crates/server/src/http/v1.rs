@@ -12,30 +12,30 @@ use std::time::Instant;
 use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LAST_MODIFIED};
 use hyper::http::request::Parts;
-use quorate_core::command::Writer;
+use quorate_core::command::WriteSource;
 use quorate_core::content::ContentType;
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::Rule;
-use quorate_core::store::Seen;
+use quorate_core::kind::gray::GrayRule;
+use quorate_core::store::ResolvedConfig;
 use quorate_core::time::Revision;
 
 pub(crate) use self::publish::publish;
-use super::body::{self, Whole};
+use super::body::{self, BufferedBody};
 use super::client::Client;
 use super::options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
 use super::response::{
-    JSON, Refused, Response, TEXT, failed, forbid_caching, invalid, malformed, missing,
-    never_guess, respond, stamp, value,
+    EarlyResponse, JSON, Response, TEXT, disable_sniffing, failed, forbid_caching, invalid,
+    malformed, missing, respond, set_revision, value,
 };
 use super::{caller, check};
 use crate::access::{Read, Write};
 use crate::app::App;
 use crate::client_log::{self, PersistLine, RequestLine};
 use crate::clock;
-use crate::failure::Failure;
-use crate::operations::config::{self, Freshness};
+use crate::failure::OperationError;
+use crate::operations::config::{self, Consistency};
 use crate::text::date::rfc1123;
-use crate::text::pairs::{Form, Pairs, encoded};
+use crate::text::pairs::{Form, FormParams, encoded};
 
 static CONFIG_TYPE: HeaderName = HeaderName::from_static("config-type");
 static CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5");
@@ -45,15 +45,18 @@ static TAG: HeaderName = HeaderName::from_static("tag");
 
 /// Returns a required parameter, decoded.
 fn required<'a>(
-    pairs: &Pairs<'a>,
+    params: &FormParams<'a>,
     name: &'static str,
     path: &str,
-) -> Result<Cow<'a, str>, Refused> {
-    optional(pairs, name)?.ok_or_else(|| missing(name, path))
+) -> Result<Cow<'a, str>, EarlyResponse> {
+    optional(params, name)?.ok_or_else(|| missing(name, path))
 }
 
-fn optional<'a>(pairs: &Pairs<'a>, name: &str) -> Result<Option<Cow<'a, str>>, Refused> {
-    pairs.first(name).map_err(malformed)
+fn optional<'a>(
+    params: &FormParams<'a>,
+    name: &str,
+) -> Result<Option<Cow<'a, str>>, EarlyResponse> {
+    params.first(name).map_err(malformed)
 }
 
 /// A config key, and the namespace as the client sent it.
@@ -65,76 +68,77 @@ struct NamedKey<'a> {
 /// A parsed get request.
 struct Get<'a> {
     named: NamedKey<'a>,
-    freshness: Freshness,
+    freshness: Consistency,
     /// An explicitly requested tag. Such a request never falls back to the formal content.
     tag: Option<Cow<'a, str>>,
 }
 
-fn read_get<'a>(query: &'a str, path: &str) -> Result<Get<'a>, Refused> {
-    let pairs = Pairs::parse(query, Form::None).map_err(malformed)?;
-    check::parameters(&pairs)?;
-    let data_id = required(&pairs, "dataId", path)?;
-    let group = required(&pairs, "group", path)?;
-    let tenant = match optional(&pairs, "namespaceId")? {
+fn read_get<'a>(query: &'a str, path: &str) -> Result<Get<'a>, EarlyResponse> {
+    let params = FormParams::parse(query, Form::None).map_err(malformed)?;
+    check::parameters(&params)?;
+    let data_id = required(&params, "dataId", path)?;
+    let group = required(&params, "group", path)?;
+    let tenant = match optional(&params, "namespaceId")? {
         Some(namespace) => namespace,
-        None => optional(&pairs, "tenant")?.unwrap_or_default(),
+        None => optional(&params, "tenant")?.unwrap_or_default(),
     };
     let key = check::key(&tenant, &data_id, &group)?;
-    let tag = check::tag(optional(&pairs, "tag")?)?;
-    Ok(Get { named: NamedKey { key, tenant }, freshness: freshness(&pairs)?, tag })
+    let tag = check::tag(optional(&params, "tag")?)?;
+    Ok(Get { named: NamedKey { key, tenant }, freshness: freshness(&params)?, tag })
 }
 
 /// Parses the consistency options of a get request.
-pub(crate) fn freshness_of(head: &Parts) -> Result<Freshness, Refused> {
-    let query = head.uri.query().unwrap_or_default();
-    freshness(&Pairs::parse(query, Form::None).map_err(malformed)?)
+pub(crate) fn parse_freshness(parts: &Parts) -> Result<Consistency, EarlyResponse> {
+    let query = parts.uri.query().unwrap_or_default();
+    freshness(&FormParams::parse(query, Form::None).map_err(malformed)?)
 }
 
-fn freshness(pairs: &Pairs<'_>) -> Result<Freshness, Refused> {
-    options::freshness(pairs).map_err(|why| match why {
-        InvalidOption::Malformed(why) => malformed(why),
+fn freshness(params: &FormParams<'_>) -> Result<Consistency, EarlyResponse> {
+    options::freshness(params).map_err(|reason| match reason {
+        InvalidOption::Malformed(reason) => malformed(reason),
         InvalidOption::Value(text) => invalid(&text),
     })
 }
 
 /// Handles a get from local state. Returns `None` if the request has to wait ([`get_later`]).
-pub(crate) fn get_now(app: &App, client: &Client, head: &Parts) -> Option<Response> {
-    let start = client_log::is_on().then(Instant::now);
-    let get = match read_get(head.uri.query().unwrap_or_default(), head.uri.path()) {
+pub(crate) fn get_now(app: &App, client: &Client, parts: &Parts) -> Option<Response> {
+    let start = client_log::is_enabled().then(Instant::now);
+    let get = match read_get(parts.uri.query().unwrap_or_default(), parts.uri.path()) {
         Ok(get) => get,
-        Err(refused) => return Some(*refused),
+        Err(rejection) => return Some(*rejection),
     };
-    (get.freshness == Freshness::Local).then(|| answer_get(app, client, &head.headers, get, start))
+    (get.freshness == Consistency::Local)
+        .then(|| respond_to_get(app, client, &parts.headers, get, start))
 }
 
 /// Handles a get after waiting until this node's state meets the consistency options.
-pub(crate) async fn get_later(app: App, client: Client, head: Parts) -> Response {
-    let start = client_log::is_on().then(Instant::now);
-    let get = match read_get(head.uri.query().unwrap_or_default(), head.uri.path()) {
+pub(crate) async fn get_later(app: App, client: Client, parts: Parts) -> Response {
+    let start = client_log::is_enabled().then(Instant::now);
+    let get = match read_get(parts.uri.query().unwrap_or_default(), parts.uri.path()) {
         Ok(get) => get,
-        Err(refused) => return *refused,
+        Err(rejection) => return *rejection,
     };
-    match config::await_freshness(&app.node, get.freshness, app.deadline()).await {
-        Ok(()) => answer_get(&app, &client, &head.headers, get, start),
-        Err(failure) => not_done(&app, &failure),
+    match config::await_consistency(&app.node, get.freshness, app.deadline()).await {
+        Ok(()) => respond_to_get(&app, &client, &parts.headers, get, start),
+        Err(failure) => failure_response(&app, &failure),
     }
 }
 
 /// Renders a failure, with this node's current revision.
-fn not_done(app: &App, failure: &Failure) -> Response {
+fn failure_response(app: &App, failure: &OperationError) -> Response {
     let mut response = failed(failure);
-    stamp(response.headers_mut(), app.node.store().revision());
+    set_revision(response.headers_mut(), app.node.store().revision());
     response
 }
 
 /// Returns `true`, with the revision of the write.
 fn done(revision: Revision) -> Response {
     let mut response = respond(StatusCode::OK, &JSON, "true");
-    stamp(response.headers_mut(), revision);
+    set_revision(response.headers_mut(), revision);
     response
 }
 
-fn answer_get(
+fn respond_to_get(
     app: &App,
     client: &Client,
     headers: &HeaderMap,
@@ -142,26 +146,26 @@ fn answer_get(
     start: Option<Instant>,
 ) -> Response {
     let Get { named: NamedKey { key, tenant }, freshness: _, tag } = get;
-    let key = &match client.caller.may::<Read, _>(key) {
+    let key = &match client.caller.authorize::<Read, _>(key) {
         Ok(key) => key,
-        Err(denied) => return *Refused::from(denied),
+        Err(denied) => return *EarlyResponse::from(denied),
     };
     let tenant = &tenant;
     // Most configs have no gray release, so compute the labels lazily.
     let labels = LazyCell::new(|| caller::labels(headers, client.peer, tag.as_deref()));
-    let (seen, revision) = config::get(&app.node, key, || &labels, tag.is_some());
-    app.fetched.note(key, || labels.ip(), revision);
+    let (resolved, revision) = config::get(&app.node, key, || &labels, tag.is_some());
+    app.read_tracker.record_read(key, || labels.ip(), revision);
     if let Some(start) = start {
         let (ip, app) = (labels.ip(), caller::app(headers));
-        let line = RequestLine { took: start.elapsed(), ip, key, tenant, app };
-        line.get(seen.as_ref().map(Seen::md5));
+        let line = RequestLine { elapsed: start.elapsed(), ip, key, tenant, app };
+        line.get(resolved.as_ref().map(ResolvedConfig::md5));
     }
-    seen.map_or_else(|| absent(revision), |seen| found(&seen, revision))
+    resolved.map_or_else(|| not_found(revision), |resolved| found(&resolved, revision))
 }
 
-fn absent(revision: Revision) -> Response {
+fn not_found(revision: Revision) -> Response {
     let mut response = respond(StatusCode::NOT_FOUND, &JSON, "config data not exist\n");
-    stamp(response.headers_mut(), revision);
+    set_revision(response.headers_mut(), revision);
     response
 }
 
@@ -176,28 +180,28 @@ static FOUND: LazyLock<HeaderMap> = LazyLock::new(|| {
     headers.insert(LAST_MODIFIED, unknown());
     headers.insert(&ENCRYPTED_DATA_KEY, unknown());
     headers.insert(CONTENT_TYPE, TEXT.clone());
-    never_guess(&mut headers);
-    stamp(&mut headers, Revision::default());
+    disable_sniffing(&mut headers);
+    set_revision(&mut headers, Revision::default());
     headers
 });
 
 /// Builds the response for a config that was read at `revision`.
-pub(crate) fn found(seen: &Seen, revision: Revision) -> Response {
-    let mut response = Response::new(seen.content().into());
+pub(crate) fn found(resolved: &ResolvedConfig, revision: Revision) -> Response {
+    let mut response = Response::new(resolved.content().into());
     let headers = response.headers_mut();
     headers.clone_from(&FOUND);
-    headers.insert(&CONFIG_TYPE, type_value(seen.content_type()));
-    headers.insert(&CONTENT_MD5, value(seen.md5().digits().to_vec()));
-    headers.insert(LAST_MODIFIED, value(rfc1123(seen.modified().0).to_vec()));
-    let data_key = seen.encrypted_data_key();
+    headers.insert(&CONFIG_TYPE, type_value(resolved.content_type()));
+    headers.insert(&CONTENT_MD5, value(resolved.md5().to_hex().to_vec()));
+    headers.insert(LAST_MODIFIED, value(rfc1123(resolved.modified().0).to_vec()));
+    let data_key = resolved.encrypted_data_key();
     if !data_key.is_empty() {
         headers.insert(&ENCRYPTED_DATA_KEY, value(data_key));
     }
-    stamp(headers, revision);
-    match seen.rule() {
+    set_revision(headers, revision);
+    match resolved.rule() {
         None => {}
-        Some(Rule::Beta(_)) => drop(headers.insert(&IS_BETA, HeaderValue::from_static("true"))),
-        Some(Rule::Tag(tag)) => drop(headers.insert(&TAG, value(encoded(tag)))),
+        Some(GrayRule::Beta(_)) => drop(headers.insert(&IS_BETA, HeaderValue::from_static("true"))),
+        Some(GrayRule::Tag(tag)) => drop(headers.insert(&TAG, value(encoded(tag)))),
     }
     response
 }
@@ -207,32 +211,38 @@ const fn type_value(content_type: ContentType) -> HeaderValue {
 }
 
 /// Handles a remove. Responds with `true` even if the config did not exist.
-pub(crate) async fn remove(app: App, client: Client, head: Parts, whole: Whole) -> Response {
+pub(crate) async fn remove(
+    app: App,
+    client: Client,
+    parts: Parts,
+    buffered: BufferedBody,
+) -> Response {
     let start = Instant::now();
-    let path = head.uri.path();
-    let form = body::form(&head.headers, &whole.bytes);
-    let query = head.uri.query().unwrap_or_default();
-    let (named, release, writer) = match read_remove(query, form, path, &head.headers, &client) {
-        Ok(read) => read,
-        Err(refused) => return *refused,
-    };
+    let path = parts.uri.path();
+    let form = body::form(&parts.headers, &buffered.bytes);
+    let query = parts.uri.query().unwrap_or_default();
+    let (named, gray_name, write_source) =
+        match read_remove(query, form, path, &parts.headers, &client) {
+            Ok(read) => read,
+            Err(rejection) => return *rejection,
+        };
     let NamedKey { key, tenant } = named;
-    let key = match client.caller.may::<Write, _>(key) {
+    let key = match client.caller.authorize::<Write, _>(key) {
         Ok(key) => key,
-        Err(denied) => return *Refused::from(denied),
+        Err(denied) => return *EarlyResponse::from(denied),
     };
-    let ip = writer.ip.clone();
-    let outcome = match release {
-        None => config::remove(&app.node, key.clone(), writer, app.deadline()).await,
+    let ip = write_source.ip.clone();
+    let outcome = match gray_name {
+        None => config::remove(&app.node, key.clone(), write_source, app.deadline()).await,
         Some(tag) => {
-            let names = config::releases_of(tag);
-            config::end_release(&app.node, key.clone(), names, writer, app.deadline()).await
+            let names = config::gray_names_for(tag);
+            config::stop_gray(&app.node, key.clone(), names, write_source, app.deadline()).await
         }
     };
-    let requester = caller::app(&head.headers);
-    if client_log::is_on() {
+    let requester = caller::app(&parts.headers);
+    if client_log::is_enabled() {
         let line = RequestLine {
-            took: start.elapsed(),
+            elapsed: start.elapsed(),
             ip: &ip,
             key: &key,
             tenant: &tenant,
@@ -241,7 +251,7 @@ pub(crate) async fn remove(app: App, client: Client, head: Parts, whole: Whole) 
         line.remove(outcome.is_ok());
     }
     match outcome {
-        Err(failure) => not_done(&app, &failure),
+        Err(failure) => failure_response(&app, &failure),
         Ok(reply) => {
             if client_log::is_tracing() {
                 let (self_ip, at_ms) = (app.self_ip.as_ref(), clock::unix_ms());
@@ -259,30 +269,34 @@ fn read_remove<'a>(
     path: &str,
     headers: &HeaderMap,
     client: &Client,
-) -> Result<(NamedKey<'a>, Option<String>, Writer), Refused> {
-    let pairs = Pairs::parse(query, form).map_err(malformed)?;
-    check::parameters(&pairs)?;
-    if is_dry_run(&pairs).map_err(malformed)? {
+) -> Result<(NamedKey<'a>, Option<String>, WriteSource), EarlyResponse> {
+    let params = FormParams::parse(query, form).map_err(malformed)?;
+    check::parameters(&params)?;
+    if is_dry_run(&params).map_err(malformed)? {
         return Err(invalid(NO_DRY_RUN));
     }
-    let data_id = required(&pairs, "dataId", path)?;
-    let group = required(&pairs, "group", path)?;
-    let tenant = optional(&pairs, "tenant")?.unwrap_or_default();
+    let data_id = required(&params, "dataId", path)?;
+    let group = required(&params, "group", path)?;
+    let tenant = optional(&params, "tenant")?.unwrap_or_default();
     let key = check::key(&tenant, &data_id, &group)?;
     // Either the tag of a gray release (`blue`) or its full name (`tag_blue`).
-    let release = check::release(optional(&pairs, "tag")?)?.map(Cow::into_owned);
-    let writer = writer(&pairs, headers, client)?;
-    Ok((NamedKey { key, tenant }, release, writer))
+    let gray_name = check::gray_name(optional(&params, "tag")?)?.map(Cow::into_owned);
+    let write_source = write_source(&params, headers, client)?;
+    Ok((NamedKey { key, tenant }, gray_name, write_source))
 }
 
 /// Returns the author: the authenticated user, else the `src_user` parameter, else `username`.
-fn writer(pairs: &Pairs<'_>, headers: &HeaderMap, client: &Client) -> Result<Writer, Refused> {
-    let said = match optional(pairs, "src_user")? {
+fn write_source(
+    params: &FormParams<'_>,
+    headers: &HeaderMap,
+    client: &Client,
+) -> Result<WriteSource, EarlyResponse> {
+    let reported = match optional(params, "src_user")? {
         Some(user) => Some(user),
-        None => optional(pairs, "username")?.filter(|_| client.is_username_author()),
+        None => optional(params, "username")?.filter(|_| client.is_username_author()),
     };
-    let user = client.caller.writes_as(said.map(Cow::into_owned));
-    Ok(Writer { user, ip: caller::author_address(client, headers) })
+    let user = client.caller.author_name(reported.map(Cow::into_owned));
+    Ok(WriteSource { user, ip: caller::author_address(client, headers) })
 }
 
 #[cfg(test)]

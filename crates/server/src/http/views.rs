@@ -24,15 +24,17 @@ use super::body;
 use super::caller;
 use super::client::Client;
 use super::options::{InvalidOption, freshness};
-use super::response::{PLAIN_JSON, Refused, Response, hold, json as answer_json, stamp};
+use super::response::{
+    EarlyResponse, PLAIN_JSON, Response, attach_permit, json as answer_json, set_revision,
+};
 use super::subject::AuditSubject;
-use crate::app::{App, NoWalk};
-use crate::budget::{COUNTED_BYTES, Share};
-use crate::failure::Failure;
-use crate::operations::config::await_freshness;
-use crate::operations::waited::IsWaited;
+use crate::app::{App, ScanError};
+use crate::budget::{BudgetPermit, COUNTED_BYTES};
+use crate::failure::OperationError;
+use crate::operations::config::await_consistency;
+use crate::operations::waited::Cancellation;
 use crate::parameters;
-use crate::text::pairs::{Form, Malformed, Pairs};
+use crate::text::pairs::{Form, FormError, FormParams};
 
 /// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,135 +64,139 @@ pub(crate) enum ViewRoute {
 }
 
 /// Handles a request to one of these routes.
-pub(crate) async fn answer<B>(
+pub(crate) async fn handle<B>(
     app: App,
     client: Client,
-    asked: ViewRoute,
-    head: Parts,
+    route: ViewRoute,
+    parts: Parts,
     body: B,
 ) -> Response
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let whole = match body::read(&app, body, head.uri.path()).await {
-        Ok(whole) => whole,
-        Err(refused) => return *refused,
+    let buffered = match body::read(&app, body, parts.uri.path()).await {
+        Ok(buffered) => buffered,
+        Err(rejection) => return *rejection,
     };
-    let subject = AuditSubject::of_body(&client, &whole.bytes);
-    let done = async {
-        let parameters = ViewParameters::read(&head)?;
+    let subject = AuditSubject::from_body(&client, &buffered.bytes);
+    let result = async {
+        let parameters = ViewParameters::read(&parts)?;
         parameters.await_freshness(&app).await?;
-        match asked {
-            ViewRoute::Draft => draft::answer(whole).await,
+        match route {
+            ViewRoute::Draft => draft::handle(buffered).await,
             ViewRoute::Counts => person::counts(&app, client.caller).await,
-            ViewRoute::Me => person::answer(&app, &client, &head, &parameters),
-            ViewRoute::Services => services::answer(&app, client.caller, &parameters).await,
+            ViewRoute::Me => person::handle(&app, &client, &parts, &parameters),
+            ViewRoute::Services => services::handle(&app, client.caller, &parameters).await,
             ViewRoute::Instances => services::instances(&app, &client.caller, &parameters),
             ViewRoute::ChangeInstances => {
-                services::change(&app, &client.caller, &whole.bytes).await
+                services::change(&app, &client.caller, &buffered.bytes).await
             }
             ViewRoute::Subscribers => {
                 services::subscribers(&app, &client.caller, &parameters).await
             }
-            ViewRoute::Configs => configs::answer(&app, client.caller, &parameters).await,
-            ViewRoute::Clients => clients::answer(&app, &client.caller, &parameters).await,
-            ViewRoute::History => history::answer(&app, client.caller, &parameters).await,
-            ViewRoute::Search => search::answer(&app, client.caller, &parameters).await,
+            ViewRoute::Configs => configs::handle(&app, client.caller, &parameters).await,
+            ViewRoute::Clients => clients::handle(&app, &client.caller, &parameters).await,
+            ViewRoute::History => history::handle(&app, client.caller, &parameters).await,
+            ViewRoute::Search => search::handle(&app, client.caller, &parameters).await,
         }
     };
-    let answered = done.await.and_then(|body| counted(&app, asked, &body));
-    let mut response = answered.unwrap_or_else(|refused| *refused);
-    AuditSubject::tell(subject, &mut response);
-    stamp(response.headers_mut(), app.node.store().revision());
+    let answered = result.await.and_then(|body| respond_within_budget(&app, route, &body));
+    let mut response = answered.unwrap_or_else(|rejection| *rejection);
+    AuditSubject::attach(subject, &mut response);
+    set_revision(response.headers_mut(), app.node.store().revision());
     response
 }
 
 /// Builds the response and charges a large one to the memory budget. The result of a change is
 /// always sent.
-fn counted(app: &App, asked: ViewRoute, body: &Value) -> Result<Response, Refused> {
+fn respond_within_budget(
+    app: &App,
+    route: ViewRoute,
+    body: &Value,
+) -> Result<Response, EarlyResponse> {
     let response = answer_json(StatusCode::OK, &PLAIN_JSON, body);
     let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
-    if bytes <= COUNTED_BYTES || asked == ViewRoute::ChangeInstances {
+    if bytes <= COUNTED_BYTES || route == ViewRoute::ChangeInstances {
         return Ok(response);
     }
-    let mut share = Share::default();
-    if !app.answers.take(&mut share, bytes) {
-        return Err(failed(&Failure::AnswersInFlight));
+    let mut permit = BudgetPermit::default();
+    if !app.responses.try_reserve(&mut permit, bytes) {
+        return Err(failed(&OperationError::ResponsesInFlight));
     }
-    Ok(hold(response, share))
+    Ok(attach_permit(response, permit))
 }
 
-fn refused(status: StatusCode, text: &str) -> Refused {
+fn error_response(status: StatusCode, text: &str) -> EarlyResponse {
     Box::new(answer_json(status, &PLAIN_JSON, &json!({"error": text})))
 }
 
-fn bad(text: &str) -> Refused {
-    refused(StatusCode::BAD_REQUEST, text)
+fn bad_request(text: &str) -> EarlyResponse {
+    error_response(StatusCode::BAD_REQUEST, text)
 }
 
-fn failed(failure: &Failure) -> Refused {
-    let text = failure.text().unwrap_or_else(|| failure.to_string());
-    refused(failure.status(), &text)
+fn failed(failure: &OperationError) -> EarlyResponse {
+    let text = failure.client_message().unwrap_or_else(|| failure.to_string());
+    error_response(failure.status(), &text)
 }
 
 /// Runs a long scan on a blocking thread.
-async fn walk<T: Send + 'static>(
+async fn scan<T: Send + 'static>(
     app: &App,
-    look: impl FnOnce(&App, &IsWaited) -> T + Send + 'static,
-) -> Result<T, Refused> {
-    app.walk(&app.searches, look).await.map_err(|why| {
-        let status = match why {
-            NoWalk::Crowded => StatusCode::SERVICE_UNAVAILABLE,
-            NoWalk::Broken => StatusCode::INTERNAL_SERVER_ERROR,
+    work: impl FnOnce(&App, &Cancellation) -> T + Send + 'static,
+) -> Result<T, EarlyResponse> {
+    app.scan_blocking(&app.searches, work).await.map_err(|reason| {
+        let status = match reason {
+            ScanError::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
+            ScanError::Internal => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        refused(status, &why.to_string())
+        error_response(status, &reason.to_string())
     })
 }
 
 /// The query parameters of a request.
-struct ViewParameters<'a>(Pairs<'a>);
+struct ViewParameters<'a>(FormParams<'a>);
 
 /// Separates the parts of a cursor. No part of a key can contain this character.
 const SEPARATOR: char = '~';
 
 impl<'a> ViewParameters<'a> {
-    fn read(head: &'a Parts) -> Result<Self, Refused> {
-        let pairs = Pairs::parse(head.uri.query().unwrap_or_default(), Form::None);
-        pairs.map(Self).map_err(malformed)
+    fn read(parts: &'a Parts) -> Result<Self, EarlyResponse> {
+        let params = FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None);
+        params.map(Self).map_err(malformed)
     }
 
-    async fn await_freshness(&self, app: &App) -> Result<(), Refused> {
-        let wanted = freshness(&self.0).map_err(|why| match why {
-            InvalidOption::Malformed(why) => malformed(why),
-            InvalidOption::Value(text) => bad(&text),
+    async fn await_freshness(&self, app: &App) -> Result<(), EarlyResponse> {
+        let consistency = freshness(&self.0).map_err(|reason| match reason {
+            InvalidOption::Malformed(reason) => malformed(reason),
+            InvalidOption::Value(text) => bad_request(&text),
         })?;
-        let fresh = await_freshness(&app.node, wanted, app.deadline()).await;
+        let fresh = await_consistency(&app.node, consistency, app.deadline()).await;
         fresh.map_err(|failure| failed(&failure))
     }
 
     /// Returns a parameter, or `None` if it is missing or blank.
-    fn text(&self, name: &str) -> Result<Option<Cow<'a, str>>, Refused> {
+    fn text(&self, name: &str) -> Result<Option<Cow<'a, str>>, EarlyResponse> {
         let text = self.0.first(name).map_err(malformed)?;
         Ok(text.filter(|text| !text.trim().is_empty()))
     }
 
-    /// Parses an integer from 1 to `most`.
-    fn number(&self, name: &str, default: usize, most: usize) -> Result<usize, Refused> {
+    /// Parses an integer from 1 to `max`.
+    fn number(&self, name: &str, default: usize, max: usize) -> Result<usize, EarlyResponse> {
         let Some(text) = self.text(name)? else { return Ok(default) };
-        let number = text.trim().parse().ok().filter(|number| (1..=most).contains(number));
-        number.ok_or_else(|| bad(&format!("{name} must be between 1 and {most}")))
+        let number = text.trim().parse().ok().filter(|number| (1..=max).contains(number));
+        number.ok_or_else(|| bad_request(&format!("{name} must be between 1 and {max}")))
     }
 
     /// Parses `skip`, which defaults to 0.
-    fn skip(&self) -> Result<usize, Refused> {
+    fn skip(&self) -> Result<usize, EarlyResponse> {
         let Some(text) = self.text("skip")? else { return Ok(0) };
-        text.trim().parse().map_err(|_| bad("skip must be a non-negative integer"))
+        text.trim().parse().map_err(|_| bad_request("skip must be a non-negative integer"))
     }
 
     /// Returns the start offset of a page: the `after` cursor if present, otherwise `skip`.
-    fn position(&self) -> Result<usize, Refused> {
+    fn position(&self) -> Result<usize, EarlyResponse> {
         match self.text("after")? {
-            Some(text) => text.parse().map_err(|_| no_place()),
+            Some(text) => text.parse().map_err(|_| invalid_cursor()),
             None => self.skip(),
         }
     }
@@ -199,79 +205,79 @@ impl<'a> ViewParameters<'a> {
     fn choice<T: Copy, const N: usize>(
         &self,
         name: &str,
-        words: [(&str, T); N],
-    ) -> Result<T, Refused> {
+        choices: [(&str, T); N],
+    ) -> Result<T, EarlyResponse> {
         let text = self.text(name)?;
-        let is_meant = |(word, _): &&(&str, T)| text.as_deref().is_none_or(|text| text == *word);
-        let allowed = || words.map(|(word, _)| word).join(", ");
-        let found = words.iter().find(is_meant).map(|(_, meaning)| *meaning);
-        found.ok_or_else(|| bad(&format!("{name} must be one of: {}", allowed())))
+        let is_selected = |(word, _): &&(&str, T)| text.as_deref().is_none_or(|text| text == *word);
+        let allowed = || choices.map(|(word, _)| word).join(", ");
+        let found = choices.iter().find(is_selected).map(|(_, meaning)| *meaning);
+        found.ok_or_else(|| bad_request(&format!("{name} must be one of: {}", allowed())))
     }
 
     /// Parses a comma-separated list.
-    fn list(&self, name: &str) -> Result<Vec<String>, Refused> {
+    fn list(&self, name: &str) -> Result<Vec<String>, EarlyResponse> {
         let text = self.0.list(name).map_err(malformed)?.unwrap_or_default();
         let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
         Ok(parts.map(str::to_owned).collect())
     }
 
     /// Returns the requested namespace, or `None` for all namespaces. Blank means `public`.
-    fn namespace(&self) -> Result<Option<NamespaceId>, Refused> {
+    fn namespace(&self) -> Result<Option<NamespaceId>, EarlyResponse> {
         let text = self.0.first("namespace").map_err(malformed)?;
         let parsed = text.map(|text| NamespaceId::parse_or_public(&text)).transpose();
-        parsed.map_err(|why| bad(&format!("invalid namespace: {why}")))
+        parsed.map_err(|reason| bad_request(&format!("invalid namespace: {reason}")))
     }
 
     /// Returns the key of the requested config.
-    fn key(&self) -> Result<GroupKey, Refused> {
+    fn key(&self) -> Result<GroupKey, EarlyResponse> {
         let [namespace, group, data_id] =
             ["namespace", "group", "dataId"].map(|name| self.text(name));
         let (namespace, group) = (namespace?.unwrap_or_default(), group?.unwrap_or_default());
-        parameters::named(&namespace, &data_id?.unwrap_or_default(), &group)
-            .map_err(|why| bad(&why))
+        parameters::checked_key(&namespace, &data_id?.unwrap_or_default(), &group)
+            .map_err(|reason| bad_request(&reason))
     }
 
     /// Returns the key of the requested service, if the request names one.
-    fn service(&self) -> Result<Option<ServiceKey>, Refused> {
+    fn service(&self) -> Result<Option<ServiceKey>, EarlyResponse> {
         let Some(name) = self.text("service")? else { return Ok(None) };
         let (namespace, group) = (self.text("namespace")?, self.text("group")?);
         service(&namespace.unwrap_or_default(), &group.unwrap_or_default(), &name).map(Some)
     }
 
     /// Parses the `after` cursor, which is the key at which the previous page ended.
-    fn after(&self) -> Result<Option<GroupKey>, Refused> {
+    fn after(&self) -> Result<Option<GroupKey>, EarlyResponse> {
         let text = self.text("after")?;
-        text.map(|text| key_at(&text).ok_or_else(no_place)).transpose()
+        text.map(|text| decode_cursor(&text).ok_or_else(invalid_cursor)).transpose()
     }
 }
 
 /// Validates and builds a service key. A blank namespace means `public`.
-fn service(namespace: &str, group: &str, name: &str) -> Result<ServiceKey, Refused> {
+fn service(namespace: &str, group: &str, name: &str) -> Result<ServiceKey, EarlyResponse> {
     let named = parameters::naming::names(namespace, group, name);
-    named.map_err(|why| bad(&parameters::explained(why)))?;
+    named.map_err(|reason| bad_request(&parameters::with_valid_characters(reason)))?;
     let namespace = if namespace.trim().is_empty() { PUBLIC_NAMESPACE } else { namespace };
-    ServiceKey::new(namespace, group, name).map_err(|why| bad(&why.to_string()))
+    ServiceKey::new(namespace, group, name).map_err(|reason| bad_request(&reason.to_string()))
 }
 
-fn malformed(why: Malformed) -> Refused {
-    bad(match why {
-        Malformed::Encoding => "a parameter is not valid percent-encoded UTF-8",
-        Malformed::Multipart => "malformed multipart form",
-        Malformed::Count => "too many parameters",
+fn malformed(reason: FormError) -> EarlyResponse {
+    bad_request(match reason {
+        FormError::Encoding => "a parameter is not valid percent-encoded UTF-8",
+        FormError::Multipart => "malformed multipart form",
+        FormError::Count => "too many parameters",
     })
 }
 
-fn no_place() -> Refused {
-    bad("invalid after parameter: use the value of next from a previous response")
+fn invalid_cursor() -> EarlyResponse {
+    bad_request("invalid after parameter: use the value of next from a previous response")
 }
 
 /// Encodes a key as a cursor for `next`.
-fn place_of(key: &GroupKey) -> String {
+fn encode_cursor(key: &GroupKey) -> String {
     [key.namespace(), key.group(), key.data_id()].join(&SEPARATOR.to_string())
 }
 
-fn key_at(place: &str) -> Option<GroupKey> {
-    GroupKey::from_record(&place.replace(SEPARATOR, "\u{2}")).ok()
+fn decode_cursor(cursor: &str) -> Option<GroupKey> {
+    GroupKey::from_record(&cursor.replace(SEPARATOR, "\u{2}")).ok()
 }
 
 /// Returns a JSON object with the key's fields followed by `more`.

@@ -86,9 +86,9 @@ async fn proxy_error_names_proxy_without_credentials() {
 #[tokio::test]
 async fn errors_distinguish_unsent_from_unknown_outcome() {
     let (client, (_reserved, closed)) = (client(&[]), closed_port());
-    let refused = client.send(post(&format!("http://{closed}/?token=t"))).await.unwrap_err();
-    assert!(matches!(refused, HttpError::Connect(_)) && refused.is_unsent(), "{refused}");
-    assert!(!refused.to_string().contains("token"), "{refused}");
+    let rejection = client.send(post(&format!("http://{closed}/?token=t"))).await.unwrap_err();
+    assert!(matches!(rejection, HttpError::Connect(_)) && rejection.is_unsent(), "{rejection}");
+    assert!(!rejection.to_string().contains("token"), "{rejection}");
 
     let (server, port) = listen().await;
     let url = format!("http://127.0.0.1:{port}/");

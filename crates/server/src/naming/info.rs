@@ -6,37 +6,37 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_core::naming::listing::Filter;
+use quorate_core::naming::listing::InstanceFilter;
 use quorate_core::naming::{Instance, Metadata, ServiceKey};
 use serde::Serialize;
 use tokio::time::Instant;
 
 use super::Naming;
 use crate::access::{Allowed, Read};
-use crate::operations::naming::agreed::{Service, look};
+use crate::operations::naming::agreed::{Service, snapshot};
 
 /// Maximum total size of the cached bodies. Beyond it the cache is cleared.
-const KEPT_BYTES: usize = 64 << 20;
+const MAX_CACHE_BYTES: usize = 64 << 20;
 /// Maximum age of a cached body. Some clients treat a list with an unchanged `lastRefTime` as stale
 /// and keep requesting it.
-const FRESH: Duration = Duration::from_millis(500);
+const MAX_BODY_AGE: Duration = Duration::from_millis(500);
 /// Maximum number of cached bodies per service. Clients use few combinations of clusters.
-const KEPT_OF_SERVICE: usize = 16;
+const MAX_BODIES_PER_SERVICE: usize = 16;
 
 /// The format of an instance list, which depends on the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum InfoForm {
+pub(crate) enum ListFormat {
     /// `name` includes the group, and `groupName` is set.
     Http,
     /// `name` excludes the group, and `groupName` is set.
     Grpc,
     /// Like `Http`, plus the 1.x fields: `dom`, and `valid` on each instance.
-    Old,
+    Legacy,
     /// `name` includes the group, and `groupName` is omitted. The instances match `Http`, because
     /// clients compare them.
     Udp,
     /// Like `Udp`, with the instances of `Old`.
-    OldUdp,
+    LegacyUdp,
     /// Only the array of instances.
     Hosts,
 }
@@ -57,7 +57,7 @@ pub(crate) struct Host<'a> {
     ephemeral: bool,
     cluster_name: &'a str,
     service_name: &'a str,
-    metadata: Texts<'a>,
+    metadata: MetadataJson<'a>,
     instance_heart_beat_interval: u64,
     instance_heart_beat_time_out: u64,
     ip_delete_timeout: u64,
@@ -67,9 +67,9 @@ pub(crate) struct Host<'a> {
 
 /// Serializes metadata as a JSON object.
 #[derive(Debug)]
-pub(crate) struct Texts<'a>(pub(crate) &'a Metadata);
+pub(crate) struct MetadataJson<'a>(pub(crate) &'a Metadata);
 
-impl Serialize for Texts<'_> {
+impl Serialize for MetadataJson<'_> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.0.iter())
     }
@@ -97,7 +97,7 @@ impl<'a> Host<'a> {
             ephemeral,
             cluster_name: instance.cluster(),
             service_name: grouped,
-            metadata: Texts(metadata),
+            metadata: MetadataJson(metadata),
             instance_heart_beat_interval: millis("preserved.heart.beat.interval", 5000),
             instance_heart_beat_time_out: millis("preserved.heart.beat.timeout", 15_000),
             ip_delete_timeout: millis("preserved.ip.delete.timeout", 30_000),
@@ -128,24 +128,24 @@ struct ServiceInfo<'a> {
 }
 
 /// Serializes a service's instance list.
-fn write(service: &Service, form: InfoForm, filter: &Filter, cache_millis: u64) -> Bytes {
-    let listing = filter.choose(&service.instances, service.threshold());
-    let grouped = service.key.grouped();
+fn write(service: &Service, form: ListFormat, filter: &InstanceFilter, cache_millis: u64) -> Bytes {
+    let listing = filter.apply(&service.instances, service.threshold());
+    let grouped = service.key.grouped_name();
     let host = |it: &'_ Cow<'_, Instance>| -> Instance { it.as_ref().clone() };
     let chosen: Vec<Instance> = listing.instances.iter().map(host).collect();
-    let has_valid = matches!(form, InfoForm::Old | InfoForm::OldUdp);
-    let is_pushed = matches!(form, InfoForm::Udp | InfoForm::OldUdp);
+    let has_valid = matches!(form, ListFormat::Legacy | ListFormat::LegacyUdp);
+    let is_pushed = matches!(form, ListFormat::Udp | ListFormat::LegacyUdp);
     let host = |it| {
         let host = Host::new(it, &service.key, &grouped, service.is_ephemeral);
         Host { valid: has_valid.then_some(host.healthy), ..host }
     };
     let hosts: Vec<Host<'_>> = chosen.iter().map(host).collect();
-    if form == InfoForm::Hosts {
+    if form == ListFormat::Hosts {
         return serde_json::to_vec(&hosts).map(Bytes::from).unwrap_or_default();
     }
     let info = ServiceInfo {
-        dom: (form == InfoForm::Old).then(|| service.key.name()),
-        name: if form == InfoForm::Grpc { service.key.name() } else { &grouped },
+        dom: (form == ListFormat::Legacy).then(|| service.key.name()),
+        name: if form == ListFormat::Grpc { service.key.name() } else { &grouped },
         group_name: (!is_pushed).then(|| service.key.group()),
         clusters: &filter.clusters,
         cache_millis,
@@ -153,7 +153,7 @@ fn write(service: &Service, form: InfoForm, filter: &Filter, cache_millis: u64) 
         last_ref_time: service.refreshed_ms,
         checksum: "",
         all_ips: false,
-        all_ips_of_2x: (form == InfoForm::Grpc).then_some(false),
+        all_ips_of_2x: (form == ListFormat::Grpc).then_some(false),
         reach_protection_threshold: listing.is_protected && !is_pushed,
         valid: true,
     };
@@ -163,11 +163,11 @@ fn write(service: &Service, form: InfoForm, filter: &Filter, cache_millis: u64) 
 
 #[derive(Debug)]
 struct CachedBody {
-    form: InfoForm,
-    filter: Filter,
+    form: ListFormat,
+    filter: InstanceFilter,
     /// The registry's change counter when the body was built.
     changed: u64,
-    written: Instant,
+    built_at: Instant,
     cache_millis: u64,
     body: Bytes,
 }
@@ -180,36 +180,41 @@ struct BodyCache {
 
 /// The cache of serialized instance lists.
 #[derive(Debug, Default)]
-pub(crate) struct Bodies(Mutex<BodyCache>);
+pub(crate) struct InstanceListCache(Mutex<BodyCache>);
 
-impl Bodies {
-    fn get(&self, key: &ServiceKey, wanted: impl Fn(&CachedBody) -> bool) -> Option<Bytes> {
-        let held = self.0.lock();
-        held.bodies.get(key)?.iter().find(|kept| wanted(kept)).map(|kept| kept.body.clone())
+impl InstanceListCache {
+    fn get(&self, key: &ServiceKey, predicate: impl Fn(&CachedBody) -> bool) -> Option<Bytes> {
+        let cache = self.0.lock();
+        cache
+            .bodies
+            .get(key)?
+            .iter()
+            .find(|cached| predicate(cached))
+            .map(|cached| cached.body.clone())
     }
 
-    fn keep(&self, key: &ServiceKey, kept: CachedBody) {
-        let mut held = self.0.lock();
-        if held.bytes > KEPT_BYTES {
-            *held = BodyCache::default();
+    fn insert(&self, key: &ServiceKey, cached: CachedBody) {
+        let mut cache = self.0.lock();
+        if cache.bytes > MAX_CACHE_BYTES {
+            *cache = BodyCache::default();
         }
-        let BodyCache { bodies, bytes } = &mut *held;
-        let of_service = match bodies.get_mut(key) {
-            Some(of_service) => of_service,
+        let BodyCache { bodies, bytes } = &mut *cache;
+        let entries = match bodies.get_mut(key) {
+            Some(entries) => entries,
             None => bodies.entry(key.clone()).or_default(),
         };
         // Drop the bodies that are outdated or replaced by this one.
-        of_service.retain(|old| {
-            let is_current =
-                old.changed == kept.changed && (old.form != kept.form || old.filter != kept.filter);
+        entries.retain(|old| {
+            let is_current = old.changed == cached.changed
+                && (old.form != cached.form || old.filter != cached.filter);
             if !is_current {
                 *bytes = bytes.saturating_sub(old.body.len());
             }
             is_current
         });
-        if of_service.len() < KEPT_OF_SERVICE {
-            *bytes += kept.body.len();
-            of_service.push(kept);
+        if entries.len() < MAX_BODIES_PER_SERVICE {
+            *bytes += cached.body.len();
+            entries.push(cached);
         }
     }
 }
@@ -219,29 +224,29 @@ impl Naming {
     pub(crate) fn info(
         &self,
         key: &Allowed<Read, ServiceKey>,
-        form: InfoForm,
-        filter: &Filter,
+        form: ListFormat,
+        filter: &InstanceFilter,
     ) -> Bytes {
         let (changed, cache_millis) =
             (self.node.naming().last_change(key), self.switches().default_push_cache_millis);
-        let is_it = |kept: &CachedBody| {
-            kept.changed == changed
-                && kept.form == form
-                && kept.filter == *filter
-                && kept.cache_millis == cache_millis
-                && kept.written.elapsed() < FRESH
+        let is_match = |cached: &CachedBody| {
+            cached.changed == changed
+                && cached.form == form
+                && cached.filter == *filter
+                && cached.cache_millis == cache_millis
+                && cached.built_at.elapsed() < MAX_BODY_AGE
         };
-        if let Some(body) = self.bodies.get(key, is_it) {
+        if let Some(body) = self.bodies.get(key, is_match) {
             return body;
         }
-        let service = look(&self.node, key);
+        let service = snapshot(&self.node, key);
         let body = write(&service, form, filter, cache_millis);
         // Do not cache unknown services, because clients can request arbitrary names.
         if service.exists {
             let (changed, filter, body) = (service.changed, filter.clone(), body.clone());
-            let written = Instant::now();
-            let kept = CachedBody { form, filter, changed, written, cache_millis, body };
-            self.bodies.keep(key, kept);
+            let built_at = Instant::now();
+            let cached = CachedBody { form, filter, changed, built_at, cache_millis, body };
+            self.bodies.insert(key, cached);
         }
         body
     }

@@ -4,13 +4,13 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use ipnet::IpNet;
-use quorate_core::naming::instance::bare;
+use quorate_core::naming::instance::strip_brackets;
 use quorate_raft::types::Member;
 use tokio::net::lookup_host;
 
 /// The address policy for health checks.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ProbeReach {
+pub(crate) struct HealthCheckPolicy {
     /// The allowed networks. If empty, the policy depends on the auth mode.
     pub(crate) networks: Vec<IpNet>,
     /// Whether only local clients can reach this node. If so, loopback targets are allowed.
@@ -20,7 +20,7 @@ pub(crate) struct ProbeReach {
 }
 
 /// Cloud metadata endpoints outside the link-local ranges.
-const OF_CLOUDS: [IpAddr; 2] = [
+const CLOUD_METADATA_ADDRESSES: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)),
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
 ];
@@ -33,19 +33,19 @@ const fn is_link_local(ip: IpAddr) -> bool {
 }
 
 /// Returns whether an address belongs to this host, by trying to bind it.
-fn is_here(ip: IpAddr) -> bool {
+fn is_local_address(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }
 
 /// Returns whether a cluster member advertises this address.
-async fn is_of_members(place: SocketAddr, members: &[Member]) -> bool {
+async fn is_member_address(target: SocketAddr, members: &[Member]) -> bool {
     let addresses = members.iter().flat_map(|it| [&it.http, &it.grpc, &it.peer]);
     for address in addresses {
         let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
         // Resolve a name only if the port matches, which is rare.
-        if port == Some(place.port())
+        if port == Some(target.port())
             && let Ok(mut found) = lookup_host(address).await
-            && found.any(|it| it.ip().to_canonical() == place.ip().to_canonical())
+            && found.any(|it| it.ip().to_canonical() == target.ip().to_canonical())
         {
             return true;
         }
@@ -53,10 +53,10 @@ async fn is_of_members(place: SocketAddr, members: &[Member]) -> bool {
     false
 }
 
-impl ProbeReach {
+impl HealthCheckPolicy {
     /// Returns whether a check may connect to an address. Without access control and without
     /// configured networks, every address is allowed.
-    fn allows(&self, ip: IpAddr, do_rights_count: bool) -> bool {
+    fn allows(&self, ip: IpAddr, is_auth_enforced: bool) -> bool {
         let ip = ip.to_canonical();
         if !self.networks.is_empty() {
             return self.networks.iter().any(|network| network.contains(&ip));
@@ -64,9 +64,9 @@ impl ProbeReach {
         let is_special = ip.is_unspecified()
             || ip.is_multicast()
             || is_link_local(ip)
-            || OF_CLOUDS.contains(&ip);
-        let is_here = ip.is_loopback() && !self.is_on_loopback;
-        !do_rights_count || !(is_special || is_here)
+            || CLOUD_METADATA_ADDRESSES.contains(&ip);
+        let is_blocked_loopback = ip.is_loopback() && !self.is_on_loopback;
+        !is_auth_enforced || !(is_special || is_blocked_loopback)
     }
 
     /// Resolves an instance to the addresses that may be checked. With access control enforced, the
@@ -74,27 +74,28 @@ impl ProbeReach {
     ///
     /// # Errors
     /// The host name cannot be resolved.
-    pub(super) async fn places(
+    pub(super) async fn allowed_addresses(
         &self,
         (host, port): (&str, u16),
-        do_rights_count: bool,
+        is_auth_enforced: bool,
         members: impl FnOnce() -> Vec<Member>,
     ) -> std::io::Result<Vec<SocketAddr>> {
-        let all = lookup_host((bare(host), port)).await?;
-        let all = all.filter(|place| self.allows(place.ip(), do_rights_count));
-        let mut places: Vec<SocketAddr> = all.collect();
-        if do_rights_count {
+        let all = lookup_host((strip_brackets(host), port)).await?;
+        let all = all.filter(|target| self.allows(target.ip(), is_auth_enforced));
+        let mut targets: Vec<SocketAddr> = all.collect();
+        if is_auth_enforced {
             let members = members();
-            let mut of_others = Vec::with_capacity(places.len());
-            for place in places {
-                let is_own = self.own_ports.contains(&place.port()) && is_here(place.ip());
-                if !is_own && !is_of_members(place, &members).await {
-                    of_others.push(place);
+            let mut external = Vec::with_capacity(targets.len());
+            for target in targets {
+                let is_own =
+                    self.own_ports.contains(&target.port()) && is_local_address(target.ip());
+                if !is_own && !is_member_address(target, &members).await {
+                    external.push(target);
                 }
             }
-            places = of_others;
+            targets = external;
         }
-        Ok(places)
+        Ok(targets)
     }
 }
 
@@ -103,38 +104,42 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn checks_stay_out_of_what_this_machine_alone_reaches() {
-        let reach = |networks: &str, is_on_loopback| ProbeReach {
+    async fn policy_blocks_local_and_metadata_addresses() {
+        let policy = |networks: &str, is_on_loopback| HealthCheckPolicy {
             networks: networks.split_whitespace().map(|it| it.parse().unwrap()).collect(),
             is_on_loopback,
             own_ports: vec![8848],
         };
-        for (chosen, host, do_rights_count, want) in [
-            (reach("", false), "10.0.0.1", true, true),
-            (reach("", false), "127.0.0.1", true, false),
-            (reach("", false), "::ffff:127.0.0.1", true, false),
-            (reach("", false), "localhost", true, false),
-            (reach("", true), "127.0.0.1", true, true),
-            (reach("", true), "169.254.169.254", true, false),
-            (reach("", false), "fe80::1", true, false),
-            (reach("", false), "[fe80::1]", true, false),
-            (reach("", false), "[2001:db8::1]", true, true),
-            (reach("", false), "100.100.100.200", true, false),
-            (reach("", false), "fd00:ec2::254", true, false),
-            (reach("", false), "169.254.169.254", false, true),
-            (reach("10.1.0.0/16", true), "10.1.2.3", true, true),
-            (reach("10.1.0.0/16", true), "10.2.0.1", false, false),
-            (reach("127.0.0.0/8", false), "127.0.0.1", true, true),
+        for (chosen, host, is_auth_enforced, expected) in [
+            (policy("", false), "10.0.0.1", true, true),
+            (policy("", false), "127.0.0.1", true, false),
+            (policy("", false), "::ffff:127.0.0.1", true, false),
+            (policy("", false), "localhost", true, false),
+            (policy("", true), "127.0.0.1", true, true),
+            (policy("", true), "169.254.169.254", true, false),
+            (policy("", false), "fe80::1", true, false),
+            (policy("", false), "[fe80::1]", true, false),
+            (policy("", false), "[2001:db8::1]", true, true),
+            (policy("", false), "100.100.100.200", true, false),
+            (policy("", false), "fd00:ec2::254", true, false),
+            (policy("", false), "169.254.169.254", false, true),
+            (policy("10.1.0.0/16", true), "10.1.2.3", true, true),
+            (policy("10.1.0.0/16", true), "10.2.0.1", false, false),
+            (policy("127.0.0.0/8", false), "127.0.0.1", true, true),
         ] {
-            let found = chosen.places((host, 80), do_rights_count, Vec::new).await.unwrap();
-            assert_eq!(!found.is_empty(), want, "{chosen:?} {host}");
+            let found =
+                chosen.allowed_addresses((host, 80), is_auth_enforced, Vec::new).await.unwrap();
+            assert_eq!(!found.is_empty(), expected, "{chosen:?} {host}");
         }
     }
 
     #[tokio::test]
-    async fn checks_stay_out_of_the_ports_of_nodes() {
-        let reach =
-            ProbeReach { is_on_loopback: true, own_ports: vec![8848], ..ProbeReach::default() };
+    async fn policy_blocks_cluster_ports() {
+        let policy = HealthCheckPolicy {
+            is_on_loopback: true,
+            own_ports: vec![8848],
+            ..HealthCheckPolicy::default()
+        };
         let member = |host: &str| Member {
             peer: format!("{host}:7848"),
             http: format!("{host}:18848"),
@@ -142,7 +147,7 @@ mod tests {
             stays_learner: false,
         };
         let members = || vec![member("10.0.0.1"), member("[2001:db8::1]"), member("localhost")];
-        for (host, port, want) in [
+        for (host, port, expected) in [
             ("127.0.0.1", 8848, false),
             ("127.0.0.1", 80, true),
             // The same port on another host is allowed.
@@ -153,8 +158,10 @@ mod tests {
             ("2001:db8::1", 18848, false),
             ("127.0.0.1", 18848, false),
         ] {
-            let found = async |counts| reach.places((host, port), counts, members).await.unwrap();
-            assert_eq!(!found(true).await.is_empty(), want, "{host} {port}");
+            let found = async |counts| {
+                policy.allowed_addresses((host, port), counts, members).await.unwrap()
+            };
+            assert_eq!(!found(true).await.is_empty(), expected, "{host} {port}");
             assert!(
                 !found(false).await.is_empty(),
                 "allowed without access control: {host} {port}"

@@ -12,14 +12,14 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Naming;
 use crate::access::{Allowed, Read};
-use crate::ask::{Question, ask_and_count};
-use crate::operations::news::Thing;
+use crate::ask::{PeerQuery, query_all_counting_failures};
+use crate::operations::news::EventSubject;
 
 /// Maximum number of subscriptions on one node.
-const MOST: usize = 4_000_000;
+const MAX_SUBSCRIPTIONS: usize = 4_000_000;
 
 /// A receiver of service changes. It must not block: it marks the service and sends the list later.
-pub(crate) trait Listener: Send + Sync {
+pub(crate) trait ServiceListener: Send + Sync {
     /// Called after a service has changed.
     fn service_changed(&self, service: &ServiceKey);
 }
@@ -40,7 +40,7 @@ pub(crate) struct Subscriber {
 
 struct SubscriberEntry {
     subscriber: Subscriber,
-    listener: Arc<dyn Listener>,
+    listener: Arc<dyn ServiceListener>,
 }
 
 impl fmt::Debug for SubscriberEntry {
@@ -51,10 +51,10 @@ impl fmt::Debug for SubscriberEntry {
 
 /// The subscribers of this node, by service and client.
 #[derive(Debug, Default)]
-pub(crate) struct Subscriptions(Mutex<All>);
+pub(crate) struct Subscriptions(Mutex<SubscriptionIndex>);
 
 #[derive(Debug, Default)]
-struct All {
+struct SubscriptionIndex {
     services: HashMap<ServiceKey, BTreeMap<String, SubscriberEntry>>,
     /// Total number of subscriptions.
     subscribers: usize,
@@ -62,39 +62,39 @@ struct All {
 
 impl Subscriptions {
     /// Subscribes a client to all later changes. Returns false if the limit is reached.
-    pub(crate) fn enter(
+    pub(crate) fn subscribe(
         &self,
         service: &ServiceKey,
         subscriber: Subscriber,
-        listener: Arc<dyn Listener>,
+        listener: Arc<dyn ServiceListener>,
     ) -> bool {
         let mut all = self.0.lock();
-        if all.subscribers >= MOST {
+        if all.subscribers >= MAX_SUBSCRIPTIONS {
             return false;
         }
-        let of_service = all.services.entry(service.clone()).or_default();
+        let entries = all.services.entry(service.clone()).or_default();
         let client = subscriber.client.clone();
-        let is_new = of_service.insert(client, SubscriberEntry { subscriber, listener }).is_none();
+        let is_new = entries.insert(client, SubscriberEntry { subscriber, listener }).is_none();
         all.subscribers += usize::from(is_new);
         true
     }
 
     /// Unsubscribes a client.
-    pub(crate) fn leave(&self, service: &ServiceKey, client: &str) {
+    pub(crate) fn unsubscribe(&self, service: &ServiceKey, client: &str) {
         let mut all = self.0.lock();
-        let Some(of_service) = all.services.get_mut(service) else { return };
-        let was_there = of_service.remove(client).is_some();
-        if of_service.is_empty() {
+        let Some(entries) = all.services.get_mut(service) else { return };
+        let was_there = entries.remove(client).is_some();
+        if entries.is_empty() {
             all.services.remove(service);
         }
         all.subscribers -= usize::from(was_there);
     }
 
     /// Returns the subscribers of a service.
-    pub(crate) fn of(&self, service: &ServiceKey) -> Vec<Subscriber> {
+    pub(crate) fn subscribers_of(&self, service: &ServiceKey) -> Vec<Subscriber> {
         let all = self.0.lock();
-        let of_service = all.services.get(service).into_iter().flat_map(BTreeMap::values);
-        of_service.map(|entered| entered.subscriber.clone()).collect()
+        let entries = all.services.get(service).into_iter().flat_map(BTreeMap::values);
+        entries.map(|entry| entry.subscriber.clone()).collect()
     }
 
     /// Returns the services that have subscribers.
@@ -111,45 +111,45 @@ impl Subscriptions {
         self.0.lock().services.contains_key(service)
     }
 
-    fn tell(&self, service: &ServiceKey) {
+    fn notify(&self, service: &ServiceKey) {
         let listeners: Vec<_> = {
             let all = self.0.lock();
-            let of_service = all.services.get(service).into_iter().flat_map(BTreeMap::values);
-            of_service.map(|entered| Arc::clone(&entered.listener)).collect()
+            let entries = all.services.get(service).into_iter().flat_map(BTreeMap::values);
+            entries.map(|entry| Arc::clone(&entry.listener)).collect()
         };
         listeners.iter().for_each(|listener| listener.service_changed(service));
     }
 }
 
-/// Returns a service's subscribers on this node and, if `others_until` is set, on all peers. Also
+/// Returns a service's subscribers on this node and, if `peer_deadline` is set, on all peers. Also
 /// returns the number of nodes that did not respond.
-pub(crate) async fn everywhere(
+pub(crate) async fn list_subscribers(
     node: &Node,
     key: &Allowed<Read, ServiceKey>,
-    others_until: Option<Instant>,
+    peer_deadline: Option<Instant>,
 ) -> (Vec<Subscriber>, usize) {
-    let question = Question::Subscribers(ServiceKey::clone(key));
-    let (answers, silent): (Vec<Vec<Subscriber>>, _) =
-        ask_and_count(node, question, others_until).await;
-    let mut all: Vec<Subscriber> = answers.into_iter().flatten().collect();
+    let query = PeerQuery::Subscribers(ServiceKey::clone(key));
+    let (responses, silent): (Vec<Vec<Subscriber>>, _) =
+        query_all_counting_failures(node, query, peer_deadline).await;
+    let mut all: Vec<Subscriber> = responses.into_iter().flatten().collect();
     // One process may subscribe through several connections.
-    let shown = |it: &Subscriber| {
+    let identity = |it: &Subscriber| {
         let Subscriber { client: _, ip, port, agent, app, clusters } = it.clone();
         (ip, port, agent, app, clusters)
     };
-    all.sort_by_cached_key(shown);
-    all.dedup_by_key(|it| shown(it));
+    all.sort_by_cached_key(identity);
+    all.dedup_by_key(|it| identity(it));
     (all, silent)
 }
 
 /// The merge windows of recently pushed services.
 #[derive(Debug, Default)]
-struct Windows {
+struct MergeWindows {
     open: BTreeMap<ServiceKey, Instant>,
     waiting: BTreeSet<(Instant, ServiceKey)>,
 }
 
-impl Windows {
+impl MergeWindows {
     /// Returns whether a change can be pushed now. If not, queues it for the end of the window.
     fn admits(&mut self, service: &ServiceKey, now: Instant) -> bool {
         match self.open.get(service).copied().filter(|until| *until > now) {
@@ -175,9 +175,9 @@ impl Windows {
 }
 
 /// Notifies subscribers of changes until the server stops.
-pub(crate) async fn announce(naming: Arc<Naming>) {
+pub(crate) async fn run_notifications(naming: Arc<Naming>) {
     let registry = naming.node.naming();
-    let mut windows = Windows::default();
+    let mut windows = MergeWindows::default();
     loop {
         let next = windows.waiting.first().map(|(at, _)| *at);
         let changed = tokio::select! {
@@ -187,27 +187,27 @@ pub(crate) async fn announce(naming: Arc<Naming>) {
             }
         };
         if changed.any {
-            naming.feed.note_any();
-            naming.news.note(Thing::Services);
+            naming.feed.record_all();
+            naming.events.record(EventSubject::Services);
         }
         for service in &changed.services {
-            naming.feed.note(service);
-            naming.news.note(Thing::Service(service.clone()));
+            naming.feed.record(service);
+            naming.events.record(EventSubject::Service(service.clone()));
         }
         let now = Instant::now();
         // A service whose window ends may also have just changed. The set avoids a double push.
-        let mut told: BTreeSet<_> = windows.due(now).into_iter().collect();
+        let mut to_notify: BTreeSet<_> = windows.due(now).into_iter().collect();
         let changed = if changed.any {
             naming.subscriptions.services()
         } else {
             changed.services.into_iter().filter(|it| naming.subscriptions.has(it)).collect()
         };
-        told.extend(changed.into_iter().filter(|service| windows.admits(service, now)));
+        to_notify.extend(changed.into_iter().filter(|service| windows.admits(service, now)));
         if !naming.switches().push_enabled {
             continue;
         }
-        for service in told {
-            naming.subscriptions.tell(&service);
+        for service in to_notify {
+            naming.subscriptions.notify(&service);
             windows.open.insert(service, now + naming.settings.merge_window);
         }
     }
@@ -219,9 +219,9 @@ mod tests {
 
     use super::*;
 
-    struct Deaf;
+    struct NoopListener;
 
-    impl Listener for Deaf {
+    impl ServiceListener for NoopListener {
         fn service_changed(&self, _: &ServiceKey) {}
     }
 
@@ -232,39 +232,39 @@ mod tests {
 
     /// A notified connection locks its outbox, which precedes this lock in the lock order.
     #[test]
-    fn issue_14_listeners_are_told_outside_the_lock() {
-        struct Looking(Arc<Subscriptions>, Mutex<Vec<bool>>);
-        impl Listener for Looking {
+    fn listeners_are_notified_outside_lock() {
+        struct LockProbe(Arc<Subscriptions>, Mutex<Vec<bool>>);
+        impl ServiceListener for LockProbe {
             fn service_changed(&self, _: &ServiceKey) {
                 self.1.lock().push(self.0.0.is_locked());
             }
         }
         let (all, service) =
             (Arc::<Subscriptions>::default(), ServiceKey::new("public", "G", "s").unwrap());
-        let listener = Arc::new(Looking(Arc::clone(&all), Mutex::default()));
-        assert!(all.enter(&service, subscriber("x"), Arc::<Looking>::clone(&listener)));
-        all.tell(&service);
+        let listener = Arc::new(LockProbe(Arc::clone(&all), Mutex::default()));
+        assert!(all.subscribe(&service, subscriber("x"), Arc::<LockProbe>::clone(&listener)));
+        all.notify(&service);
         assert_eq!(*listener.1.lock(), [false]);
     }
 
     #[test]
-    fn a_subscriber_counts_once_for_each_service() {
+    fn subscriber_counts_once_per_service() {
         let all = Subscriptions::default();
         let services = ["a", "b"].map(|name| ServiceKey::new("public", "G", name).unwrap());
         for (service, client) in [(0, "x"), (0, "x"), (0, "y"), (1, "x")] {
-            assert!(all.enter(&services[service], subscriber(client), Arc::new(Deaf)));
+            assert!(all.subscribe(&services[service], subscriber(client), Arc::new(NoopListener)));
         }
         assert_eq!(all.count(), 3);
         for (client, left) in [("x", 2), ("x", 2), ("y", 1)] {
-            all.leave(&services[0], client);
+            all.unsubscribe(&services[0], client);
             assert_eq!(all.count(), left);
         }
         assert_eq!(all.services(), [services[1].clone()]);
     }
 
     #[test]
-    fn changes_in_a_window_wait_for_its_end_once() {
-        let (mut windows, start) = (Windows::default(), Instant::now());
+    fn changes_are_merged_until_window_ends() {
+        let (mut windows, start) = (MergeWindows::default(), Instant::now());
         let at = |ms| start + Duration::from_millis(ms);
         let service = ServiceKey::new("public", "G", "s").unwrap();
         assert!(windows.admits(&service, at(0)));

@@ -16,16 +16,16 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use parking_lot::Mutex;
 use quorate_core::naming::ServiceKey;
-use quorate_core::naming::listing::Filter;
+use quorate_core::naming::listing::InstanceFilter;
 use serde::{Deserialize, Serialize};
 use tokio::net::UdpSocket;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::leases::{LeaseStep, LeasedList, Leases, Who};
+use self::leases::{LeaseKey, LeaseStep, LeasedList, Leases};
 use super::Naming;
-use super::info::InfoForm;
-use super::subscribe::{Listener, Subscriber};
+use super::info::ListFormat;
+use super::subscribe::{ServiceListener, Subscriber};
 use crate::access::{Allowed, Read};
 
 /// Minimum size of a packet that is compressed.
@@ -35,9 +35,9 @@ const MAX_BYTES: usize = 65_507;
 /// Maximum size of an acknowledgment.
 const ACK_BYTES: usize = 1024;
 /// Maximum number of pushes sent before acknowledgments are read again.
-const TURN: usize = 256;
+const MAX_PUSHES_PER_ROUND: usize = 256;
 /// Delay between attempts to open the socket.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// A client that requests UDP pushes.
 #[derive(Debug, Clone, Copy)]
@@ -53,10 +53,10 @@ pub(crate) struct UdpClient<'a> {
     /// Its application name.
     pub(crate) app: &'a str,
     /// Whether it expects the 1.x list format.
-    pub(crate) is_of_1x: bool,
+    pub(crate) is_legacy: bool,
     /// Whether access control is enforced. If so, loopback is not trusted, because it may be a
     /// proxy.
-    pub(crate) is_judged: bool,
+    pub(crate) is_untrusted: bool,
 }
 
 impl UdpClient<'_> {
@@ -64,35 +64,36 @@ impl UdpClient<'_> {
     /// address, unless the client is a local process that could send the packets itself.
     fn address(&self) -> Option<SocketAddr> {
         let peer = self.peer.to_canonical();
-        let said = if self.client_ip.is_empty() { Some(peer) } else { self.client_ip.parse().ok() };
-        let IpAddr::V4(ip) =
-            said.filter(|said| *said == peer || peer.is_loopback() && !self.is_judged)?
+        let reported =
+            if self.client_ip.is_empty() { Some(peer) } else { self.client_ip.parse().ok() };
+        let IpAddr::V4(ip) = reported
+            .filter(|reported| *reported == peer || peer.is_loopback() && !self.is_untrusted)?
         else {
             return None;
         };
-        let is_one = !ip.is_unspecified() && !ip.is_broadcast() && !ip.is_multicast();
-        (is_one && self.port > 0).then(|| SocketAddrV4::new(ip, self.port).into())
+        let is_unicast = !ip.is_unspecified() && !ip.is_broadcast() && !ip.is_multicast();
+        (is_unicast && self.port > 0).then(|| SocketAddrV4::new(ip, self.port).into())
     }
 }
 
 /// The UDP subscriptions.
 #[derive(Debug, Default)]
-pub(crate) struct Udp {
+pub(crate) struct UdpPush {
     leases: Mutex<Leases>,
     /// Wakes the sender when a push becomes due earlier than scheduled.
-    sooner: Notify,
+    rescheduled: Notify,
 }
 
 /// One client's subscription to one service.
 struct UdpListener {
-    udp: Arc<Udp>,
-    who: Who,
+    udp: Arc<UdpPush>,
+    lease_key: LeaseKey,
 }
 
-impl Listener for UdpListener {
+impl ServiceListener for UdpListener {
     fn service_changed(&self, _: &ServiceKey) {
-        self.udp.leases.lock().changed(&self.who, Instant::now());
-        self.udp.sooner.notify_one();
+        self.udp.leases.lock().changed(&self.lease_key, Instant::now());
+        self.udp.rescheduled.notify_one();
     }
 }
 
@@ -102,31 +103,31 @@ impl Naming {
     pub(crate) fn subscribe_udp(
         &self,
         key: &Allowed<Read, ServiceKey>,
-        asker: &UdpClient<'_>,
+        udp_client: &UdpClient<'_>,
         clusters: &str,
     ) -> bool {
         let switches = self.switches();
-        if !switches.push_enabled || !agent::takes_datagrams(asker.agent, &switches) {
+        if !switches.push_enabled || !agent::supports_udp_push(udp_client.agent, &switches) {
             return false;
         }
-        let Some(address) = asker.address() else { return false };
-        let who = Who { address, service: ServiceKey::clone(key) };
-        let form = if asker.is_of_1x { InfoForm::OldUdp } else { InfoForm::Udp };
+        let Some(address) = udp_client.address() else { return false };
+        let lease_key = LeaseKey { address, service: ServiceKey::clone(key) };
+        let form = if udp_client.is_legacy { ListFormat::LegacyUdp } else { ListFormat::Udp };
         let list = LeasedList { clusters: clusters.into(), form };
-        if !self.udp.leases.lock().ask(&who, list, Instant::now()) {
+        if !self.udp.leases.lock().renew(&lease_key, list, Instant::now()) {
             return false;
         }
-        self.udp.sooner.notify_one();
+        self.udp.rescheduled.notify_one();
         let subscriber = Subscriber {
             client: client(address),
             ip: address.ip().to_string(),
-            port: asker.port,
-            agent: asker.agent.to_owned(),
-            app: asker.app.to_owned(),
+            port: udp_client.port,
+            agent: udp_client.agent.to_owned(),
+            app: udp_client.app.to_owned(),
             clusters: clusters.to_owned(),
         };
-        let listener = Arc::new(UdpListener { udp: Arc::clone(&self.udp), who });
-        self.subscriptions.enter(key, subscriber, listener)
+        let listener = Arc::new(UdpListener { udp: Arc::clone(&self.udp), lease_key });
+        self.subscriptions.subscribe(key, subscriber, listener)
     }
 }
 
@@ -138,7 +139,7 @@ fn client(address: SocketAddr) -> String {
 /// Sends pushes and receives acknowledgments until the server stops.
 pub(crate) async fn run(naming: Arc<Naming>) {
     let udp = &naming.udp;
-    udp.sooner.notified().await;
+    udp.rescheduled.notified().await;
     let socket = open().await;
     let mut buffer = [0; ACK_BYTES];
     loop {
@@ -147,19 +148,19 @@ pub(crate) async fn run(naming: Arc<Naming>) {
             received = socket.recv_from(&mut buffer) => {
                 // Ignore errors, which a client's closed port can also cause.
                 if let Ok((length, from)) = received
-                    && let Some(id) = buffer.get(..length).and_then(acknowledged)
+                    && let Some(id) = buffer.get(..length).and_then(parse_ack)
                     && udp.leases.lock().acknowledged(from, id)
                 {
                     naming.metrics.udp.acknowledged.inc();
                 }
             }
-            () = udp.sooner.notified() => {}
+            () = udp.rescheduled.notified() => {}
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {}
         }
-        for _ in 0..TURN {
+        for _ in 0..MAX_PUSHES_PER_ROUND {
             let step = udp.leases.lock().step(Instant::now());
-            let Some((who, step)) = step else { break };
-            take(&naming, &socket, &who, step).await;
+            let Some((lease_key, step)) = step else { break };
+            execute_step(&naming, &socket, &lease_key, step).await;
         }
     }
 }
@@ -173,29 +174,31 @@ async fn open() -> UdpSocket {
                 tracing::warn!(%error, "cannot open a UDP socket for pushes to 1.x clients; retrying")
             }
         }
-        sleep(AGAIN).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
-async fn take(naming: &Naming, socket: &UdpSocket, who: &Who, step: LeaseStep) {
+async fn execute_step(naming: &Naming, socket: &UdpSocket, lease_key: &LeaseKey, step: LeaseStep) {
     match step {
         LeaseStep::Send { id, list } => {
-            let filter = Filter { clusters: list.clusters, healthy_only: false };
+            let filter = InstanceFilter { clusters: list.clusters, healthy_only: false };
             // The client was authorized when it requested the list.
-            let service = Allowed::by_server(who.service.clone());
+            let service = Allowed::unchecked(lease_key.service.clone());
             let info = naming.info(&service, list.form, &filter);
-            match send(socket, who.address, &info, id).await {
+            match send(socket, lease_key.address, &info, id).await {
                 Ok(()) => {
                     naming.metrics.udp.sent.inc();
                 }
-                Err(error) => tracing::debug!(%error, to = %who.address, "UDP push failed"),
+                Err(error) => tracing::debug!(%error, to = %lease_key.address, "UDP push failed"),
             }
         }
-        LeaseStep::GiveUp => {
+        LeaseStep::Abandon => {
             naming.metrics.udp.lost.inc();
         }
         // A client that renews at this very moment is subscribed again by its next request.
-        LeaseStep::Leave => naming.subscriptions.leave(&who.service, &client(who.address)),
+        LeaseStep::Expire => {
+            naming.subscriptions.unsubscribe(&lease_key.service, &client(lease_key.address))
+        }
     }
 }
 
@@ -236,7 +239,7 @@ struct Ack {
 }
 
 /// Parses an acknowledgment and returns its push ID, which clients send as a string.
-fn acknowledged(text: &[u8]) -> Option<u64> {
+fn parse_ack(text: &[u8]) -> Option<u64> {
     let ack: Ack = serde_json::from_slice(text).ok()?;
     let id = ack.last_ref_time.as_u64().or_else(|| ack.last_ref_time.as_str()?.parse().ok());
     id.filter(|_| ack.r#type == "push-ack")
@@ -249,8 +252,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_has_datagrams_sent_to_others() {
-        for (peer, said, want) in [
+    fn pushes_go_only_to_requesting_address() {
+        for (peer, reported, expected) in [
             ("10.0.0.1", "10.0.0.1", Some("10.0.0.1:5")),
             ("::ffff:10.0.0.1", "10.0.0.1", Some("10.0.0.1:5")),
             ("10.0.0.1", "", Some("10.0.0.1:5")),
@@ -261,20 +264,32 @@ mod tests {
             ("::1", "::1", None),
         ] {
             let peer = peer.parse().unwrap();
-            let (agent, app, is_of_1x, is_judged) = ("", "", false, false);
-            let asker =
-                UdpClient { peer, client_ip: said, port: 5, agent, app, is_of_1x, is_judged };
-            let got = asker.address().map(|address| address.to_string());
-            assert_eq!(got.as_deref(), want, "{peer} {said}");
-            let judged = UdpClient { is_judged: true, ..asker }.address();
-            let want = want.filter(|_| said.is_empty() || said == peer.to_canonical().to_string());
-            assert_eq!(judged.map(|it| it.to_string()).as_deref(), want, "{peer} {said}, enforced");
-            assert_eq!(UdpClient { port: 0, ..asker }.address(), None);
+            let (agent, app, is_legacy, is_untrusted) = ("", "", false, false);
+            let udp_client = UdpClient {
+                peer,
+                client_ip: reported,
+                port: 5,
+                agent,
+                app,
+                is_legacy,
+                is_untrusted,
+            };
+            let actual = udp_client.address().map(|address| address.to_string());
+            assert_eq!(actual.as_deref(), expected, "{peer} {reported}");
+            let judged = UdpClient { is_untrusted: true, ..udp_client }.address();
+            let expected = expected
+                .filter(|_| reported.is_empty() || reported == peer.to_canonical().to_string());
+            assert_eq!(
+                judged.map(|it| it.to_string()).as_deref(),
+                expected,
+                "{peer} {reported}, enforced"
+            );
+            assert_eq!(UdpClient { port: 0, ..udp_client }.address(), None);
         }
     }
 
     #[test]
-    fn datagrams_are_json_in_json_and_long_ones_compressed() {
+    fn packets_nest_json_and_compress_when_large() {
         let text = String::from_utf8(datagram(b"{\"name\":\"G@@s\"}", 7).unwrap()).unwrap();
         assert_eq!(text, r#"{"type":"dom","data":"{\"name\":\"G@@s\"}","lastRefTime":7}"#);
         let around = datagram(b"", 7).unwrap().len();
@@ -288,14 +303,14 @@ mod tests {
     }
 
     #[test]
-    fn acknowledgements_name_the_datagram() {
-        for (text, want) in [
+    fn ack_contains_push_id() {
+        for (text, expected) in [
             (r#"{"type":"push-ack","lastRefTime":"7","data":""}"#, Some(7)),
             (r#"{"type":"push-ack","lastRefTime":7}"#, Some(7)),
             (r#"{"type":"unknown-ack","lastRefTime":"7"}"#, None),
             ("{}", None),
         ] {
-            assert_eq!(acknowledged(text.as_bytes()), want, "{text}");
+            assert_eq!(parse_ack(text.as_bytes()), expected, "{text}");
         }
     }
 }

@@ -4,44 +4,44 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_core::kind::cell::{CellWrite, Fate, Table};
+use quorate_core::kind::cell::{KvOp, Mutation, Table};
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-pub(crate) use super::edit::{Edit, EditError};
-use super::edit::{held, refused, removed};
+pub(crate) use super::edit::{AccessChangeError, AccessTransaction};
+use super::edit::{delete_op, invalid, read_versioned};
 use super::issuers;
 use super::naming::agreed::put;
 use crate::access::records::{
-    self, ApiToken, Chosen, Credential, Mode, Permission, Role, User, mode_cell, role_cell,
-    token_cell, user_cell,
+    self, ApiToken, AuthMode, Credential, ModeRecord, Permission, Role, User, mode_key, role_key,
+    token_key, user_key,
 };
 use crate::access::rules::is_unmatchable_lock;
-use crate::access::tokens::{api_token, digest_of, random_id};
-use crate::access::{ANONYMOUS, Access, DNS, LONGEST_BYTES};
+use crate::access::tokens::{api_token, random_id, token_digest};
+use crate::access::{ANONYMOUS_ROLE, Auth, DNS_ROLE, MAX_PASSWORD_BYTES};
 use crate::clock;
 
 /// The name of the first administrator, as in Nacos.
-pub(crate) const FIRST: &str = "nacos";
+pub(crate) const FIRST_ADMIN: &str = "nacos";
 /// Nacos's role name for administrators.
 pub(crate) const ADMIN_ROLE: &str = "ROLE_ADMIN";
 /// Maximum length of a user or role name, in characters.
-const LONGEST_NAME: usize = 64;
+const MAX_NAME_CHARS: usize = 64;
 /// Maximum length of a permission's resource, in bytes.
-pub(super) const LONGEST_RESOURCE: usize = 512;
+pub(super) const MAX_RESOURCE_BYTES: usize = 512;
 /// Maximum lifetime of an expiring API token.
-pub(crate) const LONGEST_TOKEN: Duration = Duration::from_hours(366 * 24);
+pub(crate) const MAX_TOKEN_LIFETIME: Duration = Duration::from_hours(366 * 24);
 /// Maximum number of passwords that are valid for one user at a time.
-const MOST_PASSWORDS: usize = 4;
+const MAX_PASSWORDS: usize = 4;
 
-pub(crate) fn check_name(what: &str, name: &str) -> Result<(), EditError> {
+pub(crate) fn check_name(field: &str, name: &str) -> Result<(), AccessChangeError> {
     if name.trim().is_empty() {
-        return refused(format!("{what} is blank"));
+        return invalid(format!("{field} is blank"));
     }
-    let is_plain = |letter: char| !letter.is_control() && !letter.is_whitespace();
-    if name.chars().count() > LONGEST_NAME || !name.chars().all(is_plain) {
-        return refused(format!(
-            "{what} must be at most {LONGEST_NAME} characters long, without whitespace or \
+    let is_plain = |character: char| !character.is_control() && !character.is_whitespace();
+    if name.chars().count() > MAX_NAME_CHARS || !name.chars().all(is_plain) {
+        return invalid(format!(
+            "{field} must be at most {MAX_NAME_CHARS} characters long, without whitespace or \
              control characters"
         ));
     }
@@ -49,180 +49,183 @@ pub(crate) fn check_name(what: &str, name: &str) -> Result<(), EditError> {
 }
 
 /// Validates a user name, and rejects the reserved names, which cannot have credentials.
-pub(super) fn check_user_name(name: &str) -> Result<(), EditError> {
+pub(super) fn check_user_name(name: &str) -> Result<(), AccessChangeError> {
     check_name("username", name)?;
-    if [ANONYMOUS, DNS, "operator", "cluster-secret"].contains(&name) {
-        return refused(format!(
+    if [ANONYMOUS_ROLE, DNS_ROLE, "operator", "cluster-secret"].contains(&name) {
+        return invalid(format!(
             "username {name} is reserved; to allow anonymous or DNS access, grant permissions to \
-             the role {ANONYMOUS} or {DNS}"
+             the role {ANONYMOUS_ROLE} or {DNS_ROLE}"
         ));
     }
     Ok(())
 }
 
-fn check_password(password: &str) -> Result<(), EditError> {
+fn check_password(password: &str) -> Result<(), AccessChangeError> {
     if password.trim().is_empty() {
-        return refused("password is blank");
+        return invalid("password is blank");
     }
-    if password.len() > LONGEST_BYTES {
-        return refused(format!("Password length must not exceed {LONGEST_BYTES} characters"));
+    if password.len() > MAX_PASSWORD_BYTES {
+        return invalid(format!("Password length must not exceed {MAX_PASSWORD_BYTES} characters"));
     }
     Ok(())
 }
 
-async fn credential(access: &Access, password: &str) -> Result<Credential, EditError> {
+async fn credential(access: &Auth, password: &str) -> Result<Credential, AccessChangeError> {
     check_password(password)?;
-    let id = random_id().map_err(EditError::Refused)?;
-    Ok(Credential { id, hash: access.hash(password).await?, until_ms: None })
+    let id = random_id().map_err(AccessChangeError::Invalid)?;
+    Ok(Credential { id, hash: access.hash_password(password).await?, until_ms: None })
 }
 
 /// Creates a user. A user without a password can use only API tokens.
 ///
 /// # Errors
-/// [`EditError`].
+/// [`AccessChangeError`].
 pub(crate) async fn create_user(
-    edit: Edit<'_>,
+    transaction: AccessTransaction<'_>,
     name: &str,
     password: Option<&str>,
     is_admin: bool,
-) -> Result<(), EditError> {
+) -> Result<(), AccessChangeError> {
     check_user_name(name)?;
     let credentials = match password {
-        Some(password) => vec![credential(edit.access, password).await?],
+        Some(password) => vec![credential(transaction.access, password).await?],
         None => Vec::new(),
     };
-    edit.make(("user add", name), |state| {
-        let key = user_cell(name);
-        if state.cell(&key).is_some() {
-            return refused(format!("user '{name}' already exist!"));
-        }
-        let user = User { credentials: credentials.clone(), is_admin, ..User::default() };
-        Ok((vec![put(key, &user, None)], ()))
-    })
-    .await
+    transaction
+        .commit(("user add", name), |state| {
+            let key = user_key(name);
+            if state.kv_entry(&key).is_some() {
+                return invalid(format!("user '{name}' already exist!"));
+            }
+            let user = User { credentials: credentials.clone(), is_admin, ..User::default() };
+            Ok((vec![put(key, &user, None)], ()))
+        })
+        .await
 }
 
 /// Creates the first administrator. Returns false if an administrator exists. An existing user with
 /// the same name is never modified.
 ///
 /// # Errors
-/// [`EditError`].
-pub(crate) async fn create_first(edit: Edit<'_>, password: &str) -> Result<bool, EditError> {
-    if has_admin(edit.node) {
+/// [`AccessChangeError`].
+pub(crate) async fn create_first_admin(
+    transaction: AccessTransaction<'_>,
+    password: &str,
+) -> Result<bool, AccessChangeError> {
+    if has_admin(transaction.node) {
         return Ok(false);
     }
-    let credential = credential(edit.access, password).await?;
-    edit.make(("user add", FIRST), |state| {
-        if is_administered(state) {
+    let credential = credential(transaction.access, password).await?;
+    transaction.commit(("user add", FIRST_ADMIN), |state| {
+        if has_enabled_admin(state) {
             return Ok((Vec::new(), false));
         }
-        if state.cell(&user_cell(FIRST)).is_some() {
-            return refused(format!(
-                "user {FIRST} exists but is disabled or is not an administrator; run `quorate \
-                 user enable {FIRST}`, or remove the user first"
+        if state.kv_entry(&user_key(FIRST_ADMIN)).is_some() {
+            return invalid(format!(
+                "user {FIRST_ADMIN} exists but is disabled or is not an administrator; run `quorate \
+                 user enable {FIRST_ADMIN}`, or remove the user first"
             ));
         }
         let credentials = vec![credential.clone()];
         let user = User { credentials, is_admin: true, ..User::default() };
-        Ok((vec![put(user_cell(FIRST), &user, None)], true))
+        Ok((vec![put(user_key(FIRST_ADMIN), &user, None)], true))
     })
     .await
 }
 
-fn is_administered(state: &State) -> bool {
+fn has_enabled_admin(state: &State) -> bool {
     records::all::<User>(state, Table::User).any(|(_, user, _)| user.is_admin && !user.is_disabled)
 }
 
 /// Returns whether a local user has this name.
 pub(crate) fn has_user(node: &Node, name: &str) -> bool {
-    node.store().look(|state| state.cell(&user_cell(name)).is_some())
+    node.store().with_state(|state| state.kv_entry(&user_key(name)).is_some())
 }
 
 /// Returns whether an enabled administrator exists.
 pub(crate) fn has_admin(node: &Node) -> bool {
-    is_administered(&node.store().freeze())
+    has_enabled_admin(&node.store().snapshot())
 }
 
 /// Replaces a user's password. If `password` is `None`, generates and returns an API token that
 /// serves as the password. Previous passwords and their login tokens stay valid for `overlap`.
 ///
 /// # Errors
-/// [`EditError`].
+/// [`AccessChangeError`].
 pub(crate) async fn set_password(
-    edit: Edit<'_>,
+    transaction: AccessTransaction<'_>,
     name: &str,
     password: Option<&str>,
     overlap: Duration,
-) -> Result<Option<String>, EditError> {
+) -> Result<Option<String>, AccessChangeError> {
     let (fresh, token) = match password {
-        Some(password) => (Some(credential(edit.access, password).await?), None),
-        None => (None, Some(FreshToken::make()?)),
+        Some(password) => (Some(credential(transaction.access, password).await?), None),
+        None => (None, Some(NewToken::generate()?)),
     };
     let overlap_ms = u64::try_from(overlap.as_millis()).unwrap_or(u64::MAX);
-    let steady = edit.node.steady_time();
-    edit.make(("user password", name), |state| {
-        let key = user_cell(name);
-        let Some((mut user, at)) = held::<User>(state, &key) else {
-            return refused(format!("user {name} not exist!"));
-        };
-        let now = clock::unix_ms();
-        let until_ms = now.saturating_add(overlap_ms);
-        user.credentials.retain(|it| overlap_ms > 0 && it.counts(now));
-        for old in &mut user.credentials {
-            old.until_ms = Some(old.until_ms.map_or(until_ms, |until| until.min(until_ms)));
-        }
-        // Drop the oldest passwords, so that repeated changes cannot grow the record without limit.
-        user.credentials.drain(..user.credentials.len().saturating_sub(MOST_PASSWORDS - 1));
-        user.credentials.extend(fresh.clone());
-        let mut writes = vec![put(key, &user, Some(at))];
-        let tokens = records::all::<ApiToken>(state, Table::Token);
-        for (id, old, at) in tokens.filter(|(_, it, _)| it.user == name && it.is_password) {
-            let ends = state.cell(&token_cell(id)).and_then(|cell| cell.expires);
-            if overlap_ms == 0 {
-                writes.push(removed(token_cell(id), at));
-            } else if ends.is_none_or(|ends| ends.0 > steady.0.saturating_add(overlap_ms)) {
-                writes.push(lasting(put(token_cell(id), &old, Some(at)), Some(overlap_ms)));
+    let cluster_time = transaction.node.monotonic_time();
+    transaction
+        .commit(("user password", name), |state| {
+            let key = user_key(name);
+            let Some((mut user, revision)) = read_versioned::<User>(state, &key) else {
+                return invalid(format!("user {name} not exist!"));
+            };
+            let now = clock::unix_ms();
+            let until_ms = now.saturating_add(overlap_ms);
+            user.credentials.retain(|it| overlap_ms > 0 && it.is_valid_at(now));
+            for old in &mut user.credentials {
+                old.until_ms = Some(old.until_ms.map_or(until_ms, |until| until.min(until_ms)));
             }
-        }
-        writes.extend(token.as_ref().map(|token| token.write(name, None, None)));
-        Ok((writes, ()))
-    })
-    .await?;
+            // Drop the oldest passwords, so that repeated changes cannot grow the record without limit.
+            user.credentials.drain(..user.credentials.len().saturating_sub(MAX_PASSWORDS - 1));
+            user.credentials.extend(fresh.clone());
+            let mut writes = vec![put(key, &user, Some(revision))];
+            let tokens = records::all::<ApiToken>(state, Table::Token);
+            for (id, old, revision) in tokens.filter(|(_, it, _)| it.user == name && it.is_password)
+            {
+                let ends = state.kv_entry(&token_key(id)).and_then(|entry| entry.expires);
+                if overlap_ms == 0 {
+                    writes.push(delete_op(token_key(id), revision));
+                } else if ends.is_none_or(|ends| ends.0 > cluster_time.0.saturating_add(overlap_ms))
+                {
+                    writes
+                        .push(with_ttl(put(token_key(id), &old, Some(revision)), Some(overlap_ms)));
+                }
+            }
+            writes.extend(token.as_ref().map(|token| token.write(name, None, None)));
+            Ok((writes, ()))
+        })
+        .await?;
     Ok(token.map(|token| token.text))
 }
 
 /// Sets the lifetime of a write's entry. `None` means that it never expires.
-pub(super) fn lasting(mut write: CellWrite, milliseconds: Option<u64>) -> CellWrite {
-    if let Fate::Put { lifetime_ms, .. } = &mut write.fate {
+pub(super) fn with_ttl(mut write: KvOp, milliseconds: Option<u64>) -> KvOp {
+    if let Mutation::Put { ttl_ms: lifetime_ms, .. } = &mut write.mutation {
         *lifetime_ms = milliseconds;
     }
     write
 }
 
 /// A generated API token that is not stored yet.
-struct FreshToken {
+struct NewToken {
     id: String,
     text: String,
 }
 
-impl FreshToken {
-    fn make() -> Result<Self, EditError> {
-        let id = random_id().map_err(EditError::Refused)?;
-        let text = api_token(&id).map_err(EditError::Refused)?;
+impl NewToken {
+    fn generate() -> Result<Self, AccessChangeError> {
+        let id = random_id().map_err(AccessChangeError::Invalid)?;
+        let text = api_token(&id).map_err(AccessChangeError::Invalid)?;
         Ok(Self { id, text })
     }
 
     /// Returns the write that stores the token. A token without a lifetime serves as the user's
     /// password.
-    fn write(
-        &self,
-        user: &str,
-        roles: Option<BTreeSet<String>>,
-        lifetime_ms: Option<u64>,
-    ) -> CellWrite {
-        let (user, digest) = (user.to_owned(), digest_of(&self.text));
-        let kept = ApiToken { user, digest, roles, is_password: lifetime_ms.is_none() };
-        lasting(put(token_cell(&self.id), &kept, None), lifetime_ms)
+    fn write(&self, user: &str, roles: Option<BTreeSet<String>>, lifetime_ms: Option<u64>) -> KvOp {
+        let (user, digest) = (user.to_owned(), token_digest(&self.text));
+        let record = ApiToken { user, digest, roles, is_password: lifetime_ms.is_none() };
+        with_ttl(put(token_key(&self.id), &record, None), lifetime_ms)
     }
 }
 
@@ -230,52 +233,60 @@ impl FreshToken {
 /// again once the user is enabled. The last administrator cannot be disabled.
 ///
 /// # Errors
-/// [`EditError`].
+/// [`AccessChangeError`].
 pub(crate) async fn set_disabled(
-    edit: Edit<'_>,
+    transaction: AccessTransaction<'_>,
     name: &str,
     is_disabled: bool,
-) -> Result<(), EditError> {
-    let ids = (0..MOST_PASSWORDS).map(|_| random_id());
-    let ids = ids.collect::<Result<Vec<_>, _>>().map_err(EditError::Refused)?;
-    edit.make((if is_disabled { "user disable" } else { "user enable" }, name), |state| {
-        let Some((mut user, at)) = held::<User>(state, &user_cell(name)) else {
-            return refused(format!("user {name} not exist!"));
-        };
-        if is_disabled && is_last_admin(state, name, &user) {
-            return refused(format!(
-                "cannot disable admin: {name} is the last enabled administrator"
-            ));
-        }
-        // Login tokens carry a credential ID, so new IDs revoke them.
-        for (credential, id) in user.credentials.iter_mut().zip(&ids).filter(|_| is_disabled) {
-            credential.id.clone_from(id);
-        }
-        let user = User { is_disabled, ..user };
-        Ok((vec![put(user_cell(name), &user, Some(at))], ()))
-    })
-    .await
+) -> Result<(), AccessChangeError> {
+    let ids = (0..MAX_PASSWORDS).map(|_| random_id());
+    let ids = ids.collect::<Result<Vec<_>, _>>().map_err(AccessChangeError::Invalid)?;
+    transaction
+        .commit((if is_disabled { "user disable" } else { "user enable" }, name), |state| {
+            let Some((mut user, revision)) = read_versioned::<User>(state, &user_key(name)) else {
+                return invalid(format!("user {name} not exist!"));
+            };
+            if is_disabled && is_last_admin(state, name, &user) {
+                return invalid(format!(
+                    "cannot disable admin: {name} is the last enabled administrator"
+                ));
+            }
+            // Login tokens carry a credential ID, so new IDs revoke them.
+            for (credential, id) in user.credentials.iter_mut().zip(&ids).filter(|_| is_disabled) {
+                credential.id.clone_from(id);
+            }
+            let user = User { is_disabled, ..user };
+            Ok((vec![put(user_key(name), &user, Some(revision))], ()))
+        })
+        .await
 }
 
 /// Deletes a user and the user's API tokens. Returns false if the user does not exist. The last
 /// administrator cannot be deleted.
 ///
 /// # Errors
-/// [`EditError`].
-pub(crate) async fn remove_user(edit: Edit<'_>, name: &str) -> Result<bool, EditError> {
-    edit.make(("user remove", name), |state| {
-        let key = user_cell(name);
-        let Some((user, at)) = held::<User>(state, &key) else { return Ok((Vec::new(), false)) };
-        if is_last_admin(state, name, &user) {
-            return refused(format!("cannot delete admin: {name}"));
-        }
-        let tokens = records::all::<ApiToken>(state, Table::Token);
-        let tokens = tokens.filter(|(_, token, _)| token.user == name);
-        let mut writes: Vec<_> = tokens.map(|(id, _, at)| removed(token_cell(id), at)).collect();
-        writes.push(removed(key, at));
-        Ok((writes, true))
-    })
-    .await
+/// [`AccessChangeError`].
+pub(crate) async fn remove_user(
+    transaction: AccessTransaction<'_>,
+    name: &str,
+) -> Result<bool, AccessChangeError> {
+    transaction
+        .commit(("user remove", name), |state| {
+            let key = user_key(name);
+            let Some((user, revision)) = read_versioned::<User>(state, &key) else {
+                return Ok((Vec::new(), false));
+            };
+            if is_last_admin(state, name, &user) {
+                return invalid(format!("cannot delete admin: {name}"));
+            }
+            let tokens = records::all::<ApiToken>(state, Table::Token);
+            let tokens = tokens.filter(|(_, token, _)| token.user == name);
+            let mut writes: Vec<_> =
+                tokens.map(|(id, _, revision)| delete_op(token_key(id), revision)).collect();
+            writes.push(delete_op(key, revision));
+            Ok((writes, true))
+        })
+        .await
 }
 
 fn is_last_admin(state: &State, name: &str, user: &User) -> bool {
@@ -286,188 +297,202 @@ fn is_last_admin(state: &State, name: &str, user: &User) -> bool {
 /// Binds a role to a user.
 ///
 /// # Errors
-/// [`EditError`].
-pub(crate) async fn bind(edit: Edit<'_>, role: &str, name: &str) -> Result<(), EditError> {
+/// [`AccessChangeError`].
+pub(crate) async fn bind(
+    transaction: AccessTransaction<'_>,
+    role: &str,
+    name: &str,
+) -> Result<(), AccessChangeError> {
     check_name("role", role)?;
     if role == ADMIN_ROLE {
-        return refused(format!("role '{ADMIN_ROLE}' is not permitted to create!"));
+        return invalid(format!("role '{ADMIN_ROLE}' is not permitted to create!"));
     }
-    edit.make(("role bind", &format!("{role} to {name}")), |state| {
-        let Some((mut user, at)) = held::<User>(state, &user_cell(name)) else {
-            return refused(format!("user '{name}' not found!"));
-        };
-        if !user.roles.insert(role.to_owned()) {
-            return refused(format!("user '{name}' already bound to the role '{role}'!"));
-        }
-        let mut writes = vec![put(user_cell(name), &user, Some(at))];
-        // Create a missing role, so that it appears in listings.
-        if state.cell(&role_cell(role)).is_none() {
-            writes.push(put(role_cell(role), &Role::default(), None));
-        }
-        Ok((writes, ()))
-    })
-    .await
+    transaction
+        .commit(("role bind", &format!("{role} to {name}")), |state| {
+            let Some((mut user, revision)) = read_versioned::<User>(state, &user_key(name)) else {
+                return invalid(format!("user '{name}' not found!"));
+            };
+            if !user.roles.insert(role.to_owned()) {
+                return invalid(format!("user '{name}' already bound to the role '{role}'!"));
+            }
+            let mut writes = vec![put(user_key(name), &user, Some(revision))];
+            // Create a missing role, so that it appears in listings.
+            if state.kv_entry(&role_key(role)).is_none() {
+                writes.push(put(role_key(role), &Role::default(), None));
+            }
+            Ok((writes, ()))
+        })
+        .await
 }
 
 /// Unbinds a role from a user or, if `name` is `None`, deletes the role and its permissions.
 /// Returns false if nothing changed.
 ///
 /// # Errors
-/// [`EditError`].
+/// [`AccessChangeError`].
 pub(crate) async fn unbind(
-    edit: Edit<'_>,
+    transaction: AccessTransaction<'_>,
     role: &str,
     name: Option<&str>,
-) -> Result<bool, EditError> {
+) -> Result<bool, AccessChangeError> {
     if role == ADMIN_ROLE {
-        return refused(format!("role '{ADMIN_ROLE}' is not permitted to delete!"));
+        return invalid(format!("role '{ADMIN_ROLE}' is not permitted to delete!"));
     }
-    edit.make(("role unbind", &format!("{role} from {}", name.unwrap_or("all"))), |state| {
-        let bound = records::all::<User>(state, Table::User).filter(|(user, held, _)| {
-            held.roles.contains(role) && name.is_none_or(|name| name == *user)
-        });
-        let mut writes: Vec<_> = bound
-            .map(|(user, mut held, at)| {
-                held.roles.remove(role);
-                put(user_cell(user), &held, Some(at))
-            })
-            .collect();
-        if name.is_none() {
-            writes.extend(issuers::without(state, role));
-        }
-        let cell = held::<Role>(state, &role_cell(role)).filter(|_| name.is_none());
-        writes.extend(cell.and_then(|(held, at)| match role {
-            // Keep the role but empty it. Otherwise the next mode change would restore its
-            // defaults.
-            ANONYMOUS if held.permissions.is_empty() => None,
-            ANONYMOUS => Some(put(role_cell(role), &Role::default(), Some(at))),
-            _ => Some(removed(role_cell(role), at)),
-        }));
-        let is_there = !writes.is_empty();
-        Ok((writes, is_there))
-    })
-    .await
+    transaction
+        .commit(("role unbind", &format!("{role} from {}", name.unwrap_or("all"))), |state| {
+            let bound = records::all::<User>(state, Table::User).filter(|(user, record, _)| {
+                record.roles.contains(role) && name.is_none_or(|name| name == *user)
+            });
+            let mut writes: Vec<_> = bound
+                .map(|(user, mut record, revision)| {
+                    record.roles.remove(role);
+                    put(user_key(user), &record, Some(revision))
+                })
+                .collect();
+            if name.is_none() {
+                writes.extend(issuers::remove_role(state, role));
+            }
+            let entry = read_versioned::<Role>(state, &role_key(role)).filter(|_| name.is_none());
+            writes.extend(entry.and_then(|(record, revision)| match role {
+                // Keep the role but empty it. Otherwise the next mode change would restore its
+                // defaults.
+                ANONYMOUS_ROLE if record.permissions.is_empty() => None,
+                ANONYMOUS_ROLE => Some(put(role_key(role), &Role::default(), Some(revision))),
+                _ => Some(delete_op(role_key(role), revision)),
+            }));
+            let exists = !writes.is_empty();
+            Ok((writes, exists))
+        })
+        .await
 }
 
 /// Grants a permission to a role.
 ///
 /// # Errors
-/// [`EditError`].
+/// [`AccessChangeError`].
 pub(crate) async fn grant(
-    edit: Edit<'_>,
+    transaction: AccessTransaction<'_>,
     role: &str,
     permission: &Permission,
-) -> Result<(), EditError> {
+) -> Result<(), AccessChangeError> {
     check_name("role", role)?;
     let Permission { resource, action } = permission;
     let resource = resource.trim();
     let permission = &Permission { resource: resource.to_owned(), action: action.clone() };
-    let is_action = |letter: char| records::ACTIONS.contains(letter);
+    let is_action = |character: char| records::ACTIONS.contains(character);
     if action.is_empty() || !action.chars().all(is_action) {
-        return refused(format!(
+        return invalid(format!(
             "invalid action {action:?}: use r, w, a or a combination such as rw"
         ));
     }
-    if resource.is_empty() || resource.len() > LONGEST_RESOURCE {
-        return refused(format!("resource must be 1 to {LONGEST_RESOURCE} bytes long"));
+    if resource.is_empty() || resource.len() > MAX_RESOURCE_BYTES {
+        return invalid(format!("resource must be 1 to {MAX_RESOURCE_BYTES} bytes long"));
     }
     if is_unmatchable_lock(resource) {
-        return refused(format!(
+        return invalid(format!(
             "resource {resource} can never match a lock: locks have no namespace or group; use \
              public:*:lock/NAME"
         ));
     }
-    edit.make(("role grant", &format!("{role}: {resource} {action}")), |state| {
-        let (mut held, at) = match held::<Role>(state, &role_cell(role)) {
-            Some((held, at)) => (held, Some(at)),
-            None => (Role::default(), None),
-        };
-        if !held.permissions.insert(permission.clone()) {
-            return Ok((Vec::new(), ()));
-        }
-        Ok((vec![put(role_cell(role), &held, at)], ()))
-    })
-    .await
+    transaction
+        .commit(("role grant", &format!("{role}: {resource} {action}")), |state| {
+            let (mut record, revision) = match read_versioned::<Role>(state, &role_key(role)) {
+                Some((record, revision)) => (record, Some(revision)),
+                None => (Role::default(), None),
+            };
+            if !record.permissions.insert(permission.clone()) {
+                return Ok((Vec::new(), ()));
+            }
+            Ok((vec![put(role_key(role), &record, revision)], ()))
+        })
+        .await
 }
 
 /// Revokes a permission with [`Role::remove`] or [`Role::remove_actions`]. Returns false if the
 /// role does not have it.
 ///
 /// # Errors
-/// [`EditError`].
+/// [`AccessChangeError`].
 pub(crate) async fn revoke(
-    edit: Edit<'_>,
+    transaction: AccessTransaction<'_>,
     role: &str,
     permission: &Permission,
     remove: fn(&mut Role, &Permission) -> bool,
-) -> Result<bool, EditError> {
-    edit.make(
-        ("role revoke", &format!("{role}: {} {}", permission.resource, permission.action)),
-        |state| {
-            let Some((mut held, at)) = held::<Role>(state, &role_cell(role)) else {
-                return Ok((Vec::new(), false));
-            };
-            if !remove(&mut held, permission) {
-                return Ok((Vec::new(), false));
-            }
-            Ok((vec![put(role_cell(role), &held, Some(at))], true))
-        },
-    )
-    .await
+) -> Result<bool, AccessChangeError> {
+    transaction
+        .commit(
+            ("role revoke", &format!("{role}: {} {}", permission.resource, permission.action)),
+            |state| {
+                let Some((mut record, revision)) = read_versioned::<Role>(state, &role_key(role))
+                else {
+                    return Ok((Vec::new(), false));
+                };
+                if !remove(&mut record, permission) {
+                    return Ok((Vec::new(), false));
+                }
+                Ok((vec![put(role_key(role), &record, Some(revision))], true))
+            },
+        )
+        .await
 }
 
 /// Creates and returns an API token, which cannot be retrieved later. A token without a lifetime
 /// serves as the user's password.
 ///
 /// # Errors
-/// [`EditError`].
+/// [`AccessChangeError`].
 pub(crate) async fn create_token(
-    edit: Edit<'_>,
+    transaction: AccessTransaction<'_>,
     name: &str,
     roles: Option<BTreeSet<String>>,
     lifetime: Option<Duration>,
-) -> Result<String, EditError> {
-    if lifetime.is_some_and(|lifetime| lifetime.is_zero() || lifetime > LONGEST_TOKEN) {
-        return refused("token lifetime must be greater than zero and at most 366 days");
+) -> Result<String, AccessChangeError> {
+    if lifetime.is_some_and(|lifetime| lifetime.is_zero() || lifetime > MAX_TOKEN_LIFETIME) {
+        return invalid("token lifetime must be greater than zero and at most 366 days");
     }
-    let token = FreshToken::make()?;
+    let token = NewToken::generate()?;
     let lifetime_ms = lifetime.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
-    edit.make(("token add", &format!("{} of {name}", token.id)), |state| {
-        if state.cell(&user_cell(name)).is_none() {
-            return refused(format!("user '{name}' not found!"));
-        }
-        Ok((vec![token.write(name, roles.clone(), lifetime_ms)], ()))
-    })
-    .await?;
+    transaction
+        .commit(("token add", &format!("{} of {name}", token.id)), |state| {
+            if state.kv_entry(&user_key(name)).is_none() {
+                return invalid(format!("user '{name}' not found!"));
+            }
+            Ok((vec![token.write(name, roles.clone(), lifetime_ms)], ()))
+        })
+        .await?;
     Ok(token.text)
 }
 
 /// Revokes an API token. Returns false if it does not exist.
 ///
 /// # Errors
-/// [`EditError`].
-pub(crate) async fn revoke_token(edit: Edit<'_>, id: &str) -> Result<bool, EditError> {
-    edit.make(("token revoke", id), |state| {
-        let cell = state.cell(&token_cell(id));
-        let writes = cell.map(|cell| removed(token_cell(id), cell.modify_revision));
-        Ok((writes.into_iter().collect(), cell.is_some()))
-    })
-    .await
+/// [`AccessChangeError`].
+pub(crate) async fn revoke_token(
+    transaction: AccessTransaction<'_>,
+    id: &str,
+) -> Result<bool, AccessChangeError> {
+    transaction
+        .commit(("token revoke", id), |state| {
+            let entry = state.kv_entry(&token_key(id));
+            let writes = entry.map(|entry| delete_op(token_key(id), entry.modify_revision));
+            Ok((writes.into_iter().collect(), entry.is_some()))
+        })
+        .await
 }
 
 /// A snapshot of all users, roles and API tokens.
 pub(crate) struct AccessRecords {
-    pub(crate) mode: Option<Mode>,
+    pub(crate) mode: Option<AuthMode>,
     pub(crate) users: Vec<(String, User)>,
     pub(crate) roles: Vec<(String, Role)>,
     pub(crate) tokens: Vec<(String, ApiToken)>,
 }
 
 pub(crate) fn list(node: &Node) -> AccessRecords {
-    let state = node.store().freeze();
-    let chosen: Option<Chosen> = records::read(&state, &mode_cell());
+    let state = node.store().snapshot();
+    let record: Option<ModeRecord> = records::read(&state, &mode_key());
     AccessRecords {
-        mode: chosen.and_then(|chosen| chosen.mode),
+        mode: record.and_then(|record| record.mode),
         users: records::all(&state, Table::User).map(|(name, it, _)| (name.into(), it)).collect(),
         roles: records::all(&state, Table::Role).map(|(name, it, _)| (name.into(), it)).collect(),
         tokens: records::all(&state, Table::Token).map(|(id, it, _)| (id.into(), it)).collect(),

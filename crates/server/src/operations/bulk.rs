@@ -1,6 +1,6 @@
 //! Bulk config changes for import, clone and multi-delete. All items are validated before any is
 //! written. They are then applied in atomic batches of up to [`MAX_PARTS`] items and
-//! [`MOST_BYTES`].
+//! [`MAX_BATCH_BYTES`].
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -13,14 +13,14 @@ use tokio::time::Instant;
 use super::changes::{self, MAX_PARTS};
 use super::config::propose;
 use crate::access::{Allowed, Write};
-use crate::failure::{Failure, Subject};
+use crate::failure::{OperationError, Subject};
 
 /// Maximum content bytes in a batch. A larger item gets a batch of its own.
-const MOST_BYTES: usize = 8 * 1024 * 1024;
+const MAX_BATCH_BYTES: usize = 8 * 1024 * 1024;
 
 /// The policy for a config that already exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Policy {
+pub(crate) enum ConflictPolicy {
     /// Skip that config and all later ones.
     Abort,
     /// Skip that config.
@@ -28,11 +28,11 @@ pub(crate) enum Policy {
     Overwrite,
 }
 
-impl Policy {
+impl ConflictPolicy {
     pub(crate) const fn presence(self) -> Presence {
         match self {
             Self::Overwrite => Presence::Any,
-            Self::Abort | Self::Skip => Presence::New,
+            Self::Abort | Self::Skip => Presence::MustNotExist,
         }
     }
 }
@@ -48,43 +48,43 @@ pub(crate) struct BulkOutcome {
 
 /// A bulk change's failure, and the number of items applied before it.
 #[derive(Debug)]
-pub(crate) struct Broken {
-    pub(crate) failure: Failure,
+pub(crate) struct BulkError {
+    pub(crate) failure: OperationError,
     pub(crate) done: usize,
 }
 
-impl Broken {
+impl BulkError {
     /// Returns the message for the client.
-    pub(crate) fn text(&self) -> String {
-        let text = self.failure.text().unwrap_or_default();
+    pub(crate) fn client_message(&self) -> String {
+        let message = self.failure.client_message().unwrap_or_default();
         if self.done == 0 {
-            text
+            message
         } else {
-            format!("{text}; {} changes were applied before this error", self.done)
+            format!("{message}; {} changes were applied before this error", self.done)
         }
     }
 }
 
 impl BulkOutcome {
     /// Removes and records the items that the policy skips.
-    fn leave_out(
+    fn apply_policy(
         &mut self,
-        policy: Policy,
+        policy: ConflictPolicy,
         mut items: VecDeque<ChangeItem>,
-        is_there: impl Fn(&GroupKey) -> bool,
+        exists: impl Fn(&GroupKey) -> bool,
     ) -> VecDeque<ChangeItem> {
         match policy {
-            Policy::Overwrite => {}
-            Policy::Skip => items.retain(|item| {
-                let is_there = is_there(item.key());
-                self.skipped.extend(is_there.then(|| item.key().clone()));
-                !is_there
+            ConflictPolicy::Overwrite => {}
+            ConflictPolicy::Skip => items.retain(|item| {
+                let exists = exists(item.key());
+                self.skipped.extend(exists.then(|| item.key().clone()));
+                !exists
             }),
-            Policy::Abort => {
-                let at = items.iter().position(|item| is_there(item.key()));
-                let mut left = at.map(|at| items.split_off(at)).unwrap_or_default();
-                self.failed.extend(left.pop_front().map(|item| item.key().clone()));
-                self.skipped.extend(left.iter().map(|item| item.key().clone()));
+            ConflictPolicy::Abort => {
+                let at = items.iter().position(|item| exists(item.key()));
+                let mut remaining = at.map(|at| items.split_off(at)).unwrap_or_default();
+                self.failed.extend(remaining.pop_front().map(|item| item.key().clone()));
+                self.skipped.extend(remaining.iter().map(|item| item.key().clone()));
             }
         }
         items
@@ -92,13 +92,13 @@ impl BulkOutcome {
 }
 
 /// Returns the number of leading items that fit in one batch. A batch never has a key twice.
-fn one_change(items: &VecDeque<ChangeItem>) -> usize {
+fn next_batch_len(items: &VecDeque<ChangeItem>) -> usize {
     let (mut keys, mut bytes) = (BTreeSet::new(), 0);
     for item in items.iter().take(MAX_PARTS) {
         if let ChangeItem::Publish(publish) = item {
             bytes += publish.content.len();
         }
-        if (bytes > MOST_BYTES && !keys.is_empty()) || !keys.insert(item.key()) {
+        if (bytes > MAX_BATCH_BYTES && !keys.is_empty()) || !keys.insert(item.key()) {
             break;
         }
     }
@@ -109,43 +109,46 @@ fn one_change(items: &VecDeque<ChangeItem>) -> usize {
 /// stopping.
 ///
 /// # Errors
-/// [`Broken`]. If `done` is 0, nothing was written unless the failure reports an unknown outcome.
+/// [`BulkError`]. If `done` is 0, nothing was written unless the failure reports an unknown outcome.
 pub(crate) async fn change_all(
     node: &Node,
-    policy: Policy,
+    policy: ConflictPolicy,
     items: Allowed<Write, Vec<ChangeItem>>,
     next: impl Fn() -> Option<Instant>,
-) -> Result<BulkOutcome, Broken> {
-    let is_there = |key: &GroupKey| node.store().config(key).0.is_some();
-    let mut counted = BulkOutcome::default();
-    let mut items = counted.leave_out(policy, items.into_key().into(), is_there);
+) -> Result<BulkOutcome, BulkError> {
+    let exists = |key: &GroupKey| node.store().config(key).0.is_some();
+    let mut outcome = BulkOutcome::default();
+    let mut items = outcome.apply_policy(policy, items.into_key().into(), exists);
     let checked = changes::check(node, items.make_contiguous()).await;
-    checked.map_err(|failure| Broken { failure, done: 0 })?;
+    checked.map_err(|failure| BulkError { failure, done: 0 })?;
     loop {
-        let count = one_change(&items);
+        let count = next_batch_len(&items);
         if count == 0 {
-            return Ok(counted);
+            return Ok(outcome);
         }
         let Some(deadline) = next() else {
-            return Err(Broken { failure: Failure::Read(ReadError::Stopped), done: counted.done });
+            return Err(BulkError {
+                failure: OperationError::Read(ReadError::Stopped),
+                done: outcome.done,
+            });
         };
         let batch: Vec<ChangeItem> = items.drain(..count).collect();
         let command = Command::Changes(batch.clone());
         match propose(node, Subject::Changes(count), command, deadline).await {
-            Ok(_) => counted.done += count,
+            Ok(_) => outcome.done += count,
             // A config was created concurrently. This node has applied that, so filter again.
-            Err(Failure::Exists { .. }) => {
-                let left = batch.into_iter().chain(items).collect();
-                items = counted.leave_out(policy, left, is_there);
+            Err(OperationError::Exists { .. }) => {
+                let remaining = batch.into_iter().chain(items).collect();
+                items = outcome.apply_policy(policy, remaining, exists);
             }
-            Err(failure) => return Err(Broken { failure, done: counted.done }),
+            Err(failure) => return Err(BulkError { failure, done: outcome.done }),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::command::{Remove, Writer};
+    use quorate_core::command::{Remove, WriteSource};
     use quorate_core::key::{DataId, Group, NamespaceId};
 
     use super::*;
@@ -156,7 +159,7 @@ mod tests {
             let data_id = DataId::parse(&name.to_string()).unwrap();
             GroupKey::new(&NamespaceId::public(), &group, &data_id)
         };
-        let remove = |name| ChangeItem::Remove(Remove::new(key(name), Writer::default()));
+        let remove = |name| ChangeItem::Remove(Remove::new(key(name), WriteSource::default()));
         names.chars().map(remove).collect()
     }
 
@@ -165,25 +168,28 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_is_left_out_by_the_policy() {
-        for (policy, want) in [
-            (Policy::Overwrite, ["abcd", "", ""]),
-            (Policy::Skip, ["ac", "", "bd"]),
-            (Policy::Abort, ["a", "b", "cd"]),
+    fn policy_skips_existing_configs() {
+        for (policy, expected) in [
+            (ConflictPolicy::Overwrite, ["abcd", "", ""]),
+            (ConflictPolicy::Skip, ["ac", "", "bd"]),
+            (ConflictPolicy::Abort, ["a", "b", "cd"]),
         ] {
-            let mut counted = BulkOutcome::default();
-            let is_there = |key: &GroupKey| matches!(key.data_id(), "b" | "d");
-            let left = counted.leave_out(policy, items("abcd"), is_there);
-            let left = names(left.iter().map(ChangeItem::key));
-            let seen = [left, names(&counted.failed), names(&counted.skipped)];
-            assert_eq!(seen, want, "{policy:?}");
+            let mut outcome = BulkOutcome::default();
+            let exists = |key: &GroupKey| matches!(key.data_id(), "b" | "d");
+            let remaining = outcome.apply_policy(policy, items("abcd"), exists);
+            let remaining = names(remaining.iter().map(ChangeItem::key));
+            let seen = [remaining, names(&outcome.failed), names(&outcome.skipped)];
+            assert_eq!(seen, expected, "{policy:?}");
         }
     }
 
     #[test]
-    fn one_change_has_no_configuration_twice() {
-        assert_eq!([items("abcab"), items("a"), items("")].map(|it| one_change(&it)), [3, 1, 0]);
+    fn batch_never_repeats_a_key() {
+        assert_eq!(
+            [items("abcab"), items("a"), items("")].map(|it| next_batch_len(&it)),
+            [3, 1, 0]
+        );
         let many = items(&"a".repeat(MAX_PARTS + 1));
-        assert_eq!(one_change(&many), 1);
+        assert_eq!(next_batch_len(&many), 1);
     }
 }

@@ -10,21 +10,21 @@ use std::time::Duration;
 use quorate_core::command::ChangeItem;
 use quorate_core::content::Md5;
 use quorate_core::key::{Group, GroupKey, NamespaceId, PUBLIC_NAMESPACE};
-use quorate_core::kind::cell::{CellKey, SEPARATOR, Table};
+use quorate_core::kind::cell::{KvKey, SEPARATOR, Table};
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::naming::agreed;
-use super::rewrite::rewrite;
+use super::rewrite::update_kv;
 use crate::access::{Action, Caller};
-use crate::failure::{ExceededCapacity, Failure, Subject};
+use crate::failure::{ExceededCapacity, OperationError, Subject};
 
 /// Key prefix of the capacity records.
 const PREFIX: &str = "capacity\u{2}";
 /// Timeout of the linearizable read that confirms a rejection.
-const NEWEST_WITHIN: Duration = Duration::from_secs(1);
+const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The limits of a namespace or group. The default, 0, means unlimited.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,16 +58,16 @@ pub(crate) enum CapacityOwner {
 }
 
 impl CapacityOwner {
-    fn cell(&self) -> CellKey {
+    fn kv_key(&self) -> KvKey {
         let (kind, name) = match self {
             Self::Namespace(id) => ("namespace", id.as_str()),
             Self::Group(group) => ("group", group.as_str()),
         };
-        CellKey::new(Table::Switches, &format!("{PREFIX}{kind}{SEPARATOR}{name}"))
+        KvKey::new(Table::Switches, &format!("{PREFIX}{kind}{SEPARATOR}{name}"))
     }
 
     /// Returns the namespace and group whose limits apply to a config.
-    fn of(key: &GroupKey) -> impl Iterator<Item = Self> {
+    fn for_key(key: &GroupKey) -> impl Iterator<Item = Self> {
         let namespace = NamespaceId::parse(key.namespace()).map(Self::Namespace).ok();
         let is_public = key.namespace() == PUBLIC_NAMESPACE;
         let group = Group::parse(key.group()).map(Self::Group).ok().filter(|_| is_public);
@@ -82,46 +82,54 @@ impl CapacityOwner {
             }
             Self::Group(group) => {
                 let public = NamespaceId::public();
-                state.configs_of(&public, group).filter(|(key, _)| filter(key)).take(limit).count()
+                state
+                    .configs_in_group(&public, group)
+                    .filter(|(key, _)| filter(key))
+                    .take(limit)
+                    .count()
             }
         }
     }
 }
 
 /// Returns the limits of a namespace or group, and the number of its configs that the caller may read.
-pub(crate) fn standing(node: &Node, holder: &CapacityOwner, caller: &Caller) -> (Capacity, usize) {
-    let state = node.store().freeze();
-    let usage = holder.usage(&state, usize::MAX, |key| caller.can(key, Action::Read));
-    (read(&state, holder).unwrap_or_default(), usage)
+pub(crate) fn limits_and_usage(
+    node: &Node,
+    owner: &CapacityOwner,
+    caller: &Caller,
+) -> (Capacity, usize) {
+    let state = node.store().snapshot();
+    let usage = owner.usage(&state, usize::MAX, |key| caller.can(key, Action::Read));
+    (read(&state, owner).unwrap_or_default(), usage)
 }
 
 /// Returns the stored limits, or `None` if none were set.
-fn read(state: &State, holder: &CapacityOwner) -> Option<Capacity> {
-    serde_json::from_slice(&state.cell(&holder.cell())?.value).ok()
+fn read(state: &State, owner: &CapacityOwner) -> Option<Capacity> {
+    serde_json::from_slice(&state.kv_entry(&owner.kv_key())?.value).ok()
 }
 
 /// Sets the limits of a namespace or group. Existing configs are not affected.
 ///
 /// # Errors
-/// [`Failure`] says whether anything may have been written.
+/// [`OperationError`] says whether anything may have been written.
 pub(crate) async fn set(
     node: &Node,
-    holder: &CapacityOwner,
-    wanted: CapacityChange,
+    owner: &CapacityOwner,
+    change: CapacityChange,
     deadline: Instant,
-) -> Result<(), Failure> {
-    let set = rewrite(node, Subject::Capacity, deadline, |state| {
-        let held = state.cell(&holder.cell()).map(|cell| cell.modify_revision);
-        let mut capacity = read(state, holder).unwrap_or_default();
+) -> Result<(), OperationError> {
+    let set = update_kv(node, Subject::Capacity, deadline, |state| {
+        let existing = state.kv_entry(&owner.kv_key()).map(|entry| entry.modify_revision);
+        let mut capacity = read(state, owner).unwrap_or_default();
         for (field, value) in [
-            (&mut capacity.quota, wanted.quota),
-            (&mut capacity.max_size, wanted.max_size),
-            (&mut capacity.max_aggr_count, wanted.max_aggr_count),
-            (&mut capacity.max_aggr_size, wanted.max_aggr_size),
+            (&mut capacity.quota, change.quota),
+            (&mut capacity.max_size, change.max_size),
+            (&mut capacity.max_aggr_count, change.max_aggr_count),
+            (&mut capacity.max_aggr_size, change.max_aggr_size),
         ] {
             *field = value.unwrap_or(*field);
         }
-        Ok((vec![agreed::put(holder.cell(), &capacity, held)], ()))
+        Ok((vec![agreed::put(owner.kv_key(), &capacity, existing)], ()))
     });
     set.await.map(drop)
 }
@@ -141,66 +149,67 @@ pub(crate) fn parts(items: &[ChangeItem]) -> Vec<WritePart<'_>> {
 /// Checks that one command's writes stay within the limits.
 ///
 /// # Errors
-/// [`Failure::OverCapacity`].
-pub(crate) async fn check(node: &Node, parts: &[WritePart<'_>]) -> Result<(), Failure> {
+/// [`OperationError::OverCapacity`].
+pub(crate) async fn check(node: &Node, parts: &[WritePart<'_>]) -> Result<(), OperationError> {
     // This runs for every publish, and most clusters have no limits.
     let is_limited = |state: &State| {
-        state.has_cells() && state.cells_under(Table::Switches, PREFIX).next().is_some()
+        state.has_non_auth_kv_entries()
+            && state.kv_entries_with_prefix(Table::Switches, PREFIX).next().is_some()
     };
-    if !node.store().look(is_limited) {
+    if !node.store().with_state(is_limited) {
         return Ok(());
     }
-    let refused = check_in(&node.store().freeze(), parts);
+    let result = check_in(&node.store().snapshot(), parts);
     // Capacity may have just been freed through another node.
-    if refused.is_err() && node.read_barrier(Instant::now() + NEWEST_WITHIN).await.is_ok() {
-        return check_in(&node.store().freeze(), parts);
+    if result.is_err() && node.read_barrier(Instant::now() + READ_BARRIER_TIMEOUT).await.is_ok() {
+        return check_in(&node.store().snapshot(), parts);
     }
-    refused
+    result
 }
 
-fn check_in(state: &State, parts: &[WritePart<'_>]) -> Result<(), Failure> {
+fn check_in(state: &State, parts: &[WritePart<'_>]) -> Result<(), OperationError> {
     // The net number of added configs per owner, and the last part that adds one.
-    let mut more: BTreeMap<CapacityOwner, (i64, u64)> = BTreeMap::new();
+    let mut added: BTreeMap<CapacityOwner, (i64, u64)> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     for (number, (key, content)) in (1..).zip(parts) {
-        let (held, is_first) = (state.config(key), seen.insert(*key));
+        let (existing, is_first) = (state.config(key), seen.insert(*key));
         // Unchanged content uses no additional capacity.
-        if content.is_some_and(|(_, md5)| held.is_some_and(|held| held.md5() == md5)) {
+        if content.is_some_and(|(_, md5)| existing.is_some_and(|existing| existing.md5() == md5)) {
             continue;
         }
-        for holder in CapacityOwner::of(key) {
-            let Some(capacity) = read(state, &holder) else { continue };
-            let most = usize::try_from(capacity.max_size).unwrap_or(usize::MAX);
-            if most > 0 && content.is_some_and(|(size, _)| size > most) {
-                return Err(over(ExceededCapacity::Size, number, key));
+        for owner in CapacityOwner::for_key(key) {
+            let Some(capacity) = read(state, &owner) else { continue };
+            let max = usize::try_from(capacity.max_size).unwrap_or(usize::MAX);
+            if max > 0 && content.is_some_and(|(size, _)| size > max) {
+                return Err(exceeded(ExceededCapacity::Size, number, key));
             }
-            let (more, last) = more.entry(holder).or_default();
-            match (content, held) {
-                (Some(_), None) if is_first => (*more, *last) = (*more + 1, number),
-                (None, Some(_)) if is_first => *more -= 1,
+            let (added, last) = added.entry(owner).or_default();
+            match (content, existing) {
+                (Some(_), None) if is_first => (*added, *last) = (*added + 1, number),
+                (None, Some(_)) if is_first => *added -= 1,
                 _ => {}
             }
         }
     }
-    for (holder, (more, last)) in more {
-        let quota = read(state, &holder).map_or(0, |capacity| i64::from(capacity.quota));
-        if quota == 0 || more <= 0 {
+    for (owner, (added, last)) in added {
+        let quota = read(state, &owner).map_or(0, |capacity| i64::from(capacity.quota));
+        if quota == 0 || added <= 0 {
             continue;
         }
-        let most = usize::try_from(quota).unwrap_or(usize::MAX).saturating_add(1);
-        let usage = i64::try_from(holder.usage(state, most, |_| true)).unwrap_or(i64::MAX);
+        let max = usize::try_from(quota).unwrap_or(usize::MAX).saturating_add(1);
+        let usage = i64::try_from(owner.usage(state, max, |_| true)).unwrap_or(i64::MAX);
         let key = usize::try_from(last).ok().and_then(|last| parts.get(last.checked_sub(1)?));
-        if let Some((key, _)) = key.filter(|_| usage.saturating_add(more) > quota) {
-            let what = match holder {
+        if let Some((key, _)) = key.filter(|_| usage.saturating_add(added) > quota) {
+            let limit = match owner {
                 CapacityOwner::Namespace(_) => ExceededCapacity::NamespaceQuota,
                 CapacityOwner::Group(_) => ExceededCapacity::GroupQuota,
             };
-            return Err(over(what, last, key));
+            return Err(exceeded(limit, last, key));
         }
     }
     Ok(())
 }
 
-fn over(what: ExceededCapacity, part: u64, key: &GroupKey) -> Failure {
-    Failure::OverCapacity { what, part, key: key.clone() }
+fn exceeded(limit: ExceededCapacity, part: u64, key: &GroupKey) -> OperationError {
+    OperationError::OverCapacity { limit, part, key: key.clone() }
 }

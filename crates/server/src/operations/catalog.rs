@@ -6,12 +6,12 @@
 use std::cmp::Ordering;
 
 use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::kind::config::ConfigDatum;
+use quorate_core::kind::config::ConfigEntry;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-use super::search::{Filter, Within};
-use super::waited::IsWaited;
+use super::search::{ConfigFilter, NamespaceScope};
+use super::waited::Cancellation;
 use crate::access::Caller;
 
 /// The sort order. Ties are ordered by key.
@@ -29,7 +29,7 @@ pub(crate) enum Sort {
 
 /// A row's sort value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Value {
+pub(crate) enum SortValue {
     None,
     /// Unix time in milliseconds.
     Time(u64),
@@ -39,14 +39,14 @@ pub(crate) enum Value {
 /// A position in the list. It stays valid if its row is deleted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CatalogCursor {
-    pub(crate) value: Value,
+    pub(crate) value: SortValue,
     pub(crate) key: GroupKey,
 }
 
 /// The request for one page.
 #[derive(Debug, Clone)]
 pub(crate) struct CatalogFilter {
-    pub(crate) filter: Filter,
+    pub(crate) filter: ConfigFilter,
     /// A lowercase substring of the group or data ID. Empty matches anything.
     pub(crate) name: String,
     pub(crate) sort: Sort,
@@ -55,14 +55,14 @@ pub(crate) struct CatalogFilter {
     pub(crate) after: Option<CatalogCursor>,
     /// Number of rows to skip.
     pub(crate) skip: usize,
-    pub(crate) most: usize,
+    pub(crate) limit: usize,
 }
 
 /// A config in the list.
 #[derive(Debug, Clone)]
 pub(crate) struct CatalogRow {
     pub(crate) key: GroupKey,
-    pub(crate) datum: ConfigDatum,
+    pub(crate) entry: ConfigEntry,
     /// Whether the config has an active gray release.
     pub(crate) has_gray: bool,
     pub(crate) may_write: bool,
@@ -78,71 +78,73 @@ pub(crate) struct CatalogPage {
     pub(crate) next: Option<CatalogCursor>,
 }
 
-type StoredConfig<'a> = (&'a GroupKey, &'a ConfigDatum);
+type StoredConfig<'a> = (&'a GroupKey, &'a ConfigEntry);
 
 impl CatalogFilter {
     fn within(&self) -> Option<&NamespaceId> {
-        match &self.filter.within {
-            Within::One(namespace) => Some(namespace),
-            Within::Matching(_) => None,
+        match &self.filter.scope {
+            NamespaceScope::One(namespace) => Some(namespace),
+            NamespaceScope::Matching(_) => None,
         }
     }
 
-    fn covers(&self, (key, datum): StoredConfig<'_>) -> bool {
+    fn matches(&self, (key, entry): StoredConfig<'_>) -> bool {
         let has_name = |text: &str| text.to_lowercase().contains(&self.name);
         let is_named = self.name.is_empty() || has_name(key.data_id()) || has_name(key.group());
-        is_named && self.filter.covers(key, datum)
+        is_named && self.filter.matches(key, entry)
     }
 
-    fn value(&self, (key, datum): StoredConfig<'_>) -> Value {
+    fn value(&self, (key, entry): StoredConfig<'_>) -> SortValue {
         match self.sort {
-            Sort::Name => Value::None,
-            Sort::DataId => Value::Text(key.data_id().to_owned()),
-            Sort::Time => Value::Time(datum.modified().0),
-            Sort::User => Value::Text(datum.detail().writer.user),
+            Sort::Name => SortValue::None,
+            Sort::DataId => SortValue::Text(key.data_id().to_owned()),
+            Sort::Time => SortValue::Time(entry.modified().0),
+            Sort::User => SortValue::Text(entry.detail().source.user),
         }
     }
 
-    fn compare(&self, one: (&Value, &GroupKey), other: (&Value, &GroupKey)) -> Ordering {
+    fn compare(&self, one: (&SortValue, &GroupKey), other: (&SortValue, &GroupKey)) -> Ordering {
         let ordering = one.cmp(&other);
         if self.is_descending { ordering.reverse() } else { ordering }
     }
 }
 
 /// Returns one page of the matching configs that the caller may read.
-pub(crate) fn step(
+pub(crate) fn list_page(
     node: &Node,
     caller: &Caller,
-    wanted: &CatalogFilter,
-    is_waited: &IsWaited,
+    query: &CatalogFilter,
+    cancellation: &Cancellation,
 ) -> CatalogPage {
-    step_in(&node.store().freeze(), caller, wanted, is_waited)
+    list_page_in(&node.store().snapshot(), caller, query, cancellation)
 }
 
-fn step_in(
+fn list_page_in(
     state: &State,
     caller: &Caller,
-    wanted: &CatalogFilter,
-    is_waited: &IsWaited,
+    query: &CatalogFilter,
+    cancellation: &Cancellation,
 ) -> CatalogPage {
-    let covers = |held: &StoredConfig<'_>| wanted.covers(*held) && caller.sees(held.0);
-    let covers = (covers, is_waited);
-    let (mut held, total) = if wanted.sort == Sort::Name {
-        by_name(state, wanted, covers)
+    let matches =
+        |configs: &StoredConfig<'_>| query.matches(*configs) && caller.can_list(configs.0);
+    let matches = (matches, cancellation);
+    let (mut configs, total) = if query.sort == Sort::Name {
+        by_name(state, query, matches)
     } else {
-        by_value(state, wanted, covers)
+        by_value(state, query, matches)
     };
-    let has_more = held.len() > wanted.most;
-    held.truncate(wanted.most);
-    let last = held.last().filter(|_| has_more);
-    let next = last.map(|held| CatalogCursor { value: wanted.value(*held), key: held.0.clone() });
-    let row = |(key, datum): StoredConfig<'_>| CatalogRow {
+    let has_more = configs.len() > query.limit;
+    configs.truncate(query.limit);
+    let last = configs.last().filter(|_| has_more);
+    let next =
+        last.map(|configs| CatalogCursor { value: query.value(*configs), key: configs.0.clone() });
+    let row = |(key, entry): StoredConfig<'_>| CatalogRow {
         key: key.clone(),
-        datum: datum.clone(),
-        has_gray: state.releases(key).is_some_and(|all| all.iter().any(|it| it.is_in_force())),
-        may_write: caller.may_write(key),
+        entry: entry.clone(),
+        has_gray: state.gray_releases(key).is_some_and(|all| all.iter().any(|it| it.is_active())),
+        may_write: caller.can_write(key),
     };
-    CatalogPage { total, rows: held.into_iter().map(row).collect(), next }
+    CatalogPage { total, rows: configs.into_iter().map(row).collect(), next }
 }
 
 /// A page's rows plus one more if it exists, and the total number of matches.
@@ -150,67 +152,68 @@ type Rows<'a> = (Vec<StoredConfig<'a>>, Option<usize>);
 
 fn by_name<'a>(
     state: &'a State,
-    wanted: &CatalogFilter,
-    (covers, is_waited): (impl Fn(&StoredConfig<'a>) -> bool, &IsWaited),
+    query: &CatalogFilter,
+    (matches, cancellation): (impl Fn(&StoredConfig<'a>) -> bool, &Cancellation),
 ) -> Rows<'a> {
-    let after = wanted.after.as_ref().map(|place| &place.key);
-    let between = if wanted.is_descending { (None, after) } else { (after, None) };
-    let all = state.configs_between(between, wanted.within());
+    let after = query.after.as_ref().map(|cursor| &cursor.key);
+    let between = if query.is_descending { (None, after) } else { (after, None) };
+    let all = state.configs_between(between, query.within());
     let all: Box<dyn Iterator<Item = StoredConfig<'a>>> =
-        if wanted.is_descending { Box::new(all.rev()) } else { Box::new(all) };
-    let all = is_waited.during(all).filter(covers);
+        if query.is_descending { Box::new(all.rev()) } else { Box::new(all) };
+    let all = cancellation.until_canceled(all).filter(matches);
     if after.is_some() {
-        return (all.skip(wanted.skip).take(wanted.most + 1).collect(), None);
+        return (all.skip(query.skip).take(query.limit + 1).collect(), None);
     }
-    let (mut held, mut total) = (Vec::new(), 0);
+    let (mut configs, mut total) = (Vec::new(), 0);
     for row in all {
-        if total >= wanted.skip && held.len() <= wanted.most {
-            held.push(row);
+        if total >= query.skip && configs.len() <= query.limit {
+            configs.push(row);
         }
         total += 1;
     }
-    (held, Some(total))
+    (configs, Some(total))
 }
 
 fn by_value<'a>(
     state: &'a State,
-    wanted: &CatalogFilter,
-    (covers, is_waited): (impl Fn(&StoredConfig<'a>) -> bool, &IsWaited),
+    query: &CatalogFilter,
+    (matches, cancellation): (impl Fn(&StoredConfig<'a>) -> bool, &Cancellation),
 ) -> Rows<'a> {
-    let is_behind = |value: &Value, key: &GroupKey| {
-        let after = wanted.after.as_ref();
+    let is_after_cursor = |value: &SortValue, key: &GroupKey| {
+        let after = query.after.as_ref();
         after.is_none_or(|after| {
-            wanted.compare((value, key), (&after.value, &after.key)) == Ordering::Greater
+            query.compare((value, key), (&after.value, &after.key)) == Ordering::Greater
         })
     };
-    let all = state.configs_between((None, None), wanted.within());
-    let all = is_waited.during(all).filter(covers);
-    let valued = all.map(|held| (wanted.value(held), held));
-    let mut valued: Vec<_> = valued.filter(|(value, held)| is_behind(value, held.0)).collect();
-    let total = wanted.after.is_none().then_some(valued.len());
-    let compare = |one: &(Value, StoredConfig<'a>), other: &(Value, StoredConfig<'a>)| {
-        wanted.compare((&one.0, one.1.0), (&other.0, other.1.0))
+    let all = state.configs_between((None, None), query.within());
+    let all = cancellation.until_canceled(all).filter(matches);
+    let valued = all.map(|configs| (query.value(configs), configs));
+    let mut valued: Vec<_> =
+        valued.filter(|(value, configs)| is_after_cursor(value, configs.0)).collect();
+    let total = query.after.is_none().then_some(valued.len());
+    let compare = |one: &(SortValue, StoredConfig<'a>), other: &(SortValue, StoredConfig<'a>)| {
+        query.compare((&one.0, one.1.0), (&other.0, other.1.0))
     };
     // Move the needed rows to the front and sort only those.
-    let end = wanted.skip.saturating_add(wanted.most + 1);
+    let end = query.skip.saturating_add(query.limit + 1);
     if end < valued.len() {
         valued.select_nth_unstable_by(end, compare);
         valued.truncate(end);
     }
     valued.sort_unstable_by(compare);
-    (valued.into_iter().skip(wanted.skip).map(|(_, held)| held).collect(), total)
+    (valued.into_iter().skip(query.skip).map(|(_, configs)| configs).collect(), total)
 }
 
 #[cfg(test)]
 mod tests {
     use quorate_core::command::{
-        Cause, Command, Describe, Presence, Proposal, ProposalId, Publish, Writer,
+        Cause, Command, ConfigMetadata, Presence, Proposal, ProposalId, Publish, WriteSource,
     };
     use quorate_core::content::{ContentType, Md5};
-    use quorate_core::time::{Revision, Stamp};
+    use quorate_core::time::{Revision, Timestamp};
 
     use super::super::search::TextMatcher;
-    use super::super::waited::Waited;
+    use super::super::waited::CancelGuard;
     use super::*;
 
     /// Returns a state with five configs, published in the listed order.
@@ -224,30 +227,30 @@ mod tests {
             ("c/G/Ax", ""),
         ]) {
             let key = GroupKey::from_record(&key.replace('/', "\u{2}")).unwrap();
-            let writer = Writer { user: user.to_owned(), ip: String::new() };
+            let write_source = WriteSource { user: user.to_owned(), ip: String::new() };
             let command = Command::Publish(Publish {
                 key,
                 content: "content".into(),
-                md5: Md5::of(b"content"),
+                md5: Md5::compute(b"content"),
                 content_type: ContentType::Text,
-                describe: Describe::default(),
-                writer,
+                metadata: ConfigMetadata::default(),
+                source: write_source,
                 expected: None,
                 presence: Presence::Any,
                 cause: Cause::Publish,
             });
             // Pairs of configs share a timestamp.
-            let time = Stamp::at(1000 + at / 2);
+            let time = Timestamp::at(1000 + at / 2);
             state.apply(Revision(at), &Proposal { id: ProposalId::default(), time, command });
         }
         state
     }
 
     #[test]
-    fn steps_lead_through_all_rows_once_in_every_order() {
-        let (state, waited) = (state(), Waited::default());
-        let is_waited = waited.watch();
-        for (sort, is_descending, name, within, want) in [
+    fn pages_cover_all_rows_once_in_every_order() {
+        let (state, guard) = (state(), CancelGuard::default());
+        let cancellation = guard.cancellation();
+        for (sort, is_descending, name, within, expected) in [
             (Sort::Name, false, "", None, "a/G/x a/G/y a/H/z b/G/x c/G/Ax"),
             (Sort::Name, true, "", None, "c/G/Ax b/G/x a/H/z a/G/y a/G/x"),
             (Sort::DataId, false, "", None, "c/G/Ax a/G/x b/G/x a/G/y a/H/z"),
@@ -261,11 +264,11 @@ mod tests {
             (Sort::Name, true, "", Some("a"), "a/H/z a/G/y a/G/x"),
         ] {
             let within = match within {
-                Some(id) => Within::One(NamespaceId::parse(id).unwrap()),
-                None => Within::Matching(TextMatcher::Any),
+                Some(id) => NamespaceScope::One(NamespaceId::parse(id).unwrap()),
+                None => NamespaceScope::Matching(TextMatcher::Any),
             };
-            let filter = Filter {
-                within,
+            let filter = ConfigFilter {
+                scope: within,
                 data_id: TextMatcher::Any,
                 group: TextMatcher::Any,
                 app: TextMatcher::Any,
@@ -274,25 +277,30 @@ mod tests {
                 types: Vec::new(),
             };
             let (name, after) = (name.to_owned(), None);
-            let mut wanted =
-                CatalogFilter { filter, name, sort, is_descending, after, skip: 0, most: 2 };
+            let mut query =
+                CatalogFilter { filter, name, sort, is_descending, after, skip: 0, limit: 2 };
             let mut seen = Vec::new();
             loop {
-                let step = step_in(&state, &Caller::anybody(), &wanted, &is_waited);
-                let count = want.split(' ').count();
-                assert_eq!(step.total, wanted.after.is_none().then_some(count));
-                seen.extend(step.rows.iter().map(|row| row.key.as_str().replace('\u{2}', "/")));
-                wanted.after = step.next;
-                if wanted.after.is_none() {
+                let page = list_page_in(&state, &Caller::unrestricted(), &query, &cancellation);
+                let count = expected.split(' ').count();
+                assert_eq!(page.total, query.after.is_none().then_some(count));
+                seen.extend(page.rows.iter().map(|row| row.key.as_str().replace('\u{2}', "/")));
+                query.after = page.next;
+                if query.after.is_none() {
                     break;
                 }
             }
-            assert_eq!(seen.join(" "), want, "{sort:?} {is_descending} {name}", name = wanted.name);
-            let passed = CatalogFilter { skip: 2, most: 1, after: None, ..wanted };
-            let step = step_in(&state, &Caller::anybody(), &passed, &is_waited);
-            let third = want.split(' ').nth(2);
-            let got = step.rows.first().map(|row| row.key.as_str().replace('\u{2}', "/"));
-            assert_eq!(got.as_deref(), third);
+            assert_eq!(
+                seen.join(" "),
+                expected,
+                "{sort:?} {is_descending} {name}",
+                name = query.name
+            );
+            let passed = CatalogFilter { skip: 2, limit: 1, after: None, ..query };
+            let page = list_page_in(&state, &Caller::unrestricted(), &passed, &cancellation);
+            let third = expected.split(' ').nth(2);
+            let actual = page.rows.first().map(|row| row.key.as_str().replace('\u{2}', "/"));
+            assert_eq!(actual.as_deref(), third);
         }
     }
 }

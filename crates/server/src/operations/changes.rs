@@ -3,22 +3,22 @@
 use std::sync::Arc;
 
 use quorate_core::command::{
-    Cause, ChangeItem, Command, ExpectedMd5, Presence, Publish, Remove, Reply, Writer,
+    Cause, ChangeItem, Command, ExpectedMd5, Presence, Publish, Remove, Reply, WriteSource,
 };
 use quorate_core::content::Md5;
-use quorate_core::kind::config::ConfigDatum;
-use quorate_core::kind::history::{History, Kept, Operation};
-use quorate_core::store::{State, Stub};
+use quorate_core::kind::config::ConfigEntry;
+use quorate_core::kind::history::{HistoryPayload, HistoryRecord, Operation};
+use quorate_core::store::{HistoryEntry, State};
 use quorate_core::time::Revision;
 use quorate_raft::error::ProposeError;
 use quorate_raft::node::{MAX_COMMAND_BYTES, Node};
 use tokio::time::Instant;
 
-use super::config::{await_types, check_writer, described, propose, settle_type};
-use super::listeners::{Awaited, Reached, Wait};
+use super::config::{await_types, check_author, propose, resolve_type, stored_metadata};
+use super::listeners::{AwaitedListeners, DeliveryReport, Wait};
 use super::{capacity, history, validation};
 use crate::access::{Allowed, Write};
-use crate::failure::{Failure, Subject};
+use crate::failure::{OperationError, Subject};
 
 /// Maximum number of parts in a change, which is applied in one step.
 pub(crate) const MAX_PARTS: usize = 1000;
@@ -26,27 +26,27 @@ pub(crate) const MAX_PARTS: usize = 1000;
 /// Applies all changes atomically under one revision.
 ///
 /// # Errors
-/// [`Failure`], which includes the number of the failing part.
+/// [`OperationError`], which includes the number of the failing part.
 pub(crate) async fn change(
     node: &Node,
     items: Allowed<Write, Vec<ChangeItem>>,
     deadline: Instant,
-) -> Result<Reply, Failure> {
+) -> Result<Reply, OperationError> {
     let mut items = items.into_key();
-    let of_type = |item: &ChangeItem| match item {
-        ChangeItem::Publish(publish) => publish.describe.keeps_type,
+    let keeps_type = |item: &ChangeItem| match item {
+        ChangeItem::Publish(publish) => publish.metadata.keeps_type,
         ChangeItem::Remove(_) => false,
     };
-    let keys: Vec<_> = items.iter().map(|item| (item.key(), of_type(item))).collect();
+    let keys: Vec<_> = items.iter().map(|item| (item.key(), keeps_type(item))).collect();
     await_types(node, &keys, deadline).await?;
-    let begun = Instant::now();
+    let started = Instant::now();
     for item in &mut items {
-        if let ChangeItem::Publish(Publish { key, content_type, describe, .. }) = item {
-            settle_type(node, key, content_type, describe);
+        if let ChangeItem::Publish(Publish { key, content_type, metadata, .. }) = item {
+            resolve_type(node, key, content_type, metadata);
         }
     }
     check(node, &items).await?;
-    let deadline = deadline + begun.elapsed();
+    let deadline = deadline + started.elapsed();
     let subject = Subject::Changes(items.len());
     propose(node, subject, Command::Changes(items), deadline).await
 }
@@ -55,12 +55,14 @@ pub(crate) async fn change(
 ///
 /// # Errors
 /// Those of [`validation::check`] and [`capacity::check`], with the number of the failing part.
-pub(crate) async fn check(node: &Node, items: &[ChangeItem]) -> Result<(), Failure> {
+pub(crate) async fn check(node: &Node, items: &[ChangeItem]) -> Result<(), OperationError> {
     for (part, item) in (1..).zip(items) {
         if let ChangeItem::Publish(publish) = item {
             let Publish { key, content_type, content, .. } = publish;
             match validation::check(node, key, *content_type, content).await {
-                Err(Failure::Invalid { text, .. }) => return Err(Failure::Invalid { part, text }),
+                Err(OperationError::Invalid { text, .. }) => {
+                    return Err(OperationError::Invalid { part, text });
+                }
                 checked => checked?,
             }
             // A change can have many parts, so let other tasks run.
@@ -79,20 +81,20 @@ pub(crate) async fn change_and_wait(
     items: Allowed<Write, Vec<ChangeItem>>,
     wait: Option<Wait>,
     deadline: Instant,
-) -> Result<(Reply, Option<Reached>), Failure> {
-    let Some(Wait { share, at_most }) = wait else {
+) -> Result<(Reply, Option<DeliveryReport>), OperationError> {
+    let Some(Wait { percent: fraction, timeout: at_most }) = wait else {
         return Ok((change(node, items, deadline).await?, None));
     };
     let keys = items.iter().map(|item| item.key().clone()).collect();
-    let awaited = Awaited::begin(node, keys, share, deadline).await;
+    let awaited = AwaitedListeners::begin(node, keys, fraction, deadline).await;
     let reply = change(node, items, deadline).await?;
-    let reached = awaited.wait(node, reply.revision, Instant::now() + at_most).await;
-    Ok((reply, Some(reached)))
+    let delivery = awaited.wait(node, reply.revision, Instant::now() + at_most).await;
+    Ok((reply, Some(delivery)))
 }
 
 /// The target of a rollback.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Undo {
+pub(crate) enum RollbackTarget {
     /// Everything that one revision changed.
     Revision(Revision),
     /// The change in one history entry.
@@ -101,28 +103,28 @@ pub(crate) enum Undo {
 
 /// The way in which a rollback restores a config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Manner {
+enum UndoMode {
     /// Restore the previous content, unless the config has changed since.
-    Careful,
+    IfUnchanged,
     /// Restore the previous content unconditionally.
     Forced,
     /// Restore the content in the history entry: the new content for a creation, otherwise the
     /// previous content.
-    Shown,
+    RestoreShown,
 }
 
-impl Manner {
-    const fn of(undo: Undo, force: bool) -> Self {
-        match (undo, force) {
-            (_, false) => Self::Careful,
-            (Undo::Revision(_), true) => Self::Forced,
-            (Undo::Record(_), true) => Self::Shown,
+impl UndoMode {
+    const fn new(target: RollbackTarget, force: bool) -> Self {
+        match (target, force) {
+            (_, false) => Self::IfUnchanged,
+            (RollbackTarget::Revision(_), true) => Self::Forced,
+            (RollbackTarget::Record(_), true) => Self::RestoreShown,
         }
     }
 
     /// Returns whether the rollback deletes the config, because the entry created it.
     fn removes(self, operation: Operation) -> bool {
-        operation == Operation::Insert && self != Self::Shown
+        operation == Operation::Insert && self != Self::RestoreShown
     }
 }
 
@@ -133,15 +135,15 @@ impl Manner {
 /// The linearizable read failed.
 pub(crate) async fn find(
     node: &Node,
-    undo: Undo,
+    target: RollbackTarget,
     deadline: Instant,
-) -> Result<Vec<Arc<Stub>>, Failure> {
+) -> Result<Vec<Arc<HistoryEntry>>, OperationError> {
     // The change may have just been made through another node.
-    node.read_barrier(deadline).await.map_err(Failure::Read)?;
-    let state = node.store().freeze();
-    let mut records: Vec<_> = match undo {
-        Undo::Record(id) => state.history(id).into_iter().cloned().collect(),
-        Undo::Revision(revision) => {
+    node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+    let state = node.store().snapshot();
+    let mut records: Vec<_> = match target {
+        RollbackTarget::Record(id) => state.history(id).into_iter().cloned().collect(),
+        RollbackTarget::Revision(revision) => {
             // IDs increase with revisions, so scan backward from the newest entry.
             let newest = state.all_history().rev().skip_while(|it| it.revision > revision);
             newest.take_while(|it| it.revision == revision).cloned().collect()
@@ -153,85 +155,88 @@ pub(crate) async fn find(
 
 /// Builds the atomic change that reverts these history entries.
 ///
-/// Without `force`, the whole rollback fails with [`Failure::CasMismatch`] if a config has changed
+/// Without `force`, the whole rollback fails with [`OperationError::CasMismatch`] if a config has changed
 /// since. With `force`, a single entry restores the content that it shows.
 ///
 /// # Errors
-/// [`Failure::Absent`] if there are no entries, some have been trimmed, or all are for gray
+/// [`OperationError::NotFound`] if there are no entries, some have been trimmed, or all are for gray
 /// releases. Other failures are possible.
-pub(crate) async fn undo(
+pub(crate) async fn build_rollback(
     node: &Node,
-    (undo, records): (Undo, Allowed<Write, Vec<Arc<Stub>>>),
+    (target, records): (RollbackTarget, Allowed<Write, Vec<Arc<HistoryEntry>>>),
     force: bool,
-    writer: &Writer,
-) -> Result<Vec<ChangeItem>, Failure> {
-    check_writer(writer)?;
-    let state = node.store().freeze();
+    write_source: &WriteSource,
+) -> Result<Vec<ChangeItem>, OperationError> {
+    check_author(write_source)?;
+    let state = node.store().snapshot();
     let mut found = Vec::new();
     for record in records.iter().filter(|record| record.gray_name.is_none()) {
-        let now = state.config(&record.key);
+        let current = state.config(&record.key);
         // Whether the config is unchanged since this entry.
-        let is_as_left = match record.operation {
+        let is_unchanged = match record.operation {
             // The config may have been recreated and deleted again, which leaves newer entries.
-            Operation::Delete => now.is_none() && is_newest(&state, record),
+            Operation::Delete => current.is_none() && is_newest(&state, record),
             Operation::Insert | Operation::Update => {
-                now.is_some_and(|now| now.modify_revision() == record.revision)
+                current.is_some_and(|current| current.modify_revision() == record.revision)
             }
         };
-        if !force && !is_as_left {
+        if !force && !is_unchanged {
             let part = u64::try_from(found.len() + 1).unwrap_or(u64::MAX);
-            return Err(Failure::CasMismatch { part });
+            return Err(OperationError::CasMismatch { part });
         }
-        found.push((Arc::clone(record), now.filter(|_| !force).cloned()));
+        found.push((Arc::clone(record), current.filter(|_| !force).cloned()));
     }
     if found.is_empty() {
-        return Err(Failure::Absent { part: 0, revision: node.store().revision() });
+        return Err(OperationError::NotFound { part: 0, revision: node.store().revision() });
     }
-    let manner = Manner::of(undo, force);
-    check_size(&found, manner)?;
+    let mode = UndoMode::new(target, force);
+    check_size(&found, mode)?;
     let revision = state.header().revision;
     drop(state);
-    let writer = writer.clone();
-    let is_whole = matches!(undo, Undo::Revision(_));
+    let write_source = write_source.clone();
+    let is_whole_revision = matches!(target, RollbackTarget::Revision(_));
     let items = tokio::task::spawn_blocking(move || {
-        let (items, parts) = inverses(&found, manner, &writer)?;
+        let (items, parts) = inverses(&found, mode, &write_source)?;
         // History is trimmed entry by entry. Never roll back only part of a change.
-        let is_cut = is_whole && items.len() < parts as usize;
-        if is_cut { Err(Failure::Absent { part: 0, revision }) } else { Ok(items) }
+        let is_truncated = is_whole_revision && items.len() < parts as usize;
+        if is_truncated { Err(OperationError::NotFound { part: 0, revision }) } else { Ok(items) }
     });
-    items.await.unwrap_or(Err(Failure::History))
+    items.await.unwrap_or(Err(OperationError::History))
 }
 
 /// Checks that the restored content fits in one log entry, before any of it is read.
-fn check_size(found: &[(Arc<Stub>, Option<ConfigDatum>)], manner: Manner) -> Result<(), Failure> {
-    let comes_back = found.iter().filter(|(record, _)| !manner.removes(record.operation));
-    let bytes = comes_back.map(|(record, _)| record.bytes()).sum();
+fn check_size(
+    found: &[(Arc<HistoryEntry>, Option<ConfigEntry>)],
+    mode: UndoMode,
+) -> Result<(), OperationError> {
+    let restored = found.iter().filter(|(record, _)| !mode.removes(record.operation));
+    let bytes = restored.map(|(record, _)| record.bytes()).sum();
     if bytes <= MAX_COMMAND_BYTES {
         return Ok(());
     }
     let cause = ProposeError::TooLarge { bytes, limit: MAX_COMMAND_BYTES };
-    Err(Failure::Propose { subject: Subject::Changes(found.len()), cause })
+    Err(OperationError::Propose { subject: Subject::Changes(found.len()), cause })
 }
 
 /// Returns whether an entry is the newest for its config's formal content.
-fn is_newest(state: &State, record: &Stub) -> bool {
-    let newest = state.history_of(&record.key).find(|other| other.gray_name.is_none());
+fn is_newest(state: &State, record: &HistoryEntry) -> bool {
+    let newest = state.config_history(&record.key).find(|other| other.gray_name.is_none());
     newest.is_some_and(|newest| newest.id == record.id)
 }
 
 /// Returns the parts that revert the entries, and the number of parts in the original change.
 /// Blocking, because it reads the entries from disk.
 fn inverses(
-    found: &[(Arc<Stub>, Option<ConfigDatum>)],
-    manner: Manner,
-    writer: &Writer,
-) -> Result<(Vec<ChangeItem>, u32), Failure> {
+    found: &[(Arc<HistoryEntry>, Option<ConfigEntry>)],
+    mode: UndoMode,
+    write_source: &WriteSource,
+) -> Result<(Vec<ChangeItem>, u32), OperationError> {
     let (mut items, mut parts) = (Vec::with_capacity(found.len()), 0);
-    for (stub, now) in found {
-        let record = history::read(stub)?;
+    for (entry, current) in found {
+        let record = history::read(entry)?;
         parts = parts.max(record.parts);
-        if let Kept::Formal(kept) = &record.kept {
-            items.push(inverse(&record, kept, now.as_ref(), manner, writer));
+        if let HistoryPayload::Formal(stored) = &record.payload {
+            items.push(inverse(&record, stored, current.as_ref(), mode, write_source));
         }
     }
     Ok((items, parts))
@@ -239,37 +244,37 @@ fn inverses(
 
 /// Builds the part that reverts one entry, given the current config.
 fn inverse(
-    record: &History,
-    kept: &ConfigDatum,
-    now: Option<&ConfigDatum>,
-    manner: Manner,
-    writer: &Writer,
+    record: &HistoryRecord,
+    stored: &ConfigEntry,
+    current: Option<&ConfigEntry>,
+    mode: UndoMode,
+    write_source: &WriteSource,
 ) -> ChangeItem {
-    let cause = Cause::Rollback { of: record.id };
-    let (key, writer) = (record.key.clone(), writer.clone());
+    let cause = Cause::Rollback { history_id: record.id };
+    let (key, write_source) = (record.key.clone(), write_source.clone());
     // A concurrent write must fail the whole rollback.
-    let expected = now.map(|now| ExpectedMd5::Digest(now.md5()));
-    if manner.removes(record.operation) {
+    let expected = current.map(|current| ExpectedMd5::Digest(current.md5()));
+    if mode.removes(record.operation) {
         return ChangeItem::Remove(Remove {
             key,
-            writer,
+            source: write_source,
             expected,
             presence: Presence::Any,
             cause,
         });
     }
     let presence = match record.operation {
-        Operation::Delete if manner == Manner::Careful => Presence::New,
+        Operation::Delete if mode == UndoMode::IfUnchanged => Presence::MustNotExist,
         Operation::Insert | Operation::Update | Operation::Delete => Presence::Any,
     };
-    let content = kept.content();
+    let content = stored.content();
     ChangeItem::Publish(Publish {
         key,
-        md5: Md5::of(&content),
+        md5: Md5::compute(&content),
         content,
-        content_type: kept.content_type(),
-        describe: described(kept),
-        writer,
+        content_type: stored.content_type(),
+        metadata: stored_metadata(stored),
+        source: write_source,
         expected,
         presence,
         cause,

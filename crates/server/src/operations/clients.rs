@@ -1,7 +1,7 @@
 //! Lists the individual clients that listen to a config, across all nodes.
 
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::Labels;
+use quorate_core::kind::gray::ClientLabels;
 use quorate_core::subscribe::AllWaiters;
 use quorate_core::watch::ClientMd5;
 use quorate_raft::node::Node;
@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Duration, Instant};
 
 use crate::access::{Allowed, Read};
-use crate::ask::{Question, ask_and_count};
+use crate::ask::{PeerQuery, query_all_counting_failures};
 
 /// Timeout for the responses of peers.
-const PATIENCE: Duration = Duration::from_secs(3);
+const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A client that listens to a config.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub(crate) struct ListeningClient {
 
 /// The listeners on one node or on all nodes, outdated ones first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Listening {
+pub(crate) struct ListenerList {
     /// Number of listeners, which can exceed the length of `clients`.
     pub(crate) total: usize,
     /// Number of listeners that are up to date.
@@ -40,25 +40,25 @@ pub(crate) struct Listening {
     pub(crate) clients: Vec<(String, ListeningClient)>,
 }
 
-/// Returns this node's listeners of a key, listing at most `most`.
-pub(crate) fn here(node: &Node, key: &GroupKey, most: usize) -> Listening {
+/// Returns this node's listeners of a key, listing at most `max`.
+pub(crate) fn list_local(node: &Node, key: &GroupKey, max: usize) -> ListenerList {
     let waiters = AllWaiters { polls: node.polls(), subscribers: node.subscribers() };
-    let standing = node.store().standing(key);
-    let at = node.status().me.http;
-    let (mut listening, mut current) = (Listening::default(), Vec::new());
-    node.watch_index().listeners_of(key, &mut |waiter, claim| {
-        let wanted = waiters.with_labels(waiter, |labels| standing.md5_for(labels));
-        let Some(wanted) = wanted else { return };
-        let is_current = waiters.is_current(waiter, key, claim, wanted);
-        listening.total += 1;
-        listening.current += usize::from(is_current);
-        let listed = if is_current { &mut current } else { &mut listening.clients };
-        if listed.len() >= most {
+    let versions = node.store().published_versions(key);
+    let at = node.status().local_member.http;
+    let (mut list, mut current) = (ListenerList::default(), Vec::new());
+    node.watch_index().listeners_of(key, &mut |waiter, client_md5| {
+        let expected = waiters.with_labels(waiter, |labels| versions.md5_for(labels));
+        let Some(expected) = expected else { return };
+        let is_current = waiters.is_current(waiter, key, client_md5, expected);
+        list.total += 1;
+        list.current += usize::from(is_current);
+        let listed = if is_current { &mut current } else { &mut list.clients };
+        if listed.len() >= max {
             return;
         }
         // Clone labels only for listed clients, because publishes wait for this lock.
-        let Some(labels) = waiters.with_labels(waiter, Labels::clone) else { return };
-        let claimed = match claim {
+        let Some(labels) = waiters.with_labels(waiter, ClientLabels::clone) else { return };
+        let reported = match client_md5 {
             ClientMd5::Digest(md5) => Some(md5),
             ClientMd5::Empty | ClientMd5::Other | ClientMd5::Outdated => None,
         };
@@ -67,31 +67,32 @@ pub(crate) fn here(node: &Node, key: &GroupKey, most: usize) -> Listening {
             app: labels.app().unwrap_or_default().to_owned(),
             tag: labels.tag().unwrap_or_default().to_owned(),
             polls: AllWaiters::is_poll(waiter),
-            md5: if is_current { wanted } else { claimed }.map(|md5| md5.to_string()),
+            md5: if is_current { expected } else { reported }.map(|md5| md5.to_string()),
             is_current,
         };
         listed.push((at.clone(), listener));
     });
-    listening.clients.append(&mut current);
-    listening.clients.truncate(most);
-    listening
+    list.clients.append(&mut current);
+    list.clients.truncate(max);
+    list
 }
 
 /// Returns a key's listeners on all nodes, and the number of nodes that did not respond.
-pub(crate) async fn of_key(
+pub(crate) async fn list_all(
     node: &Node,
     key: &Allowed<Read, GroupKey>,
-    most: usize,
-) -> (Listening, usize) {
-    let question = Question::ClientsOfKey { key: key.as_str().to_owned(), most };
-    let until = Some(Instant::now() + PATIENCE);
-    let (answers, silent): (Vec<Listening>, _) = ask_and_count(node, question, until).await;
-    (sum(answers, most), silent)
+    max: usize,
+) -> (ListenerList, usize) {
+    let query = PeerQuery::ClientsOfKey { key: key.as_str().to_owned(), most: max };
+    let until = Some(Instant::now() + PEER_TIMEOUT);
+    let (responses, unreachable): (Vec<ListenerList>, _) =
+        query_all_counting_failures(node, query, until).await;
+    (merge(responses, max), unreachable)
 }
 
-fn sum(answers: Vec<Listening>, most: usize) -> Listening {
-    let mut all = Listening::default();
-    for Listening { total, current, clients } in answers {
+fn merge(responses: Vec<ListenerList>, max: usize) -> ListenerList {
+    let mut all = ListenerList::default();
+    for ListenerList { total, current, clients } in responses {
         all.total += total;
         all.current += current;
         all.clients.extend(clients);
@@ -102,7 +103,7 @@ fn sum(answers: Vec<Listening>, most: usize) -> Listening {
         };
         order(at, one).cmp(&order(other_at, other))
     });
-    all.clients.truncate(most);
+    all.clients.truncate(max);
     all
 }
 
@@ -111,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_outdated_of_all_nodes_come_first() {
+    fn merge_lists_outdated_clients_first() {
         let client = |address: &str, is_current| ListeningClient {
             address: address.to_owned(),
             app: String::new(),
@@ -120,16 +121,16 @@ mod tests {
             md5: None,
             is_current,
         };
-        let node = |name: &str, clients: &[ListeningClient]| Listening {
+        let node = |name: &str, clients: &[ListeningClient]| ListenerList {
             total: 10,
             current: 4,
             clients: clients.iter().map(|it| (name.to_owned(), it.clone())).collect(),
         };
-        let answers = vec![
+        let responses = vec![
             node("n1", &[client("10.0.0.3", false), client("10.0.0.1", true)]),
             node("n2", &[client("10.0.0.2", false), client("10.0.0.2", true)]),
         ];
-        let all = sum(answers, 3);
+        let all = merge(responses, 3);
         let seen: Vec<_> =
             all.clients.iter().map(|(at, it)| (at.as_str(), it.address.as_str())).collect();
         assert_eq!((all.total, all.current), (20, 8));

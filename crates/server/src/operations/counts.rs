@@ -6,12 +6,12 @@ use quorate_raft::node::Node;
 
 use super::namespace;
 use super::naming::{agreed, services};
-use super::waited::IsWaited;
+use super::waited::Cancellation;
 use crate::access::Caller;
 
 /// The counts for one namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct OfNamespace {
+pub(crate) struct NamespaceCounts {
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) configs: usize,
@@ -21,7 +21,7 @@ pub(crate) struct OfNamespace {
 /// The counts across all namespaces.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Counts {
-    pub(crate) namespaces: Vec<OfNamespace>,
+    pub(crate) namespaces: Vec<NamespaceCounts>,
     pub(crate) configs: usize,
     pub(crate) services: usize,
     pub(crate) instances: usize,
@@ -29,12 +29,12 @@ pub(crate) struct Counts {
 }
 
 /// Counts everything that the caller may read.
-pub(crate) fn count(node: &Node, caller: &Caller, is_waited: &IsWaited) -> Counts {
-    let configs = namespace::config_counts(node, caller, is_waited);
+pub(crate) fn count(node: &Node, caller: &Caller, cancellation: &Cancellation) -> Counts {
+    let configs = namespace::config_counts(node, caller, cancellation);
     let mut counts = Counts { configs: configs.values().sum(), ..Counts::default() };
     let mut services_in: BTreeMap<String, usize> = BTreeMap::new();
-    for key in is_waited.during(services::all(node, caller, None, is_waited)) {
-        let instances = agreed::look(node, &key).instances;
+    for key in cancellation.until_canceled(services::all(node, caller, None, cancellation)) {
+        let instances = agreed::snapshot(node, &key).instances;
         counts.services += 1;
         counts.instances += instances.len();
         counts.healthy_instances += instances.iter().filter(|it| it.healthy).count();
@@ -44,10 +44,12 @@ pub(crate) fn count(node: &Node, caller: &Caller, is_waited: &IsWaited) -> Count
     for id in services_in.keys() {
         names.entry(id.clone()).or_insert_with(|| id.clone());
     }
-    let of = |of: &BTreeMap<String, usize>, id: &str| of.get(id).copied().unwrap_or_default();
+    let count_in = |count_in: &BTreeMap<String, usize>, id: &str| {
+        count_in.get(id).copied().unwrap_or_default()
+    };
     let row = |(id, name): (String, String)| {
-        let (configs, services) = (of(&configs, &id), of(&services_in, &id));
-        OfNamespace { id, name, configs, services }
+        let (configs, services) = (count_in(&configs, &id), count_in(&services_in, &id));
+        NamespaceCounts { id, name, configs, services }
     };
     counts.namespaces = names.into_iter().map(row).collect();
     counts

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::Releases;
+use quorate_core::kind::gray::GrayReleases;
 use quorate_raft::node::Node;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -15,7 +15,7 @@ use crate::failure::Subject;
 /// The report of a dry run.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Forecast {
+pub(crate) struct DryRunReport {
     dry_run: bool,
     /// `create`, `update`, `unchanged` or `refuse`.
     outcome: &'static str,
@@ -24,13 +24,13 @@ pub(crate) struct Forecast {
     md5: String,
     /// MD5 of the current content.
     current_md5: Option<String>,
-    listeners: Audience,
+    listeners: AffectedListeners,
 }
 
 /// The listeners on all nodes that responded.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Audience {
+struct AffectedListeners {
     /// Number of listeners of the key.
     total: usize,
     /// Number of listeners that would be notified.
@@ -38,59 +38,63 @@ struct Audience {
     /// The `told` count by client address.
     addresses: BTreeMap<String, usize>,
     /// Number of nodes that did not respond.
-    #[serde(skip_serializing_if = "listeners::is_none")]
+    #[serde(skip_serializing_if = "listeners::is_zero")]
     silent_nodes: usize,
 }
 
 /// Predicts the outcome of a publish by applying it to a copy of this node's state.
-pub(crate) async fn forecast(node: &Node, request: PublishRequest, deadline: Instant) -> Forecast {
+pub(crate) async fn predict(
+    node: &Node,
+    request: PublishRequest,
+    deadline: Instant,
+) -> DryRunReport {
     let (key, md5, rule) = (GroupKey::clone(&request.key), request.md5, request.rule.clone());
-    let standing = node.store().standing(&key);
+    let versions = node.store().published_versions(&key);
     let current_md5 = match &rule {
-        None => standing.formal,
+        None => versions.formal,
         Some(rule) => {
-            let named = |releases: Releases| Some(releases.named(&rule.release_name())?.md5);
-            standing.releases.and_then(named)
+            let named = |releases: GrayReleases| Some(releases.get(&rule.release_name())?.md5);
+            versions.releases.and_then(named)
         }
     };
-    let needs_type = [(&*request.key, request.needs_held_type())];
-    let is_known = config::await_types(node, &needs_type, deadline).await;
-    let request = config::settled(node, request);
-    let checked = match is_known {
+    let needs_type = [(&*request.key, request.needs_stored_type())];
+    let barrier = config::await_types(node, &needs_type, deadline).await;
+    let request = config::with_resolved_type(node, request);
+    let checked = match barrier {
         Ok(()) => config::check(node, &request).await,
         unknown => unknown,
     };
     let command = request.into_command();
-    let (applied, _) = node.store().freeze().foretell(&command);
+    let (applied, _) = node.store().snapshot().dry_run(&command);
     let can_be_applied = config::check_level(node, &command, deadline).await;
     // Report a conflict before a validation error: the content was based on another version.
-    let is_done = can_be_applied
-        .and_then(|()| config::done(applied.reply, Subject::Config(key.clone())))
+    let result = can_be_applied
+        .and_then(|()| config::reply_to_result(applied.reply, Subject::Config(key.clone())))
         .and(checked);
-    let outcome = match (&is_done, current_md5) {
+    let outcome = match (&result, current_md5) {
         (Err(_), _) => "refuse",
         (Ok(_), None) => "create",
         (Ok(_), Some(_)) if applied.events.is_empty() => "unchanged",
         (Ok(_), Some(_)) => "update",
     };
-    let (counts, silent_nodes) = listeners::affected(node, &key, md5, rule, deadline).await;
-    let is_told = is_done.is_ok() && !applied.events.is_empty();
+    let (counts, unreachable_nodes) = listeners::affected(node, &key, md5, rule, deadline).await;
+    let would_notify = result.is_ok() && !applied.events.is_empty();
     let addresses: BTreeMap<String, usize> = counts
         .iter()
-        .filter(|(_, count)| is_told && count.current < count.all)
+        .filter(|(_, count)| would_notify && count.current < count.all)
         .map(|(ip, count)| (ip.clone(), count.all - count.current))
         .collect();
-    Forecast {
+    DryRunReport {
         dry_run: true,
         outcome,
-        reason: is_done.err().map(|failure| failure.to_string()),
+        reason: result.err().map(|failure| failure.to_string()),
         md5: md5.to_string(),
         current_md5: current_md5.map(|md5| md5.to_string()),
-        listeners: Audience {
+        listeners: AffectedListeners {
             total: counts.values().map(|count| count.all).sum(),
             told: addresses.values().sum(),
             addresses,
-            silent_nodes,
+            silent_nodes: unreachable_nodes,
         },
     }
 }

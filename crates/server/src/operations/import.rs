@@ -6,19 +6,19 @@ pub(crate) mod metadata;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::kind::cell::{CellWrite, Table};
+use quorate_core::kind::cell::{KvOp, Table};
 use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
-use super::access::{ADMIN_ROLE, LONGEST_RESOURCE, check_name, check_user_name};
-use super::edit::{Edit, EditError, held, refused, removed};
+use super::access::{ADMIN_ROLE, MAX_RESOURCE_BYTES, check_name, check_user_name};
+use super::edit::{AccessChangeError, AccessTransaction, delete_op, invalid, read_versioned};
 use super::naming::agreed::put;
 use crate::access::records::{
-    self, ApiToken, Credential, Permission, Role, User, role_cell, token_cell, user_cell,
+    self, ApiToken, Credential, Permission, Role, User, role_key, token_key, user_key,
 };
-use crate::access::rules::is_understood;
+use crate::access::rules::is_valid_resource;
 use crate::access::tokens::random_id;
-use crate::access::{ANONYMOUS, DNS, is_hash};
+use crate::access::{ANONYMOUS_ROLE, DNS_ROLE, is_hash};
 use crate::clock;
 
 /// Maximum total number of users and roles in one request.
@@ -27,7 +27,7 @@ const MAX_ENTRIES: usize = 1000;
 /// The users and roles to import.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct Import {
+pub(crate) struct AccessImport {
     #[serde(default)]
     users: Vec<NewUser>,
     #[serde(default)]
@@ -79,11 +79,14 @@ pub(crate) struct ImportReport {
 /// Imports users and roles in one atomic write.
 ///
 /// # Errors
-/// Returns [`EditError`] if the request is invalid or the write fails.
-pub(crate) async fn import(edit: Edit<'_>, request: &Import) -> Result<ImportReport, EditError> {
-    let Import { users, roles, replace: _, dry_run } = request;
+/// Returns [`AccessChangeError`] if the request is invalid or the write fails.
+pub(crate) async fn import(
+    transaction: AccessTransaction<'_>,
+    request: &AccessImport,
+) -> Result<ImportReport, AccessChangeError> {
+    let AccessImport { users, roles, replace: _, dry_run } = request;
     if users.len() + roles.len() > MAX_ENTRIES {
-        return refused(format!(
+        return invalid(format!(
             "cannot import more than {MAX_ENTRIES} users and roles in one request"
         ));
     }
@@ -91,38 +94,39 @@ pub(crate) async fn import(edit: Edit<'_>, request: &Import) -> Result<ImportRep
     let user_names = users.iter().map(|user| ("user", &user.name));
     let mut names = user_names.chain(roles.iter().map(|role| ("role", &role.name)));
     if let Some((kind, name)) = names.find(|name| !seen.insert(*name)) {
-        return refused(format!("the {kind} {name:?} appears twice in the import"));
+        return invalid(format!("the {kind} {name:?} appears twice in the import"));
     }
     for role in users.iter().flat_map(|user| &user.roles) {
         check_name("role", role)?;
         if role == ADMIN_ROLE {
-            return refused(format!("the role {ADMIN_ROLE} cannot be bound; set isAdmin instead"));
+            return invalid(format!("the role {ADMIN_ROLE} cannot be bound; set isAdmin instead"));
         }
     }
     let ids = users.iter().map(|_| random_id()).collect::<Result<Vec<_>, _>>();
-    let ids = ids.map_err(EditError::Refused)?;
+    let ids = ids.map_err(AccessChangeError::Invalid)?;
     let permissions = roles.iter().flat_map(|role| &role.permissions);
-    let unsupported = permissions.map(|it| &it.resource).filter(|it| !is_understood(it));
+    let unsupported = permissions.map(|it| &it.resource).filter(|it| !is_valid_resource(it));
     let (unsupported, state): (Vec<_>, _) =
-        (unsupported.cloned().collect(), edit.node.store().freeze());
+        (unsupported.cloned().collect(), transaction.node.store().snapshot());
     let matched = tokio::task::spawn_blocking(move || expressions::matched(&state, unsupported));
     // The matches only add detail to the report, so a failure is not fatal.
     let matched = matched.await.unwrap_or_default();
     let what = format!("{} users, {} roles", users.len(), roles.len());
-    edit.make(("access import", &what), |state| {
-        let (writes, report) = plan(state, request, &ids, &matched);
-        Ok((if *dry_run { Vec::new() } else { writes }, report))
-    })
-    .await
+    transaction
+        .commit(("access import", &what), |state| {
+            let (writes, report) = plan(state, request, &ids, &matched);
+            Ok((if *dry_run { Vec::new() } else { writes }, report))
+        })
+        .await
 }
 
 fn plan(
     state: &State,
-    request: &Import,
+    request: &AccessImport,
     ids: &[String],
     matched: &BTreeMap<String, String>,
-) -> (Vec<CellWrite>, ImportReport) {
-    let Import { users, roles, replace, dry_run: _ } = request;
+) -> (Vec<KvOp>, ImportReport) {
+    let AccessImport { users, roles, replace, dry_run: _ } = request;
     let (mut writes, mut report) = (Vec::new(), ImportReport::default());
     for role in roles {
         plan_role(state, (role, matched), *replace, &mut writes, &mut report);
@@ -139,18 +143,18 @@ fn plan_role(
     state: &State,
     (NewRole { name, permissions }, matched): (&NewRole, &BTreeMap<String, String>),
     replace: bool,
-    writes: &mut Vec<CellWrite>,
+    writes: &mut Vec<KvOp>,
     report: &mut ImportReport,
 ) {
     let title = format!("role {name}");
     // These roles apply to unauthenticated callers or to administrators.
-    if [ANONYMOUS, DNS, ADMIN_ROLE].contains(&&**name) {
+    if [ANONYMOUS_ROLE, DNS_ROLE, ADMIN_ROLE].contains(&&**name) {
         report
             .not_understood
             .push(format!("{title}: reserved name; grant its permissions manually"));
         return;
     }
-    if let Err(EditError::Refused(reason)) = check_name("role", name) {
+    if let Err(AccessChangeError::Invalid(reason)) = check_name("role", name) {
         report.not_understood.push(format!("{title}: {reason}"));
         return;
     }
@@ -158,8 +162,8 @@ fn plan_role(
     for permission in permissions {
         let Permission { resource, action } = permission;
         let is_action = !action.is_empty() && action.chars().all(|it| "rwa".contains(it));
-        let fits = is_action && (1..=LONGEST_RESOURCE).contains(&resource.len());
-        if !fits || !is_understood(resource) {
+        let fits = is_action && (1..=MAX_RESOURCE_BYTES).contains(&resource.len());
+        if !fits || !is_valid_resource(resource) {
             let note = matched.get(resource).map_or("", String::as_str);
             let line = format!("{title}: {resource} {action}: grants nothing in Quorate{note}");
             report.not_understood.push(line);
@@ -168,8 +172,8 @@ fn plan_role(
             role.permissions.insert(permission.clone());
         }
     }
-    let key = role_cell(name);
-    match held::<Role>(state, &key) {
+    let key = role_key(name);
+    match read_versioned::<Role>(state, &key) {
         None => {
             writes.push(put(key, &role, None));
             report.taken.push(title);
@@ -194,12 +198,12 @@ fn plan_user(
     (request, id): (&NewUser, &str),
     // `admins` counts the enabled administrators that remain after the writes planned so far.
     (replace, admins): (bool, &mut usize),
-    writes: &mut Vec<CellWrite>,
+    writes: &mut Vec<KvOp>,
     report: &mut ImportReport,
 ) {
     let NewUser { name, hash, roles, is_admin, is_disabled } = request;
     let title = format!("user {name}");
-    if let Err(EditError::Refused(reason)) = check_user_name(name) {
+    if let Err(AccessChangeError::Invalid(reason)) = check_user_name(name) {
         report.not_understood.push(format!("{title}: {reason}"));
         return;
     }
@@ -211,16 +215,16 @@ fn plan_user(
     }
     let credential =
         |hash: &String| Credential { id: id.to_owned(), hash: hash.clone(), until_ms: None };
-    let fresh = User {
+    let new_user = User {
         credentials: valid_hash.map(credential).into_iter().collect(),
         roles: roles.clone(),
         is_admin: *is_admin,
         // A user without a password cannot log in, so it must not count as the last administrator.
         is_disabled: *is_disabled || valid_hash.is_none(),
     };
-    let key = user_cell(name);
-    let Some((stored, at)) = held::<User>(state, &key) else {
-        writes.push(put(key, &fresh, None));
+    let key = user_key(name);
+    let Some((stored, at)) = read_versioned::<User>(state, &key) else {
+        writes.push(put(key, &new_user, None));
         report.taken.push(title);
         if valid_hash.is_none() || *is_disabled {
             report.disabled.push(format!("user {name}"));
@@ -229,7 +233,7 @@ fn plan_user(
     };
     let now = clock::unix_ms();
     let has =
-        |hash: &String| stored.credentials.iter().any(|it| it.counts(now) && it.hash == *hash);
+        |hash: &String| stored.credentials.iter().any(|it| it.is_valid_at(now) && it.hash == *hash);
     let is_other_password = valid_hash.is_some_and(|hash| !has(hash));
     let differences: Vec<_> = [
         (is_other_password, "password"),
@@ -252,15 +256,15 @@ fn plan_user(
     } else if replace {
         *admins -= usize::from(removes_admin);
         let user = User {
-            credentials: if is_other_password { fresh.credentials } else { stored.credentials },
+            credentials: if is_other_password { new_user.credentials } else { stored.credentials },
             is_disabled: if valid_hash.is_some() { *is_disabled } else { stored.is_disabled },
-            ..fresh
+            ..new_user
         };
         writes.push(put(key, &user, Some(at)));
         let tokens = records::all::<ApiToken>(state, Table::Token);
         let replaced =
             tokens.filter(|(_, it, _)| is_other_password && it.user == *name && it.is_password);
-        writes.extend(replaced.map(|(id, _, at)| removed(token_cell(id), at)));
+        writes.extend(replaced.map(|(id, _, at)| delete_op(token_key(id), at)));
     }
     report.changed.push(line);
 }

@@ -4,44 +4,46 @@ use std::collections::BTreeSet;
 
 use quorate_raft::node::Node;
 
-use super::edit::{Edit, EditError, held};
+use super::edit::{AccessChangeError, AccessTransaction, read_versioned};
 use super::naming::agreed::put;
-use crate::access::ANONYMOUS;
+use crate::access::ANONYMOUS_ROLE;
 use crate::access::records::{
-    self, Chosen, Mode, OldSalt, Permission, Role, Salts, mode_cell, role_cell, salts_cell,
+    self, AuthMode, ModeRecord, OldSalt, Permission, Role, Salts, mode_key, role_key, salts_key,
 };
-use crate::access::tokens::random_text;
+use crate::access::tokens::random_string;
 use crate::clock;
 
 /// Maximum number of previous keys. Exceeding it takes that many rotations within two token
 /// lifetimes.
-const OLD_KEYS: usize = 16;
+const MAX_OLD_KEYS: usize = 16;
 
-/// Sets the auth mode. With `only_undecided`, does nothing if a mode is already set.
+/// Sets the auth mode. With `only_if_unset`, does nothing if a mode is already set.
 ///
 /// # Errors
-/// [`EditError`].
+/// [`AccessChangeError`].
 pub(crate) async fn set_mode(
-    edit: Edit<'_>,
-    mode: Mode,
-    only_undecided: bool,
-) -> Result<(), EditError> {
-    edit.make(("auth mode", mode.as_str()), |state| {
-        let held = held::<Chosen>(state, &mode_cell());
-        let (before, at) = held.map_or((Chosen::default(), None), |(it, at)| (it, Some(at)));
-        if before.mode == Some(mode) || only_undecided && before.mode.is_some() {
-            return Ok((Vec::new(), ()));
-        }
-        let mut writes = vec![put(mode_cell(), &Chosen { mode: Some(mode) }, at)];
-        // Create the default permissions for anonymous callers.
-        if mode != Mode::Off && state.cell(&role_cell(ANONYMOUS)).is_none() {
-            let metrics = Permission { resource: "cluster/metrics".into(), action: "r".into() };
-            let role = Role { permissions: BTreeSet::from([metrics]) };
-            writes.push(put(role_cell(ANONYMOUS), &role, None));
-        }
-        Ok((writes, ()))
-    })
-    .await
+    transaction: AccessTransaction<'_>,
+    mode: AuthMode,
+    only_if_unset: bool,
+) -> Result<(), AccessChangeError> {
+    transaction
+        .commit(("auth mode", mode.as_str()), |state| {
+            let existing = read_versioned::<ModeRecord>(state, &mode_key());
+            let (before, revision) = existing
+                .map_or((ModeRecord::default(), None), |(it, revision)| (it, Some(revision)));
+            if before.mode == Some(mode) || only_if_unset && before.mode.is_some() {
+                return Ok((Vec::new(), ()));
+            }
+            let mut writes = vec![put(mode_key(), &ModeRecord { mode: Some(mode) }, revision)];
+            // Create the default permissions for anonymous callers.
+            if mode != AuthMode::Off && state.kv_entry(&role_key(ANONYMOUS_ROLE)).is_none() {
+                let metrics = Permission { resource: "cluster/metrics".into(), action: "r".into() };
+                let role = Role { permissions: BTreeSet::from([metrics]) };
+                writes.push(put(role_key(ANONYMOUS_ROLE), &role, None));
+            }
+            Ok((writes, ()))
+        })
+        .await
 }
 
 /// Rotates the token signing key. Existing tokens stay valid until they expire, because some
@@ -49,26 +51,29 @@ pub(crate) async fn set_mode(
 /// lifetimes.
 ///
 /// # Errors
-/// [`EditError`].
-pub(crate) async fn rotate_keys(edit: Edit<'_>) -> Result<(), EditError> {
-    let fresh = random_text(16).map_err(EditError::Refused)?;
+/// [`AccessChangeError`].
+pub(crate) async fn rotate_keys(
+    transaction: AccessTransaction<'_>,
+) -> Result<(), AccessChangeError> {
+    let fresh = random_string(16).map_err(AccessChangeError::Invalid)?;
     let now = clock::unix_ms();
-    let life_ms = u64::try_from(edit.access.token_ttl().as_millis()).unwrap_or(u64::MAX);
+    let life_ms = u64::try_from(transaction.access.token_ttl().as_millis()).unwrap_or(u64::MAX);
     let until_ms = now.saturating_add(life_ms.saturating_mul(2));
-    edit.make(("auth rotate-keys", ""), |state| {
-        let held = held::<Salts>(state, &salts_cell());
-        let (Salts { current, mut older }, at) =
-            held.map_or((Salts::default(), None), |(it, at)| (it, Some(at)));
-        older.retain(|old| old.until_ms > now);
-        older.insert(0, OldSalt { salt: current, until_ms });
-        older.truncate(OLD_KEYS);
-        Ok((vec![put(salts_cell(), &Salts { current: fresh.clone(), older }, at)], ()))
-    })
-    .await
+    transaction
+        .commit(("auth rotate-keys", ""), |state| {
+            let existing = read_versioned::<Salts>(state, &salts_key());
+            let (Salts { current, mut older }, revision) =
+                existing.map_or((Salts::default(), None), |(it, revision)| (it, Some(revision)));
+            older.retain(|old| old.until_ms > now);
+            older.insert(0, OldSalt { salt: current, until_ms });
+            older.truncate(MAX_OLD_KEYS);
+            Ok((vec![put(salts_key(), &Salts { current: fresh.clone(), older }, revision)], ()))
+        })
+        .await
 }
 
 /// Returns whether this is a new cluster whose auth mode is not set yet.
-pub(crate) fn is_undecided(node: &Node) -> bool {
-    let chosen = node.store().look(|state| records::read::<Chosen>(state, &mode_cell()));
-    chosen.is_some_and(|chosen| chosen.mode.is_none())
+pub(crate) fn is_mode_unset(node: &Node) -> bool {
+    let record = node.store().with_state(|state| records::read::<ModeRecord>(state, &mode_key()));
+    record.is_some_and(|record| record.mode.is_none())
 }

@@ -11,16 +11,16 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::waited::IsWaited;
+use super::waited::Cancellation;
 use crate::access::Caller;
-use crate::text::lines::{ends, is_end};
+use crate::text::lines::{count_line_endings, is_line_ending};
 
 /// Maximum bytes scanned per call, which takes tens of milliseconds.
-const MOST_BYTES: usize = 64 << 20;
+const MAX_SCAN_BYTES: usize = 64 << 20;
 /// The cost in bytes charged per config for its key and the permission check.
 const KEY_BYTES: usize = 256;
 /// Maximum number of context characters before and after a match.
-const SHOWN: (usize, usize) = (60, 200);
+const CONTEXT_CHARS: (usize, usize) = (60, 200);
 
 /// A case-insensitive search string.
 #[derive(Debug, Clone)]
@@ -28,11 +28,11 @@ pub(crate) struct Needle(Regex);
 
 impl Needle {
     /// Maximum length in characters.
-    pub(crate) const LONGEST: usize = 256;
+    pub(crate) const MAX_CHARS: usize = 256;
 
     /// Returns `None` if the string is empty, too long or contains a line break.
     pub(crate) fn new(text: &str) -> Option<Self> {
-        let fits = (1..=Self::LONGEST).contains(&text.chars().count());
+        let fits = (1..=Self::MAX_CHARS).contains(&text.chars().count());
         if !fits || text.contains(['\r', '\n']) {
             return None;
         }
@@ -70,22 +70,22 @@ pub(crate) struct MatchedLine {
     pub(crate) found: String,
     pub(crate) after: String,
     /// Whether `after` is truncated.
-    pub(crate) is_cut: bool,
+    pub(crate) is_truncated: bool,
 }
 
 impl MatchedLine {
     fn new(number: Option<usize>, line: &[u8], found: Range<usize>) -> Self {
         let part = |range: Range<usize>| String::from_utf8_lossy(line.get(range).unwrap_or(&[]));
         let (before, rest) = (part(0..found.start), part(found.end..line.len()));
-        let shown = before.char_indices().rev().nth(SHOWN.0 - 1).map_or(0, |(at, _)| at);
-        let end = rest.char_indices().nth(SHOWN.1).map(|(at, _)| at);
+        let shown = before.char_indices().rev().nth(CONTEXT_CHARS.0 - 1).map_or(0, |(at, _)| at);
+        let end = rest.char_indices().nth(CONTEXT_CHARS.1).map(|(at, _)| at);
         Self {
             number,
             column: before.encode_utf16().count() + 1,
             before: before.get(shown..).unwrap_or_default().to_owned(),
             found: part(found).into_owned(),
             after: rest.get(..end.unwrap_or(rest.len())).unwrap_or_default().to_owned(),
-            is_cut: end.is_some(),
+            is_truncated: end.is_some(),
         }
     }
 }
@@ -98,14 +98,14 @@ fn lines<'a>(needle: &'a Needle, text: &'a [u8]) -> impl Iterator<Item = Matched
     std::iter::from_fn(move || {
         let found = needle.find(text, from)?;
         let head = text.get(..found.start)?;
-        let start = head.iter().rposition(is_end).map_or(0, |at| at + 1);
-        number += ends(text.get(counted..start)?);
+        let start = head.iter().rposition(is_line_ending).map_or(0, |at| at + 1);
+        number += count_line_endings(text.get(counted..start)?);
         counted = start;
-        let length = text.get(found.end..)?.iter().position(is_end);
+        let length = text.get(found.end..)?.iter().position(is_line_ending);
         let end = length.map_or(text.len(), |length| found.end + length);
         from = end;
-        let place = found.start - start..found.end - start;
-        Some(MatchedLine::new(Some(number), text.get(start..end)?, place))
+        let span = found.start - start..found.end - start;
+        Some(MatchedLine::new(Some(number), text.get(start..end)?, span))
     })
 }
 
@@ -129,31 +129,31 @@ pub(crate) struct LineMatches {
 pub(crate) fn find(
     node: &Node,
     caller: &Caller,
-    wanted: &LineQuery,
-    is_waited: &IsWaited,
+    query: &LineQuery,
+    cancellation: &Cancellation,
 ) -> LineMatches {
-    find_in(&node.store().freeze(), caller, wanted, is_waited)
+    find_in(&node.store().snapshot(), caller, query, cancellation)
 }
 
 fn find_in(
     state: &State,
     caller: &Caller,
-    wanted: &LineQuery,
-    is_waited: &IsWaited,
+    query: &LineQuery,
+    cancellation: &Cancellation,
 ) -> LineMatches {
-    let LineQuery { needle, within, after, matches: most, lines: most_lines } = wanted;
+    let LineQuery { needle, within, after, matches: max, lines: max_lines } = query;
     let (mut found, mut bytes) = (LineMatches::default(), 0);
     let mut all = state.configs_between((after.as_ref(), None), within.as_ref()).peekable();
-    while let Some((key, datum)) = all.next() {
+    while let Some((key, entry)) = all.next() {
         bytes += KEY_BYTES;
-        let is_seen = caller.sees(key);
-        if is_seen {
+        let is_visible = caller.can_list(key);
+        if is_visible {
             let name = key.data_id().as_bytes();
             let named = needle.find(name, 0).map(|found| MatchedLine::new(None, name, found));
-            let content = datum.content();
+            let content = entry.content();
             bytes += content.len();
-            let all = named.into_iter().chain(lines(needle, &content)).take(*most_lines);
-            let content_type = datum.content_type();
+            let all = named.into_iter().chain(lines(needle, &content)).take(*max_lines);
+            let content_type = entry.content_type();
             found.matches.extend(all.map(|line| LineMatch {
                 key: key.clone(),
                 content_type,
@@ -161,8 +161,8 @@ fn find_in(
             }));
         }
         // The cursor reveals a key, so stop only at one that the caller may read.
-        let is_enough = is_seen && (found.matches.len() >= *most || bytes >= MOST_BYTES);
-        if is_enough || !is_waited.holds() {
+        let is_enough = is_visible && (found.matches.len() >= *max || bytes >= MAX_SCAN_BYTES);
+        if is_enough || !cancellation.is_active() {
             found.next = all.peek().map(|_| key.clone());
             break;
         }
@@ -174,28 +174,28 @@ fn find_in(
 mod tests {
     use bytes::Bytes;
     use quorate_core::command::{
-        Cause, Command, Describe, Presence, Proposal, ProposalId, Publish, Writer,
+        Cause, Command, ConfigMetadata, Presence, Proposal, ProposalId, Publish, WriteSource,
     };
     use quorate_core::content::Md5;
-    use quorate_core::time::{Revision, Stamp};
+    use quorate_core::time::{Revision, Timestamp};
 
-    use super::super::waited::Waited;
+    use super::super::waited::CancelGuard;
     use super::*;
 
     /// Formats each match as `line:column before[match]after`, with `+` if the line is truncated.
     fn shown(needle: &str, text: &str) -> Vec<String> {
         let needle = Needle::new(needle).unwrap();
         let show = |line: MatchedLine| {
-            let MatchedLine { number, column, before, found, after, is_cut } = line;
-            let cut = if is_cut { "+" } else { "" };
+            let MatchedLine { number, column, before, found, after, is_truncated } = line;
+            let cut = if is_truncated { "+" } else { "" };
             format!("{}:{column} {before}[{found}]{after}{cut}", number.unwrap_or_default())
         };
         lines(&needle, text.as_bytes()).map(show).collect()
     }
 
     #[test]
-    fn lines_of_all_kinds_are_counted_as_editors_do() {
-        for (needle, text, want) in [
+    fn line_numbers_handle_all_line_endings() {
+        for (needle, text, expected) in [
             ("b", "a\nb\r\nab\rb", &["2:1 [b]", "3:2 a[b]", "4:1 [b]"][..]),
             ("b", "\r\n\r\n\n\r\rb\r\n", &["6:1 [b]"]),
             ("a", "aaa\na", &["1:1 [a]aa", "2:1 [a]"]),
@@ -206,55 +206,55 @@ mod tests {
             (".*", "a.b\n.*", &["2:1 [.*]"]),
             ("x", "", &[]),
         ] {
-            assert_eq!(shown(needle, text), want, "{needle} in {text:?}");
+            assert_eq!(shown(needle, text), expected, "{needle} in {text:?}");
         }
     }
 
     #[test]
-    fn long_lines_are_cut_around_the_match() {
+    fn long_lines_are_truncated_around_match() {
         let text = format!("{}é-key-{}", "测".repeat(100), "ß".repeat(300));
-        let want = format!("1:103 {}é-[key]-{}+", "测".repeat(58), "ß".repeat(199));
-        assert_eq!(shown("key", &text), [want]);
+        let expected = format!("1:103 {}é-[key]-{}+", "测".repeat(58), "ß".repeat(199));
+        assert_eq!(shown("key", &text), [expected]);
     }
 
     #[test]
-    fn one_call_looks_at_so_much_and_ends_when_nobody_waits() {
+    fn search_stops_at_byte_limit_and_on_cancellation() {
         let mut state = State::default();
-        let content = Bytes::from("key\n".repeat(MOST_BYTES / 8));
+        let content = Bytes::from("key\n".repeat(MAX_SCAN_BYTES / 8));
         for (revision, name) in (1..).zip(["a", "b", "c"]) {
             let command = Command::Publish(Publish {
                 key: GroupKey::from_record(&format!("public\u{2}G\u{2}{name}")).unwrap(),
                 content: content.clone(),
-                md5: Md5::of(b"not looked at"),
+                md5: Md5::compute(b"not looked at"),
                 content_type: ContentType::Text,
-                describe: Describe::default(),
-                writer: Writer::default(),
+                metadata: ConfigMetadata::default(),
+                source: WriteSource::default(),
                 expected: None,
                 presence: Presence::Any,
                 cause: Cause::Publish,
             });
-            let (id, time) = (ProposalId::default(), Stamp::at(1));
+            let (id, time) = (ProposalId::default(), Timestamp::at(1));
             state.apply(Revision(revision), &Proposal { id, time, command });
         }
         let needle = Needle::new("KEY").unwrap();
-        let mut wanted = LineQuery { needle, within: None, after: None, matches: 100, lines: 2 };
-        let waited = Waited::default();
-        let mut find = |is_waited: &IsWaited, after: Option<GroupKey>| {
-            wanted.after = after;
-            let found = find_in(&state, &Caller::anybody(), &wanted, is_waited);
+        let mut query = LineQuery { needle, within: None, after: None, matches: 100, lines: 2 };
+        let guard = CancelGuard::default();
+        let mut find = |cancellation: &Cancellation, after: Option<GroupKey>| {
+            query.after = after;
+            let found = find_in(&state, &Caller::unrestricted(), &query, cancellation);
             let names = found.matches.iter().map(|it| it.key.data_id().to_owned());
             (names.collect::<String>(), found.next)
         };
-        let is_waited = waited.watch();
-        let (names, next) = find(&is_waited, None);
+        let cancellation = guard.cancellation();
+        let (names, next) = find(&cancellation, None);
         assert_eq!((names.as_str(), next.as_ref().map(GroupKey::data_id)), ("aabb", Some("b")));
-        assert_eq!(find(&is_waited, next), ("cc".to_owned(), None));
-        drop(waited);
-        assert_eq!(find(&is_waited, None).0, "aa");
+        assert_eq!(find(&cancellation, next), ("cc".to_owned(), None));
+        drop(guard);
+        assert_eq!(find(&cancellation, None).0, "aa");
     }
 
     #[test]
-    fn texts_that_nobody_can_look_for() {
+    fn needle_rejects_empty_long_and_multiline_text() {
         for text in ["", "a\nb", "\r", &"x".repeat(257)] {
             assert!(Needle::new(text).is_none(), "{text:?}");
         }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_core::kind::gray::Labels;
-use quorate_core::poll::{Capacity, Poll, PollRefused, PollService, PolledKey};
+use quorate_core::kind::gray::ClientLabels;
+use quorate_core::poll::{LongPoll, PollLimits, PollRejected, PollService, PolledKey};
 use quorate_core::store::Store;
 
 use crate::access::{Allowed, Read};
@@ -12,7 +12,7 @@ use crate::access::{Allowed, Read};
 pub(crate) fn compare(
     store: &Store,
     keys: &Allowed<Read, Vec<PolledKey>>,
-    labels: &Labels,
+    labels: &ClientLabels,
 ) -> Vec<usize> {
     let differs = |polled: &PolledKey| !polled.md5.matches(store.md5_for(&polled.key, labels));
     let numbered = keys.iter().enumerate();
@@ -22,9 +22,9 @@ pub(crate) fn compare(
 /// The result of registering a long poll.
 pub(crate) enum RegisteredPoll {
     /// No key has changed, so the poll is held.
-    Same(Poll),
+    Held(LongPoll),
     /// These keys have changed.
-    Differs(Vec<PolledKey>),
+    Changed(Vec<PolledKey>),
     /// No key has changed, but the limit of held polls is reached.
     Full,
     /// The server is shutting down.
@@ -37,10 +37,10 @@ pub(crate) fn register(
     polls: &Arc<PollService>,
     store: &Store,
     keys: Allowed<Read, Vec<PolledKey>>,
-    labels: &Labels,
+    labels: &ClientLabels,
 ) -> RegisteredPoll {
-    let Capacity { polls: most, keys: most_keys } = polls.capacity();
-    if polls.held() >= most || polls.named_keys() + keys.len() > most_keys {
+    let PollLimits { polls: max, keys: max_keys } = polls.capacity();
+    if polls.open_polls() >= max || polls.total_keys() + keys.len() > max_keys {
         // At the limit, changes are still reported. Only holding the poll is rejected.
         let changed = compare(store, &keys, labels);
         return if changed.is_empty() { RegisteredPoll::Full } else { differs(&keys, &changed) };
@@ -49,16 +49,16 @@ pub(crate) fn register(
         Ok(poll) => {
             let changed = poll.changed(|key| store.md5_for(key, labels));
             if changed.is_empty() {
-                RegisteredPoll::Same(poll)
+                RegisteredPoll::Held(poll)
             } else {
                 differs(poll.keys(), &changed)
             }
         }
-        Err(PollRefused::Polls { .. } | PollRefused::Keys { .. }) => RegisteredPoll::Full,
-        Err(PollRefused::Closed) => RegisteredPoll::Closed,
+        Err(PollRejected::Polls { .. } | PollRejected::Keys { .. }) => RegisteredPoll::Full,
+        Err(PollRejected::Closed) => RegisteredPoll::Closed,
     }
 }
 
 fn differs(keys: &[PolledKey], changed: &[usize]) -> RegisteredPoll {
-    RegisteredPoll::Differs(changed.iter().filter_map(|index| keys.get(*index)).cloned().collect())
+    RegisteredPoll::Changed(changed.iter().filter_map(|index| keys.get(*index)).cloned().collect())
 }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::command::Writer;
+use quorate_core::command::WriteSource;
 use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::{Labels, Rule};
+use quorate_core::kind::gray::{ClientLabels, GrayRule};
 use quorate_core::subscribe::AllWaiters;
 use quorate_core::time::Revision;
 use quorate_core::watch::{ClientMd5, WaiterId};
@@ -18,25 +18,25 @@ use tokio::time::{Instant, timeout_at};
 
 use super::config::PublishRequest;
 use crate::access::{Allowed, Caller, Read};
-use crate::ask::{Question, ask_all, ask_and_count};
+use crate::ask::{PeerQuery, query_all, query_all_counting_failures};
 
 /// Timeout for peers to list their listeners.
-const PATIENCE: Duration = Duration::from_secs(3);
+const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A node that had less time than this to respond is not reported as unreachable.
-const ANSWERABLE: Duration = Duration::from_millis(100);
+const MIN_RESPONSE_TIME: Duration = Duration::from_millis(100);
 /// Timeout for peers to count their listeners. A publish waits for the counts.
-const COUNTED_WITHIN: Duration = Duration::from_secs(1);
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Initial and maximum delay between checks of a change's delivery.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+const POLL_DELAYS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 
 /// Client MD5s by address or by key. Of duplicates, the last one found wins.
 pub(crate) type ClientHashes = BTreeMap<String, String>;
 
 /// The listeners of a key at one address.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Count {
+pub(crate) struct ListenerCount {
     /// Number of listeners that are up to date.
     pub(crate) current: usize,
     pub(crate) all: usize,
@@ -46,52 +46,52 @@ pub(crate) struct Count {
 }
 
 /// The listeners of a key, by client address.
-pub(crate) type ListenerCounts = BTreeMap<String, Count>;
+pub(crate) type ListenerCounts = BTreeMap<String, ListenerCount>;
 
 fn waiters(node: &Node) -> AllWaiters<'_> {
     AllWaiters { polls: node.polls(), subscribers: node.subscribers() }
 }
 
 /// Formats a client MD5 for responses. It is empty if the client has no valid one.
-fn claimed(claim: ClientMd5) -> String {
-    match claim {
+fn format_md5(client_md5: ClientMd5) -> String {
+    match client_md5 {
         ClientMd5::Digest(md5) => md5.to_string(),
         ClientMd5::Empty | ClientMd5::Other | ClientMd5::Outdated => String::new(),
     }
 }
 
 /// Returns this node's listeners of a key, by address.
-pub(crate) fn of_key_here(node: &Node, key: &GroupKey) -> ClientHashes {
+pub(crate) fn local_by_key(node: &Node, key: &GroupKey) -> ClientHashes {
     let waiters = waiters(node);
-    let mut claims = ClientHashes::new();
-    node.watch_index().listeners_of(key, &mut |waiter, claim| {
+    let mut md5s = ClientHashes::new();
+    node.watch_index().listeners_of(key, &mut |waiter, client_md5| {
         let ip = waiters.with_labels(waiter, |labels| labels.ip().to_owned());
-        claims.extend(ip.map(|ip| (ip, claimed(claim))));
+        md5s.extend(ip.map(|ip| (ip, format_md5(client_md5))));
     });
-    claims
+    md5s
 }
 
 /// Returns the keys that clients at an address listen to on this node.
-pub(crate) fn of_ip_here(node: &Node, ip: &str) -> ClientHashes {
+pub(crate) fn local_by_ip(node: &Node, ip: &str) -> ClientHashes {
     let waiters = waiters(node);
-    let mut claims = ClientHashes::new();
-    node.watch_index().all_listeners(&mut |key, waiter, claim| {
+    let mut md5s = ClientHashes::new();
+    node.watch_index().all_listeners(&mut |key, waiter, client_md5| {
         if waiters.with_labels(waiter, |labels| labels.ip() == ip) == Some(true) {
-            claims.insert(key.as_str().to_owned(), claimed(claim));
+            md5s.insert(key.as_str().to_owned(), format_md5(client_md5));
         }
     });
-    claims
+    md5s
 }
 
 /// Counts this node's listeners of each key, and those that are up to date.
-pub(crate) fn count_here(node: &Node, keys: &[GroupKey]) -> Vec<ListenerCounts> {
-    let of = |key: &GroupKey| {
-        let (waiters, standing) = (waiters(node), node.store().standing(key));
-        counted(node, key, |waiter, claim, labels| {
-            waiters.is_current(waiter, key, claim, standing.md5_for(labels))
+pub(crate) fn count_local(node: &Node, keys: &[GroupKey]) -> Vec<ListenerCounts> {
+    let count_key = |key: &GroupKey| {
+        let (waiters, versions) = (waiters(node), node.store().published_versions(key));
+        count_matching(node, key, |waiter, client_md5, labels| {
+            waiters.is_current(waiter, key, client_md5, versions.md5_for(labels))
         })
     };
-    keys.iter().map(of).collect()
+    keys.iter().map(count_key).collect()
 }
 
 /// Waits until this node has applied a revision and notified its listeners. Before that, some
@@ -99,88 +99,88 @@ pub(crate) fn count_here(node: &Node, keys: &[GroupKey]) -> Vec<ListenerCounts> 
 ///
 /// # Errors
 /// The wait timed out.
-pub(crate) async fn told(node: &Node, revision: Revision) -> Result<(), String> {
-    let deadline = Instant::now() + COUNTED_WITHIN;
+pub(crate) async fn wait_until_notified(node: &Node, revision: Revision) -> Result<(), String> {
+    let deadline = Instant::now() + COUNT_TIMEOUT;
     node.wait_revision(revision, deadline).await.map_err(|error| error.to_string())?;
-    let settled = timeout_at(deadline, node.announce_queue().settled()).await;
+    let settled = timeout_at(deadline, node.notify_queue().flush()).await;
     settled.map_err(|_| "timed out waiting for listeners to be notified".to_owned())
 }
 
 /// Counts this node's listeners of a key, and those that satisfy `is_current`.
-fn counted(
+fn count_matching(
     node: &Node,
     key: &GroupKey,
-    is_current: impl Fn(WaiterId, ClientMd5, &Labels) -> bool,
+    is_current: impl Fn(WaiterId, ClientMd5, &ClientLabels) -> bool,
 ) -> ListenerCounts {
     let waiters = waiters(node);
     let mut counts = ListenerCounts::new();
-    node.watch_index().listeners_of(key, &mut |waiter, claim| {
+    node.watch_index().listeners_of(key, &mut |waiter, client_md5| {
         // Clone the labels, because `is_current` may need the waiter's lock.
-        let Some(labels) = waiters.with_labels(waiter, Labels::clone) else { return };
+        let Some(labels) = waiters.with_labels(waiter, ClientLabels::clone) else { return };
         let count = counts.entry(labels.ip().to_owned()).or_default();
         count.all += 1;
-        count.current += usize::from(is_current(waiter, claim, &labels));
+        count.current += usize::from(is_current(waiter, client_md5, &labels));
     });
     counts
 }
 
 /// Returns a key's listeners on this node or on all nodes that respond.
-pub(crate) async fn of_key(
+pub(crate) async fn by_key(
     node: &Node,
     key: &Allowed<Read, GroupKey>,
-    is_everywhere: bool,
+    is_aggregated: bool,
 ) -> ClientHashes {
-    merged(node, Question::ListenersOfKey(key.as_str().to_owned()), is_everywhere).await
+    merged(node, PeerQuery::ListenersOfKey(key.as_str().to_owned()), is_aggregated).await
 }
 
 /// Returns the keys that clients at an address listen to, limited to those that the caller may
 /// read.
-pub(crate) async fn of_ip(
+pub(crate) async fn by_ip(
     node: &Node,
     caller: &Caller,
     ip: &str,
-    is_everywhere: bool,
+    is_aggregated: bool,
 ) -> Vec<(GroupKey, String)> {
-    let all = merged(node, Question::ListenersOfIp(ip.to_owned()), is_everywhere).await;
+    let all = merged(node, PeerQuery::ListenersOfIp(ip.to_owned()), is_aggregated).await;
     let keys =
         all.into_iter().filter_map(|(key, md5)| Some((GroupKey::from_record(&key).ok()?, md5)));
-    keys.filter(|(key, _)| caller.sees(key)).collect()
+    keys.filter(|(key, _)| caller.can_list(key)).collect()
 }
 
-async fn merged(node: &Node, question: Question, is_everywhere: bool) -> ClientHashes {
-    let deadline = is_everywhere.then(|| Instant::now() + PATIENCE);
-    let answers: Vec<ClientHashes> = ask_all(node, question, deadline).await;
-    answers.into_iter().flatten().collect()
+async fn merged(node: &Node, query: PeerQuery, is_aggregated: bool) -> ClientHashes {
+    let deadline = is_aggregated.then(|| Instant::now() + PEER_TIMEOUT);
+    let responses: Vec<ClientHashes> = query_all(node, query, deadline).await;
+    responses.into_iter().flatten().collect()
 }
 
 /// Counts each key's listeners on all nodes, once they have processed `after` if it is set. Also
 /// returns the number of nodes that did not respond.
 async fn count(
     node: &Node,
-    of: &[GroupKey],
+    config_keys: &[GroupKey],
     after: Option<Revision>,
     deadline: Instant,
 ) -> (Vec<ListenerCounts>, usize) {
-    let keys = of.iter().map(|it| it.as_str().to_owned()).collect();
-    let question = match after {
-        None => Question::CountListeners(keys),
-        Some(Revision(revision)) => Question::CountListenersAt { keys, revision },
+    let keys = config_keys.iter().map(|it| it.as_str().to_owned()).collect();
+    let query = match after {
+        None => PeerQuery::CountListeners(keys),
+        Some(Revision(revision)) => PeerQuery::CountListenersAt { keys, revision },
     };
-    let deadline = deadline.min(Instant::now() + COUNTED_WITHIN);
-    let mut of_keys = vec![Vec::new(); of.len()];
-    let (answers, silent): (Vec<Vec<ListenerCounts>>, _) =
-        ask_and_count(node, question, Some(deadline)).await;
-    for (of_key, counts) in answers.into_iter().flat_map(|answer| (0..).zip(answer)) {
-        if let Some(all) = of_keys.get_mut::<usize>(of_key) {
+    let deadline = deadline.min(Instant::now() + COUNT_TIMEOUT);
+    let mut per_key = vec![Vec::new(); config_keys.len()];
+    let (responses, unreachable): (Vec<Vec<ListenerCounts>>, _) =
+        query_all_counting_failures(node, query, Some(deadline)).await;
+    for (key_index, counts) in responses.into_iter().flat_map(|response| (0..).zip(response)) {
+        if let Some(all) = per_key.get_mut::<usize>(key_index) {
             all.push(counts);
         }
     }
-    (of_keys.into_iter().map(sum).collect(), silent)
+    (per_key.into_iter().map(sum).collect(), unreachable)
 }
 
-fn sum(answers: Vec<ListenerCounts>) -> ListenerCounts {
+fn sum(responses: Vec<ListenerCounts>) -> ListenerCounts {
     let mut all = ListenerCounts::new();
-    for (ip, Count { current, all: more, has_read }) in answers.into_iter().flatten() {
+    for (ip, ListenerCount { current, all: more, has_read }) in responses.into_iter().flatten() {
         let count = all.entry(ip).or_default();
         count.current += current;
         count.all += more;
@@ -191,41 +191,41 @@ fn sum(answers: Vec<ListenerCounts>) -> ListenerCounts {
 
 /// Counts this node's listeners of a key. Those that a publish of `md5` would not affect count as
 /// current.
-pub(crate) fn affected_here(
+pub(crate) fn affected_local(
     node: &Node,
     key: &GroupKey,
     md5: Md5,
-    rule: Option<Rule>,
+    rule: Option<GrayRule>,
 ) -> ListenerCounts {
     let nothing =
-        PublishRequest::new(Allowed::by_server(key.clone()), Bytes::new(), Writer::default());
+        PublishRequest::new(Allowed::unchecked(key.clone()), Bytes::new(), WriteSource::default());
     let publish = PublishRequest { md5, rule, ..nothing };
-    let (_, after) = node.store().freeze().foretell(&publish.into_command());
-    let standing = after.standing(key);
-    counted(node, key, |_, claim, labels| claim.matches(standing.md5_for(labels)))
+    let (_, after) = node.store().snapshot().dry_run(&publish.into_command());
+    let versions = after.published_versions(key);
+    count_matching(node, key, |_, client_md5, labels| client_md5.matches(versions.md5_for(labels)))
 }
 
-/// Sums [`affected_here`] over all nodes, and returns the number of nodes that did not respond.
+/// Sums [`affected_local`] over all nodes, and returns the number of nodes that did not respond.
 pub(crate) async fn affected(
     node: &Node,
     key: &GroupKey,
     md5: Md5,
-    rule: Option<Rule>,
+    rule: Option<GrayRule>,
     deadline: Instant,
 ) -> (ListenerCounts, usize) {
     let rule = rule.map(|rule| (rule.kind().to_owned(), rule.expression().to_owned()));
     let (key, md5) = (key.as_str().to_owned(), md5.to_string());
-    let question = Question::AffectedListeners { key, md5, rule };
-    let deadline = deadline.min(Instant::now() + COUNTED_WITHIN);
-    let (answers, silent) = ask_and_count(node, question, Some(deadline)).await;
-    (sum(answers), silent)
+    let query = PeerQuery::AffectedListeners { key, md5, rule };
+    let deadline = deadline.min(Instant::now() + COUNT_TIMEOUT);
+    let (responses, unreachable) = query_all_counting_failures(node, query, Some(deadline)).await;
+    (sum(responses), unreachable)
 }
 
 /// The percentage of listeners that a publish waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ListenerShare(u8);
+pub(crate) struct ListenerPercent(u8);
 
-impl ListenerShare {
+impl ListenerPercent {
     /// Parses `all` or `N%`, where N is 1 to 100.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         if text.eq_ignore_ascii_case("all") {
@@ -236,7 +236,7 @@ impl ListenerShare {
     }
 
     /// Returns this percentage of `all`, rounded up.
-    fn of(self, all: usize) -> usize {
+    fn applied_to(self, all: usize) -> usize {
         (all.saturating_mul(usize::from(self.0))).div_ceil(100)
     }
 }
@@ -244,92 +244,106 @@ impl ListenerShare {
 /// A request to wait for listeners after a publish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Wait {
-    pub(crate) share: ListenerShare,
+    pub(crate) percent: ListenerPercent,
     /// The timeout, measured from when the publish is applied.
-    pub(crate) at_most: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// The listeners that a publish waits for, counted just before it.
 #[derive(Debug)]
-pub(crate) struct Awaited {
+pub(crate) struct AwaitedListeners {
     keys: Vec<GroupKey>,
     before: Vec<ListenerCounts>,
-    silent: usize,
-    share: ListenerShare,
+    unreachable: usize,
+    percent: ListenerPercent,
 }
 
 /// The delivery report of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Reached {
+pub(crate) struct DeliveryReport {
     /// Number of listeners before the change, on all nodes that responded.
     pub(crate) total: usize,
     /// Number of those listeners that are known to be up to date.
     pub(crate) reached: usize,
     /// Number of nodes that did not respond, before or after the change.
-    #[serde(skip_serializing_if = "is_none")]
+    #[serde(skip_serializing_if = "is_zero")]
     pub(crate) silent_nodes: usize,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-pub(crate) const fn is_none(count: &usize) -> bool {
+pub(crate) const fn is_zero(count: &usize) -> bool {
     *count == 0
 }
 
-impl Awaited {
+impl AwaitedListeners {
     /// Counts the current listeners.
     pub(crate) async fn begin(
         node: &Node,
         mut keys: Vec<GroupKey>,
-        share: ListenerShare,
+        percent: ListenerPercent,
         deadline: Instant,
     ) -> Self {
-        let (mut before, silent) = count(node, &keys, None, deadline).await;
+        let (mut before, unreachable) = count(node, &keys, None, deadline).await;
         // Do not query keys without listeners again.
         let mut watched = before.iter().map(|counts| !counts.is_empty());
         keys.retain(|_| watched.next().unwrap_or_default());
         before.retain(|counts| !counts.is_empty());
-        Self { keys, before, silent, share }
+        Self { keys, before, unreachable, percent }
     }
 
     /// Waits until enough listeners are up to date with `revision`, or until the deadline.
     ///
     /// Clients are identified only by address, so each address counts at most as many listeners as
     /// it had before.
-    pub(crate) async fn wait(self, node: &Node, revision: Revision, deadline: Instant) -> Reached {
+    pub(crate) async fn wait(
+        self,
+        node: &Node,
+        revision: Revision,
+        deadline: Instant,
+    ) -> DeliveryReport {
         let total = self.before.iter().flat_map(BTreeMap::values).map(|count| count.all).sum();
-        let wanted = self.share.of(total);
+        let required = self.percent.applied_to(total);
         if total == 0 {
-            return Reached { total, reached: 0, silent_nodes: self.silent };
+            return DeliveryReport { total, reached: 0, silent_nodes: self.unreachable };
         }
-        let ((mut pause, longest), mut reached, mut silent) = (PAUSES, 0, 0);
+        let ((mut delay, max_delay), mut delivery, mut unreachable) = (POLL_DELAYS, 0, 0);
         loop {
-            let had_time = deadline.saturating_duration_since(Instant::now()) >= ANSWERABLE;
+            let had_time = deadline.saturating_duration_since(Instant::now()) >= MIN_RESPONSE_TIME;
             let (now, missing) = count(node, &self.keys, Some(revision), deadline).await;
             if had_time {
-                silent = missing;
+                unreachable = missing;
             }
-            let now = self.before.iter().zip(&now).map(|(before, now)| shown(before, now)).sum();
+            let now = self
+                .before
+                .iter()
+                .zip(&now)
+                .map(|(before, now)| count_delivered(before, now))
+                .sum();
             // Keep the maximum, so that a late response from a node does not lower the count.
-            reached = reached.max(now);
-            if reached >= wanted || Instant::now() + pause >= deadline {
-                return Reached { total, reached, silent_nodes: silent.max(self.silent) };
+            delivery = delivery.max(now);
+            if delivery >= required || Instant::now() + delay >= deadline {
+                return DeliveryReport {
+                    total,
+                    reached: delivery,
+                    silent_nodes: unreachable.max(self.unreachable),
+                };
             }
             // Peers do not report progress, so poll them.
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(longest);
+            tokio::time::sleep(delay).await;
+            delay = (delay * 2).min(max_delay);
         }
     }
 }
 
 /// Returns how many of the earlier listeners are up to date.
-fn shown(before: &ListenerCounts, now: &ListenerCounts) -> usize {
-    let of_ip = |(ip, before): (&String, &Count)| {
+fn count_delivered(before: &ListenerCounts, now: &ListenerCounts) -> usize {
+    let for_ip = |(ip, before): (&String, &ListenerCount)| {
         let now = now.get(ip).copied().unwrap_or_default();
         // A reader may also be listening again on some node, so do not count it twice.
         now.current.max(usize::from(now.has_read)).min(before.all)
     };
-    before.iter().map(of_ip).sum()
+    before.iter().map(for_ip).sum()
 }
 
 #[cfg(test)]
@@ -337,27 +351,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_are_rounded_up() {
-        for (text, all, want) in [("all", 3, 3), ("50%", 3, 2), ("1%", 3, 1), ("100%", 0, 0)] {
-            assert_eq!(ListenerShare::parse(text).unwrap().of(all), want, "{text} {all}");
+    fn percentages_are_rounded_up() {
+        for (text, all, expected) in [("all", 3, 3), ("50%", 3, 2), ("1%", 3, 1), ("100%", 0, 0)] {
+            assert_eq!(
+                ListenerPercent::parse(text).unwrap().applied_to(all),
+                expected,
+                "{text} {all}"
+            );
         }
     }
 
     #[test]
-    fn those_who_came_later_do_not_stand_for_others() {
+    fn new_listeners_do_not_count_toward_delivery() {
         let counts = |rows: &[(&str, usize, usize)]| -> ListenerCounts {
             let row = |&(ip, current, all): &(&str, usize, usize)| {
-                (ip.to_owned(), Count { current, all, has_read: current == 1 })
+                (ip.to_owned(), ListenerCount { current, all, has_read: current == 1 })
             };
             rows.iter().map(row).collect()
         };
         let before = counts(&[("a", 0, 2), ("b", 0, 1)]);
-        for (now, want) in [
+        for (now, expected) in [
             (counts(&[]), 0),
             (counts(&[("a", 1, 2), ("b", 1, 1)]), 2),
             (counts(&[("a", 5, 5), ("c", 9, 9)]), 2),
         ] {
-            assert_eq!(shown(&before, &now), want, "{now:?}");
+            assert_eq!(count_delivered(&before, &now), expected, "{now:?}");
         }
     }
 }

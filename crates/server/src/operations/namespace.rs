@@ -10,9 +10,9 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::config::propose;
-use super::waited::IsWaited;
+use super::waited::Cancellation;
 use crate::access::{Action, Area, Caller};
-use crate::failure::{Failure, Subject};
+use crate::failure::{OperationError, Subject};
 
 /// A namespace as it appears in listings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,9 +31,11 @@ impl ListedNamespace {
 }
 
 /// Counts, by namespace, the configs that the caller may read.
-fn counts(state: &State, caller: &Caller, is_waited: &IsWaited) -> BTreeMap<String, usize> {
+fn counts(state: &State, caller: &Caller, cancellation: &Cancellation) -> BTreeMap<String, usize> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for (key, _) in is_waited.during(state.configs()).filter(|(key, _)| caller.sees(*key)) {
+    for (key, _) in
+        cancellation.until_canceled(state.configs()).filter(|(key, _)| caller.can_list(*key))
+    {
         match counts.get_mut(key.namespace()) {
             Some(count) => *count += 1,
             None => drop(counts.insert(key.namespace().to_owned(), 1)),
@@ -43,15 +45,21 @@ fn counts(state: &State, caller: &Caller, is_waited: &IsWaited) -> BTreeMap<Stri
 }
 
 /// Returns whether the caller has a permission in the namespace or in `cluster/namespaces`.
-fn is_shown(caller: &Caller, id: &str) -> bool {
-    caller.knows(id)
-        || [Action::Read, Action::Write].into_iter().any(|it| caller.may_in(Area::Namespaces, it))
+fn is_visible(caller: &Caller, id: &str) -> bool {
+    caller.can_access_namespace(id)
+        || [Action::Read, Action::Write]
+            .into_iter()
+            .any(|it| caller.can_in_area(Area::Namespaces, it))
 }
 
 /// Lists the namespaces visible to the caller: the public one, then the created ones by ID.
-pub(crate) fn list(node: &Node, caller: &Caller, is_waited: &IsWaited) -> Vec<ListedNamespace> {
-    let state = node.store().freeze();
-    let counts = counts(&state, caller, is_waited);
+pub(crate) fn list(
+    node: &Node,
+    caller: &Caller,
+    cancellation: &Cancellation,
+) -> Vec<ListedNamespace> {
+    let state = node.store().snapshot();
+    let counts = counts(&state, caller, cancellation);
     let count = |id: &str| counts.get(id).copied().unwrap_or_default();
     let public = ListedNamespace {
         id: PUBLIC_NAMESPACE.to_owned(),
@@ -59,20 +67,20 @@ pub(crate) fn list(node: &Node, caller: &Caller, is_waited: &IsWaited) -> Vec<Li
         description: "Default Namespace".to_owned(),
         configs: count(PUBLIC_NAMESPACE),
     };
-    let made = state.namespaces().map(|namespace| ListedNamespace {
+    let created = state.namespaces().map(|namespace| ListedNamespace {
         id: namespace.id.as_str().to_owned(),
         name: namespace.name.to_string(),
         description: namespace.description.to_string(),
         configs: count(namespace.id.as_str()),
     });
-    let all = std::iter::once(public).chain(made);
-    all.filter(|listed| is_shown(caller, &listed.id)).collect()
+    let all = std::iter::once(public).chain(created);
+    all.filter(|listed| is_visible(caller, &listed.id)).collect()
 }
 
 /// Returns the IDs and names of the visible namespaces that were created or contain configs,
 /// starting with the public one.
 pub(crate) fn names(node: &Node, caller: &Caller) -> Vec<(String, String)> {
-    let state = node.store().freeze();
+    let state = node.store().snapshot();
     let mut all: BTreeMap<String, String> = used(&state).map(|id| (id.clone(), id)).collect();
     for namespace in state.namespaces() {
         all.insert(namespace.id.as_str().to_owned(), namespace.name.to_string());
@@ -80,7 +88,7 @@ pub(crate) fn names(node: &Node, caller: &Caller) -> Vec<(String, String)> {
     all.remove(PUBLIC_NAMESPACE);
     let public = (PUBLIC_NAMESPACE.to_owned(), PUBLIC_NAMESPACE.to_owned());
     let all = std::iter::once(public).chain(all);
-    all.filter(|(id, _)| is_shown(caller, id)).collect()
+    all.filter(|(id, _)| is_visible(caller, id)).collect()
 }
 
 /// Returns the namespaces that contain configs. It seeks past each one, so it reads one key per
@@ -90,7 +98,7 @@ fn used(state: &State) -> impl Iterator<Item = String> {
     std::iter::from_fn(move || {
         let (key, _) = state.configs_between((after.as_ref(), None), None).next()?;
         let id = NamespaceId::parse(key.namespace()).ok()?;
-        after = Some(GroupKey::end_of(&id));
+        after = Some(GroupKey::namespace_end(&id));
         Some(id.as_str().to_owned())
     })
 }
@@ -99,28 +107,29 @@ fn used(state: &State) -> impl Iterator<Item = String> {
 pub(crate) fn config_counts(
     node: &Node,
     caller: &Caller,
-    is_waited: &IsWaited,
+    cancellation: &Cancellation,
 ) -> BTreeMap<String, usize> {
-    counts(&node.store().freeze(), caller, is_waited)
+    counts(&node.store().snapshot(), caller, cancellation)
 }
 
 /// Returns whether a namespace is public or was created, and is visible to the caller.
 pub(crate) fn exists(node: &Node, caller: &Caller, id: &NamespaceId) -> bool {
-    let is_there = id.as_str() == PUBLIC_NAMESPACE || node.store().freeze().namespace(id).is_some();
-    is_there && is_shown(caller, id.as_str())
+    let is_present =
+        id.as_str() == PUBLIC_NAMESPACE || node.store().snapshot().namespace(id).is_some();
+    is_present && is_visible(caller, id.as_str())
 }
 
 /// Creates a namespace.
 ///
 /// # Errors
-/// [`Failure::Exists`] if it already exists, or a write failure.
+/// [`OperationError::Exists`] if it already exists, or a write failure.
 pub(crate) async fn create(
     node: &Node,
     id: NamespaceId,
     name: String,
     description: String,
     deadline: Instant,
-) -> Result<Reply, Failure> {
+) -> Result<Reply, OperationError> {
     let set = SetNamespace { id: id.clone(), name, description, is_new: true };
     propose(node, Subject::Namespace(id), Command::SetNamespace(set), deadline).await
 }
@@ -128,41 +137,46 @@ pub(crate) async fn create(
 /// Updates a namespace's name and description.
 ///
 /// # Errors
-/// [`Failure::Absent`] if it does not exist, or a write failure.
+/// [`OperationError::NotFound`] if it does not exist, or a write failure.
 pub(crate) async fn edit(
     node: &Node,
     id: NamespaceId,
     name: String,
     description: String,
     deadline: Instant,
-) -> Result<Reply, Failure> {
+) -> Result<Reply, OperationError> {
     let set = SetNamespace { id: id.clone(), name, description, is_new: false };
     propose(node, Subject::Namespace(id), Command::SetNamespace(set), deadline).await
 }
 
 /// Returns whether a namespace has active gray releases, which can exist without a formal config.
 /// This is checked before proposing, because older releases do not check it during apply.
-async fn holds_releases(node: &Node, id: &NamespaceId, deadline: Instant) -> Result<bool, Failure> {
-    node.read_barrier(deadline).await.map_err(Failure::Read)?;
-    let state = node.store().freeze();
-    let mut of_it = state.all_releases().filter(|(key, _)| key.namespace() == id.as_str());
-    let is_held = of_it.any(|(_, releases)| releases.iter().any(|gray| gray.is_in_force()));
+async fn has_gray_releases(
+    node: &Node,
+    id: &NamespaceId,
+    deadline: Instant,
+) -> Result<bool, OperationError> {
+    node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+    let state = node.store().snapshot();
+    let mut in_namespace =
+        state.all_gray_releases().filter(|(key, _)| key.namespace() == id.as_str());
+    let is_held = in_namespace.any(|(_, releases)| releases.iter().any(|gray| gray.is_active()));
     Ok(is_held && state.namespace(id).is_some())
 }
 
 /// Removes a namespace record. Its configs remain readable.
 ///
 /// # Errors
-/// [`Failure::InUse`] if it contains configs and `force` is false, [`Failure::Absent`] if it does
+/// [`OperationError::InUse`] if it contains configs and `force` is false, [`OperationError::NotFound`] if it does
 /// not exist, or a write failure.
 pub(crate) async fn remove(
     node: &Node,
     id: NamespaceId,
     force: bool,
     deadline: Instant,
-) -> Result<Reply, Failure> {
-    if !force && holds_releases(node, &id, deadline).await? {
-        return Err(Failure::InUse);
+) -> Result<Reply, OperationError> {
+    if !force && has_gray_releases(node, &id, deadline).await? {
+        return Err(OperationError::InUse);
     }
     let remove = RemoveNamespace { id: id.clone(), force };
     propose(node, Subject::Namespace(id), Command::RemoveNamespace(remove), deadline).await

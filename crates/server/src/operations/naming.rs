@@ -12,20 +12,20 @@ pub(crate) mod switches;
 
 use hyper::StatusCode;
 use quorate_core::command::{Command, Reply};
-use quorate_core::kind::cell::CellWrite;
+use quorate_core::kind::cell::KvOp;
 use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::config::propose;
-use crate::failure::{Failure, Subject};
+use crate::failure::{OperationError, Subject};
 
 /// The reason a naming operation failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NamingError {
     /// The request was rejected, with Nacos's code and message.
     #[error("{text}")]
-    Refused {
+    Rejected {
         /// The HTTP status.
         status: StatusCode,
         /// Nacos's error code.
@@ -35,7 +35,7 @@ pub(crate) enum NamingError {
     },
     /// A replicated read or write failed.
     #[error(transparent)]
-    Failed(#[from] Failure),
+    Failed(#[from] OperationError),
 }
 
 /// Nacos's error codes for naming.
@@ -55,7 +55,7 @@ pub(crate) enum NamingCode {
 
 impl NamingCode {
     /// Returns the numeric code and its message.
-    pub(crate) const fn row(self) -> (u32, &'static str) {
+    pub(crate) const fn code_and_message(self) -> (u32, &'static str) {
         match self {
             Self::NotFound => (20004, "resource not found"),
             Self::Weight => (21001, "weight error"),
@@ -74,27 +74,27 @@ impl NamingCode {
 impl NamingError {
     /// Creates an error with status 400.
     pub(crate) fn new(code: NamingCode, text: impl Into<String>) -> Self {
-        Self::Refused { status: StatusCode::BAD_REQUEST, code, text: text.into() }
+        Self::Rejected { status: StatusCode::BAD_REQUEST, code, text: text.into() }
     }
 
     /// Creates an error with status 404.
     pub(crate) fn not_found(code: NamingCode, text: impl Into<String>) -> Self {
-        Self::Refused { status: StatusCode::NOT_FOUND, code, text: text.into() }
+        Self::Rejected { status: StatusCode::NOT_FOUND, code, text: text.into() }
     }
 
     /// Creates an error in the format of an exception that Nacos throws while it handles a request.
-    pub(crate) fn thrown(text: &str) -> Self {
+    pub(crate) fn exception(text: &str) -> Self {
         Self::new(NamingCode::Server, format!("errCode: 400, errMsg: {text} "))
     }
 }
 
 /// Proposes KV writes as one transaction.
-async fn write_cells(
+async fn write_kv(
     node: &Node,
     service: &ServiceKey,
-    writes: Vec<CellWrite>,
+    writes: Vec<KvOp>,
     deadline: Instant,
-) -> Result<Reply, Failure> {
+) -> Result<Reply, OperationError> {
     let subject = Subject::Service(service.clone());
-    propose(node, subject, Command::WriteCells(writes), deadline).await
+    propose(node, subject, Command::KvTransaction(writes), deadline).await
 }

@@ -2,15 +2,16 @@
 
 use bytes::Bytes;
 use quorate_core::command::{
-    Cause, ChangeItem, Command, Describe, ExpectedMd5, Presence, Publish, PublishGray, Writer,
+    Cause, ChangeItem, Command, ConfigMetadata, ExpectedMd5, Presence, Publish, PublishGray,
+    WriteSource,
 };
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
-use quorate_core::kind::config::ConfigDatum;
-use quorate_core::kind::gray::Rule;
+use quorate_core::kind::config::ConfigEntry;
+use quorate_core::kind::gray::GrayRule;
 
 use crate::access::{Allowed, Write};
-use crate::archive::Item;
+use crate::archive::ArchiveItem;
 
 /// A publish request with a validated key and content.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,13 +24,13 @@ pub(crate) struct PublishRequest {
     /// The declared content type.
     pub(crate) content_type: ContentType,
     /// The config metadata. [`super::config::check_fields`] checks its limits.
-    pub(crate) describe: Describe,
+    pub(crate) metadata: ConfigMetadata,
     /// The author.
-    pub(crate) writer: Writer,
+    pub(crate) write_source: WriteSource,
     /// The expected MD5 for compare-and-set.
     pub(crate) expected: Option<ExpectedMd5>,
     /// The targeting rule of a gray release, or `None` for a formal publish.
-    pub(crate) rule: Option<Rule>,
+    pub(crate) rule: Option<GrayRule>,
     /// Whether the config must or must not exist.
     pub(crate) presence: Presence,
     /// The kind of operation to record in the history.
@@ -38,25 +39,29 @@ pub(crate) struct PublishRequest {
 
 impl PublishRequest {
     /// Creates an unconditional formal publish without metadata.
-    pub(crate) fn new(key: Allowed<Write, GroupKey>, content: Bytes, writer: Writer) -> Self {
-        let md5 = Md5::of(&content);
-        Self::known(key, (content, md5), ContentType::default(), writer)
+    pub(crate) fn new(
+        key: Allowed<Write, GroupKey>,
+        content: Bytes,
+        write_source: WriteSource,
+    ) -> Self {
+        let md5 = Md5::compute(&content);
+        Self::with_md5(key, (content, md5), ContentType::default(), write_source)
     }
 
     /// Like [`Self::new`], but with a known MD5 and content type.
-    fn known(
+    fn with_md5(
         key: Allowed<Write, GroupKey>,
         (content, md5): (Bytes, Md5),
         content_type: ContentType,
-        writer: Writer,
+        write_source: WriteSource,
     ) -> Self {
         Self {
             key,
             content,
             md5,
             content_type,
-            describe: Describe::default(),
-            writer,
+            metadata: ConfigMetadata::default(),
+            write_source,
             expected: None,
             rule: None,
             presence: Presence::Any,
@@ -67,18 +72,18 @@ impl PublishRequest {
     /// Creates a request with the content and type of an existing config.
     pub(crate) fn copy_of(
         key: Allowed<Write, GroupKey>,
-        datum: &ConfigDatum,
-        writer: Writer,
+        entry: &ConfigEntry,
+        write_source: WriteSource,
     ) -> Self {
         // Copy the content, which is a slice of the stored entry's larger allocation.
-        let content = Bytes::copy_from_slice(&datum.content());
-        Self::known(key, (content, datum.md5()), datum.content_type(), writer)
+        let content = Bytes::copy_from_slice(&entry.content());
+        Self::with_md5(key, (content, entry.md5()), entry.content_type(), write_source)
     }
 
     /// Returns whether validation uses the stored content type. That is the case for a request
     /// without a type, and for a gray release.
-    pub(crate) const fn needs_held_type(&self) -> bool {
-        self.describe.keeps_type || self.rule.is_some()
+    pub(crate) const fn needs_stored_type(&self) -> bool {
+        self.metadata.keeps_type || self.rule.is_some()
     }
 
     /// Converts the request to the command to propose.
@@ -86,8 +91,8 @@ impl PublishRequest {
         let Some(rule) = self.rule.take() else {
             return Command::Publish(self.into_publish());
         };
-        let PublishRequest { key, content, md5, describe, writer, expected, .. } = self;
-        let Describe { app, encrypted_data_key, .. } = describe;
+        let PublishRequest { key, content, md5, metadata, write_source, expected, .. } = self;
+        let ConfigMetadata { app, encrypted_data_key, .. } = metadata;
         Command::PublishGray(PublishGray {
             key: key.into_key(),
             rule,
@@ -95,7 +100,7 @@ impl PublishRequest {
             md5,
             app,
             encrypted_data_key,
-            writer,
+            source: write_source,
             expected,
         })
     }
@@ -107,28 +112,38 @@ impl PublishRequest {
             content,
             md5,
             content_type,
-            describe,
-            writer,
+            metadata,
+            write_source,
             expected,
             rule: _,
             presence,
             cause,
         } = self;
         let key = key.into_key();
-        Publish { key, content, md5, content_type, describe, writer, expected, presence, cause }
+        Publish {
+            key,
+            content,
+            md5,
+            content_type,
+            metadata,
+            source: write_source,
+            expected,
+            presence,
+            cause,
+        }
     }
 }
 
 /// Converts publish requests to the parts of an atomic change.
-pub(crate) fn items(requests: Vec<PublishRequest>) -> Allowed<Write, Vec<ChangeItem>> {
-    let items = requests.into_iter().map(|it| ChangeItem::Publish(it.into_publish()));
-    Allowed::by_server(items.collect())
+pub(crate) fn into_change_items(requests: Vec<PublishRequest>) -> Allowed<Write, Vec<ChangeItem>> {
+    let into_change_items = requests.into_iter().map(|it| ChangeItem::Publish(it.into_publish()));
+    Allowed::unchecked(into_change_items.collect())
 }
 
 /// Returns all metadata of a stored config.
-pub(crate) fn described(datum: &ConfigDatum) -> Describe {
-    let detail = datum.detail();
-    Describe {
+pub(crate) fn stored_metadata(entry: &ConfigEntry) -> ConfigMetadata {
+    let detail = entry.detail();
+    ConfigMetadata {
         app: Some(detail.app),
         tags: Some(detail.tags),
         description: detail.description,
@@ -141,19 +156,19 @@ pub(crate) fn described(datum: &ConfigDatum) -> Describe {
 }
 
 /// Returns the metadata that a clone keeps, which excludes tags, use, effect and schema.
-pub(crate) fn cloned(datum: &ConfigDatum) -> Describe {
+pub(crate) fn clone_metadata(entry: &ConfigEntry) -> ConfigMetadata {
     let (used_for, effect, schema) = Default::default();
-    Describe { tags: None, used_for, effect, schema, ..described(datum) }
+    ConfigMetadata { tags: None, used_for, effect, schema, ..stored_metadata(entry) }
 }
 
 /// Converts a config to an archive item.
-pub(crate) fn archived(key: &GroupKey, datum: &ConfigDatum) -> Item {
-    let Describe { app, tags, description, encrypted_data_key, .. } = described(datum);
-    Item {
+pub(crate) fn to_archive_item(key: &GroupKey, entry: &ConfigEntry) -> ArchiveItem {
+    let ConfigMetadata { app, tags, description, encrypted_data_key, .. } = stored_metadata(entry);
+    ArchiveItem {
         group: key.group().to_owned(),
         data_id: key.data_id().to_owned(),
-        content: datum.content(),
-        kind: datum.content_type().as_str().to_owned(),
+        content: entry.content(),
+        kind: entry.content_type().as_str().to_owned(),
         app,
         tags,
         description,
@@ -162,21 +177,30 @@ pub(crate) fn archived(key: &GroupKey, datum: &ConfigDatum) -> Item {
 }
 
 /// Splits an archive item into content, type and metadata.
-pub(crate) fn unarchived(item: Item) -> (Bytes, ContentType, Describe) {
-    let Item { group: _, data_id: _, content, kind, app, tags, description, encrypted_data_key } =
-        item;
-    let describe = Describe { app, tags, description, encrypted_data_key, ..Describe::default() };
-    (content, ContentType::parse_or_text(&kind), describe)
+pub(crate) fn from_archive_item(item: ArchiveItem) -> (Bytes, ContentType, ConfigMetadata) {
+    let ArchiveItem {
+        group: _,
+        data_id: _,
+        content,
+        kind,
+        app,
+        tags,
+        description,
+        encrypted_data_key,
+    } = item;
+    let metadata =
+        ConfigMetadata { app, tags, description, encrypted_data_key, ..ConfigMetadata::default() };
+    (content, ContentType::parse_or_text(&kind), metadata)
 }
 
 /// Reads a request's content type, if it is valid, and its metadata. `text` looks up a parameter,
 /// and `tags` is the protocol's name for the tags parameter.
-pub(crate) fn read_described<E>(
+pub(crate) fn read_metadata<E>(
     tags: &str,
     text: impl Fn(&str) -> Result<Option<String>, E>,
-) -> Result<(Option<ContentType>, Describe), E> {
+) -> Result<(Option<ContentType>, ConfigMetadata), E> {
     let content_type = text("type")?.and_then(|name| ContentType::parse(&name));
-    let describe = Describe {
+    let metadata = ConfigMetadata {
         app: text("appName")?.map(|app| if app.trim().is_empty() { String::new() } else { app }),
         tags: text(tags)?,
         description: text("desc")?.unwrap_or_default(),
@@ -186,12 +210,12 @@ pub(crate) fn read_described<E>(
         encrypted_data_key: text("encryptedDataKey")?.unwrap_or_default(),
         keeps_type: content_type.is_none(),
     };
-    Ok((content_type, describe))
+    Ok((content_type, metadata))
 }
 
 /// Returns the gray release rule for a request's beta IPs or tag. Beta IPs take precedence.
-pub(crate) fn rule(beta_ips: Option<&str>, tag: Option<&str>) -> Option<Rule> {
+pub(crate) fn rule(beta_ips: Option<&str>, tag: Option<&str>) -> Option<GrayRule> {
     let filled = |text: Option<&str>| text.filter(|text| !text.trim().is_empty()).map(Box::from);
-    let beta = filled(beta_ips).map(Rule::Beta);
-    beta.or_else(|| filled(tag).map(|tag: Box<str>| Rule::Tag(tag.trim().into())))
+    let beta = filled(beta_ips).map(GrayRule::Beta);
+    beta.or_else(|| filled(tag).map(|tag: Box<str>| GrayRule::Tag(tag.trim().into())))
 }

@@ -2,57 +2,62 @@
 //! retries until the deadline.
 
 use quorate_core::command::Command;
-use quorate_core::kind::cell::CellWrite;
+use quorate_core::kind::cell::KvOp;
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::config::propose;
-use crate::failure::{Failure, Subject};
+use crate::failure::{OperationError, Subject};
 
 /// Atomically commits the writes that `decide` derives from the state, and returns its result with
 /// the revision. If there are no writes, nothing is proposed.
 ///
 /// # Errors
-/// Those of `decide`, and [`Failure`] of the write.
-pub(crate) async fn rewrite<T, E: From<Failure>>(
+/// Those of `decide`, and [`OperationError`] of the write.
+pub(crate) async fn update_kv<T, E: From<OperationError>>(
     node: &Node,
     subject: Subject,
     deadline: Instant,
-    mut decide: impl FnMut(&State) -> Result<(Vec<CellWrite>, T), E>,
+    mut decide: impl FnMut(&State) -> Result<(Vec<KvOp>, T), E>,
 ) -> Result<(T, Revision), E> {
     let as_command = |state: &State| {
-        let (writes, done) = decide(state)?;
-        Ok(((!writes.is_empty()).then_some(Command::WriteCells(writes)), done))
+        let (writes, output) = decide(state)?;
+        Ok(((!writes.is_empty()).then_some(Command::KvTransaction(writes)), output))
     };
     compare_and_set(node, subject, deadline, as_command).await
 }
 
-/// Like [`rewrite`], but for any command that has preconditions. If `decide` returns no command,
+/// Like [`update_kv`], but for any command that has preconditions. If `decide` returns no command,
 /// nothing is proposed.
 ///
 /// # Errors
-/// Those of `decide`, and [`Failure`] of the write.
-pub(crate) async fn compare_and_set<T, E: From<Failure>>(
+/// Those of `decide`, and [`OperationError`] of the write.
+pub(crate) async fn compare_and_set<T, E: From<OperationError>>(
     node: &Node,
     subject: Subject,
     deadline: Instant,
     mut decide: impl FnMut(&State) -> Result<(Option<Command>, T), E>,
 ) -> Result<(T, Revision), E> {
     loop {
-        let (command, done) = decide(&node.store().freeze())?;
-        let Some(command) = command else { return Ok((done, node.store().revision())) };
+        let (command, output) = decide(&node.store().snapshot())?;
+        let Some(command) = command else { return Ok((output, node.store().revision())) };
         match propose(node, subject.clone(), command, deadline).await {
-            Ok(reply) => return Ok((done, reply.revision)),
+            Ok(reply) => return Ok((output, reply.revision)),
             // This node has applied the conflicting write, so the retry sees it.
-            Err(failure) if is_late(&failure) && Instant::now() < deadline => {}
+            Err(failure) if is_conflict(&failure) && Instant::now() < deadline => {}
             Err(failure) => return Err(failure.into()),
         }
     }
 }
 
 /// Returns whether a failure is a conflict with a concurrent write.
-pub(crate) const fn is_late(failure: &Failure) -> bool {
-    matches!(failure, Failure::CasMismatch { .. } | Failure::Exists { .. } | Failure::Absent { .. })
+pub(crate) const fn is_conflict(failure: &OperationError) -> bool {
+    matches!(
+        failure,
+        OperationError::CasMismatch { .. }
+            | OperationError::Exists { .. }
+            | OperationError::NotFound { .. }
+    )
 }

@@ -4,43 +4,43 @@
 use std::time::Duration;
 
 use quorate_core::command::Command;
-use quorate_core::kind::cell::{Cell, CellKey, CellWrite, Expected, Fate, Table};
+use quorate_core::kind::cell::{KvEntry, KvKey, KvOp, Mutation, Precondition, Table};
 use quorate_core::store::State;
-use quorate_core::time::SteadyTime;
+use quorate_core::time::MonotonicTime;
 use quorate_raft::node::Node;
 use quorate_raft::status::Role;
 use tokio::time::{Instant, sleep};
 
 use super::config::propose;
-use super::edit::Edit;
+use super::edit::AccessTransaction;
 use super::judging::rotate_keys;
-use crate::access::Access;
-use crate::access::records::{self, Chosen, LOGIN, Mode, mode_cell, salts_cell};
+use crate::access::Auth;
+use crate::access::records::{self, AuthMode, LOGIN, ModeRecord, mode_key, salts_key};
 use crate::audit::Actor;
-use crate::failure::{Failure, Subject};
+use crate::failure::{OperationError, Subject};
 
 /// Rotation interval of the signing key, which limits how long a leaked key is useful.
-const KEY_FOR: Duration = Duration::from_hours(90 * 24);
-const LOOK_EVERY: Duration = Duration::from_mins(1);
+const KEY_ROTATION_INTERVAL: Duration = Duration::from_hours(90 * 24);
+const CHECK_INTERVAL: Duration = Duration::from_mins(1);
 /// Timeout of a write.
-const LIMIT: Duration = Duration::from_secs(5);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of entries removed by one write.
-const AT_ONCE: usize = 1000;
+const REMOVAL_BATCH: usize = 1000;
 
 /// Runs the maintenance loop. It runs on every node but acts only on the leader.
-pub(crate) async fn tend(node: &Node, access: &Access) {
+pub(crate) async fn run_maintenance(node: &Node, access: &Auth) {
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_INTERVAL).await;
         if node.status().role != Role::Leader {
             continue;
         }
-        let (state, now) = (node.store().freeze(), node.steady_time());
-        let writes = ended(&state, now);
+        let (state, now) = (node.store().snapshot(), node.monotonic_time());
+        let writes = expired_removals(&state, now);
         if !writes.is_empty() {
-            let command = Command::WriteCells(writes);
-            match propose(node, Subject::Access, command, Instant::now() + LIMIT).await {
+            let command = Command::KvTransaction(writes);
+            match propose(node, Subject::Access, command, Instant::now() + WRITE_TIMEOUT).await {
                 // `Exists` means that an entry was just rewritten. The next run removes the others.
-                Ok(_) | Err(Failure::Exists { .. }) => {}
+                Ok(_) | Err(OperationError::Exists { .. }) => {}
                 Err(error) => {
                     tracing::warn!(%error, "cannot remove expired tokens, logins and services")
                 }
@@ -48,8 +48,13 @@ pub(crate) async fn tend(node: &Node, access: &Access) {
         }
         if is_key_old(&state, now) {
             let actor = Actor { client: "the server".to_owned(), ..Actor::default() };
-            let edit = Edit { node, access, actor: &actor, deadline: Instant::now() + LIMIT };
-            match rotate_keys(edit).await {
+            let transaction = AccessTransaction {
+                node,
+                access,
+                actor: &actor,
+                deadline: Instant::now() + WRITE_TIMEOUT,
+            };
+            match rotate_keys(transaction).await {
                 Ok(()) => tracing::info!("token signing key rotated"),
                 Err(error) => tracing::warn!(?error, "cannot rotate the token signing key"),
             }
@@ -58,82 +63,84 @@ pub(crate) async fn tend(node: &Node, access: &Access) {
 }
 
 /// Returns the writes that remove expired entries, unless they have been rewritten.
-fn ended(state: &State, now: SteadyTime) -> Vec<CellWrite> {
-    let is_over =
-        |(key, cell): (&CellKey, &std::sync::Arc<Cell>)| (!cell.is_alive(now)).then(|| key.clone());
-    let kept = [
+fn expired_removals(state: &State, now: MonotonicTime) -> Vec<KvOp> {
+    let expired_key = |(key, entry): (&KvKey, &std::sync::Arc<KvEntry>)| {
+        (!entry.is_live(now)).then(|| key.clone())
+    };
+    let entries = [
         (Table::Token, ""),
         (Table::Access, LOGIN),
         (Table::Audit, LOGIN),
         // Services that are retained briefly after their last instance is removed.
         (Table::Service, ""),
     ];
-    let kept = kept.into_iter().flat_map(|(table, prefix)| state.cells_under(table, prefix));
-    let over = kept.filter_map(is_over);
-    let gone = |key| CellWrite { key, expected: Expected::Absent, fate: Fate::Removed };
-    over.take(AT_ONCE).map(gone).collect()
+    let entries =
+        entries.into_iter().flat_map(|(table, prefix)| state.kv_entries_with_prefix(table, prefix));
+    let expired = entries.filter_map(expired_key);
+    let delete = |key| KvOp { key, precondition: Precondition::Absent, mutation: Mutation::Delete };
+    expired.take(REMOVAL_BATCH).map(delete).collect()
 }
 
 /// Returns whether authentication is on and the signing key is due for rotation.
-fn is_key_old(state: &State, now: SteadyTime) -> bool {
-    let chosen: Option<Chosen> = records::read(state, &mode_cell());
-    let do_count = chosen.and_then(|it| it.mode).is_some_and(|mode| mode != Mode::Off);
+fn is_key_old(state: &State, now: MonotonicTime) -> bool {
+    let chosen: Option<ModeRecord> = records::read(state, &mode_key());
+    let is_auth_on = chosen.and_then(|it| it.mode).is_some_and(|mode| mode != AuthMode::Off);
     // The first key dates from when the auth mode was set.
-    let since = state.cell(&salts_cell()).or_else(|| state.cell(&mode_cell()));
-    let age_ms = since.map_or(0, |cell| now.0.saturating_sub(cell.modified.0));
-    do_count && Duration::from_millis(age_ms) >= KEY_FOR
+    let since = state.kv_entry(&salts_key()).or_else(|| state.kv_entry(&mode_key()));
+    let age_ms = since.map_or(0, |entry| now.0.saturating_sub(entry.modified.0));
+    is_auth_on && Duration::from_millis(age_ms) >= KEY_ROTATION_INTERVAL
 }
 
 #[cfg(test)]
 mod tests {
     use quorate_core::command::{Proposal, ProposalId};
-    use quorate_core::time::{Revision, Stamp};
+    use quorate_core::time::{Revision, Timestamp};
 
-    use super::super::access::lasting;
+    use super::super::access::with_ttl;
     use super::super::naming::agreed::put;
     use super::*;
-    use crate::access::records::{Salts, login_cell, refresh_token_cell, token_cell};
+    use crate::access::records::{Salts, login_key, refresh_token_key, token_key};
 
     const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-    fn after(writes: [(u64, Vec<CellWrite>); 2]) -> State {
+    fn after(writes: [(u64, Vec<KvOp>); 2]) -> State {
         let mut state = State::default();
         for (revision, (time, writes)) in (1..).zip(writes) {
-            let (id, command) = (ProposalId::default(), Command::WriteCells(writes));
-            state.apply(Revision(revision), &Proposal { id, time: Stamp::at(time), command });
+            let (id, command) = (ProposalId::default(), Command::KvTransaction(writes));
+            state.apply(Revision(revision), &Proposal { id, time: Timestamp::at(time), command });
         }
         state
     }
 
     #[test]
-    fn tokens_and_logins_that_have_ended_are_removed() {
-        let of = |key, life_ms| lasting(put(key, &"", None), Some(life_ms));
-        let forever = put(token_cell("c"), &"", None);
-        let service = CellKey::new(Table::Service, "public\u{2}G\u{2}s");
-        let over = [token_cell("a"), login_cell("p"), refresh_token_cell("p"), service];
-        let mut writes: Vec<_> = over.iter().map(|key| of(key.clone(), 5)).collect();
-        writes.push(of(token_cell("b"), 50));
+    fn expired_tokens_and_logins_are_removed() {
+        let of = |key, life_ms| with_ttl(put(key, &"", None), Some(life_ms));
+        let forever = put(token_key("c"), &"", None);
+        let service = KvKey::new(Table::Service, "public\u{2}G\u{2}s");
+        let expired = [token_key("a"), login_key("p"), refresh_token_key("p"), service];
+        let mut writes: Vec<_> = expired.iter().map(|key| of(key.clone(), 5)).collect();
+        writes.push(of(token_key("b"), 50));
         let state = after([(0, writes), (0, vec![forever])]);
-        assert_eq!(ended(&state, SteadyTime(4)), []);
-        let names = ended(&state, SteadyTime(5)).into_iter().map(|it| it.key);
-        assert_eq!(names.collect::<Vec<_>>(), over);
+        assert_eq!(expired_removals(&state, MonotonicTime(4)), []);
+        let names = expired_removals(&state, MonotonicTime(5)).into_iter().map(|it| it.key);
+        assert_eq!(names.collect::<Vec<_>>(), expired);
     }
 
     #[test]
-    fn a_key_signs_for_ninety_days_where_tokens_count() {
-        let mode = |mode| put(mode_cell(), &Chosen { mode: Some(mode) }, None);
-        let salts = || put(salts_cell(), &Salts::default(), None);
+    fn key_rotates_after_90_days_unless_auth_is_off() {
+        let mode = |mode| put(mode_key(), &ModeRecord { mode: Some(mode) }, None);
+        let salts = || put(salts_key(), &Salts::default(), None);
         let is_old =
-            |state: &State| [89, 90, 100].map(|day| is_key_old(state, SteadyTime(day * DAY_MS)));
-        for (chosen, at, want) in [
-            (Mode::Enforce, None, [false, true, true]),
-            (Mode::Observe, Some(0), [false, true, true]),
-            (Mode::Enforce, Some(10), [false, false, true]),
-            (Mode::Off, Some(0), [false; 3]),
+            |state: &State| [89, 90, 100].map(|day| is_key_old(state, MonotonicTime(day * DAY_MS)));
+        for (chosen, at, expected) in [
+            (AuthMode::Enforce, None, [false, true, true]),
+            (AuthMode::Observe, Some(0), [false, true, true]),
+            (AuthMode::Enforce, Some(10), [false, false, true]),
+            (AuthMode::Off, Some(0), [false; 3]),
         ] {
             let second = at.map_or((0, Vec::new()), |day| (day * DAY_MS, vec![salts()]));
             let state = after([(0, vec![mode(chosen)]), second]);
-            assert_eq!(is_old(&state), want, "{chosen:?} {at:?}");
+            assert_eq!(is_old(&state), expected, "{chosen:?} {at:?}");
         }
         assert_eq!(is_old(&State::default()), [false; 3]);
     }

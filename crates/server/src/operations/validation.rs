@@ -28,19 +28,19 @@ use serde_json::{Map, Value};
 
 use super::search::TextMatcher;
 use crate::access::rules::RULES_GROUP;
-use crate::failure::Failure;
+use crate::failure::OperationError;
 
 /// The data ID of a namespace's rules.
 pub(crate) const RULES_DATA_ID: &str = "validation.json";
 
 /// Maximum number of cached rule sets. At the limit the cache is cleared.
-const KEPT: usize = 64;
+const MAX_CACHED_RULES: usize = 64;
 
 /// Content above this size is validated on a blocking thread.
 const LARGE_BYTES: usize = 64 * 1024;
 
 /// Maximum number of schema violations that an error lists.
-const NAMED_MISTAKES: usize = 3;
+const MAX_LISTED_VIOLATIONS: usize = 3;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -48,12 +48,12 @@ struct RulesDocument {
     #[serde(default)]
     well_formed: Vec<String>,
     #[serde(default)]
-    schemas: Vec<Attached>,
+    schemas: Vec<SchemaBinding>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Attached {
+struct SchemaBinding {
     data_id: String,
     #[serde(default = "any")]
     group: String,
@@ -66,12 +66,12 @@ fn any() -> String {
 
 /// The compiled rules of a namespace.
 #[derive(Debug)]
-struct Rules {
+struct ValidationRules {
     well_formed: Vec<ContentType>,
     schemas: Vec<(TextMatcher, TextMatcher, Validator)>,
 }
 
-impl Rules {
+impl ValidationRules {
     fn read(content: &[u8]) -> Result<Self, String> {
         // Parse as a map first, because serde would also accept an array for a struct.
         let object: Map<String, Value> =
@@ -88,7 +88,7 @@ impl Rules {
             .collect::<Result<_, _>>()?;
         let schemas = schemas
             .into_iter()
-            .map(|Attached { data_id, group, schema }| {
+            .map(|SchemaBinding { data_id, group, schema }| {
                 // This regex engine has no look-around and runs in linear time. References must
                 // stay within the schema, because nothing is fetched.
                 let options = jsonschema::options().with_pattern_options(PatternOptions::regex());
@@ -106,10 +106,10 @@ impl Rules {
     /// # Errors
     /// A description of the violation.
     fn check(&self, key: &GroupKey, kind: ContentType, content: &[u8]) -> Result<(), String> {
-        let covers = |(data_id, group, _): &&(TextMatcher, TextMatcher, Validator)| {
+        let applies = |(data_id, group, _): &&(TextMatcher, TextMatcher, Validator)| {
             data_id.matches(key.data_id()) && group.matches(key.group())
         };
-        let mut schemas = self.schemas.iter().filter(covers).peekable();
+        let mut schemas = self.schemas.iter().filter(applies).peekable();
         if schemas.peek().is_none() {
             return match self.well_formed.contains(&kind) {
                 true => Ok(wellformed::check(kind, content)?),
@@ -119,18 +119,22 @@ impl Rules {
         let documents = wellformed::values(kind, content)?;
         for (_, _, validator) in schemas {
             for document in &documents {
-                let mistakes: Vec<String> = validator
+                let violations: Vec<String> = validator
                     .iter_errors(document)
-                    .take(NAMED_MISTAKES)
+                    .take(MAX_LISTED_VIOLATIONS)
                     .map(|error| {
                         // The value may be a secret, and clients log the errors that they receive.
-                        format!("{}: {}", at(&error.instance_path().to_string()), error.masked())
+                        format!(
+                            "{}: {}",
+                            display_pointer(&error.instance_path().to_string()),
+                            error.masked()
+                        )
                     })
                     .collect();
-                if !mistakes.is_empty() {
+                if !violations.is_empty() {
                     return Err(format!(
                         "content does not match the schema: {}",
-                        mistakes.join("; ")
+                        violations.join("; ")
                     ));
                 }
             }
@@ -140,38 +144,38 @@ impl Rules {
 }
 
 /// Formats a JSON Pointer, showing the root as `/`.
-fn at(path: &str) -> &str {
+fn display_pointer(path: &str) -> &str {
     if path.is_empty() { "/" } else { path }
 }
 
 /// Cache of compiled rules, by the MD5 of their source.
-static READY: Mutex<BTreeMap<[u8; 16], Arc<Rules>>> = Mutex::new(BTreeMap::new());
+static COMPILED: Mutex<BTreeMap<[u8; 16], Arc<ValidationRules>>> = Mutex::new(BTreeMap::new());
 
-fn ready(md5: Md5, content: &[u8]) -> Result<Arc<Rules>, String> {
-    if let Some(rules) = READY.lock().get(&md5.0) {
+fn compiled(md5: Md5, content: &[u8]) -> Result<Arc<ValidationRules>, String> {
+    if let Some(rules) = COMPILED.lock().get(&md5.0) {
         return Ok(Arc::clone(rules));
     }
-    let rules = Arc::new(Rules::read(content)?);
-    let mut ready = READY.lock();
-    if ready.len() == KEPT {
-        ready.clear();
+    let rules = Arc::new(ValidationRules::read(content)?);
+    let mut compiled = COMPILED.lock();
+    if compiled.len() == MAX_CACHED_RULES {
+        compiled.clear();
     }
-    ready.insert(md5.0, Arc::clone(&rules));
+    compiled.insert(md5.0, Arc::clone(&rules));
     Ok(rules)
 }
 
-fn key_of_rules(of: &GroupKey) -> Option<GroupKey> {
-    GroupKey::parse(of.namespace(), RULES_GROUP, RULES_DATA_ID).ok()
+fn rules_key_for(config_key: &GroupKey) -> Option<GroupKey> {
+    GroupKey::parse(config_key.namespace(), RULES_GROUP, RULES_DATA_ID).ok()
 }
 
 /// Returns whether validation rules apply to a config, according to this node's state.
-pub(crate) fn counts_for(node: &Node, key: &GroupKey) -> bool {
-    key_of_rules(key).is_some_and(|rules| rules != *key && node.store().md5(&rules).is_some())
+pub(crate) fn applies_to(node: &Node, key: &GroupKey) -> bool {
+    rules_key_for(key).is_some_and(|rules| rules != *key && node.store().md5(&rules).is_some())
 }
 
 /// A syntax error and its position.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Mistake {
+pub(crate) struct SyntaxError {
     pub(crate) text: String,
     /// The line, starting at 1.
     pub(crate) line: usize,
@@ -180,42 +184,42 @@ pub(crate) struct Mistake {
 }
 
 /// Checks a draft's syntax, regardless of the namespace's rules. Runs the parser on this thread.
-pub(crate) fn mistake(kind: ContentType, content: &str) -> Option<Mistake> {
-    let wellformed::ContentFault { text, said, place: (line, column) } =
+pub(crate) fn check_syntax(kind: ContentType, content: &str) -> Option<SyntaxError> {
+    let wellformed::ContentError { text, position_text, position: (line, column) } =
         wellformed::check(kind, content.as_bytes()).err()?;
-    Some(Mistake { text: text.replacen(&said, "", 1), line, column })
+    Some(SyntaxError { text: text.replacen(&position_text, "", 1), line, column })
 }
 
 /// Validates content against its namespace's rules. If the content is the rules config itself,
 /// checks that the rules compile.
 ///
 /// # Errors
-/// [`Failure::Invalid`] with the reason.
+/// [`OperationError::Invalid`] with the reason.
 pub(crate) async fn check(
     node: &Node,
     key: &GroupKey,
     kind: ContentType,
     content: &Bytes,
-) -> Result<(), Failure> {
-    let Some(of_rules) = key_of_rules(key) else { return Ok(()) };
-    let refused = |text| Failure::Invalid { part: 0, text };
+) -> Result<(), OperationError> {
+    let Some(rules_key) = rules_key_for(key) else { return Ok(()) };
+    let invalid = |text| OperationError::Invalid { part: 0, text };
     let copy = content.clone();
-    if of_rules == *key {
-        let read = off_thread(content.len(), move || Rules::read(&copy).map(drop)).await;
-        return read.map_err(|why| refused(format!("invalid validation rules: {why}")));
+    if rules_key == *key {
+        let read = off_thread(content.len(), move || ValidationRules::read(&copy).map(drop)).await;
+        return read.map_err(|reason| invalid(format!("invalid validation rules: {reason}")));
     }
-    let (Some(rules), _) = node.store().config(&of_rules) else { return Ok(()) };
-    let rules = match ready(rules.md5(), &rules.content()) {
+    let (Some(rules), _) = node.store().config(&rules_key) else { return Ok(()) };
+    let rules = match compiled(rules.md5(), &rules.content()) {
         Ok(rules) => rules,
         // The rules may predate validation support, so they must not block every publish.
-        Err(why) => {
-            tracing::warn!(key = %of_rules, why, "invalid validation rules; skipping validation");
+        Err(reason) => {
+            tracing::warn!(key = %rules_key, why = reason, "invalid validation rules; skipping validation");
             return Ok(());
         }
     };
-    let of = key.clone();
-    let checked = off_thread(content.len(), move || rules.check(&of, kind, &copy)).await;
-    checked.map_err(|why| refused(format!("validation failed for {}: {why}", key.data_id())))
+    let config_key = key.clone();
+    let checked = off_thread(content.len(), move || rules.check(&config_key, kind, &copy)).await;
+    checked.map_err(|reason| invalid(format!("validation failed for {}: {reason}", key.data_id())))
 }
 
 /// Runs a check inline, or on a blocking thread if the content is large.
@@ -236,46 +240,47 @@ mod tests {
     fn check(rules: &str, data_id: &str, kind: &str, content: &str) -> Result<(), String> {
         let key = GroupKey::parse("", "G", data_id).unwrap();
         let kind = ContentType::parse_or_text(kind);
-        Rules::read(rules.as_bytes())?.check(&key, kind, content.as_bytes())
+        ValidationRules::read(rules.as_bytes())?.check(&key, kind, content.as_bytes())
     }
 
     #[test]
-    fn xml_that_takes_long_is_refused() {
+    fn costly_xml_is_rejected() {
         let element = |count: usize| -> String {
-            let attributes: String = (0..count).map(|at| format!(" a{at}='>\"'")).collect();
+            let attributes: String =
+                (0..count).map(|display_pointer| format!(" a{display_pointer}='>\"'")).collect();
             format!("<!-- \"\" --><a{attributes}><b x='1'/></a>")
         };
         let rules = "{\"wellFormed\": [\"xml\"]}";
         assert_eq!(check(rules, "a", "xml", &element(1000)), Ok(()));
-        for dear in [
+        for costly in [
             element(1001),
             "<!DOCTYPE a [<!ENTITY e 'x'>]><a>&e;</a>".to_owned(),
             format!("<a>{}</a>", "<b xmlns='x'/>".repeat(20_000)),
             format!("{}{}", "<a>".repeat(257), "</a>".repeat(257)),
         ] {
-            assert!(check(rules, "a", "xml", &dear).is_err(), "{dear}");
+            assert!(check(rules, "a", "xml", &costly).is_err(), "{costly}");
         }
     }
 
     /// Some editors write a byte order mark, and none displays it.
     #[test]
-    fn a_byte_order_mark_is_called_by_its_name() {
+    fn byte_order_mark_is_named_in_error() {
         let well_formed = "{\"wellFormed\": [\"json\"]}";
         let schema = "{\"schemas\": [{\"dataId\": \"a\", \"schema\": {\"type\": \"object\"}}]}";
         for rules in [well_formed, schema] {
-            let why = check(rules, "a", "json", "\u{feff}{}").unwrap_err();
-            assert!(why.contains("content starts with a byte order mark"), "{why}");
+            let reason = check(rules, "a", "json", "\u{feff}{}").unwrap_err();
+            assert!(reason.contains("content starts with a byte order mark"), "{reason}");
         }
-        let fault = mistake(ContentType::parse_or_text("json"), "\u{feff}{").unwrap();
+        let error = check_syntax(ContentType::parse_or_text("json"), "\u{feff}{").unwrap();
         assert!(
-            !fault.text.contains("byte order mark"),
-            "another error takes precedence: {fault:?}"
+            !error.text.contains("byte order mark"),
+            "another error takes precedence: {error:?}"
         );
     }
 
     /// The parser limits brackets and dotted keys separately, so their depths multiply.
     #[test]
-    fn toml_that_is_deep_is_refused() {
+    fn deeply_nested_toml_is_rejected() {
         let nested = |tables: usize, parts: usize| {
             let key = vec!["a"; parts].join(".");
             let value = format!("{{{key} = ").repeat(tables);
@@ -291,8 +296,8 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_checked() {
-        for wrong in [
+    fn invalid_rules_are_rejected() {
+        for invalid in [
             "",
             "[]",
             "{\"other\": 1}",
@@ -302,7 +307,7 @@ mod tests {
             "{\"schemas\": [{\"dataId\": \"a\", \"schema\": {\"pattern\": \"(?=a)\"}}]}",
             "{\"schemas\": [{\"dataId\": \"a\", \"schema\": {\"$ref\": \"http://x.invalid/y\"}}]}",
         ] {
-            assert!(Rules::read(wrong.as_bytes()).is_err(), "{wrong}");
+            assert!(ValidationRules::read(invalid.as_bytes()).is_err(), "{invalid}");
         }
         assert_eq!(check("{}", "d", "json", "{"), Ok(()));
     }
@@ -326,14 +331,14 @@ mod tests {
             ("text", "{", ""),
         ] {
             assert_eq!(check(rules, "d", kind, good), Ok(()), "{kind} {good}");
-            let refused = check(rules, "d", kind, bad);
-            assert_eq!(refused.is_err(), kind != "text", "{kind} {bad}: {refused:?}");
+            let invalid = check(rules, "d", kind, bad);
+            assert_eq!(invalid.is_err(), kind != "text", "{kind} {bad}: {invalid:?}");
         }
     }
 
     #[test]
-    fn mistakes_have_a_place() {
-        for (kind, content, place) in [
+    fn syntax_errors_have_line_and_column() {
+        for (kind, content, location) in [
             ("json", "{\"a\": 1,}", (1, 9)),
             ("json", "{\r\n  \"\u{1f600}\": x}", (2, 9)),
             ("json", "[1,\n", (2, 1)),
@@ -346,15 +351,15 @@ mod tests {
             ("xml", "<a>\n<!ENTITY", (2, 1)),
             ("properties", "a=1\r\nb=测\\u00g9", (2, 4)),
         ] {
-            let found = mistake(ContentType::parse_or_text(kind), content);
+            let found = check_syntax(ContentType::parse_or_text(kind), content);
             let found = found.unwrap_or_else(|| panic!("{kind} {content}"));
-            assert_eq!((found.line, found.column), place, "{kind} {content:?}: {}", found.text);
+            assert_eq!((found.line, found.column), location, "{kind} {content:?}: {}", found.text);
         }
-        assert_eq!(mistake(ContentType::Text, "{"), None);
-        let twice = mistake(ContentType::parse_or_text("yaml"), "a: 1\na: 2\n").unwrap();
+        assert_eq!(check_syntax(ContentType::Text, "{"), None);
+        let twice = check_syntax(ContentType::parse_or_text("yaml"), "a: 1\na: 2\n").unwrap();
         assert_eq!(twice.text, "invalid YAML: duplicate mapping key `a` is not allowed here");
         for kind in ["json", "yaml", "xml"] {
-            let text = mistake(ContentType::parse_or_text(kind), "[<").expect(kind).text;
+            let text = check_syntax(ContentType::parse_or_text(kind), "[<").expect(kind).text;
             assert!(
                 !text.contains("line") && !text.contains(":1"),
                 "the message must not repeat the position: {text}"
@@ -363,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn schemas_hold_for_what_they_are_attached_to() {
+    fn schemas_apply_to_matching_configs() {
         let rules = "{\"schemas\": [{\"dataId\": \"limits*\", \"group\": \"G\", \"schema\": \
             {\"type\": \"object\", \"properties\": {\"max\": {\"type\": \"integer\", \
             \"maximum\": 10}}, \"required\": [\"max\"]}}]}";

@@ -5,32 +5,32 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A guard that the request holds. Dropping it cancels the scan.
 #[derive(Debug, Default)]
-pub(crate) struct Waited(Arc<AtomicBool>);
+pub(crate) struct CancelGuard(Arc<AtomicBool>);
 
 /// The cancellation flag that a scan checks.
 #[derive(Debug)]
-pub(crate) struct IsWaited(Arc<AtomicBool>);
+pub(crate) struct Cancellation(Arc<AtomicBool>);
 
-impl Waited {
-    pub(crate) fn watch(&self) -> IsWaited {
-        IsWaited(Arc::clone(&self.0))
+impl CancelGuard {
+    pub(crate) fn cancellation(&self) -> Cancellation {
+        Cancellation(Arc::clone(&self.0))
     }
 }
 
-impl Drop for Waited {
+impl Drop for CancelGuard {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
-impl IsWaited {
-    pub(crate) fn holds(&self) -> bool {
+impl Cancellation {
+    pub(crate) fn is_active(&self) -> bool {
         !self.0.load(Ordering::Relaxed)
     }
 
     /// Yields the items until the scan is canceled.
-    pub(crate) fn during<I: IntoIterator>(&self, all: I) -> impl Iterator<Item = I::Item> {
-        all.into_iter().take_while(|_| self.holds())
+    pub(crate) fn until_canceled<I: IntoIterator>(&self, all: I) -> impl Iterator<Item = I::Item> {
+        all.into_iter().take_while(|_| self.is_active())
     }
 }
 
@@ -39,13 +39,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_walk_ends_when_nobody_waits() {
-        let waited = Waited::default();
-        let is_waited = waited.watch();
-        let mut waited = Some(waited);
-        let seen: Vec<_> =
-            is_waited.during(1..).inspect(|at| drop(waited.take_if(|_| *at == 3))).collect();
+    fn scan_stops_when_guard_is_dropped() {
+        let guard = CancelGuard::default();
+        let cancellation = guard.cancellation();
+        let mut guard = Some(guard);
+        let seen: Vec<_> = cancellation
+            .until_canceled(1..)
+            .inspect(|at| drop(guard.take_if(|_| *at == 3)))
+            .collect();
         assert_eq!(seen, [1, 2, 3]);
-        assert_eq!(is_waited.during([1]).count(), 0);
+        assert_eq!(cancellation.until_canceled([1]).count(), 0);
     }
 }

@@ -2,26 +2,27 @@
 
 use quorate_core::naming::Metadata;
 
-use super::{GROUP, IP, NAMESPACE, Rule, is_longer};
+use super::{GROUP, IP, NAMESPACE, ParamRule, is_longer};
 
-pub(super) const SERVICE: Rule = Rule {
+pub(super) const SERVICE: ParamRule = ParamRule {
     name: "serviceName",
     limit: 512,
     allows: |c| !c.is_whitespace() && !('\u{4e00}'..='\u{9fa5}').contains(&c) && !c.is_control(),
     allowed: "all characters except whitespace and Chinese characters; the name cannot start with @ \
          or contain @@",
 };
-pub(super) const CLUSTER: Rule = Rule {
+pub(super) const CLUSTER: ParamRule = ParamRule {
     name: "cluster",
     limit: 64,
     allows: |c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'),
     allowed: "letters, digits, _ and -",
 };
 /// An instance ID from a client. It contains an address, a cluster name and a service name.
-const INSTANCE_ID: Rule =
-    Rule { name: "instanceId", limit: 2048, allows: |_| true, allowed: "all" };
+const INSTANCE_ID: ParamRule =
+    ParamRule { name: "instanceId", limit: 2048, allows: |_| true, allowed: "all" };
 /// A list of cluster names. Nacos has no limit for the whole list.
-const CLUSTERS: Rule = Rule { name: "clusters", limit: 4096, allows: |_| true, allowed: "all" };
+const CLUSTERS: ParamRule =
+    ParamRule { name: "clusters", limit: 4096, allows: |_| true, allowed: "all" };
 /// Default limit for instance metadata over HTTP, in UTF-16 units of all keys and values. Nacos has
 /// the same limit.
 pub(crate) const METADATA_OVER_HTTP: usize = 1024;
@@ -50,7 +51,7 @@ pub(crate) fn instance_id(id: &str) -> Result<(), String> {
 }
 
 /// Checks the IP address and cluster name of an instance.
-pub(crate) fn place(ip: &str, cluster: &str) -> Result<(), String> {
+pub(crate) fn address(ip: &str, cluster: &str) -> Result<(), String> {
     CLUSTER.check(cluster)?;
     IP.check(ip)
 }
@@ -63,11 +64,11 @@ pub(crate) fn port(text: &str) -> Result<u16, String> {
 }
 
 /// Checks the total length of the metadata.
-pub(crate) fn metadata(metadata: &Metadata, most: usize) -> Result<(), String> {
+pub(crate) fn metadata(metadata: &Metadata, max: usize) -> Result<(), String> {
     let text: String = metadata.iter().flat_map(|(name, value)| [name, value]).collect();
-    if is_longer(&text, most) {
+    if is_longer(&text, max) {
         return Err(format!(
-            "Param 'Metadata' is illegal, the param length should not exceed {most}."
+            "Param 'Metadata' is illegal, the param length should not exceed {max}."
         ));
     }
     Ok(())
@@ -78,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_ports_and_clusters() {
+    fn service_names_clusters_and_ports_are_checked() {
         for (service, fits) in [
             ("a@b", true),
             ("a#b", true),
@@ -93,9 +94,11 @@ mod tests {
         for (text, fits) in [("c1,c2", true), ("c_1", true), ("c.1", false), ("", true)] {
             assert_eq!(clusters(text).is_ok(), fits, "{text}");
         }
-        assert!(place("1.1.1.1", "a,b").is_err());
-        for (text, want) in [("", Some(0)), ("65535", Some(65535)), ("65536", None), ("x", None)] {
-            assert_eq!(port(text).ok(), want, "{text}");
+        assert!(address("1.1.1.1", "a,b").is_err());
+        for (text, expected) in
+            [("", Some(0)), ("65535", Some(65535)), ("65536", None), ("x", None)]
+        {
+            assert_eq!(port(text).ok(), expected, "{text}");
         }
     }
 }

@@ -31,7 +31,7 @@ const fn civil(unix_ms: u64) -> Civil {
 
 /// Writes each `(offset, width, value)` into a template. It avoids allocation because every config
 /// read formats a date.
-fn filled<const N: usize>(mut text: [u8; N], numbers: &[(usize, usize, u64)]) -> [u8; N] {
+fn fill_digits<const N: usize>(mut text: [u8; N], numbers: &[(usize, usize, u64)]) -> [u8; N] {
     for (at, width, number) in numbers {
         let mut number = *number;
         for digit in text.iter_mut().skip(*at).take(*width).rev() {
@@ -50,10 +50,13 @@ pub(crate) fn rfc1123(unix_ms: u64) -> [u8; 29] {
     let mut text = *b"___, __ ___ ____ __:__:__ GMT";
     for (at, all, index) in [(0, DAYS, weekday), (8, MONTHS, month - 1)] {
         let name = all.iter().skip(usize::try_from(index).unwrap_or_default() * 3);
-        text.iter_mut().skip(at).take(3).zip(name).for_each(|(into, letter)| *into = *letter);
+        text.iter_mut().skip(at).take(3).zip(name).for_each(|(into, character)| *into = *character);
     }
     let [hour, minute, second] = clock(second_of_day);
-    filled(text, &[(5, 2, day), (12, 4, year), (17, 2, hour), (20, 2, minute), (23, 2, second)])
+    fill_digits(
+        text,
+        &[(5, 2, day), (12, 4, year), (17, 2, hour), (20, 2, minute), (23, 2, second)],
+    )
 }
 
 const fn clock(second_of_day: u64) -> [u64; 3] {
@@ -66,7 +69,7 @@ pub(crate) fn iso8601(unix_ms: u64) -> String {
     let [hour, minute, second] = clock(second_of_day);
     let date = [(0, 4, year), (5, 2, month), (8, 2, day)];
     let time = [(11, 2, hour), (14, 2, minute), (17, 2, second), (20, 3, unix_ms % 1000)];
-    let text = filled(filled(*b"____-__-__T__:__:__.___+00:00", &date), &time);
+    let text = fill_digits(fill_digits(*b"____-__-__T__:__:__.___+00:00", &date), &time);
     text.iter().copied().map(char::from).collect()
 }
 
@@ -76,7 +79,11 @@ pub(crate) fn compact(unix_ms: u64) -> String {
     let [hour, minute, second] = clock(second_of_day);
     let date = [(0, 4, year), (4, 2, month), (6, 2, day)];
     let time = [(8, 2, hour), (10, 2, minute), (12, 2, second)];
-    filled(filled(*b"______________", &date), &time).iter().copied().map(char::from).collect()
+    fill_digits(fill_digits(*b"______________", &date), &time)
+        .iter()
+        .copied()
+        .map(char::from)
+        .collect()
 }
 
 /// Converts a time to a ZIP timestamp. An out-of-range time becomes the earliest valid one.
@@ -100,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_moments() {
+    fn dates_match_known_timestamps() {
         for (unix_ms, header, json) in [
             (0, "Thu, 01 Jan 1970 00:00:00 GMT", "1970-01-01T00:00:00.000+00:00"),
             (951_782_399_999, "Mon, 28 Feb 2000 23:59:59 GMT", "2000-02-28T23:59:59.999+00:00"),

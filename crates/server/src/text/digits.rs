@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_written_as_always() {
+    fn address_matches_std_formatting() {
         let all = (0..=255).map(|number| IpAddr::from([number, 255 - number, 0, 10]));
         for ip in all.chain(["::1".parse().unwrap(), "::ffff:1.2.3.4".parse().unwrap()]) {
             assert_eq!(address(ip), ip.to_string());

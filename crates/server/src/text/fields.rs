@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 
 /// The fields of a JSON object, as byte ranges of their names and values.
 #[derive(Debug, Default)]
-pub(crate) struct Fields {
+pub(crate) struct JsonFields {
     /// The request body, shared by all objects in it.
     json: Bytes,
     fields: Vec<(FieldName, Range<usize>)>,
@@ -26,11 +26,11 @@ enum FieldName {
 }
 
 /// Maximum number of objects in a list. A parsed object takes many times the memory of its JSON.
-const MOST_OBJECTS: usize = 20_000;
+const MAX_OBJECTS: usize = 20_000;
 
 /// The reason a request body cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unreadable {
+pub(crate) enum JsonError {
     /// The body is invalid JSON, or a field has the wrong type.
     Malformed,
     /// The body is `null`.
@@ -75,23 +75,23 @@ impl<'de> Deserialize<'de> for ParsedObject {
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// Deserializes a raw value without type coercion.
-fn read<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Unreadable> {
-    serde_json::from_slice(json).map_err(|_| Unreadable::Malformed)
+fn read<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, JsonError> {
+    serde_json::from_slice(json).map_err(|_| JsonError::Malformed)
 }
 
-impl Fields {
+impl JsonFields {
     /// Parses a request body.
     ///
     /// # Errors
-    /// [`Unreadable`].
-    pub(crate) fn parse(body: &Bytes) -> Result<Self, Unreadable> {
+    /// [`JsonError`].
+    pub(crate) fn parse(body: &Bytes) -> Result<Self, JsonError> {
         let mut values = serde_json::Deserializer::from_slice(body).into_iter();
         let object = match values.next() {
             Some(Ok(Some(object))) => object,
-            Some(Ok(None)) => return Err(Unreadable::Null),
-            Some(Err(_)) | None => return Err(Unreadable::Malformed),
+            Some(Ok(None)) => return Err(JsonError::Null),
+            Some(Err(_)) | None => return Err(JsonError::Malformed),
         };
-        let fields = Self::of(body, object);
+        let fields = Self::from_parsed(body, object);
         // Check the type of the field that every request has.
         fields.borrowed("requestId")?;
         Ok(fields)
@@ -103,7 +103,7 @@ impl Fields {
     }
 
     /// Converts the addresses of an object that was parsed from `json` into offsets.
-    fn of(json: &Bytes, ParsedObject(mut fields): ParsedObject) -> Self {
+    fn from_parsed(json: &Bytes, ParsedObject(mut fields): ParsedObject) -> Self {
         let begin = json.as_ptr().addr();
         let within = |at: &mut Range<usize>| {
             *at = at.start.saturating_sub(begin)..at.end.saturating_sub(begin);
@@ -127,21 +127,21 @@ impl Fields {
 
     /// Returns a field's raw value. The last of duplicate fields wins.
     fn find(&self, name: &str) -> Option<&[u8]> {
-        self.all().rfind(|(held, _)| *held == name.as_bytes()).map(|(_, value)| value)
+        self.all().rfind(|(field_name, _)| *field_name == name.as_bytes()).map(|(_, value)| value)
     }
 
     /// Returns a string field, or `None` if it is absent or null.
-    pub(crate) fn text(&self, name: &str) -> Result<Option<String>, Unreadable> {
+    pub(crate) fn text(&self, name: &str) -> Result<Option<String>, JsonError> {
         Ok(self.borrowed(name)?.map(Cow::into_owned))
     }
 
     /// Like [`Self::text`], but borrows the value unless it contains an escape.
-    pub(crate) fn borrowed(&self, name: &str) -> Result<Option<Cow<'_, str>>, Unreadable> {
+    pub(crate) fn borrowed(&self, name: &str) -> Result<Option<Cow<'_, str>>, JsonError> {
         self.find(name).map_or(Ok(None), as_text)
     }
 
     /// Returns a boolean field, or `default` if it is absent.
-    pub(crate) fn flag(&self, name: &str, default: bool) -> Result<bool, Unreadable> {
+    pub(crate) fn flag(&self, name: &str, default: bool) -> Result<bool, JsonError> {
         let Some(value) = self.find(name) else { return Ok(default) };
         match value.first() {
             Some(b'n') => Ok(false),
@@ -149,33 +149,34 @@ impl Fields {
             Some(b'"') => match read::<Cow<'_, str>>(value)?.trim() {
                 "true" | "True" | "TRUE" => Ok(true),
                 "false" | "False" | "FALSE" | "" => Ok(false),
-                _ => Err(Unreadable::Malformed),
+                _ => Err(JsonError::Malformed),
             },
-            Some(b'{' | b'[') | None => Err(Unreadable::Malformed),
+            Some(b'{' | b'[') | None => Err(JsonError::Malformed),
             Some(_) => Ok(read::<i64>(value) != Ok(0)),
         }
     }
 
     /// Returns an object field, or `None` if it is absent or null.
-    pub(crate) fn object(&self, name: &str) -> Result<Option<Self>, Unreadable> {
+    pub(crate) fn object(&self, name: &str) -> Result<Option<Self>, JsonError> {
         let Some(value) = self.find(name) else { return Ok(None) };
         let object: Option<ParsedObject> = read(value)?;
-        Ok(object.map(|object| Self::of(&self.json, object)))
+        Ok(object.map(|object| Self::from_parsed(&self.json, object)))
     }
 
     /// Returns a list of objects, which is empty if the field is absent.
-    pub(crate) fn objects(&self, name: &str) -> Result<Vec<Self>, Unreadable> {
+    pub(crate) fn objects(&self, name: &str) -> Result<Vec<Self>, JsonError> {
         let Some(value) = self.find(name) else { return Ok(Vec::new()) };
         let items: Vec<&RawValue> = read::<Option<_>>(value)?.unwrap_or_default();
-        if items.len() > MOST_OBJECTS {
-            return Err(Unreadable::Malformed);
+        if items.len() > MAX_OBJECTS {
+            return Err(JsonError::Malformed);
         }
-        let object = |item: &RawValue| Ok(Self::of(&self.json, read(item.get().as_bytes())?));
+        let object =
+            |item: &RawValue| Ok(Self::from_parsed(&self.json, read(item.get().as_bytes())?));
         items.into_iter().map(object).collect()
     }
 
     /// Returns a list of strings, which is empty if the field is absent.
-    pub(crate) fn list(&self, name: &str) -> Result<Vec<String>, Unreadable> {
+    pub(crate) fn list(&self, name: &str) -> Result<Vec<String>, JsonError> {
         let Some(value) = self.find(name) else { return Ok(Vec::new()) };
         let items: Option<Vec<&RawValue>> = read(value)?;
         let items = items.into_iter().flatten();
@@ -193,14 +194,14 @@ impl Fields {
 }
 
 /// Converts a valid JSON scalar to a string. A number keeps its original spelling.
-fn as_text(json: &[u8]) -> Result<Option<Cow<'_, str>>, Unreadable> {
+fn as_text(json: &[u8]) -> Result<Option<Cow<'_, str>>, JsonError> {
     match json {
         [b'n', ..] => Ok(None),
         [b'"', text @ .., b'"'] if !text.contains(&b'\\') => {
             Ok(Some(String::from_utf8_lossy(text)))
         }
         [b'"', ..] => read(json).map(|text: String| Some(text.into())),
-        [b'{' | b'[', ..] | [] => Err(Unreadable::Malformed),
+        [b'{' | b'[', ..] | [] => Err(JsonError::Malformed),
         _ => Ok(Some(String::from_utf8_lossy(json))),
     }
 }
@@ -208,7 +209,7 @@ fn as_text(json: &[u8]) -> Result<Option<Cow<'_, str>>, Unreadable> {
 /// Entry point of the fuzz target `fields`. Checks that parsing terminates without a panic.
 #[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
 pub(crate) fn fuzz(bytes: &[u8]) {
-    let Ok(fields) = Fields::parse(&Bytes::copy_from_slice(bytes)) else { return };
+    let Ok(fields) = JsonFields::parse(&Bytes::copy_from_slice(bytes)) else { return };
     for (name, _) in fields.all().take(8) {
         let name = String::from_utf8_lossy(name);
         drop((fields.text(&name), fields.flag(&name, true), fields.list(&name)));
@@ -225,12 +226,12 @@ pub(crate) fn fuzz(bytes: &[u8]) {
 mod tests {
     use super::*;
 
-    fn parse(body: &[u8]) -> Result<Fields, Unreadable> {
-        Fields::parse(&Bytes::copy_from_slice(body))
+    fn parse(body: &[u8]) -> Result<JsonFields, JsonError> {
+        JsonFields::parse(&Bytes::copy_from_slice(body))
     }
 
     #[test]
-    fn what_is_read_and_what_is_not() {
+    fn parse_accepts_objects_and_rejects_other_bodies() {
         for good in [
             "{}",
             "{\"requestId\":5}",
@@ -245,32 +246,32 @@ mod tests {
         let bad: [&[u8]; 8] =
             [b"{bad", b"[]", b"5", b"\"abc\"", b"", b"{'a':1}", b"{\"a\":1,}", b"\xff\xfe"];
         for body in bad {
-            assert_eq!(parse(body).err(), Some(Unreadable::Malformed), "{body:?}");
+            assert_eq!(parse(body).err(), Some(JsonError::Malformed), "{body:?}");
         }
-        assert_eq!(parse(b"null").err(), Some(Unreadable::Null));
-        let list = format!("{{\"l\":[{}{{}}]}}", "{},".repeat(MOST_OBJECTS));
-        assert_eq!(parse(list.as_bytes()).unwrap().objects("l").err(), Some(Unreadable::Malformed));
+        assert_eq!(parse(b"null").err(), Some(JsonError::Null));
+        let list = format!("{{\"l\":[{}{{}}]}}", "{},".repeat(MAX_OBJECTS));
+        assert_eq!(parse(list.as_bytes()).unwrap().objects("l").err(), Some(JsonError::Malformed));
         assert!(parse(b"{\"requestId\":{\"a\":1}}").is_err());
     }
 
     #[test]
-    fn anything_is_survived() {
+    fn arbitrary_input_does_not_panic() {
         for bytes in [&b"{\"a\":[1,{}],\"b\":{\"c\":null}}"[..], b"\xff", b"[]", b"{}"] {
             fuzz(bytes);
         }
     }
 
     #[test]
-    fn kinds_stand_for_each_other() {
+    fn scalar_types_are_coerced() {
         let json = br#"{"ts":["a",null,5],"tx":[{}],"n":5,"t":"x","b":true,"z":null,"o":{"k":1,"l":[]},"f":"false","l":[{}]}"#;
         let fields = parse(json).unwrap();
         assert_eq!(fields.text("n").unwrap().as_deref(), Some("5"));
         assert_eq!(fields.text("t").unwrap().as_deref(), Some("x"));
         assert_eq!(fields.list("ts").unwrap(), ["a", "5"]);
-        assert_eq!(fields.list("tx"), Err(Unreadable::Malformed));
+        assert_eq!(fields.list("tx"), Err(JsonError::Malformed));
         assert_eq!(fields.list("absent").unwrap(), Vec::<String>::new());
         assert_eq!(fields.text("z"), Ok(None));
-        assert_eq!(fields.text("o"), Err(Unreadable::Malformed));
+        assert_eq!(fields.text("o"), Err(JsonError::Malformed));
         assert_eq!((fields.flag("b", false), fields.flag("f", true)), (Ok(true), Ok(false)));
         assert_eq!((fields.flag("absent", true), fields.flag("n", false)), (Ok(true), Ok(true)));
         assert_eq!(fields.objects("l").unwrap().len(), 1);

@@ -12,9 +12,9 @@ mod tests {
     use super::parse;
 
     #[test]
-    fn what_says_yes_and_what_says_no() {
-        for (texts, want) in [("true On YES 1", Some(true)), ("false off No 0", Some(false))] {
-            assert!(texts.split(' ').all(|text| parse(text) == want), "{texts}");
+    fn parse_accepts_spring_spellings() {
+        for (texts, expected) in [("true On YES 1", Some(true)), ("false off No 0", Some(false))] {
+            assert!(texts.split(' ').all(|text| parse(text) == expected), "{texts}");
         }
         assert!(["t", "x", "y", "2", ""].iter().all(|text| parse(text).is_none()));
     }

@@ -11,7 +11,7 @@ pub(crate) const MAX_PAIRS: usize = 10_000;
 
 /// The reason parameters cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Malformed {
+pub(crate) enum FormError {
     /// A name or value is not percent-encoded UTF-8.
     Encoding,
     /// A multipart form has missing or invalid boundaries.
@@ -50,18 +50,18 @@ struct Pair<'a> {
 
 /// The parameters of a request. Query parameters precede form parameters.
 #[derive(Debug)]
-pub(crate) struct Pairs<'a> {
+pub(crate) struct FormParams<'a> {
     pairs: Vec<Pair<'a>>,
     /// The raw content of the first file in a multipart form.
     file: Option<&'a [u8]>,
 }
 
-impl<'a> Pairs<'a> {
+impl<'a> FormParams<'a> {
     /// Splits the query and the form into pairs, and decodes the names.
     ///
     /// # Errors
-    /// [`Malformed`].
-    pub(crate) fn parse(query: &'a str, form: Form<'a>) -> Result<Self, Malformed> {
+    /// [`FormError`].
+    pub(crate) fn parse(query: &'a str, form: Form<'a>) -> Result<Self, FormError> {
         let mut parsed = Self { pairs: Vec::with_capacity(8), file: None };
         parsed.url_encoded(query.as_bytes())?;
         match form {
@@ -75,13 +75,13 @@ impl<'a> Pairs<'a> {
     /// Returns the first value of a parameter, decoded, or `None` if it is absent.
     ///
     /// # Errors
-    /// [`Malformed::Encoding`] when that value is not percent-encoded UTF-8.
-    pub(crate) fn first(&self, name: &str) -> Result<Option<Cow<'a, str>>, Malformed> {
+    /// [`FormError::Encoding`] when that value is not percent-encoded UTF-8.
+    pub(crate) fn first(&self, name: &str) -> Result<Option<Cow<'a, str>>, FormError> {
         self.all(name).next().transpose()
     }
 
     /// Returns all values of a parameter, decoding them lazily.
-    pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = Result<Cow<'a, str>, Malformed>> {
+    pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = Result<Cow<'a, str>, FormError>> {
         self.pairs.iter().filter(move |pair| pair.name == name).map(|pair| match pair.coding {
             Coding::Percent => decode(pair.value),
             Coding::Plain => text(pair.value),
@@ -91,8 +91,8 @@ impl<'a> Pairs<'a> {
     /// Returns all values of a parameter joined with commas, or `None` if it is absent.
     ///
     /// # Errors
-    /// As [`Pairs::first`].
-    pub(crate) fn list(&self, name: &str) -> Result<Option<String>, Malformed> {
+    /// As [`FormParams::first`].
+    pub(crate) fn list(&self, name: &str) -> Result<Option<String>, FormError> {
         let values = self.all(name).collect::<Result<Vec<_>, _>>()?;
         Ok((!values.is_empty()).then(|| values.join(",")))
     }
@@ -100,8 +100,8 @@ impl<'a> Pairs<'a> {
     /// Returns the first non-blank value of the named parameters, or an empty string.
     ///
     /// # Errors
-    /// As [`Pairs::first`].
-    pub(crate) fn first_filled(&self, names: &[&str]) -> Result<Cow<'a, str>, Malformed> {
+    /// As [`FormParams::first`].
+    pub(crate) fn first_non_blank(&self, names: &[&str]) -> Result<Cow<'a, str>, FormError> {
         for name in names {
             if let Some(value) = self.first(name)?
                 && !value.trim().is_empty()
@@ -127,15 +127,15 @@ impl<'a> Pairs<'a> {
         name: Cow<'a, str>,
         value: &'a [u8],
         coding: Coding,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), FormError> {
         if self.pairs.len() == MAX_PAIRS {
-            return Err(Malformed::Count);
+            return Err(FormError::Count);
         }
         self.pairs.push(Pair { name, value, coding });
         Ok(())
     }
 
-    fn url_encoded(&mut self, text: &'a [u8]) -> Result<(), Malformed> {
+    fn url_encoded(&mut self, text: &'a [u8]) -> Result<(), FormError> {
         for part in text.split(|byte| *byte == b'&').filter(|part| !part.is_empty()) {
             let (name, value) = split_once(part, b"=").unwrap_or((part, b""));
             self.push(decode(name)?, value, Coding::Percent)?;
@@ -143,23 +143,23 @@ impl<'a> Pairs<'a> {
         Ok(())
     }
 
-    fn multipart(&mut self, boundary: &str, body: &'a [u8]) -> Result<(), Malformed> {
+    fn multipart(&mut self, boundary: &str, body: &'a [u8]) -> Result<(), FormError> {
         let delimiter = [b"\r\n--", boundary.as_bytes()].concat();
         // The first delimiter may be at the very start, without a preceding line break.
-        let opening = delimiter.get(2..).ok_or(Malformed::Multipart)?;
+        let opening = delimiter.get(2..).ok_or(FormError::Multipart)?;
         let mut rest = match body.strip_prefix(opening) {
             Some(rest) => rest,
-            None => split_once(body, &delimiter).ok_or(Malformed::Multipart)?.1,
+            None => split_once(body, &delimiter).ok_or(FormError::Multipart)?.1,
         };
         while !rest.starts_with(b"--") {
-            let (_, part) = split_once(rest, b"\r\n").ok_or(Malformed::Multipart)?;
+            let (_, part) = split_once(rest, b"\r\n").ok_or(FormError::Multipart)?;
             // The data slice keeps the line break after the headers, so that an empty part is found
             // too.
-            let (head, _) = split_once(part, b"\r\n\r\n").ok_or(Malformed::Multipart)?;
-            let data = part.get(head.len() + 2..).ok_or(Malformed::Multipart)?;
-            let (data, next) = split_once(data, &delimiter).ok_or(Malformed::Multipart)?;
+            let (head, _) = split_once(part, b"\r\n\r\n").ok_or(FormError::Multipart)?;
+            let data = part.get(head.len() + 2..).ok_or(FormError::Multipart)?;
+            let (data, next) = split_once(data, &delimiter).ok_or(FormError::Multipart)?;
             let data = data.strip_prefix(b"\r\n").unwrap_or(b"");
-            match part_of(&text(head)?) {
+            match parse_part(&text(head)?) {
                 Some(FormPart::Field(name)) => self.push(Cow::Owned(name), data, Coding::Plain)?,
                 Some(FormPart::File) => self.file = self.file.or(Some(data)),
                 None => {}
@@ -177,7 +177,7 @@ enum FormPart {
     File,
 }
 
-fn part_of(head: &str) -> Option<FormPart> {
+fn parse_part(head: &str) -> Option<FormPart> {
     let is_disposition = |line: &&str| {
         line.split_once(':')
             .is_some_and(|(name, _)| name.eq_ignore_ascii_case("content-disposition"))
@@ -209,33 +209,33 @@ fn split_once<'a>(text: &'a [u8], mark: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
     }
 }
 
-fn text(bytes: &[u8]) -> Result<Cow<'_, str>, Malformed> {
-    std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|_| Malformed::Encoding)
+fn text(bytes: &[u8]) -> Result<Cow<'_, str>, FormError> {
+    std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|_| FormError::Encoding)
 }
 
 /// Decodes `%XX` and `+`, borrowing when there is nothing to decode.
 ///
 /// # Errors
-/// [`Malformed::Encoding`] for an incomplete escape or invalid UTF-8.
-pub(crate) fn decode(raw: &[u8]) -> Result<Cow<'_, str>, Malformed> {
+/// [`FormError::Encoding`] for an incomplete escape or invalid UTF-8.
+pub(crate) fn decode(raw: &[u8]) -> Result<Cow<'_, str>, FormError> {
     if !raw.iter().any(|byte| matches!(byte, b'%' | b'+')) {
         return text(raw);
     }
     let escapes = raw.iter().filter(|byte| **byte == b'%').count();
-    let length = raw.len().checked_sub(escapes * 2).ok_or(Malformed::Encoding)?;
+    let length = raw.len().checked_sub(escapes * 2).ok_or(FormError::Encoding)?;
     let mut decoded = Vec::with_capacity(length);
     let mut bytes = raw.iter();
     while let Some(byte) = bytes.next() {
         decoded.push(match byte {
             b'%' => match (bytes.next().and_then(hex), bytes.next().and_then(hex)) {
                 (Some(high), Some(low)) => high << 4 | low,
-                _ => return Err(Malformed::Encoding),
+                _ => return Err(FormError::Encoding),
             },
             b'+' => b' ',
             other => *other,
         });
     }
-    String::from_utf8(decoded).map(Cow::Owned).map_err(|_| Malformed::Encoding)
+    String::from_utf8(decoded).map(Cow::Owned).map_err(|_| FormError::Encoding)
 }
 
 const fn hex(digit: &u8) -> Option<u8> {
@@ -277,10 +277,10 @@ pub(crate) fn fuzz_form(bytes: &[u8]) {
     let (boundary, body) = split_once(bytes, b"\n").unwrap_or((b"x", bytes));
     let boundary = std::str::from_utf8(boundary).unwrap_or("x");
     for form in [Form::UrlEncoded(body), Form::Multipart { boundary, body }] {
-        let Ok(pairs) = Pairs::parse(boundary, form) else { continue };
-        assert!(pairs.pairs.len() <= MAX_PAIRS, "the number of pairs is bounded");
-        for name in pairs.pairs.iter().take(16).map(|pair| pair.name.clone()) {
-            let Ok(Some(value)) = pairs.first(&name) else { continue };
+        let Ok(params) = FormParams::parse(boundary, form) else { continue };
+        assert!(params.pairs.len() <= MAX_PAIRS, "the number of pairs is bounded");
+        for name in params.pairs.iter().take(16).map(|pair| pair.name.clone()) {
+            let Ok(Some(value)) = params.first(&name) else { continue };
             let mut encoded = String::new();
             encode(&value, &mut encoded);
             assert_eq!(
@@ -297,17 +297,18 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn check(query: &str, form: Form<'_>, want: &[(&str, &str)]) {
-        let pairs = Pairs::parse(query, form).expect("well formed");
-        let got: Vec<_> = pairs
+    fn check(query: &str, form: Form<'_>, expected: &[(&str, &str)]) {
+        let params = FormParams::parse(query, form).expect("well formed");
+        let actual: Vec<_> = params
             .pairs
             .iter()
             .map(|pair| {
-                (pair.name.to_string(), pairs.first(&pair.name).unwrap().unwrap().to_string())
+                (pair.name.to_string(), params.first(&pair.name).unwrap().unwrap().to_string())
             })
             .collect();
-        let got: Vec<_> = got.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-        assert_eq!(got, want);
+        let actual: Vec<_> =
+            actual.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        assert_eq!(actual, expected);
     }
 
     #[test]
@@ -321,16 +322,16 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_utf8_is_refused() {
-        for wrong in ["%", "%4", "%zz", "a%f", "%ff", "%E6%B5", "%+1"] {
-            assert_eq!(decode(wrong.as_bytes()), Err(Malformed::Encoding), "{wrong}");
-            assert!(Pairs::parse(&format!("{wrong}=1"), Form::None).is_err(), "{wrong}");
-            let query = format!("x={wrong}&y=1");
-            let pairs = Pairs::parse(&query, Form::None).unwrap();
-            assert_eq!(pairs.first("x"), Err(Malformed::Encoding), "{wrong}");
-            assert_eq!(pairs.first("y").unwrap().as_deref(), Some("1"));
+    fn invalid_utf8_is_rejected() {
+        for invalid in ["%", "%4", "%zz", "a%f", "%ff", "%E6%B5", "%+1"] {
+            assert_eq!(decode(invalid.as_bytes()), Err(FormError::Encoding), "{invalid}");
+            assert!(FormParams::parse(&format!("{invalid}=1"), Form::None).is_err(), "{invalid}");
+            let query = format!("x={invalid}&y=1");
+            let params = FormParams::parse(&query, Form::None).unwrap();
+            assert_eq!(params.first("x"), Err(FormError::Encoding), "{invalid}");
+            assert_eq!(params.first("y").unwrap().as_deref(), Some("1"));
         }
-        assert_eq!(decode(&[0xff]), Err(Malformed::Encoding));
+        assert_eq!(decode(&[0xff]), Err(FormError::Encoding));
     }
 
     #[test]
@@ -341,10 +342,13 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_pairs_is_bounded() {
+    fn parameter_count_is_bounded() {
         let enough = "a&".repeat(MAX_PAIRS);
-        assert!(Pairs::parse(&enough, Form::None).is_ok());
-        assert_eq!(Pairs::parse(&enough, Form::UrlEncoded(b"b")).err(), Some(Malformed::Count));
+        assert!(FormParams::parse(&enough, Form::None).is_ok());
+        assert_eq!(
+            FormParams::parse(&enough, Form::UrlEncoded(b"b")).err(),
+            Some(FormError::Count)
+        );
     }
 
     #[test]
@@ -363,13 +367,13 @@ mod tests {
         for broken in
             ["", "--B", "--B\r\n", "--B\r\nContent-Disposition: form-data; name=a\r\n\r\nx"]
         {
-            let parsed = Pairs::parse("", form(broken.as_bytes()));
-            assert_eq!(parsed.err(), Some(Malformed::Multipart), "{broken:?}");
+            let parsed = FormParams::parse("", form(broken.as_bytes()));
+            assert_eq!(parsed.err(), Some(FormError::Multipart), "{broken:?}");
         }
     }
 
     #[test]
-    fn encoding_is_that_of_the_reference() {
+    fn encoding_matches_nacos() {
         let mut encoded = String::new();
         encode("a:b\u{2}G\u{1} *~测", &mut encoded);
         assert_eq!(encoded, "a%3Ab%02G%01+*%7E%E6%B5%8B");
@@ -377,12 +381,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_survived(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             fuzz_form(&bytes);
         }
 
         #[test]
-        fn any_text_survives_encoding(text in any::<String>()) {
+        fn encoding_round_trips(text in any::<String>()) {
             let mut encoded = String::new();
             encode(&text, &mut encoded);
             let decoded = decode(encoded.as_bytes());

@@ -2,17 +2,17 @@
 
 /// Returns whether a pattern matches a string. Each literal piece is searched once, left to right,
 /// so matching never backtracks.
-pub(crate) fn covers(pattern: &str, text: &str) -> bool {
+pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == text };
-    let Some(mut left) = text.strip_prefix(first) else { return false };
+    let Some(mut rest_of_text) = text.strip_prefix(first) else { return false };
     let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
     for piece in middle.split('*').filter(|piece| !piece.is_empty()) {
-        match left.find(piece) {
-            Some(at) => left = left.get(at + piece.len()..).unwrap_or_default(),
+        match rest_of_text.find(piece) {
+            Some(at) => rest_of_text = rest_of_text.get(at + piece.len()..).unwrap_or_default(),
             None => return false,
         }
     }
-    left.ends_with(last)
+    rest_of_text.ends_with(last)
 }
 
 #[cfg(test)]
@@ -20,8 +20,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stars_stand_for_any_characters() {
-        for (pattern, text, want) in [
+    fn wildcard_matches_any_characters() {
+        for (pattern, text, expected) in [
             ("abc", "abc", true),
             ("abc", "abcd", false),
             ("a*", "abc", true),
@@ -36,7 +36,7 @@ mod tests {
             ("%", "x", false),
             ("*测*", "a测b", true),
         ] {
-            assert_eq!(covers(pattern, text), want, "{pattern} {text}");
+            assert_eq!(matches(pattern, text), expected, "{pattern} {text}");
         }
     }
 }

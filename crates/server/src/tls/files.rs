@@ -17,7 +17,7 @@ use super::verifier::{ClientVerifier, ServerVerifier};
 
 /// A problem with a TLS file, and the setting that names the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Fault {
+pub(crate) struct TlsFileError {
     pub(crate) setting: &'static str,
     pub(crate) reason: String,
 }
@@ -34,14 +34,14 @@ pub(crate) struct TlsSettingNames {
 }
 
 /// The settings for the client ports.
-pub(crate) const CLIENTS: &TlsSettingNames = &TlsSettingNames {
+pub(crate) const CLIENT_SETTINGS: &TlsSettingNames = &TlsSettingNames {
     certificate: "tls_certificate_file",
     key: "tls_key_file",
     authorities: "tls_client_ca_file",
 };
 
 /// The settings for the peer port.
-pub(crate) const NODES: &TlsSettingNames = &TlsSettingNames {
+pub(crate) const PEER_SETTINGS: &TlsSettingNames = &TlsSettingNames {
     certificate: "peer_certificate_file",
     key: "peer_key_file",
     authorities: "peer_ca_file",
@@ -49,7 +49,7 @@ pub(crate) const NODES: &TlsSettingNames = &TlsSettingNames {
 
 /// The paths of one port's TLS files.
 #[derive(Debug, Clone)]
-pub(crate) struct Files {
+pub(crate) struct TlsPaths {
     pub(crate) names: &'static TlsSettingNames,
     pub(crate) certificate: PathBuf,
     /// `None` if the key is in the certificate file.
@@ -63,27 +63,27 @@ type PemFile = (String, Vec<u8>);
 
 /// The content of one port's TLS files.
 #[derive(PartialEq, Eq)]
-pub(crate) struct Content {
+pub(crate) struct TlsFiles {
     names: &'static TlsSettingNames,
     certificate: PemFile,
     key: PemFile,
     authorities: Option<PemFile>,
 }
 
-fn read(setting: &'static str, path: &Path) -> Result<PemFile, Fault> {
+fn read(setting: &'static str, path: &Path) -> Result<PemFile, TlsFileError> {
     let name = path.display().to_string();
     match std::fs::read(path) {
         Ok(bytes) => Ok((name, bytes)),
-        Err(error) => Err(Fault { setting, reason: format!("{name}: {error}") }),
+        Err(error) => Err(TlsFileError { setting, reason: format!("{name}: {error}") }),
     }
 }
 
-impl Files {
+impl TlsPaths {
     /// Reads the files. Blocking.
     ///
     /// # Errors
     /// A file cannot be read.
-    pub(crate) fn read(&self) -> Result<Content, Fault> {
+    pub(crate) fn read(&self) -> Result<TlsFiles, TlsFileError> {
         let Self { names, certificate, key, authorities } = self;
         let certificate = read(names.certificate, certificate)?;
         let key = match key {
@@ -91,7 +91,7 @@ impl Files {
             None => certificate.clone(),
         };
         let authorities = authorities.as_deref().map(|path| read(names.authorities, path));
-        Ok(Content { names, certificate, key, authorities: authorities.transpose()? })
+        Ok(TlsFiles { names, certificate, key, authorities: authorities.transpose()? })
     }
 }
 
@@ -99,12 +99,12 @@ impl Files {
 fn ca_certificates(
     setting: &'static str,
     (name, bytes): &PemFile,
-) -> Result<Vec<CertificateDer<'static>>, Fault> {
-    let fault = |reason| Fault { setting, reason };
-    let found = pem::certificates(bytes).map_err(|error| fault(format!("{name} {error}")))?;
+) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
+    let file_error = |reason| TlsFileError { setting, reason };
+    let found = pem::certificates(bytes).map_err(|error| file_error(format!("{name} {error}")))?;
     let (usable, _) = RootCertStore::empty().add_parsable_certificates(found.iter().cloned());
     if usable == 0 {
-        return Err(fault(format!("{name} contains no well-formed X.509 certificate")));
+        return Err(file_error(format!("{name} contains no well-formed X.509 certificate")));
     }
     Ok(found)
 }
@@ -113,7 +113,7 @@ fn ca_certificates(
 ///
 /// # Errors
 /// The file is unreadable or contains no usable certificate.
-pub(crate) fn authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, Fault> {
+pub(crate) fn authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
     ca_certificates(ISSUER_CA, &read(ISSUER_CA, path)?)
 }
 
@@ -124,7 +124,9 @@ pub(crate) fn authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, F
 ///
 /// # Errors
 /// The TLS library rejects the configuration.
-pub(crate) fn trust(authorities: &[CertificateDer<'static>]) -> Result<ClientConfig, String> {
+pub(crate) fn client_config(
+    authorities: &[CertificateDer<'static>],
+) -> Result<ClientConfig, String> {
     let verifier = ServerVerifier::new(authorities).map_err(|error| error.to_string())?;
     let config = ClientConfig::builder_with_provider(default_provider().into())
         .with_safe_default_protocol_versions()
@@ -137,7 +139,7 @@ pub(crate) fn trust(authorities: &[CertificateDer<'static>]) -> Result<ClientCon
 ///
 /// # Errors
 /// A file is unreadable or invalid.
-pub(crate) fn showing(
+pub(crate) fn with_client_certificate(
     client: &ClientConfig,
     certificate: PathBuf,
     key: Option<PathBuf>,
@@ -147,9 +149,9 @@ pub(crate) fn showing(
         key: "--key-file",
         authorities: "--ca-file",
     };
-    let content = Files { names: FLAGS, certificate, key, authorities: None }.read();
-    let pair = content.and_then(|content| content.pair());
-    let pair = pair.map_err(|Fault { setting, reason }| format!("{setting}: {reason}"))?;
+    let content = TlsPaths { names: FLAGS, certificate, key, authorities: None }.read();
+    let pair = content.and_then(|content| content.certified_key());
+    let pair = pair.map_err(|TlsFileError { setting, reason }| format!("{setting}: {reason}"))?;
     let mut client = client.clone();
     client.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(pair));
     Ok(client)
@@ -157,7 +159,10 @@ pub(crate) fn showing(
 
 /// Orders a chain so that the leaf is first and each certificate is followed by its issuer. Unrelated
 /// certificates go last.
-fn ordered(mut rest: Vec<CertificateDer<'static>>, leaf: usize) -> Vec<CertificateDer<'static>> {
+fn order_chain(
+    mut rest: Vec<CertificateDer<'static>>,
+    leaf: usize,
+) -> Vec<CertificateDer<'static>> {
     let mut chain = Vec::new();
     let mut next = Some(leaf);
     while let Some(at) = next {
@@ -171,24 +176,24 @@ fn ordered(mut rest: Vec<CertificateDer<'static>>, leaf: usize) -> Vec<Certifica
     chain
 }
 
-impl Content {
+impl TlsFiles {
     /// Returns the certificate chain, leaf first, and its private key.
     ///
     /// # Errors
     /// A file is unusable, or the key matches no certificate.
-    pub(crate) fn pair(&self) -> Result<CertifiedKey, Fault> {
+    pub(crate) fn certified_key(&self) -> Result<CertifiedKey, TlsFileError> {
         let chain = self.chain()?;
         let key = self.signing_key()?;
         let matches_key = |certificate: &CertificateDer<'static>| {
             CertifiedKey::new(vec![certificate.clone()], Arc::clone(&key)).keys_match().is_ok()
         };
         match chain.iter().position(matches_key) {
-            Some(leaf) => Ok(CertifiedKey::new(ordered(chain, leaf), key)),
+            Some(leaf) => Ok(CertifiedKey::new(order_chain(chain, leaf), key)),
             None => Err(self.mismatch(&chain, &*key)),
         }
     }
 
-    fn chain(&self) -> Result<Vec<CertificateDer<'static>>, Fault> {
+    fn chain(&self) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
         let Self { names, certificate: (name, bytes), key: (_, key_bytes), .. } = self;
         pem::certificates(bytes).map_err(|error| {
             let is_swapped = matches!(error, PemError::WrongContent { .. })
@@ -197,17 +202,18 @@ impl Content {
             if is_swapped {
                 reason.push_str(&format!("; {} and {} are swapped", names.certificate, names.key));
             }
-            Fault { setting: names.certificate, reason }
+            TlsFileError { setting: names.certificate, reason }
         })
     }
 
-    fn signing_key(&self) -> Result<Arc<dyn SigningKey>, Fault> {
+    fn signing_key(&self) -> Result<Arc<dyn SigningKey>, TlsFileError> {
         let (name, bytes) = &self.key;
-        let fault = |reason| Fault { setting: self.names.key, reason: format!("{name} {reason}") };
-        let key = pem::private_key(bytes).map_err(|error| fault(error.to_string()))?;
+        let file_error =
+            |reason| TlsFileError { setting: self.names.key, reason: format!("{name} {reason}") };
+        let key = pem::private_key(bytes).map_err(|error| file_error(error.to_string()))?;
         let unsupported = UnsupportedKey::in_private_key(&key);
         default_provider().key_provider.load_private_key(key).map_err(|_| {
-            fault(match unsupported {
+            file_error(match unsupported {
                 Some(key) => PemError::Unsupported(key).to_string(),
                 None => "contains a malformed private key".to_owned(),
             })
@@ -216,7 +222,7 @@ impl Content {
 
     /// Explains why no certificate matched the key. rustls also reports a mismatch for a certificate that it
     /// cannot parse.
-    fn mismatch(&self, chain: &[CertificateDer<'static>], key: &dyn SigningKey) -> Fault {
+    fn mismatch(&self, chain: &[CertificateDer<'static>], key: &dyn SigningKey) -> TlsFileError {
         let Self { names, certificate: (name, _), key: (key_name, _), .. } = self;
         let public_key = key.public_key();
         let has_key = |certificate: &&CertificateDer<'static>| {
@@ -231,9 +237,9 @@ impl Content {
         };
         match defect {
             Some(defect) => {
-                Fault { setting: names.certificate, reason: format!("{name}: {defect}") }
+                TlsFileError { setting: names.certificate, reason: format!("{name}: {defect}") }
             }
-            None => Fault {
+            None => TlsFileError {
                 setting: names.key,
                 reason: format!(
                     "the private key in {key_name} does not match any certificate in {name}"
@@ -247,13 +253,15 @@ impl Content {
     ///
     /// # Errors
     /// The CA file is invalid.
-    pub(crate) fn authorities(&self) -> Result<Vec<CertificateDer<'static>>, Fault> {
+    pub(crate) fn authorities(&self) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
         let Some(file) = &self.authorities else { return Ok(Vec::new()) };
         ca_certificates(self.names.authorities, file)
     }
 
     /// Returns all certificates, grouped by the setting that names their file.
-    pub(crate) fn all(&self) -> [(&'static str, Vec<CertificateDer<'static>>); 2] {
+    pub(crate) fn certificates_by_setting(
+        &self,
+    ) -> [(&'static str, Vec<CertificateDer<'static>>); 2] {
         let (names, own) = (self.names, self.chain().unwrap_or_default());
         [(names.certificate, own), (names.authorities, self.authorities().unwrap_or_default())]
     }
@@ -262,25 +270,26 @@ impl Content {
     ///
     /// # Errors
     /// A file is invalid, or the key does not match the certificate.
-    pub(crate) fn config(&self, protocol: &[u8]) -> Result<ServerConfig, Fault> {
+    pub(crate) fn server_config(&self, protocol: &[u8]) -> Result<ServerConfig, TlsFileError> {
         let provider = Arc::new(default_provider());
-        let pair = SingleCertAndKey::from(self.pair()?);
+        let certified_key = SingleCertAndKey::from(self.certified_key()?);
         let clients: Arc<dyn ClientCertVerifier> = match &self.authorities {
             None => Arc::new(NoClientAuth),
             Some((name, _)) => {
-                let verifier = ClientVerifier::new(self.authorities()?).map_err(|error| Fault {
-                    setting: self.names.authorities,
-                    reason: format!("{name}: {error}"),
-                })?;
+                let verifier =
+                    ClientVerifier::new(self.authorities()?).map_err(|error| TlsFileError {
+                        setting: self.names.authorities,
+                        reason: format!("{name}: {error}"),
+                    })?;
                 Arc::new(verifier)
             }
         };
-        let mut config = ServerConfig::builder_with_provider(provider)
+        let mut tls_config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(|error| Fault { setting: self.names.key, reason: error.to_string() })?
+            .map_err(|error| TlsFileError { setting: self.names.key, reason: error.to_string() })?
             .with_client_cert_verifier(clients)
-            .with_cert_resolver(Arc::new(pair));
-        config.alpn_protocols = vec![protocol.to_vec()];
-        Ok(config)
+            .with_cert_resolver(Arc::new(certified_key));
+        tls_config.alpn_protocols = vec![protocol.to_vec()];
+        Ok(tls_config)
     }
 }

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use quorate_raft::certificates::{Certificates, NAME};
+use quorate_raft::certificates::{Certificates, PEER_DNS_NAME};
 use rustls::pki_types::CertificateDer;
 
-use super::expiry::Expiry;
-use super::files::{Content, Fault, Files, NODES};
-use super::follow;
+use super::expiry::ExpiryMonitor;
+use super::files::{PEER_SETTINGS, TlsFileError, TlsFiles, TlsPaths};
 use super::rejection::CertificateRejection;
+use super::watch_files;
 
 /// The peer certificates and the files that they come from.
 #[derive(Debug, Clone)]
 pub(crate) struct PeerTls {
-    files: Files,
+    files: TlsPaths,
     pub(crate) certificates: Certificates,
 }
 
@@ -22,39 +22,39 @@ impl PeerTls {
     ///
     /// # Errors
     /// A file is unreadable or invalid.
-    pub(crate) fn new(files: Files, is_required: bool) -> Result<Self, Fault> {
+    pub(crate) fn new(files: TlsPaths, is_required: bool) -> Result<Self, TlsFileError> {
         let content = files.read()?;
-        let (own, authorities) = (content.pair()?, content.authorities()?);
+        let (own, authorities) = (content.certified_key()?, content.authorities()?);
         let certificates = Certificates::new(own.clone(), &authorities, is_required)
-            .map_err(|error| rejected(&error, &own.cert, &authorities))?;
+            .map_err(|error| explain_rejection(&error, &own.cert, &authorities))?;
         Ok(Self { files, certificates })
     }
 
     /// Reloads the certificates when their files change.
-    pub(crate) async fn follow(self, expiry: Arc<Expiry>) {
+    pub(crate) async fn reload_on_change(self, expiry: Arc<ExpiryMonitor>) {
         let Self { files, certificates } = self;
-        let take = |content: &Content| {
-            let (own, authorities) = (content.pair()?, content.authorities()?);
+        let install = |content: &TlsFiles| {
+            let (own, authorities) = (content.certified_key()?, content.authorities()?);
             let renewed = certificates.renew(own.clone(), &authorities);
-            renewed.map_err(|error| rejected(&error, &own.cert, &authorities))
+            renewed.map_err(|error| explain_rejection(&error, &own.cert, &authorities))
         };
-        follow(files, expiry, take).await;
+        watch_files(files, expiry, install).await;
     }
 }
 
 /// Explains why other nodes would reject this node's certificate chain.
-fn rejected(
+fn explain_rejection(
     error: &rustls::Error,
     chain: &[CertificateDer<'_>],
     authorities: &[CertificateDer<'_>],
-) -> Fault {
+) -> TlsFileError {
     let cause = chain.split_first().map_or(CertificateRejection::Malformed, |(leaf, rest)| {
         CertificateRejection::new(error, leaf, rest, authorities)
     });
     let reason = format!(
         "other nodes would reject this certificate: {cause}. A peer certificate needs \
-         subjectAltName=DNS:{NAME}, an issuer in {}, and both serverAuth and clientAuth",
-        NODES.authorities
+         subjectAltName=DNS:{PEER_DNS_NAME}, an issuer in {}, and both serverAuth and clientAuth",
+        PEER_SETTINGS.authorities
     );
-    Fault { setting: NODES.certificate, reason }
+    TlsFileError { setting: PEER_SETTINGS.certificate, reason }
 }

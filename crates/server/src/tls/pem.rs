@@ -5,7 +5,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::parse_x509_certificate;
 
 use super::key_type::UnsupportedKey;
-use crate::config::file::decoded;
+use crate::config::file::decode_text;
 
 const BEGIN: &str = "-----BEGIN ";
 const CERTIFICATE: &str = "CERTIFICATE";
@@ -50,7 +50,8 @@ impl PemBlock {
 /// as is a missing line break between concatenated files.
 fn blocks(bytes: &[u8]) -> Result<Vec<PemBlock>, PemError> {
     // PowerShell redirects output as UTF-16, and bag attributes can be in any encoding.
-    let text = decoded(bytes.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into());
+    let text =
+        decode_text(bytes.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into());
     let text = text.replace('\u{feff}', "");
     let mut blocks = Vec::new();
     let mut pieces = text.split(BEGIN);

@@ -341,7 +341,7 @@ mod tests {
     #[test]
     fn explanation_is_absent_for_other_errors() {
         assert_eq!(explain_handshake_error(&wrapped(rustls::Error::DecryptError)), None);
-        let refused = RequestFailure(io::ErrorKind::ConnectionRefused.into());
-        assert_eq!(explain_handshake_error(&refused), None);
+        let rejection = RequestFailure(io::ErrorKind::ConnectionRefused.into());
+        assert_eq!(explain_handshake_error(&rejection), None);
     }
 }

@@ -5,11 +5,13 @@ use bytes::Bytes;
 use crate::content::{ContentType, Md5};
 use crate::key::GroupKey;
 use crate::wire::{self, RecordError, md5_from_wire};
-use crate::write::{Cause, ExpectedMd5, Presence, Writer, expected_from_wire, expected_to_wire};
+use crate::write::{
+    Cause, ExpectedMd5, Presence, WriteSource, expected_from_wire, expected_to_wire,
+};
 
 /// The config metadata in a publish command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Describe {
+pub struct ConfigMetadata {
     /// `appName`. `None` keeps the stored value.
     pub app: Option<String>,
     /// `config_tags`. `None` keeps the stored tags, and an empty string removes them.
@@ -38,12 +40,12 @@ pub struct Publish {
     pub content: Bytes,
     /// The MD5 of `content`, computed before proposing.
     pub md5: Md5,
-    /// The content type. An existing config ignores it if [`Describe::keeps_type`] is set.
+    /// The content type. An existing config ignores it if [`ConfigMetadata::keeps_type`] is set.
     pub content_type: ContentType,
     /// The config metadata.
-    pub describe: Describe,
+    pub metadata: ConfigMetadata,
     /// The author of the write.
-    pub writer: Writer,
+    pub source: WriteSource,
     /// The compare-and-set MD5. Checked only if the config exists.
     pub expected: Option<ExpectedMd5>,
     /// Whether the config must or must not exist.
@@ -54,10 +56,10 @@ pub struct Publish {
 
 impl Publish {
     pub(crate) fn to_wire(&self) -> wire::PublishConfig {
-        let Self { key, content, md5, content_type, describe, writer, expected, presence, cause } =
+        let Self { key, content, md5, content_type, metadata, source, expected, presence, cause } =
             self;
         let (cause, cause_of) = cause.code();
-        let Describe {
+        let ConfigMetadata {
             app,
             tags,
             description,
@@ -66,7 +68,7 @@ impl Publish {
             schema,
             encrypted_data_key,
             keeps_type,
-        } = describe.clone();
+        } = metadata.clone();
         wire::PublishConfig {
             key: key.as_str().to_owned(),
             content: content.clone(),
@@ -79,11 +81,11 @@ impl Publish {
             effect,
             schema,
             encrypted_data_key,
-            writer_user: writer.user.clone(),
-            writer_ip: writer.ip.clone(),
+            writer_user: source.user.clone(),
+            writer_ip: source.ip.clone(),
             expected_md5: expected_to_wire(*expected),
-            only_new: *presence == Presence::New,
-            only_old: *presence == Presence::Old,
+            only_new: *presence == Presence::MustNotExist,
+            only_old: *presence == Presence::MustExist,
             cause,
             cause_of,
             keeps_type,
@@ -96,7 +98,7 @@ impl Publish {
             content: publish.content,
             md5: md5_from_wire(&publish.md5)?,
             content_type: ContentType::from_code(publish.content_type),
-            describe: Describe {
+            metadata: ConfigMetadata {
                 app: publish.app,
                 tags: publish.tags,
                 description: publish.description,
@@ -106,7 +108,7 @@ impl Publish {
                 encrypted_data_key: publish.encrypted_data_key,
                 keeps_type: publish.keeps_type,
             },
-            writer: Writer { user: publish.writer_user, ip: publish.writer_ip },
+            source: WriteSource { user: publish.writer_user, ip: publish.writer_ip },
             expected: expected_from_wire(publish.expected_md5),
             presence: Presence::from_wire(publish.only_new, publish.only_old),
             cause: Cause::from_code(publish.cause, publish.cause_of)?,
@@ -120,7 +122,7 @@ pub struct Remove {
     /// The config to remove.
     pub key: GroupKey,
     /// The author of the write.
-    pub writer: Writer,
+    pub source: WriteSource,
     /// The compare-and-set MD5. Checked only if the config exists. Requires level 3.
     pub expected: Option<ExpectedMd5>,
     /// Whether the config must exist.
@@ -132,19 +134,19 @@ pub struct Remove {
 impl Remove {
     /// Creates an unconditional removal.
     #[must_use]
-    pub const fn new(key: GroupKey, writer: Writer) -> Self {
-        Self { key, writer, expected: None, presence: Presence::Any, cause: Cause::Publish }
+    pub const fn new(key: GroupKey, source: WriteSource) -> Self {
+        Self { key, source, expected: None, presence: Presence::Any, cause: Cause::Publish }
     }
 
     pub(crate) fn to_wire(&self) -> wire::RemoveConfig {
-        let Self { key, writer, expected, presence, cause } = self;
+        let Self { key, source, expected, presence, cause } = self;
         let (cause, cause_of) = cause.code();
         wire::RemoveConfig {
             key: key.as_str().to_owned(),
-            writer_user: writer.user.clone(),
-            writer_ip: writer.ip.clone(),
+            writer_user: source.user.clone(),
+            writer_ip: source.ip.clone(),
             expected_md5: expected_to_wire(*expected),
-            only_old: *presence == Presence::Old,
+            only_old: *presence == Presence::MustExist,
             cause,
             cause_of,
         }
@@ -153,7 +155,7 @@ impl Remove {
     pub(crate) fn from_wire(remove: wire::RemoveConfig) -> Result<Self, RecordError> {
         Ok(Self {
             key: GroupKey::from_record(&remove.key)?,
-            writer: Writer { user: remove.writer_user, ip: remove.writer_ip },
+            source: WriteSource { user: remove.writer_user, ip: remove.writer_ip },
             expected: expected_from_wire(remove.expected_md5),
             presence: Presence::from_wire(false, remove.only_old),
             cause: Cause::from_code(remove.cause, remove.cause_of)?,

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 
-use super::{Rule, rule_from_wire};
+use super::{GrayRule, rule_from_wire};
 use crate::content::Md5;
 use crate::key::GroupKey;
 use crate::wire::{self, RecordError, md5_from_wire};
-use crate::write::{ExpectedMd5, Writer, expected_from_wire, expected_to_wire};
+use crate::write::{ExpectedMd5, WriteSource, expected_from_wire, expected_to_wire};
 
 /// A command that creates or replaces a gray release.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct PublishGray {
     /// The config's key. The config does not have to exist.
     pub key: GroupKey,
     /// The rule that selects clients. It also determines the release's name.
-    pub rule: Rule,
+    pub rule: GrayRule,
     /// The UTF-8 content, with the same size limit as formal content.
     pub content: Bytes,
     /// The MD5 of `content`.
@@ -24,27 +24,27 @@ pub struct PublishGray {
     /// `encryptedDataKey`
     pub encrypted_data_key: String,
     /// The author of the write.
-    pub writer: Writer,
+    pub source: WriteSource,
     /// The compare-and-set MD5. Checked only if the gray release exists.
     pub expected: Option<ExpectedMd5>,
 }
 
 impl PublishGray {
     pub(crate) fn to_wire(&self) -> wire::PublishGray {
-        let Self { key, rule, content, md5, app, encrypted_data_key, writer, expected } = self;
+        let Self { key, rule, content, md5, app, encrypted_data_key, source, expected } = self;
         wire::PublishGray {
             key: key.as_str().to_owned(),
             rule_kind: match rule {
-                Rule::Beta(_) => 0,
-                Rule::Tag(_) => 1,
+                GrayRule::Beta(_) => 0,
+                GrayRule::Tag(_) => 1,
             },
             expression: rule.expression().to_owned(),
             content: content.clone(),
             md5: Bytes::copy_from_slice(&md5.0),
             app: app.clone(),
             encrypted_data_key: encrypted_data_key.clone(),
-            writer_user: writer.user.clone(),
-            writer_ip: writer.ip.clone(),
+            writer_user: source.user.clone(),
+            writer_ip: source.ip.clone(),
             expected_md5: expected_to_wire(*expected),
         }
     }
@@ -58,7 +58,7 @@ impl PublishGray {
             md5: md5_from_wire(&publish.md5)?,
             app: publish.app,
             encrypted_data_key: publish.encrypted_data_key,
-            writer: Writer { user: publish.writer_user, ip: publish.writer_ip },
+            source: WriteSource { user: publish.writer_user, ip: publish.writer_ip },
             expected: expected_from_wire(publish.expected_md5),
         })
     }
@@ -72,17 +72,17 @@ pub struct RemoveGray {
     /// The release's name: `beta` or `tag_…`.
     pub name: String,
     /// The author of the write.
-    pub writer: Writer,
+    pub source: WriteSource,
 }
 
 impl RemoveGray {
     pub(crate) fn to_wire(&self) -> wire::RemoveGray {
-        let Self { key, name, writer } = self;
+        let Self { key, name, source } = self;
         wire::RemoveGray {
             key: key.as_str().to_owned(),
             name: name.clone(),
-            writer_user: writer.user.clone(),
-            writer_ip: writer.ip.clone(),
+            writer_user: source.user.clone(),
+            writer_ip: source.ip.clone(),
         }
     }
 
@@ -90,7 +90,7 @@ impl RemoveGray {
         Ok(Self {
             key: GroupKey::from_record(&remove.key)?,
             name: remove.name,
-            writer: Writer { user: remove.writer_user, ip: remove.writer_ip },
+            source: WriteSource { user: remove.writer_user, ip: remove.writer_ip },
         })
     }
 }

@@ -10,14 +10,14 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-use super::{Contents, Published, Registration, Registry, Written};
+use super::{RecordData, RecordVersion, Registration, Registry, RegistryState};
 
 /// Maximum records per delta, about 500 KB.
-const DELTA_RECORDS: usize = 2000;
+const MAX_DELTA_RECORDS: usize = 2000;
 /// Instance count at which a delta ends. One record can have many instances.
-const DELTA_INSTANCES: usize = 2000;
+const MAX_DELTA_INSTANCES: usize = 2000;
 /// String bytes at which a delta ends. Peer messages are limited to 64 MiB.
-const DELTA_TEXT_BYTES: usize = 4 << 20;
+const MAX_DELTA_STRING_BYTES: usize = 4 << 20;
 
 /// The ID of a record set. Each incarnation of a node has its own set.
 #[derive(
@@ -37,52 +37,52 @@ impl SetId {
 
 /// The sync state of a record set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Upkeep {
+pub(super) enum SyncState {
     /// This node owns the set.
     Own,
     /// The set is synced from its owner, which is reachable.
     Live,
     /// The set has been orphaned since this time: its owner is unreachable or has restarted.
-    Silent(Instant),
+    Orphaned(Instant),
 }
 
 /// The records of one node incarnation, by version.
 #[derive(Debug)]
-pub(super) struct Set {
-    pub(super) upkeep: Upkeep,
+pub(super) struct NodeRecords {
+    pub(super) sync_state: SyncState,
     version: u64,
     by_version: BTreeMap<u64, Arc<Registration>>,
     /// The versions of the tombstones.
-    gone: BTreeSet<u64>,
+    tombstones: BTreeSet<u64>,
     digest: u64,
     /// Tombstones up to this version have been purged.
     purged: u64,
     /// Whether this replica lacks records that the owner may still have.
     is_partial: bool,
     /// Whether the replica was complete after the last delta.
-    is_whole: bool,
+    is_complete: bool,
     /// The versions received so far during a full sync.
     fetched: Option<BTreeSet<u64>>,
 }
 
 /// Returns a version's contribution to the digest.
-const fn share(version: u64) -> u64 {
+const fn version_digest(version: u64) -> u64 {
     let mixed = (version ^ (version >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^ (mixed >> 31)
 }
 
-impl Set {
-    pub(super) const fn new(upkeep: Upkeep) -> Self {
+impl NodeRecords {
+    pub(super) const fn new(sync_state: SyncState) -> Self {
         Self {
-            upkeep,
+            sync_state,
             version: 0,
             by_version: BTreeMap::new(),
-            gone: BTreeSet::new(),
+            tombstones: BTreeSet::new(),
             digest: 0,
             purged: 0,
             is_partial: false,
-            is_whole: false,
+            is_complete: false,
             fetched: None,
         }
     }
@@ -116,36 +116,36 @@ impl Set {
     }
 
     /// Iterates over the tombstones.
-    pub(super) fn gone(&self) -> impl Iterator<Item = &Arc<Registration>> {
-        self.gone.iter().filter_map(|version| self.by_version.get(version))
+    pub(super) fn tombstones(&self) -> impl Iterator<Item = &Arc<Registration>> {
+        self.tombstones.iter().filter_map(|version| self.by_version.get(version))
     }
 
     /// Returns the version of the oldest tombstone.
-    pub(super) fn first_gone(&self) -> Option<u64> {
-        self.gone.first().copied()
+    pub(super) fn oldest_tombstone(&self) -> Option<u64> {
+        self.tombstones.first().copied()
     }
 
-    pub(super) fn enter(&mut self, record: &Arc<Registration>) {
+    pub(super) fn insert(&mut self, record: &Arc<Registration>) {
         let version = record.version;
-        if matches!(record.published, Published::Gone(_)) {
-            self.gone.insert(version);
+        if matches!(record.data, RecordData::Tombstone(_)) {
+            self.tombstones.insert(version);
         }
         if self.by_version.insert(version, Arc::clone(record)).is_none() {
-            self.digest = self.digest.wrapping_add(share(version));
+            self.digest = self.digest.wrapping_add(version_digest(version));
         }
     }
 
-    pub(super) fn leave(&mut self, version: u64) -> Option<Arc<Registration>> {
+    pub(super) fn remove(&mut self, version: u64) -> Option<Arc<Registration>> {
         let record = self.by_version.remove(&version)?;
-        self.digest = self.digest.wrapping_sub(share(version));
-        if matches!(record.published, Published::Gone(_)) {
-            self.gone.remove(&version);
+        self.digest = self.digest.wrapping_sub(version_digest(version));
+        if matches!(record.data, RecordData::Tombstone(_)) {
+            self.tombstones.remove(&version);
         }
         Some(record)
     }
 
     /// Marks the replica as incomplete, which forces a full sync.
-    pub(super) const fn misses_some(&mut self) {
+    pub(super) const fn mark_incomplete(&mut self) {
         self.is_partial = true;
     }
 
@@ -182,7 +182,7 @@ impl Delta {
     }
 }
 
-impl Contents {
+impl RegistryState {
     fn delta(&self, id: SetId, since: u64) -> Option<Delta> {
         let set = self.sets.get(&id)?;
         // An old replica may hold records whose tombstones were purged. The digest detects that.
@@ -190,18 +190,18 @@ impl Contents {
         let (mut records, mut instances, mut bytes) = (Vec::new(), 0, 0);
         let mut is_last = true;
         for record in set.by_version.range(since + 1..).map(|(_, record)| record) {
-            if records.len() >= DELTA_RECORDS
-                || instances >= DELTA_INSTANCES
-                || bytes >= DELTA_TEXT_BYTES
+            if records.len() >= MAX_DELTA_RECORDS
+                || instances >= MAX_DELTA_INSTANCES
+                || bytes >= MAX_DELTA_STRING_BYTES
             {
                 is_last = false;
                 break;
             }
-            instances += match &record.published {
-                Published::Live(instances) => instances.len(),
-                Published::Gone(places) => places.len(),
+            instances += match &record.data {
+                RecordData::Live(instances) => instances.len(),
+                RecordData::Tombstone(addresses) => addresses.len(),
             };
-            bytes += record.published.text_bytes();
+            bytes += record.data.text_bytes();
             records.push(Arc::clone(record));
         }
         let last = records.last().map_or(since, |record| record.version);
@@ -218,37 +218,37 @@ impl Contents {
     }
 
     /// Returns whether another node may have records that this node lacks.
-    pub(super) fn misses_some(&self) -> bool {
-        self.sets.values().any(|set| match set.upkeep {
-            Upkeep::Own => false,
-            Upkeep::Live => !set.is_whole,
-            Upkeep::Silent(_) => true,
+    pub(super) fn may_lack_records(&self) -> bool {
+        self.sets.values().any(|set| match set.sync_state {
+            SyncState::Own => false,
+            SyncState::Live => !set.is_complete,
+            SyncState::Orphaned(_) => true,
         })
     }
 
     /// Marks the sets of a node's earlier incarnations as orphaned.
-    fn end_older(&mut self, id: SetId, now: Instant) {
-        let is_older = |(held, set): (&SetId, &Set)| {
-            let is_older = held.node == id.node && held.epoch < id.epoch;
-            (is_older && set.upkeep == Upkeep::Live).then_some(*held)
+    fn orphan_older_epochs(&mut self, id: SetId, now: Instant) {
+        let is_older = |(existing, set): (&SetId, &NodeRecords)| {
+            let is_older = existing.node == id.node && existing.epoch < id.epoch;
+            (is_older && set.sync_state == SyncState::Live).then_some(*existing)
         };
-        let fell: Vec<_> = self.sets.iter().filter_map(is_older).collect();
-        self.fall_silent(&fell, now);
+        let orphaned: Vec<_> = self.sets.iter().filter_map(is_older).collect();
+        self.orphan_sets(&orphaned, now);
     }
 
     /// Marks a new or previously orphaned set as live.
-    fn open(&mut self, id: SetId, now: Instant) {
-        self.end_older(id, now);
-        let set = self.sets.entry(id).or_insert_with(|| Set::new(Upkeep::Live));
-        if set.upkeep != Upkeep::Own {
-            self.stand(id, Upkeep::Live);
+    fn mark_live(&mut self, id: SetId, now: Instant) {
+        self.orphan_older_epochs(id, now);
+        let set = self.sets.entry(id).or_insert_with(|| NodeRecords::new(SyncState::Live));
+        if set.sync_state != SyncState::Own {
+            self.set_sync_state(id, SyncState::Live);
         }
     }
 
-    fn take(&mut self, delta: Delta, now: Instant) -> bool {
+    fn apply_delta(&mut self, delta: Delta, now: Instant) -> bool {
         let Delta { set: id, since, upto, version: _, purged, records, digest, clock_us } = delta;
         self.clock_us = self.clock_us.max(clock_us);
-        if id == self.me {
+        if id == self.local_set {
             return false;
         }
         let Some(set) = self.sets.get_mut(&id) else { return false };
@@ -265,44 +265,47 @@ impl Contents {
                 fetched.insert(record.version);
             }
             if !set.by_version.contains_key(&record.version) {
-                self.take_record(id, &record, now);
+                self.apply_record(id, &record, now);
             }
         }
         let Some(set) = self.sets.get_mut(&id) else { return false };
         set.version = upto;
         let Some(digest) = digest else { return false };
-        let left: Vec<u64> = match set.fetched.take() {
-            Some(came) => {
-                set.by_version.keys().copied().filter(|version| !came.contains(version)).collect()
-            }
+        let stale: Vec<u64> = match set.fetched.take() {
+            Some(received) => set
+                .by_version
+                .keys()
+                .copied()
+                .filter(|version| !received.contains(version))
+                .collect(),
             None => Vec::new(),
         };
-        left.into_iter().for_each(|version| self.drop_version(id, version));
+        stale.into_iter().for_each(|version| self.drop_version(id, version));
         self.purge(id, purged);
         let Some(set) = self.sets.get_mut(&id) else { return false };
         if set.digest != digest {
             // The replica has diverged, so force a full sync.
-            set.misses_some();
+            set.mark_incomplete();
         }
-        set.is_whole = set.digest == digest;
-        set.is_whole
+        set.is_complete = set.digest == digest;
+        set.is_complete
     }
 
-    fn take_record(&mut self, id: SetId, record: &Arc<Registration>, now: Instant) {
-        let Registration { service, client, stamp, published, .. } = &**record;
-        let mine = self.put(id, Arc::clone(record), now);
+    fn apply_record(&mut self, id: SetId, record: &Arc<Registration>, now: Instant) {
+        let Registration { service, client, timestamp: stamp, data: published, .. } = &**record;
+        let local_record = self.put(id, Arc::clone(record), now);
         // A newer registration on another node wins wherever it is known. Keep this node's record
         // for peers that have not received the newer one; it expires when heartbeats stop.
-        let is_taken_back = mine.is_some_and(|mine| match published {
-            Published::Live(_) => false,
-            Published::Gone(places) => {
-                let is_live = matches!(mine.published, Published::Live(_));
-                is_live && mine.stamp <= *stamp && !places.is_empty()
+        let is_deregistered = local_record.is_some_and(|local_record| match published {
+            RecordData::Live(_) => false,
+            RecordData::Tombstone(addresses) => {
+                let is_live = matches!(local_record.data, RecordData::Live(_));
+                is_live && local_record.timestamp <= *stamp && !addresses.is_empty()
             }
         });
-        if is_taken_back {
+        if is_deregistered {
             // The other node's tombstone already lists the addresses.
-            self.write_own(service, client, Published::Gone(Box::default()), 0, now);
+            self.write_own(service, client, RecordData::Tombstone(Box::default()), 0, now);
         }
     }
 
@@ -310,34 +313,34 @@ impl Contents {
     pub(super) fn purge(&mut self, id: SetId, upto: u64) {
         let Some(set) = self.sets.get_mut(&id) else { return };
         set.purge_to(upto);
-        let old: Vec<_> = set.gone.range(..=upto).copied().collect();
+        let old: Vec<_> = set.tombstones.range(..=upto).copied().collect();
         old.into_iter().for_each(|version| self.drop_version(id, version));
     }
 }
 
 impl Registry {
     /// Returns the changes to this node's own set after `known`. If there are none, waits up to
-    /// `patience` and may return an empty delta.
-    pub async fn news_for(&self, known: Written, patience: Duration) -> Option<Delta> {
-        let me = self.me();
+    /// `max_wait` and may return an empty delta.
+    pub async fn wait_for_delta(&self, known: RecordVersion, max_wait: Duration) -> Option<Delta> {
+        let me = self.local_set();
         let since = if known.set == me { known.version } else { 0 };
         let is_current = || {
             let contents = self.read();
             known.set == me && contents.sets.get(&me).is_some_and(|set| set.version == since)
         };
-        let news = self.own.notified();
-        let mut news = std::pin::pin!(news);
-        news.as_mut().enable();
+        let notified = self.own_set_notify.notified();
+        let mut notified = std::pin::pin!(notified);
+        notified.as_mut().enable();
         if is_current() {
             // An empty delta tells the peer that this node is alive.
-            drop(timeout(patience, news).await);
+            drop(timeout(max_wait, notified).await);
         }
         self.read().delta(me, since)
     }
 
     /// Returns the delta after version `since` for any known set.
     #[must_use]
-    pub fn part_of(&self, set: SetId, since: u64) -> Option<Delta> {
+    pub fn delta_since(&self, set: SetId, since: u64) -> Option<Delta> {
         self.read().delta(set, since)
     }
 
@@ -348,103 +351,102 @@ impl Registry {
         let mut parts = Vec::new();
         for id in ids {
             let mut since = Some(0);
-            while let Some(part) = since.and_then(|since| self.part_of(id, since)) {
-                since = part.upto();
-                parts.push(part);
+            while let Some(next_delta) = since.and_then(|since| self.delta_since(id, since)) {
+                since = next_delta.upto();
+                parts.push(next_delta);
             }
         }
         parts
     }
 
-    /// Applies a delta. Returns true if the replica is now complete. [`Registry::known_of`] returns
+    /// Applies a delta. Returns true if the replica is now complete. [`Registry::synced_version`] returns
     /// the start of the next delta.
-    pub fn take(&self, delta: Delta, now: Instant) -> bool {
+    pub fn apply_delta(&self, delta: Delta, now: Instant) -> bool {
         self.write(|contents| {
-            contents.open(delta.set, now);
-            contents.take(delta, now)
+            contents.mark_live(delta.set, now);
+            contents.apply_delta(delta, now)
         })
     }
 
     /// Applies a delta of an orphaned set, unless the local replica is live or at least as new.
-    pub fn remember(&self, delta: Delta, silent_since: Instant) {
+    pub fn restore_orphaned(&self, delta: Delta, orphaned_since: Instant) {
         self.write(|contents| {
             let id = delta.set;
-            if id == contents.me {
+            if id == contents.local_set {
                 return;
             }
-            if let Some(held) = contents.sets.get(&id) {
-                let is_newer = delta.since == 0 && held.version >= delta.version;
-                if held.upkeep == Upkeep::Live || is_newer {
+            if let Some(existing) = contents.sets.get(&id) {
+                let is_newer = delta.since == 0 && existing.version >= delta.version;
+                if existing.sync_state == SyncState::Live || is_newer {
                     return;
                 }
             }
-            contents.open(id, silent_since);
-            contents.take(delta, silent_since);
-            contents.fall_silent(&[id], silent_since);
+            contents.mark_live(id, orphaned_since);
+            contents.apply_delta(delta, orphaned_since);
+            contents.orphan_sets(&[id], orphaned_since);
         });
     }
 
     /// Returns the version from which to request the next delta of a node's newest set.
     #[must_use]
-    pub fn known_of(&self, node: u64) -> Written {
+    pub fn synced_version(&self, node: u64) -> RecordVersion {
         let contents = self.read();
         let newest = contents.sets.range(..=SetId { node, epoch: u64::MAX }).next_back();
         let newest = newest.filter(|(id, _)| id.node == node);
-        newest.map_or(Written { set: SetId { node, epoch: 0 }, version: 0 }, |(id, set)| Written {
-            set: *id,
-            version: if set.is_partial { 0 } else { set.version },
+        newest.map_or(RecordVersion { set: SetId { node, epoch: 0 }, version: 0 }, |(id, set)| {
+            RecordVersion { set: *id, version: if set.is_partial { 0 } else { set.version } }
         })
     }
 
     /// Marks the sets of all nodes outside `members` as orphaned.
-    pub fn keep_only(&self, members: &[u64], now: Instant) {
+    pub fn retain_members(&self, members: &[u64], now: Instant) {
         let others: Vec<u64> = self
-            .known_sets()
+            .peer_sets()
             .into_iter()
             .filter(|(id, since)| since.is_none() && !members.contains(&id.node))
             .map(|(id, _)| id.node)
             .collect();
-        others.into_iter().for_each(|node| self.fell_silent(node, now));
+        others.into_iter().for_each(|node| self.mark_unreachable(node, now));
     }
 
     /// Returns whether `node` is this node or has a live set.
     #[must_use]
-    pub fn is_kept(&self, node: u64) -> bool {
+    pub fn is_reachable(&self, node: u64) -> bool {
         let contents = self.read();
-        let of_node = contents.sets.iter().filter(|(id, _)| id.node == node);
-        of_node.into_iter().any(|(_, set)| !matches!(set.upkeep, Upkeep::Silent(_)))
+        let node_sets = contents.sets.iter().filter(|(id, _)| id.node == node);
+        node_sets.into_iter().any(|(_, set)| !matches!(set.sync_state, SyncState::Orphaned(_)))
     }
 
     /// Returns whether this node has a complete, live replica of the set of each of `nodes`.
     #[must_use]
-    pub fn has_all(&self, nodes: &[u64]) -> bool {
+    pub fn is_synced_with(&self, nodes: &[u64]) -> bool {
         let contents = self.read();
-        let is_whole = |node: &u64| {
-            let mut of_node = contents.sets.iter().filter(|(id, _)| id.node == *node);
-            of_node.any(|(_, set)| match set.upkeep {
-                Upkeep::Own => true,
-                Upkeep::Live => set.is_whole,
-                Upkeep::Silent(_) => false,
+        let is_complete = |node: &u64| {
+            let mut node_sets = contents.sets.iter().filter(|(id, _)| id.node == *node);
+            node_sets.any(|(_, set)| match set.sync_state {
+                SyncState::Own => true,
+                SyncState::Live => set.is_complete,
+                SyncState::Orphaned(_) => false,
             })
         };
-        nodes.iter().all(is_whole)
+        nodes.iter().all(is_complete)
     }
 
     /// Records a peer's current set ID, and marks the peer's earlier sets as orphaned.
-    pub fn meet(&self, other: SetId, now: Instant) {
-        self.write(|contents| contents.end_older(other, now));
+    pub fn observe_peer_set(&self, other: SetId, now: Instant) {
+        self.write(|contents| contents.orphan_older_epochs(other, now));
     }
 
     /// Returns all sets except this node's own, each with the time at which it was orphaned, if it
     /// was.
     #[must_use]
-    pub fn known_sets(&self) -> Vec<(SetId, Option<Instant>)> {
+    pub fn peer_sets(&self) -> Vec<(SetId, Option<Instant>)> {
         let contents = self.read();
-        let others = contents.sets.iter().filter(|(id, _)| **id != contents.me);
+        let others = contents.sets.iter().filter(|(id, _)| **id != contents.local_set);
         others
-            .map(|(id, set)| match set.upkeep {
-                Upkeep::Own | Upkeep::Live => (*id, None),
-                Upkeep::Silent(since) => (*id, Some(since)),
+            .map(|(id, set)| match set.sync_state {
+                SyncState::Own | SyncState::Live => (*id, None),
+                SyncState::Orphaned(since) => (*id, Some(since)),
             })
             .collect()
     }

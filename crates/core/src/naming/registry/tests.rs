@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::liveness::Beat;
+use super::liveness::HeartbeatResult;
 use super::set::Delta;
-use super::silent::Patience;
+use super::silent::OrphanPolicy;
 use super::*;
 
-const PATIENCE: Patience = Patience {
+const ORPHAN_POLICY: OrphanPolicy = OrphanPolicy {
     grace: Duration::from_secs(30),
-    held_back_percent: 50,
-    longest: Duration::from_secs(180),
+    protect_percent: 50,
+    max_retention: Duration::from_secs(180),
 };
 
 fn service(name: &str) -> ServiceKey {
@@ -34,52 +34,56 @@ fn instance(port: u16) -> Instance {
 }
 
 /// Several nodes that share a simulated clock.
-struct World {
+struct TestCluster {
     nodes: Vec<Registry>,
     start: Instant,
     now: Instant,
 }
 
-impl World {
+impl TestCluster {
     fn new(count: u64) -> Self {
         let now = Instant::now();
         Self { nodes: (1..=count).map(|node| registry(node, 1)).collect(), start: now, now }
     }
 
-    fn pass(&mut self, seconds: u64) {
+    fn advance(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.now += Duration::from_secs(1);
-            self.nodes.iter().for_each(|node| node.look(self.now));
+            self.nodes.iter().for_each(|node| node.expire_instances(self.now));
         }
     }
 
     /// Registers a heartbeat instance.
     fn register(&self, node: usize, name: &str, port: u16) {
-        let client = ClientId::of_address("1.1.1.1", port);
+        let client = ClientId::for_address("1.1.1.1", port);
         self.nodes[node].register(&service(name), &client, [instance(port)].into(), self.now);
     }
 
     fn deregister(&self, node: usize, name: &str, port: u16) {
-        let client = ClientId::of_address("1.1.1.1", port);
+        let client = ClientId::for_address("1.1.1.1", port);
         self.nodes[node].deregister(&service(name), &client, None, self.now);
     }
 
-    fn beat(&self, node: usize, name: &str, port: u16) -> Beat {
-        self.nodes[node].beat(&service(name), &ClientId::of_address("1.1.1.1", port), self.now)
+    fn heartbeat(&self, node: usize, name: &str, port: u16) -> HeartbeatResult {
+        self.nodes[node].heartbeat(
+            &service(name),
+            &ClientId::for_address("1.1.1.1", port),
+            self.now,
+        )
     }
 
     /// Fully syncs node `to` from node `from`, and forwards the heartbeats queued for `from`.
     fn pull(&self, to: usize, from: usize) {
         let (to, from) = (&self.nodes[to], &self.nodes[from]);
-        let me = from.me();
-        from.take_beats(me, &to.beats_for(me), self.now);
+        let me = from.local_set();
+        from.apply_forwarded_heartbeats(me, &to.take_pending_heartbeats(me), self.now);
         for _ in 0..100 {
-            let known = to.known_of(me.node);
+            let known = to.synced_version(me.node);
             let since = if known.set == me { known.version } else { 0 };
-            let part = from.part_of(me, since).unwrap();
+            let part = from.delta_since(me, since).unwrap();
             let sent = Delta::decode(&part.encode()).unwrap();
             assert_eq!(sent, part);
-            if to.take(sent, self.now) {
+            if to.apply_delta(sent, self.now) {
                 return;
             }
         }
@@ -96,9 +100,11 @@ impl World {
     }
 
     /// Returns the ports of a service as seen by a node, negated for unhealthy instances.
-    fn seen(&self, node: usize, name: &str) -> Vec<i32> {
-        let seen = self.nodes[node].seen(&service(name)).instances.into_iter();
-        seen.map(|it| if it.healthy { i32::from(it.port) } else { -i32::from(it.port) }).collect()
+    fn visible_ports(&self, node: usize, name: &str) -> Vec<i32> {
+        let visible_ports = self.nodes[node].view(&service(name)).instances.into_iter();
+        visible_ports
+            .map(|it| if it.healthy { i32::from(it.port) } else { -i32::from(it.port) })
+            .collect()
     }
 }
 
@@ -108,300 +114,328 @@ fn registry(node: u64, epoch: u64) -> Registry {
 }
 
 #[tokio::test]
-async fn a_silent_instance_is_unhealthy_then_gone_everywhere() {
-    let mut world = World::new(2);
-    world.register(0, "s", 80);
-    world.register(0, "s", 81);
-    world.pull_all();
-    assert_eq!(world.seen(1, "s"), [80, 81]);
+async fn instance_becomes_unhealthy_then_expires_without_heartbeats() {
+    let mut cluster = TestCluster::new(2);
+    cluster.register(0, "s", 80);
+    cluster.register(0, "s", 81);
+    cluster.pull_all();
+    assert_eq!(cluster.visible_ports(1, "s"), [80, 81]);
     for _ in 0..4 {
-        world.pass(5);
-        assert_eq!(world.beat(1, "s", 81), Beat::Taken(None), "a non-owner accepts the heartbeat");
-        world.pull_all();
+        cluster.advance(5);
+        assert_eq!(
+            cluster.heartbeat(1, "s", 81),
+            HeartbeatResult::Accepted(None),
+            "a non-owner accepts the heartbeat"
+        );
+        cluster.pull_all();
     }
-    assert_eq!((world.seen(0, "s"), world.seen(1, "s")), (vec![-80, 81], vec![-80, 81]));
-    world.beat(0, "s", 80);
-    assert_eq!(world.seen(0, "s"), [80, 81]);
-    world.pass(31);
-    world.pull_all();
-    assert_eq!(world.seen(1, "s"), [] as [i32; 0]);
-    assert_eq!(world.beat(1, "s", 80), Beat::Unknown);
-    world.pass(61);
-    world.pull_all();
-    assert!(world.nodes.iter().all(|node| node.counts().records == 0), "tombstones must be purged");
+    assert_eq!(
+        (cluster.visible_ports(0, "s"), cluster.visible_ports(1, "s")),
+        (vec![-80, 81], vec![-80, 81])
+    );
+    cluster.heartbeat(0, "s", 80);
+    assert_eq!(cluster.visible_ports(0, "s"), [80, 81]);
+    cluster.advance(31);
+    cluster.pull_all();
+    assert_eq!(cluster.visible_ports(1, "s"), [] as [i32; 0]);
+    assert_eq!(cluster.heartbeat(1, "s", 80), HeartbeatResult::Unknown);
+    cluster.advance(61);
+    cluster.pull_all();
+    assert!(
+        cluster.nodes.iter().all(|node| node.counts().records == 0),
+        "tombstones must be purged"
+    );
 }
 
 #[tokio::test]
-async fn a_service_is_gone_also_where_its_removal_is_heard_of_before_its_last_instance_goes() {
-    let world = World::new(2);
-    world.register(0, "s", 80);
-    world.pull_all();
-    world.deregister(0, "s", 80);
-    world.nodes[1].remove_service(&service("s"));
-    assert_eq!(world.nodes[1].services(None), [service("s")], "the node still sees an instance");
-    world.pull_all();
-    assert_eq!(world.nodes[1].services(None), []);
-    assert!(!world.nodes[1].seen(&service("s")).is_known);
-    world.register(0, "s", 80);
-    world.pull_all();
-    assert_eq!(world.nodes[1].services(None), [service("s")]);
+async fn service_is_deleted_when_deletion_precedes_last_deregistration() {
+    let cluster = TestCluster::new(2);
+    cluster.register(0, "s", 80);
+    cluster.pull_all();
+    cluster.deregister(0, "s", 80);
+    cluster.nodes[1].remove_service(&service("s"));
+    assert_eq!(cluster.nodes[1].services(None), [service("s")], "the node still sees an instance");
+    cluster.pull_all();
+    assert_eq!(cluster.nodes[1].services(None), []);
+    assert!(!cluster.nodes[1].view(&service("s")).is_known);
+    cluster.register(0, "s", 80);
+    cluster.pull_all();
+    assert_eq!(cluster.nodes[1].services(None), [service("s")]);
 }
 
 /// Two sync requests to one node can be in flight at once.
 #[tokio::test]
-async fn what_is_newer_counts_also_when_a_part_of_it_came_meanwhile() {
-    let world = World::new(2);
-    world.register(0, "s", 80);
-    world.pull_all();
-    let [from, to] = [0, 1].map(|at: usize| &world.nodes[at]);
-    let known = to.known_of(from.me().node);
-    let news = || from.part_of(from.me(), known.version).unwrap();
-    world.register(0, "s", 81);
-    let first = news();
-    world.register(0, "s", 82);
-    let second = news();
-    assert!(to.take(first.clone(), world.now));
-    assert!(to.take(second, world.now));
-    assert_eq!(world.seen(1, "s"), [80, 81, 82]);
-    assert!(!to.take(first, world.now), "a stale delta is ignored");
-    assert_eq!(world.seen(1, "s"), [80, 81, 82]);
+async fn overlapping_delta_is_applied_and_stale_delta_is_ignored() {
+    let cluster = TestCluster::new(2);
+    cluster.register(0, "s", 80);
+    cluster.pull_all();
+    let [from, to] = [0, 1].map(|at: usize| &cluster.nodes[at]);
+    let known = to.synced_version(from.local_set().node);
+    let delta = || from.delta_since(from.local_set(), known.version).unwrap();
+    cluster.register(0, "s", 81);
+    let first = delta();
+    cluster.register(0, "s", 82);
+    let second = delta();
+    assert!(to.apply_delta(first.clone(), cluster.now));
+    assert!(to.apply_delta(second, cluster.now));
+    assert_eq!(cluster.visible_ports(1, "s"), [80, 81, 82]);
+    assert!(!to.apply_delta(first, cluster.now), "a stale delta is ignored");
+    assert_eq!(cluster.visible_ports(1, "s"), [80, 81, 82]);
 }
 
 #[tokio::test]
-async fn who_was_taken_over_and_deregistered_stays_away() {
-    let mut world = World::new(3);
-    world.register(0, "s", 80);
-    world.register(0, "s", 81);
-    world.pull_all();
-    world.pass(1);
+async fn instance_stays_deregistered_after_takeover() {
+    let mut cluster = TestCluster::new(3);
+    cluster.register(0, "s", 80);
+    cluster.register(0, "s", 81);
+    cluster.pull_all();
+    cluster.advance(1);
     for node in [1, 2] {
-        world.nodes[node].fell_silent(1, world.now);
+        cluster.nodes[node].mark_unreachable(1, cluster.now);
     }
-    assert_eq!(world.beat(1, "s", 80), Beat::Taken(None), "queued for the unreachable owner");
-    world.now += Duration::from_secs(10);
+    assert_eq!(
+        cluster.heartbeat(1, "s", 80),
+        HeartbeatResult::Accepted(None),
+        "queued for the unreachable owner"
+    );
+    cluster.now += Duration::from_secs(10);
     // Both nodes receive the heartbeats before they sync with each other.
     for (node, port) in [(1, 80), (1, 81), (2, 80), (2, 81)] {
-        assert_eq!(world.beat(node, "s", port), Beat::Taken(None));
+        assert_eq!(cluster.heartbeat(node, "s", port), HeartbeatResult::Accepted(None));
     }
     for (to, from) in [(1, 2), (2, 1), (1, 2)] {
-        world.pull(to, from);
+        cluster.pull(to, from);
     }
-    assert_eq!((world.seen(1, "s"), world.seen(2, "s")), (vec![80, 81], vec![80, 81]));
-    world.deregister(1, "s", 80);
-    world.pull(2, 1);
-    assert_eq!(world.seen(2, "s"), [81]);
+    assert_eq!(
+        (cluster.visible_ports(1, "s"), cluster.visible_ports(2, "s")),
+        (vec![80, 81], vec![80, 81])
+    );
+    cluster.deregister(1, "s", 80);
+    cluster.pull(2, 1);
+    assert_eq!(cluster.visible_ports(2, "s"), [81]);
     // The first node was partitioned, not stopped.
-    world.pull_all();
+    cluster.pull_all();
     for node in 0..3 {
-        assert_eq!(world.seen(node, "s"), [81], "at {node}");
+        assert_eq!(cluster.visible_ports(node, "s"), [81], "at {node}");
     }
     // The other nodes' records expire because they receive no heartbeats.
     for _ in 0..4 {
-        world.pass(5);
-        assert_eq!(world.beat(0, "s", 81), Beat::Taken(None));
-        world.pull_all();
-        assert_eq!(world.seen(0, "s"), [81]);
+        cluster.advance(5);
+        assert_eq!(cluster.heartbeat(0, "s", 81), HeartbeatResult::Accepted(None));
+        cluster.pull_all();
+        assert_eq!(cluster.visible_ports(0, "s"), [81]);
     }
-    let own: usize = world.nodes.iter().map(|node| node.published(None).len()).sum();
+    let own: usize = cluster.nodes.iter().map(|node| node.published(None).len()).sum();
     assert_eq!(own, 3, "one record, replicated to all three nodes");
 }
 
 #[tokio::test]
-async fn who_was_taken_over_stays_where_only_its_first_node_is_heard() {
-    let mut world = World::new(3);
-    world.register(0, "s", 80);
-    world.pull_all();
-    world.nodes[1].fell_silent(1, world.now);
-    world.now += Duration::from_secs(10);
-    assert_eq!(world.beat(1, "s", 80), Beat::Taken(None));
+async fn instance_stays_visible_after_takeover_when_only_old_owner_is_reachable() {
+    let mut cluster = TestCluster::new(3);
+    cluster.register(0, "s", 80);
+    cluster.pull_all();
+    cluster.nodes[1].mark_unreachable(1, cluster.now);
+    cluster.now += Duration::from_secs(10);
+    assert_eq!(cluster.heartbeat(1, "s", 80), HeartbeatResult::Accepted(None));
     // The first node learns of the takeover, but the third syncs only from the first.
-    world.pull(0, 1);
-    world.pull(2, 0);
-    assert_eq!(world.seen(2, "s"), [80]);
-    world.pull(2, 1);
-    world.deregister(1, "s", 80);
-    world.pull_all();
-    assert!((0..3).all(|node| world.seen(node, "s").is_empty()));
+    cluster.pull(0, 1);
+    cluster.pull(2, 0);
+    assert_eq!(cluster.visible_ports(2, "s"), [80]);
+    cluster.pull(2, 1);
+    cluster.deregister(1, "s", 80);
+    cluster.pull_all();
+    assert!((0..3).all(|node| cluster.visible_ports(node, "s").is_empty()));
 }
 
 #[tokio::test]
-async fn who_registers_elsewhere_succeeds_itself() {
-    let world = World::new(2);
-    let (old, new) = (ClientId::of_connection("old"), ClientId::of_connection("new"));
+async fn client_is_superseded_when_all_its_instances_register_elsewhere() {
+    let cluster = TestCluster::new(2);
+    let (old, new) = (ClientId::for_connection("old"), ClientId::for_connection("new"));
     let both = [instance(80), instance(81)];
-    world.nodes[0].register(&service("s"), &old, both.clone().into(), world.now);
+    cluster.nodes[0].register(&service("s"), &old, both.clone().into(), cluster.now);
     let succeeded = || {
-        world.pull_all();
-        world.nodes[0].succeeded(&service("s")).contains(&old)
+        cluster.pull_all();
+        cluster.nodes[0].superseded_clients(&service("s")).contains(&old)
     };
     assert!(!succeeded());
-    world.nodes[1].register(&service("s"), &new, [instance(80)].into(), world.now);
+    cluster.nodes[1].register(&service("s"), &new, [instance(80)].into(), cluster.now);
     assert!(!succeeded(), "only one of the two instances was registered again");
-    world.nodes[1].register(&service("s"), &new, both.into(), world.now);
+    cluster.nodes[1].register(&service("s"), &new, both.into(), cluster.now);
     assert!(succeeded());
-    world.nodes[1].deregister(&service("s"), &new, None, world.now);
+    cluster.nodes[1].deregister(&service("s"), &new, None, cluster.now);
     assert!(succeeded(), "still superseded after the new client deregistered");
 }
 
 #[tokio::test]
-async fn who_was_taken_back_elsewhere_and_registers_again_stays() {
-    let world = World::new(2);
-    world.register(0, "s", 80);
-    world.pull_all();
-    world.deregister(1, "s", 80);
+async fn registration_survives_earlier_deregistration_on_another_node() {
+    let cluster = TestCluster::new(2);
+    cluster.register(0, "s", 80);
+    cluster.pull_all();
+    cluster.deregister(1, "s", 80);
     // Register again before the owner learns of the deregistration.
-    world.register(0, "s", 80);
-    world.pull_all();
-    assert_eq!((world.seen(0, "s"), world.seen(1, "s")), (vec![80], vec![80]));
+    cluster.register(0, "s", 80);
+    cluster.pull_all();
+    assert_eq!(
+        (cluster.visible_ports(0, "s"), cluster.visible_ports(1, "s")),
+        (vec![80], vec![80])
+    );
 }
 
 #[tokio::test]
-async fn a_stopped_process_does_not_hold_its_silence_against_its_clients() {
-    let mut world = World::new(1);
-    world.register(0, "s", 80);
-    world.now += Duration::from_secs(60);
-    world.nodes[0].excuse(Duration::from_secs(60), world.now);
-    world.pass(1);
-    assert_eq!(world.seen(0, "s"), [80]);
-    world.pass(31);
-    assert_eq!(world.seen(0, "s"), [] as [i32; 0]);
+async fn process_pause_does_not_expire_instances() {
+    let mut cluster = TestCluster::new(1);
+    cluster.register(0, "s", 80);
+    cluster.now += Duration::from_secs(60);
+    cluster.nodes[0].compensate_pause(Duration::from_secs(60), cluster.now);
+    cluster.advance(1);
+    assert_eq!(cluster.visible_ports(0, "s"), [80]);
+    cluster.advance(31);
+    assert_eq!(cluster.visible_ports(0, "s"), [] as [i32; 0]);
 }
 
 #[tokio::test]
-async fn who_beats_rarely_outlives_its_node_for_as_long() {
-    let world = World::new(2);
+async fn orphan_is_kept_until_its_own_delete_timeout() {
+    let cluster = TestCluster::new(2);
     let slow = |seconds: u64| {
         let timeout = (seconds * 1000).to_string();
         let metadata = [("preserved.ip.delete.timeout", &*timeout)].into_iter().collect();
         Instance { metadata, ..instance(80) }
     };
-    let client = ClientId::of_address("1.1.1.1", 80);
-    world.nodes[0].register(&service("s"), &client, [slow(40)].into(), world.now);
-    world.pull_all();
-    world.nodes[1].fell_silent(1, world.now);
+    let client = ClientId::for_address("1.1.1.1", 80);
+    cluster.nodes[0].register(&service("s"), &client, [slow(40)].into(), cluster.now);
+    cluster.pull_all();
+    cluster.nodes[1].mark_unreachable(1, cluster.now);
     for (seconds, want) in [(30, vec![80]), (40, vec![80]), (41, vec![])] {
-        world.nodes[1].tend_silent(world.now + Duration::from_secs(seconds), &PATIENCE);
-        assert_eq!(world.seen(1, "s"), want, "after {seconds} s");
+        cluster.nodes[1].sweep_orphans(cluster.now + Duration::from_secs(seconds), &ORPHAN_POLICY);
+        assert_eq!(cluster.visible_ports(1, "s"), want, "after {seconds} s");
     }
 }
 
 #[tokio::test]
-async fn connections_of_a_lost_node_are_kept_for_a_while_and_replaced() {
-    let world = World::new(2);
-    let old = ClientId::of_connection("old");
+async fn orphaned_connection_instances_are_retained_until_replaced() {
+    let cluster = TestCluster::new(2);
+    let old = ClientId::for_connection("old");
     for (name, port) in [("one", 80), ("two", 80), ("two", 81), ("two", 82)] {
-        let client = if port == 80 { old.clone() } else { ClientId::of_address("1.1.1.1", port) };
+        let client = if port == 80 { old.clone() } else { ClientId::for_address("1.1.1.1", port) };
         let node = usize::from(port != 80);
-        world.nodes[node].register(&service(name), &client, [instance(port)].into(), world.now);
+        cluster.nodes[node].register(&service(name), &client, [instance(port)].into(), cluster.now);
     }
-    world.pull_all();
-    world.nodes[1].fell_silent(1, world.now);
-    let at = |seconds| world.now + Duration::from_secs(seconds);
-    let tend = |seconds| world.nodes[1].tend_silent(at(seconds), &PATIENCE);
+    cluster.pull_all();
+    cluster.nodes[1].mark_unreachable(1, cluster.now);
+    let at = |seconds| cluster.now + Duration::from_secs(seconds);
+    let sweep = |seconds| cluster.nodes[1].sweep_orphans(at(seconds), &ORPHAN_POLICY);
     assert_eq!(
-        (tend(29), world.seen(1, "one"), world.seen(1, "two")),
+        (sweep(29), cluster.visible_ports(1, "one"), cluster.visible_ports(1, "two")),
         (0, vec![80], vec![80, 81, 82])
     );
-    assert_eq!(tend(30), 1, "the service's only instance is retained");
-    assert_eq!((world.seen(1, "one"), world.seen(1, "two")), (vec![80], vec![81, 82]));
-    // The client reconnects, then deregisters.
-    let new = ClientId::of_connection("new");
-    world.nodes[1].register(&service("one"), &new, [instance(80)].into(), at(31));
-    assert_eq!(tend(32), 0);
-    world.nodes[1].deregister(&service("one"), &new, None, at(33));
-    assert_eq!(world.seen(1, "one"), [] as [i32; 0]);
-}
-
-#[tokio::test]
-async fn a_client_that_reconnects_can_take_back_what_its_lost_node_had() {
-    let world = World::new(2);
-    world.nodes[0].register(
-        &service("s"),
-        &ClientId::of_connection("old"),
-        [instance(80)].into(),
-        world.now,
-    );
-    world.pull_all();
-    let (new, place) = (ClientId::of_connection("new"), instance(80).place());
-    let deregister = || world.nodes[1].deregister(&service("s"), &new, Some(&place), world.now);
-    assert_eq!(deregister(), None, "another client's live instance must stay");
-    world.nodes[1].fell_silent(1, world.now);
-    assert!(deregister().is_some());
-    assert_eq!(world.seen(1, "s"), [] as [i32; 0]);
-}
-
-#[tokio::test]
-async fn a_node_that_starts_again_leaves_what_it_had_to_the_others() {
-    let mut world = World::new(2);
-    world.register(0, "s", 80);
-    world.pull_all();
-    world.nodes[0] = registry(1, 2);
-    world.nodes[1].meet(world.nodes[0].me(), world.now);
-    assert_eq!(world.seen(1, "s"), [80], "the instance must survive the restart");
-    // The restarted node recovers its previous set from its peer.
-    for (set, silent) in world.nodes[1].known_sets() {
-        if let Some(since) = silent {
-            world.nodes[0].remember(world.nodes[1].part_of(set, 0).unwrap(), since);
-        }
-    }
-    assert_eq!(world.seen(0, "s"), [80]);
-    world.now += Duration::from_secs(10);
-    assert_eq!(world.beat(0, "s", 80), Beat::Taken(None));
-    world.pull_all();
-    world.pass(31);
-    world.pull_all();
-    assert_eq!((world.seen(0, "s"), world.seen(1, "s")), (vec![], vec![]));
-}
-
-#[tokio::test]
-async fn what_was_taken_back_does_not_return_when_that_is_forgotten() {
-    let mut world = World::new(2);
-    let old = ClientId::of_connection("old");
-    world.nodes[0].register(&service("s"), &old, [instance(80)].into(), world.now);
-    world.pull_all();
-    world.nodes[1].fell_silent(1, world.now);
-    let new = ClientId::of_connection("new");
-    world.nodes[1].register(&service("s"), &new, [instance(80)].into(), world.now);
-    world.nodes[1].deregister(&service("s"), &new, None, world.now);
-    for _ in 0..100 {
-        world.pass(1);
-        assert_eq!(world.nodes[1].tend_silent(world.now, &PATIENCE), 0, "no instance is retained");
-        assert_eq!(world.seen(1, "s"), [] as [i32; 0]);
-    }
-}
-
-#[tokio::test]
-async fn a_large_set_comes_in_parts_also_after_some_went() {
-    let mut world = World::new(2);
-    for port in 1..=4500 {
-        world.register(0, "s", port);
-    }
-    world.deregister(0, "s", 4500);
-    for _ in 0..7 {
-        world.pass(10);
-        for port in 1..4500 {
-            world.beat(0, "s", port);
-        }
-    }
-    world.pull_all();
-    assert_eq!(world.seen(1, "s").len(), 4499);
+    assert_eq!(sweep(30), 1, "the service's only instance is retained");
     assert_eq!(
-        world.nodes[0].parts().len(),
+        (cluster.visible_ports(1, "one"), cluster.visible_ports(1, "two")),
+        (vec![80], vec![81, 82])
+    );
+    // The client reconnects, then deregisters.
+    let new = ClientId::for_connection("new");
+    cluster.nodes[1].register(&service("one"), &new, [instance(80)].into(), at(31));
+    assert_eq!(sweep(32), 0);
+    cluster.nodes[1].deregister(&service("one"), &new, None, at(33));
+    assert_eq!(cluster.visible_ports(1, "one"), [] as [i32; 0]);
+}
+
+#[tokio::test]
+async fn reconnected_client_can_deregister_orphaned_instance() {
+    let cluster = TestCluster::new(2);
+    cluster.nodes[0].register(
+        &service("s"),
+        &ClientId::for_connection("old"),
+        [instance(80)].into(),
+        cluster.now,
+    );
+    cluster.pull_all();
+    let (new, address) = (ClientId::for_connection("new"), instance(80).instance_address());
+    let deregister =
+        || cluster.nodes[1].deregister(&service("s"), &new, Some(&address), cluster.now);
+    assert_eq!(deregister(), None, "another client's live instance must stay");
+    cluster.nodes[1].mark_unreachable(1, cluster.now);
+    assert!(deregister().is_some());
+    assert_eq!(cluster.visible_ports(1, "s"), [] as [i32; 0]);
+}
+
+#[tokio::test]
+async fn restarted_node_recovers_instances_from_peer() {
+    let mut cluster = TestCluster::new(2);
+    cluster.register(0, "s", 80);
+    cluster.pull_all();
+    cluster.nodes[0] = registry(1, 2);
+    cluster.nodes[1].observe_peer_set(cluster.nodes[0].local_set(), cluster.now);
+    assert_eq!(cluster.visible_ports(1, "s"), [80], "the instance must survive the restart");
+    // The restarted node recovers its previous set from its peer.
+    for (set, silent) in cluster.nodes[1].peer_sets() {
+        if let Some(since) = silent {
+            cluster.nodes[0].restore_orphaned(cluster.nodes[1].delta_since(set, 0).unwrap(), since);
+        }
+    }
+    assert_eq!(cluster.visible_ports(0, "s"), [80]);
+    cluster.now += Duration::from_secs(10);
+    assert_eq!(cluster.heartbeat(0, "s", 80), HeartbeatResult::Accepted(None));
+    cluster.pull_all();
+    cluster.advance(31);
+    cluster.pull_all();
+    assert_eq!((cluster.visible_ports(0, "s"), cluster.visible_ports(1, "s")), (vec![], vec![]));
+}
+
+#[tokio::test]
+async fn orphan_does_not_reappear_after_tombstone_is_purged() {
+    let mut cluster = TestCluster::new(2);
+    let old = ClientId::for_connection("old");
+    cluster.nodes[0].register(&service("s"), &old, [instance(80)].into(), cluster.now);
+    cluster.pull_all();
+    cluster.nodes[1].mark_unreachable(1, cluster.now);
+    let new = ClientId::for_connection("new");
+    cluster.nodes[1].register(&service("s"), &new, [instance(80)].into(), cluster.now);
+    cluster.nodes[1].deregister(&service("s"), &new, None, cluster.now);
+    for _ in 0..100 {
+        cluster.advance(1);
+        assert_eq!(
+            cluster.nodes[1].sweep_orphans(cluster.now, &ORPHAN_POLICY),
+            0,
+            "no instance is retained"
+        );
+        assert_eq!(cluster.visible_ports(1, "s"), [] as [i32; 0]);
+    }
+}
+
+#[tokio::test]
+async fn large_set_syncs_in_several_deltas_after_purge() {
+    let mut cluster = TestCluster::new(2);
+    for port in 1..=4500 {
+        cluster.register(0, "s", port);
+    }
+    cluster.deregister(0, "s", 4500);
+    for _ in 0..7 {
+        cluster.advance(10);
+        for port in 1..4500 {
+            cluster.heartbeat(0, "s", port);
+        }
+    }
+    cluster.pull_all();
+    assert_eq!(cluster.visible_ports(1, "s").len(), 4499);
+    assert_eq!(
+        cluster.nodes[0].parts().len(),
         4,
         "three deltas for this node's set, one for the peer's"
     );
-    world.deregister(0, "s", 1);
-    world.pull(1, 0);
-    assert_eq!(world.seen(1, "s").len(), 4498);
+    cluster.deregister(0, "s", 1);
+    cluster.pull(1, 0);
+    assert_eq!(cluster.visible_ports(1, "s").len(), 4498);
 }
 
 #[derive(Debug, Clone)]
 enum Step {
     Register(usize, u16),
     Deregister(usize, u16),
-    Beat(usize, u16),
+    Heartbeat(usize, u16),
     Pull(usize, usize),
-    Pass(u64),
+    Advance(u64),
     Restart(usize),
 }
 
@@ -410,9 +444,9 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         4 => (node.clone(), port.clone()).prop_map(|(node, port)| Step::Register(node, port)),
         2 => (node.clone(), port.clone()).prop_map(|(node, port)| Step::Deregister(node, port)),
-        2 => (node.clone(), port).prop_map(|(node, port)| Step::Beat(node, port)),
+        2 => (node.clone(), port).prop_map(|(node, port)| Step::Heartbeat(node, port)),
         6 => (node.clone(), node.clone()).prop_map(|(to, from)| Step::Pull(to, from)),
-        2 => (1..20u64).prop_map(Step::Pass),
+        2 => (1..20u64).prop_map(Step::Advance),
         1 => node.prop_map(Step::Restart),
     ]
 }
@@ -420,75 +454,76 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     /// After any sequence of steps, synced nodes converge and instances without heartbeats expire.
     #[test]
-    fn nodes_come_to_see_the_same(steps in prop::collection::vec(step(), 0..60)) {
-        let mut world = World::new(3);
+    fn registries_converge_after_random_steps(steps in prop::collection::vec(step(), 0..60)) {
+        let mut cluster = TestCluster::new(3);
         let mut epoch = 1;
         for step in steps {
             match step {
-                Step::Register(node, port) => world.register(node, "s", port),
-                Step::Deregister(node, port) => world.deregister(node, "s", port),
-                Step::Beat(node, port) => drop(world.beat(node, "s", port)),
-                Step::Pull(to, from) if to != from => world.pull(to, from),
+                Step::Register(node, port) => cluster.register(node, "s", port),
+                Step::Deregister(node, port) => cluster.deregister(node, "s", port),
+                Step::Heartbeat(node, port) => drop(cluster.heartbeat(node, "s", port)),
+                Step::Pull(to, from) if to != from => cluster.pull(to, from),
                 Step::Pull(..) => {}
-                Step::Pass(seconds) => world.pass(seconds),
+                Step::Advance(seconds) => cluster.advance(seconds),
                 Step::Restart(node) => {
                     epoch += 1;
-                    world.nodes[node] = registry(node as u64 + 1, epoch);
+                    cluster.nodes[node] = registry(node as u64 + 1, epoch);
                 }
             }
         }
-        world.pull_all();
-        let now = world.now + Duration::from_secs(200);
-        for node in &world.nodes {
-            node.tend_silent(now, &PATIENCE);
+        cluster.pull_all();
+        let now = cluster.now + Duration::from_secs(200);
+        for node in &cluster.nodes {
+            node.sweep_orphans(now, &ORPHAN_POLICY);
         }
-        prop_assert_eq!(world.seen(0, "s"), world.seen(1, "s"));
-        prop_assert_eq!(world.seen(1, "s"), world.seen(2, "s"));
-        world.now = now;
-        world.pass(1);
-        world.pull_all();
+        prop_assert_eq!(cluster.visible_ports(0, "s"), cluster.visible_ports(1, "s"));
+        prop_assert_eq!(cluster.visible_ports(1, "s"), cluster.visible_ports(2, "s"));
+        cluster.now = now;
+        cluster.advance(1);
+        cluster.pull_all();
         for node in 0..3 {
-            prop_assert_eq!(world.seen(node, "s"), Vec::<i32>::new());
+            prop_assert_eq!(cluster.visible_ports(node, "s"), Vec::<i32>::new());
         }
-        prop_assert!(world.now > world.start);
+        prop_assert!(cluster.now > cluster.start);
     }
 }
 
 /// Retention depends on the service's current instances, not on the result of an earlier sweep.
 #[tokio::test]
-async fn what_is_held_back_is_looked_at_again_when_its_service_changes() {
-    let world = World::new(3);
+async fn retained_orphans_are_swept_again_when_service_changes() {
+    let cluster = TestCluster::new(3);
     let publish = |node: usize, name: &str, port: u16| {
-        let client = ClientId::of_connection(&format!("{node}-{port}"));
-        world.nodes[node].register(&service(name), &client, [instance(port)].into(), world.now);
+        let client = ClientId::for_connection(&format!("{node}-{port}"));
+        cluster.nodes[node].register(&service(name), &client, [instance(port)].into(), cluster.now);
     };
     // Register more records than one sweep batch holds.
     for port in 1..=3000 {
         publish(0, &format!("s{}", port % 300), port);
     }
-    world.pull_all();
-    world.nodes[1].fell_silent(1, world.now);
-    let tend =
-        |seconds| world.nodes[1].tend_silent(world.now + Duration::from_secs(seconds), &PATIENCE);
-    assert_eq!(tend(29), 0);
-    assert_eq!((tend(30), tend(31)), (3000, 3000));
+    cluster.pull_all();
+    cluster.nodes[1].mark_unreachable(1, cluster.now);
+    let sweep = |seconds| {
+        cluster.nodes[1].sweep_orphans(cluster.now + Duration::from_secs(seconds), &ORPHAN_POLICY)
+    };
+    assert_eq!(sweep(29), 0);
+    assert_eq!((sweep(30), sweep(31)), (3000, 3000));
     // With as many live instances as orphans, at most half would be lost.
     for port in 4001..=4010 {
         publish(1, "s7", port);
     }
-    assert_eq!(tend(32), 2990);
-    assert_eq!(world.seen(1, "s7"), (4001..=4010).collect::<Vec<_>>());
+    assert_eq!(sweep(32), 2990);
+    assert_eq!(cluster.visible_ports(1, "s7"), (4001..=4010).collect::<Vec<_>>());
     // The failure of another node changes the ratio.
     for port in 5001..=5010 {
         publish(2, "s8", port);
     }
-    world.pull(1, 2);
-    assert_eq!(tend(33), 2980);
-    world.nodes[1].fell_silent(3, world.now + Duration::from_secs(33));
-    assert_eq!(tend(34), 2980);
-    assert_eq!(tend(63), 2990);
-    assert_eq!(tend(180), 10);
-    assert_eq!(tend(213), 0);
-    assert_eq!(world.nodes[1].counts().silent, 0);
-    assert_eq!(world.seen(1, "s7").len(), 10);
+    cluster.pull(1, 2);
+    assert_eq!(sweep(33), 2980);
+    cluster.nodes[1].mark_unreachable(3, cluster.now + Duration::from_secs(33));
+    assert_eq!(sweep(34), 2980);
+    assert_eq!(sweep(63), 2990);
+    assert_eq!(sweep(180), 10);
+    assert_eq!(sweep(213), 0);
+    assert_eq!(cluster.nodes[1].counts().orphaned, 0);
+    assert_eq!(cluster.visible_ports(1, "s7").len(), 10);
 }

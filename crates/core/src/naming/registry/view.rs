@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashSet};
 
 use super::set::SetId;
-use super::{Contents, Held, Published, Registration, Registry};
-use crate::naming::instance::{Instance, Place};
+use super::{RecordData, RecordState, Registration, Registry, RegistryState};
+use crate::naming::instance::{Instance, InstanceAddress};
 use crate::naming::key::{ClientId, ServiceKey};
 
 /// The current state of a service.
@@ -30,92 +30,104 @@ pub struct ServiceCounts {
     /// The number of records that this node owns.
     pub own: usize,
     /// The number of orphaned records.
-    pub silent: usize,
+    pub orphaned: usize,
 }
 
 /// One client's newest record for a service.
-struct Newest<'a> {
+struct ClientRecord<'a> {
     client: &'a ClientId,
     set: SetId,
     record: &'a Registration,
 }
 
-impl Contents {
+impl RegistryState {
     /// Returns the newest record of each client.
-    fn words(&self, service: &ServiceKey) -> Vec<Newest<'_>> {
-        let mut words: Vec<Newest<'_>> = Vec::new();
-        let Some(service) = self.services.get(service) else { return words };
+    fn latest_records(&self, service: &ServiceKey) -> Vec<ClientRecord<'_>> {
+        let mut latest_records: Vec<ClientRecord<'_>> = Vec::new();
+        let Some(service) = self.services.get(service) else { return latest_records };
         let rank = |record: &Registration, set: SetId| {
-            (record.stamp, matches!(record.published, Published::Gone(_)), set)
+            (record.timestamp, matches!(record.data, RecordData::Tombstone(_)), set)
         };
-        for ((client, set), Held { record, .. }) in &service.records {
-            let word = Newest { client, set: *set, record };
-            match words.last_mut().filter(|last| last.client == client) {
-                Some(last) if rank(last.record, last.set) < rank(record, *set) => *last = word,
+        for ((client, set), RecordState { record, .. }) in &service.records {
+            let latest = ClientRecord { client, set: *set, record };
+            match latest_records.last_mut().filter(|last| last.client == client) {
+                Some(last) if rank(last.record, last.set) < rank(record, *set) => *last = latest,
                 Some(_) => {}
-                None => words.push(word),
+                None => latest_records.push(latest),
             }
         }
-        words
+        latest_records
     }
 
     /// Returns the winning registration at each address. A reachable node's record wins over an
     /// orphaned one; otherwise the newest wins. An orphaned record is ignored if a newer tombstone
     /// covers its address.
-    fn places(&self, service: &ServiceKey) -> BTreeMap<Place, (bool, u64, SetId, &Instance)> {
-        let words = self.words(service);
-        let mut gone: BTreeMap<&Place, u64> = BTreeMap::new();
-        for word in &words {
-            let Published::Gone(places) = &word.record.published else { continue };
-            for place in places {
-                let stamp = gone.entry(place).or_default();
-                *stamp = word.record.stamp.max(*stamp);
+    fn addresses(
+        &self,
+        service: &ServiceKey,
+    ) -> BTreeMap<InstanceAddress, (bool, u64, SetId, &Instance)> {
+        let latest_records = self.latest_records(service);
+        let mut tombstones: BTreeMap<&InstanceAddress, u64> = BTreeMap::new();
+        for latest in &latest_records {
+            let RecordData::Tombstone(addresses) = &latest.record.data else { continue };
+            for address in addresses {
+                let timestamp = tombstones.entry(address).or_default();
+                *timestamp = latest.record.timestamp.max(*timestamp);
             }
         }
-        let mut places: BTreeMap<Place, (bool, u64, SetId, &Instance)> = BTreeMap::new();
-        for Newest { set, record, .. } in words {
-            let Published::Live(instances) = &record.published else { continue };
-            let is_kept = !self.is_silent(set);
+        let mut addresses: BTreeMap<InstanceAddress, (bool, u64, SetId, &Instance)> =
+            BTreeMap::new();
+        for ClientRecord { set, record, .. } in latest_records {
+            let RecordData::Live(instances) = &record.data else { continue };
+            let is_reachable = !self.is_orphaned(set);
             for instance in instances {
-                let place = instance.place();
-                if !is_kept && gone.get(&place).is_some_and(|gone| record.stamp <= *gone) {
+                let address = instance.instance_address();
+                if !is_reachable
+                    && tombstones
+                        .get(&address)
+                        .is_some_and(|tombstones| record.timestamp <= *tombstones)
+                {
                     continue;
                 }
-                let seen = (is_kept, record.stamp, set, instance);
-                let held = places.entry(place).or_insert(seen);
-                if (held.0, held.1, held.2) < (seen.0, seen.1, seen.2) {
-                    *held = seen;
+                let candidate = (is_reachable, record.timestamp, set, instance);
+                let current = addresses.entry(address).or_insert(candidate);
+                if (current.0, current.1, current.2) < (candidate.0, candidate.1, candidate.2) {
+                    *current = candidate;
                 }
             }
         }
-        places
+        addresses
     }
 
     /// Returns how many of a service's instances come from set `id`, and the total number.
-    pub(super) fn share_of(&self, service: &ServiceKey, id: SetId) -> (usize, usize) {
-        let places = self.places(service);
-        (places.values().filter(|(_, _, set, _)| *set == id).count(), places.len())
+    pub(super) fn instances_from_set(&self, service: &ServiceKey, id: SetId) -> (usize, usize) {
+        let addresses = self.addresses(service);
+        (addresses.values().filter(|(_, _, set, _)| *set == id).count(), addresses.len())
     }
 }
 
 impl Registry {
     /// Returns the current state of a service. The view of an unknown service is empty.
     #[must_use]
-    pub fn seen(&self, service: &ServiceKey) -> ServiceView {
+    pub fn view(&self, service: &ServiceKey) -> ServiceView {
         let contents = self.read();
-        let Some(held) = contents.services.get(service) else {
+        let Some(current) = contents.services.get(service) else {
             let refreshed_ms = contents.now_us() / 1000;
             return ServiceView {
-                changed: contents.absent,
+                changed: contents.last_absent_change,
                 refreshed_ms,
                 ..ServiceView::default()
             };
         };
         ServiceView {
-            changed: held.changed,
-            refreshed_ms: held.refreshed_ms.max(contents.now_us() / 1000),
-            is_known: !held.is_gone(),
-            instances: contents.places(service).into_values().map(|(.., it)| it.clone()).collect(),
+            changed: current.changed,
+            refreshed_ms: current.refreshed_ms.max(contents.now_us() / 1000),
+            is_known: !current.is_deleted(),
+            instances: contents
+                .addresses(service)
+                .into_values()
+                .map(|(.., it)| it.clone())
+                .collect(),
         }
     }
 
@@ -124,51 +136,57 @@ impl Registry {
     #[must_use]
     pub fn last_change(&self, service: &ServiceKey) -> u64 {
         let contents = self.read();
-        contents.services.get(service).map_or(contents.absent, |service| service.changed)
+        contents
+            .services
+            .get(service)
+            .map_or(contents.last_absent_change, |service| service.changed)
     }
 
     /// Returns the clients whose instances of a service have all been registered again by other
     /// clients, even if those have since deregistered.
     #[must_use]
-    pub fn succeeded(&self, service: &ServiceKey) -> HashSet<ClientId> {
+    pub fn superseded_clients(&self, service: &ServiceKey) -> HashSet<ClientId> {
         let contents = self.read();
-        let words = contents.words(service);
-        let mut newest: BTreeMap<Place, u64> = BTreeMap::new();
-        for Newest { record, .. } in &words {
-            let mut note = |place: Place| {
-                let stamp = newest.entry(place).or_default();
-                *stamp = record.stamp.max(*stamp);
+        let latest_records = contents.latest_records(service);
+        let mut newest: BTreeMap<InstanceAddress, u64> = BTreeMap::new();
+        for ClientRecord { record, .. } in &latest_records {
+            let mut record_address = |address: InstanceAddress| {
+                let timestamp = newest.entry(address).or_default();
+                *timestamp = record.timestamp.max(*timestamp);
             };
-            match &record.published {
-                Published::Live(instances) => {
-                    instances.iter().map(Instance::place).for_each(&mut note)
+            match &record.data {
+                RecordData::Live(instances) => {
+                    instances.iter().map(Instance::instance_address).for_each(&mut record_address)
                 }
-                Published::Gone(places) => places.iter().cloned().for_each(&mut note),
+                RecordData::Tombstone(addresses) => {
+                    addresses.iter().cloned().for_each(&mut record_address)
+                }
             }
         }
-        let is_succeeded = |record: &Registration| match &record.published {
-            Published::Live(own) => {
-                own.iter().all(|own| newest.get(&own.place()).is_some_and(|it| *it > record.stamp))
-            }
-            Published::Gone(_) => true,
+        let is_superseded = |record: &Registration| match &record.data {
+            RecordData::Live(own) => own.iter().all(|own| {
+                newest.get(&own.instance_address()).is_some_and(|it| *it > record.timestamp)
+            }),
+            RecordData::Tombstone(_) => true,
         };
-        let succeeded = words.into_iter().filter(|word| is_succeeded(word.record));
-        succeeded.map(|word| word.client.clone()).collect()
+        let superseded_clients =
+            latest_records.into_iter().filter(|latest| is_superseded(latest.record));
+        superseded_clients.map(|latest| latest.client.clone()).collect()
     }
 
     /// Returns whether any client has registered instances of a service.
     #[must_use]
     pub fn is_published(&self, service: &ServiceKey) -> bool {
         let contents = self.read();
-        let live = |held: &Held| matches!(held.record.published, Published::Live(_));
+        let live = |current: &RecordState| matches!(current.record.data, RecordData::Live(_));
         contents.services.get(service).is_some_and(|service| service.records.values().any(live))
     }
 
     /// Marks a service as deleted. It disappears once only tombstones remain.
     pub fn remove_service(&self, service: &ServiceKey) {
         self.write(|contents| {
-            if let Some(held) = contents.services.get_mut(service) {
-                held.is_removed = true;
+            if let Some(current) = contents.services.get_mut(service) {
+                current.is_removed = true;
                 contents.touch(service);
             }
         });
@@ -180,10 +198,10 @@ impl Registry {
     pub fn services(&self, namespace: Option<&str>) -> Vec<ServiceKey> {
         let contents = self.read();
         let all =
-            contents.services.iter().filter(|(_, it)| !it.records.is_empty() && !it.is_gone());
+            contents.services.iter().filter(|(_, it)| !it.records.is_empty() && !it.is_deleted());
         let keys = all.map(|(key, _)| key);
-        let wanted = keys.filter(|key| namespace.is_none_or(|it| it == key.namespace()));
-        let mut services: Vec<_> = wanted.cloned().collect();
+        let matching = keys.filter(|key| namespace.is_none_or(|it| it == key.namespace()));
+        let mut services: Vec<_> = matching.cloned().collect();
         drop(contents);
         services.sort_unstable();
         services
@@ -199,8 +217,8 @@ impl Registry {
         let contents = self.read();
         let mut published = Vec::new();
         for (key, service) in &contents.services {
-            for ((client, set), Held { record, .. }) in &service.records {
-                let Published::Live(instances) = &record.published else { continue };
+            for ((client, set), RecordState { record, .. }) in &service.records {
+                let RecordData::Live(instances) = &record.data else { continue };
                 if only.is_none_or(|only| only == client.as_str()) {
                     published.push((client.clone(), *set, key.clone(), instances.clone()));
                 }
@@ -215,10 +233,10 @@ impl Registry {
     #[must_use]
     pub fn publishers(&self, service: &ServiceKey) -> Vec<(ClientId, Box<[Instance]>)> {
         let contents = self.read();
-        let words = contents.words(service).into_iter();
-        let live = words.filter_map(|word| match &word.record.published {
-            Published::Live(instances) => Some((word.client.clone(), instances.clone())),
-            Published::Gone(_) => None,
+        let latest_records = contents.latest_records(service).into_iter();
+        let live = latest_records.filter_map(|latest| match &latest.record.data {
+            RecordData::Live(instances) => Some((latest.client.clone(), instances.clone())),
+            RecordData::Tombstone(_) => None,
         });
         live.collect()
     }
@@ -231,11 +249,11 @@ impl Registry {
             ServiceCounts { services: contents.services.len(), ..ServiceCounts::default() };
         for (id, set) in &contents.sets {
             counts.records += set.len();
-            if *id == contents.me {
+            if *id == contents.local_set {
                 counts.own += set.len();
             }
-            if contents.is_silent(*id) {
-                counts.silent += set.len();
+            if contents.is_orphaned(*id) {
+                counts.orphaned += set.len();
             }
         }
         counts

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use prost::Message as _;
 
 use super::set::{Delta, SetId};
-use super::{Published, Registration};
-use crate::naming::instance::{Instance, InstanceId, Metadata, Place};
+use super::{RecordData, Registration};
+use crate::naming::instance::{Instance, InstanceAddress, InstanceId, Metadata};
 use crate::naming::key::{ClientId, ServiceKey};
 use crate::wire::RecordError;
 
@@ -59,38 +59,40 @@ impl Delta {
 }
 
 fn record_to_wire(record: &Registration) -> generated::Record {
-    let (is_gone, places, instances) = match &record.published {
-        Published::Live(instances) => {
+    let (is_tombstone, addresses, instances) = match &record.data {
+        RecordData::Live(instances) => {
             (false, Vec::new(), instances.iter().map(instance_to_wire).collect())
         }
-        Published::Gone(places) => (true, places.iter().map(place_to_wire).collect(), Vec::new()),
+        RecordData::Tombstone(addresses) => {
+            (true, addresses.iter().map(address_to_wire).collect(), Vec::new())
+        }
     };
     generated::Record {
         service: record.service.as_str().to_owned(),
         client: record.client.as_str().to_owned(),
         version: record.version,
-        stamp: record.stamp,
-        is_gone,
-        places,
+        stamp: record.timestamp,
+        is_gone: is_tombstone,
+        places: addresses,
         instances,
     }
 }
 
 fn record_from_wire(record: generated::Record) -> Result<Arc<Registration>, RecordError> {
     let published = if record.is_gone {
-        let places = record.places.into_iter().map(place_from_wire);
-        Published::Gone(places.collect::<Result<_, _>>()?)
+        let addresses = record.places.into_iter().map(address_from_wire);
+        RecordData::Tombstone(addresses.collect::<Result<_, _>>()?)
     } else {
         let instances = record.instances.into_iter().map(instance_from_wire);
-        Published::Live(instances.collect::<Result<_, _>>()?)
+        RecordData::Live(instances.collect::<Result<_, _>>()?)
     };
     let service = ServiceKey::from_record(&record.service);
     Ok(Arc::new(Registration {
         service: service.map_err(|_| RecordError::Field("service"))?,
-        client: ClientId::of_connection(&record.client),
+        client: ClientId::for_connection(&record.client),
         version: record.version,
-        stamp: record.stamp,
-        published,
+        timestamp: record.stamp,
+        data: published,
     }))
 }
 
@@ -103,14 +105,14 @@ fn port_from_wire(port: u32) -> Result<u16, RecordError> {
     u16::try_from(port).map_err(|_| RecordError::Field("port"))
 }
 
-fn place_to_wire(place: &Place) -> generated::Place {
-    let Place { ip, port, cluster } = place;
+fn address_to_wire(address: &InstanceAddress) -> generated::Place {
+    let InstanceAddress { ip, port, cluster } = address;
     generated::Place { ip: text(ip), port: (*port).into(), cluster: text(cluster) }
 }
 
-fn place_from_wire(place: generated::Place) -> Result<Place, RecordError> {
-    let generated::Place { ip, port, cluster } = place;
-    Ok(Place { ip: ip.into(), port: port_from_wire(port)?, cluster: cluster.into() })
+fn address_from_wire(address: generated::Place) -> Result<InstanceAddress, RecordError> {
+    let generated::Place { ip, port, cluster } = address;
+    Ok(InstanceAddress { ip: ip.into(), port: port_from_wire(port)?, cluster: cluster.into() })
 }
 
 fn instance_to_wire(instance: &Instance) -> generated::Instance {
@@ -120,7 +122,7 @@ fn instance_to_wire(instance: &Instance) -> generated::Instance {
         InstanceId::NoCluster => (2, String::new()),
         InstanceId::Given(id) => (3, text(id)),
     };
-    let texts = instance.metadata.iter().flat_map(|(name, value)| [name, value]);
+    let strings = instance.metadata.iter().flat_map(|(name, value)| [name, value]);
     generated::Instance {
         ip: text(&instance.ip),
         port: instance.port.into(),
@@ -128,7 +130,7 @@ fn instance_to_wire(instance: &Instance) -> generated::Instance {
         weight: instance.weight,
         is_disabled: !instance.enabled,
         is_unhealthy: !instance.healthy,
-        metadata: texts.map(str::to_owned).collect(),
+        metadata: strings.map(str::to_owned).collect(),
         id_kind,
         given_id,
     }
@@ -149,7 +151,7 @@ fn instance_from_wire(instance: generated::Instance) -> Result<Instance, RecordE
         weight: instance.weight,
         enabled: !instance.is_disabled,
         healthy: !instance.is_unhealthy,
-        metadata: Metadata::of_pairs(instance.metadata)
+        metadata: Metadata::from_flat_pairs(instance.metadata)
             .ok_or(RecordError::Field("instance metadata"))?,
         id,
     })
@@ -165,7 +167,7 @@ mod tests {
 
     /// Otherwise a starting node would forever request a delta that exceeds the peer message limit.
     #[test]
-    fn issue_18_deltas_of_instances_with_much_metadata_stay_small() {
+    fn deltas_stay_small_with_large_instance_metadata() {
         let registry = Registry::new(1, 1, WallClock::new(|| 0));
         let service = ServiceKey::new("public", "G", "s").unwrap();
         let metadata: Metadata = [("a", &*"字".repeat(16_000))].into_iter().collect();
@@ -180,7 +182,7 @@ mod tests {
                 metadata: metadata.clone(),
                 id: InstanceId::Absent,
             };
-            let client = ClientId::of_address("1.1.1.1", port);
+            let client = ClientId::for_address("1.1.1.1", port);
             registry.register(&service, &client, [instance].into(), Instant::now());
         }
         let parts = registry.parts();

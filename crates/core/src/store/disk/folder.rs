@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::crash;
-use crate::files::{LOST_AND_FOUND, patiently};
+use crate::files::{LOST_AND_FOUND, retry_on_fd_exhaustion};
 use crate::removal::{discard, is_discarded};
 
 /// Number of corrupt directories kept for diagnosis.
-const KEPT_BAD: usize = 2;
+const MAX_QUARANTINED: usize = 2;
 /// Number of incomplete open attempts after which the directory is considered unusable.
-const MAX_DEATHS: usize = 3;
+const MAX_OPEN_ATTEMPTS: usize = 3;
 
 /// Bytes freed per step, so that other disk I/O is not stalled.
-pub(super) const FREED_BYTES: u64 = 32 * 1024 * 1024;
+pub(super) const TRUNCATE_STEP_BYTES: u64 = 32 * 1024 * 1024;
 
 /// Returns the sibling path formed by appending `suffix` to `dir`.
 pub(super) fn sibling(dir: &Path, suffix: &str) -> PathBuf {
@@ -26,39 +26,40 @@ pub(super) fn sibling(dir: &Path, suffix: &str) -> PathBuf {
 }
 
 /// Name of the store's subdirectory within its parent.
-const STORE: &str = "store";
+const STORE_DIR: &str = "store";
 /// Staging directory for migrating the files that earlier releases wrote directly into the parent.
-const MOVING: &str = "store.moving";
+const MIGRATION_DIR: &str = "store.moving";
 /// Name of sled's log file. Its presence identifies a store.
-const LOG: &str = "db";
+const SLED_LOG: &str = "db";
 
 /// Returns the store's directory. The parent may be a mount point or a symlink, so the store uses a
 /// subdirectory that can be renamed within it.
-pub(super) fn place(folder: &Path) -> PathBuf {
-    let (store, log) = (folder.join(STORE), folder.join(LOG));
-    if log.exists() { folder.to_path_buf() } else { store }
+pub(super) fn store_dir(root: &Path) -> PathBuf {
+    let (store, log) = (root.join(STORE_DIR), root.join(SLED_LOG));
+    if log.exists() { root.to_path_buf() } else { store }
 }
 
 /// Creates the parent directory, and moves an earlier release's files into the store's
 /// subdirectory.
-pub(super) fn settle(folder: &Path) -> io::Result<PathBuf> {
-    fs::create_dir_all(folder)?;
-    for beside in [fresh(folder), retired(folder), deaths_file(folder)] {
-        discard(&beside)?;
+pub(super) fn prepare_dir(root: &Path) -> io::Result<PathBuf> {
+    fs::create_dir_all(root)?;
+    for leftover in [rebuild_dir(root), retired(root), open_attempts_file(root)] {
+        discard(&leftover)?;
     }
-    let (store, moving, log) = (folder.join(STORE), folder.join(MOVING), folder.join(LOG));
+    let (store, moving, log) =
+        (root.join(STORE_DIR), root.join(MIGRATION_DIR), root.join(SLED_LOG));
     if log.exists() {
         fs::create_dir_all(&moving)?;
-        for entry in fs::read_dir(folder)? {
+        for entry in fs::read_dir(root)? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default();
-            let is_ours = name.as_encoded_bytes().starts_with(STORE.as_bytes());
+            let is_ours = name.as_encoded_bytes().starts_with(STORE_DIR.as_bytes());
             if !is_ours && name != LOST_AND_FOUND && path != log {
                 fs::rename(&path, moving.join(name))?;
             }
         }
         // Move the log last: until it is moved, a restart repeats the migration.
-        fs::rename(&log, moving.join(LOG))?;
+        fs::rename(&log, moving.join(SLED_LOG))?;
     }
     if moving.exists() {
         discard(&store)?;
@@ -69,26 +70,26 @@ pub(super) fn settle(folder: &Path) -> io::Result<PathBuf> {
 
 /// Records the store's owner. Discards a store that has another owner, because it could be mistaken
 /// for this node's state. Earlier releases record no owner.
-pub(super) fn claim(dir: &Path, owner: &str) -> io::Result<()> {
-    let note = sibling(dir, ".owner");
-    let said = match fs::read_to_string(&note) {
+pub(super) fn claim_ownership(dir: &Path, owner: &str) -> io::Result<()> {
+    let owner_file = sibling(dir, ".owner");
+    let recorded_owner = match fs::read_to_string(&owner_file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        said => Some(said?),
+        recorded_owner => Some(recorded_owner?),
     };
-    if said.as_deref() == Some(owner) {
+    if recorded_owner.as_deref() == Some(owner) {
         return Ok(());
     }
-    if said.is_some() {
+    if recorded_owner.is_some() {
         discard(dir)?;
     }
-    fs::write(&note, owner)
+    fs::write(&owner_file, owner)
 }
 
 /// Moves the parent directory to `target`. For a symlink or a mount point, discards the contents
 /// instead, since they can be rebuilt.
-pub(super) fn move_away(folder: &Path, target: &Path) -> io::Result<()> {
-    if !folder.is_symlink() {
-        match fs::rename(folder, target) {
+pub(super) fn move_away(root: &Path, target: &Path) -> io::Result<()> {
+    if !root.is_symlink() {
+        match fs::rename(root, target) {
             Err(error)
                 if matches!(
                     error.kind(),
@@ -97,7 +98,7 @@ pub(super) fn move_away(folder: &Path, target: &Path) -> io::Result<()> {
             moved => return moved,
         }
     }
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(root)? {
         let entry = entry?;
         if entry.file_name() != LOST_AND_FOUND && !is_discarded(&entry.path()) {
             discard(&entry.path())?;
@@ -107,7 +108,7 @@ pub(super) fn move_away(folder: &Path, target: &Path) -> io::Result<()> {
 }
 
 /// Returns the directory that a rebuild writes to.
-pub(super) fn fresh(dir: &Path) -> PathBuf {
+pub(super) fn rebuild_dir(dir: &Path) -> PathBuf {
     sibling(dir, ".new")
 }
 
@@ -115,14 +116,14 @@ fn retired(dir: &Path) -> PathBuf {
     sibling(dir, ".old")
 }
 
-/// Replaces `dir` with the complete and synced [`fresh`] directory.
+/// Replaces `dir` with the complete and synced [`rebuild_dir`] directory.
 pub(super) fn swap_in(dir: &Path) -> io::Result<()> {
     remove(&retired(dir))?;
     if dir.exists() {
         fs::rename(dir, retired(dir))?;
     }
     crash::point("store-rebuild-old-moved");
-    fs::rename(fresh(dir), dir)?;
+    fs::rename(rebuild_dir(dir), dir)?;
     crash::point("store-rebuild-named");
     sync_parent(dir)?;
     remove(&retired(dir))
@@ -133,11 +134,11 @@ pub(super) fn finish_swap(dir: &Path) -> io::Result<()> {
     let retired = retired(dir);
     // The old directory is moved away only after the new one is complete.
     if !dir.exists() && retired.exists() {
-        let next = if fresh(dir).exists() { fresh(dir) } else { retired.clone() };
+        let next = if rebuild_dir(dir).exists() { rebuild_dir(dir) } else { retired.clone() };
         fs::rename(next, dir)?;
         sync_parent(dir)?;
     }
-    discard(&fresh(dir))?;
+    discard(&rebuild_dir(dir))?;
     discard(&retired)
 }
 
@@ -158,15 +159,15 @@ pub(super) fn remove(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes a directory, truncating sled's log by [`FREED_BYTES`] at a time with a pause, because a
+/// Removes a directory, truncating sled's log by [`TRUNCATE_STEP_BYTES`] at a time with a pause, because a
 /// disk may block while it discards freed blocks. History files may still have readers, so they are
 /// only unlinked.
 pub(super) fn remove_slowly(dir: &Path, pause: Duration) -> io::Result<()> {
     if let Ok(log) = File::options().write(true).open(dir.join("db")) {
-        let mut left = log.metadata()?.len();
-        while left > FREED_BYTES {
-            left -= FREED_BYTES;
-            log.set_len(left)?;
+        let mut remaining = log.metadata()?.len();
+        while remaining > TRUNCATE_STEP_BYTES {
+            remaining -= TRUNCATE_STEP_BYTES;
+            log.set_len(remaining)?;
             std::thread::sleep(pause);
         }
     }
@@ -182,22 +183,22 @@ pub(super) fn remove_file(path: &Path) -> io::Result<()> {
 }
 
 /// Moves a corrupt directory to the next `.bad.<n>` name, and discards the oldest such copies.
-pub(super) fn set_aside(dir: &Path) -> io::Result<PathBuf> {
-    let mut bad = bad_copies(dir)?;
+pub(super) fn quarantine(dir: &Path) -> io::Result<PathBuf> {
+    let mut bad = quarantined_dirs(dir)?;
     let next = bad.last().map_or(1, |(number, _)| number.saturating_add(1));
     let target = sibling(dir, &format!(".bad.{next}"));
     fs::rename(dir, &target)?;
     bad.push((next, target.clone()));
-    let surplus = bad.len().saturating_sub(KEPT_BAD);
+    let surplus = bad.len().saturating_sub(MAX_QUARANTINED);
     for (_, path) in bad.iter().take(surplus) {
         discard(path)?;
     }
-    clear_deaths(dir)?;
+    clear_open_attempts(dir)?;
     sync_parent(dir)?;
     Ok(target)
 }
 
-fn bad_copies(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+fn quarantined_dirs(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let prefix = sibling(dir, ".bad.");
     let prefix = prefix.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
     let mut found = Vec::new();
@@ -234,7 +235,7 @@ pub(super) fn sync_tree(dir: &Path) -> io::Result<()> {
         if path.is_dir() {
             sync_tree(&path)?;
         } else {
-            match patiently(|| File::open(&path)) {
+            match retry_on_fd_exhaustion(|| File::open(&path)) {
                 Ok(file) => file.sync_all()?,
                 // sled can delete its old snapshots at any time.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -247,7 +248,7 @@ pub(super) fn sync_tree(dir: &Path) -> io::Result<()> {
 
 /// Makes the creations, renames and removals in a directory durable.
 pub(in crate::store) fn sync_dir(dir: &Path) -> io::Result<()> {
-    patiently(|| File::open(dir))?.sync_all()
+    retry_on_fd_exhaustion(|| File::open(dir))?.sync_all()
 }
 
 /// Syncs the directory that contains `path`.
@@ -259,29 +260,29 @@ fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-fn deaths_file(dir: &Path) -> PathBuf {
+fn open_attempts_file(dir: &Path) -> PathBuf {
     sibling(dir, ".opening")
 }
 
 /// Records the start of an open attempt. Returns false if too many earlier attempts never finished.
 /// A corrupt directory can make sled exhaust memory or loop forever, and neither can be caught.
-pub(super) fn begin_opening(dir: &Path) -> io::Result<bool> {
-    let file = deaths_file(dir);
-    let deaths = match fs::read(&file) {
+pub(super) fn record_open_attempt(dir: &Path) -> io::Result<bool> {
+    let file = open_attempts_file(dir);
+    let attempts = match fs::read(&file) {
         Ok(marks) => marks.len(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
         Err(error) => return Err(error),
     };
-    if deaths >= MAX_DEATHS {
+    if attempts >= MAX_OPEN_ATTEMPTS {
         return Ok(false);
     }
-    fs::write(&file, vec![b'.'; deaths + 1])?;
+    fs::write(&file, vec![b'.'; attempts + 1])?;
     Ok(true)
 }
 
 /// Records that the open attempt finished, successfully or not.
-pub(super) fn clear_deaths(dir: &Path) -> io::Result<()> {
-    remove_file(&deaths_file(dir))
+pub(super) fn clear_open_attempts(dir: &Path) -> io::Result<()> {
+    remove_file(&open_attempts_file(dir))
 }
 
 #[cfg(test)]
@@ -290,50 +291,53 @@ mod tests {
     use crate::removal::tests::names;
 
     #[test]
-    fn what_an_earlier_release_left_in_the_folder_itself_is_moved() {
-        let home = tempfile::tempdir().unwrap();
-        let folder = home.path().join("sled");
-        assert_eq!(place(&folder), settle(&folder).unwrap());
+    fn prepare_dir_migrates_layout_of_earlier_release() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let root = temp_dir.path().join("sled");
+        assert_eq!(store_dir(&root), prepare_dir(&root).unwrap());
         // Simulate a crash during the migration, before the log was moved.
         for name in ["store.moving", "lost+found", "blobs"] {
-            fs::create_dir(folder.join(name)).unwrap();
+            fs::create_dir(root.join(name)).unwrap();
         }
         for name in ["db", "history", "store.moving/conf"] {
-            fs::write(folder.join(name), name).unwrap();
+            fs::write(root.join(name), name).unwrap();
         }
-        fs::write(home.path().join("sled.opening"), ".").unwrap();
-        assert_eq!(place(&folder), folder);
+        fs::write(temp_dir.path().join("sled.opening"), ".").unwrap();
+        assert_eq!(store_dir(&root), root);
         for _ in 0..2 {
-            let store = settle(&folder).unwrap();
+            let store = prepare_dir(&root).unwrap();
             assert_eq!(
-                (place(&folder), names(&store)),
+                (store_dir(&root), names(&store)),
                 (store, ["blobs", "conf", "db", "history"].map(str::to_owned).to_vec())
             );
-            assert_eq!(names(&folder), ["lost+found", "store"]);
+            assert_eq!(names(&root), ["lost+found", "store"]);
         }
-        assert_eq!(names(home.path()), ["sled", "sled.opening.0.removed"]);
+        assert_eq!(names(temp_dir.path()), ["sled", "sled.opening.0.removed"]);
     }
 
     #[test]
-    fn the_store_of_another_node_is_given_up() {
-        let home = tempfile::tempdir().unwrap();
-        let store = settle(&home.path().join("sled")).unwrap();
-        let is_there = |owner| {
+    fn claim_discards_store_of_another_node() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let store = prepare_dir(&temp_dir.path().join("sled")).unwrap();
+        let survives_claim = |owner| {
             fs::create_dir_all(&store).unwrap();
-            claim(&store, owner).unwrap();
+            claim_ownership(&store, owner).unwrap();
             store.exists()
         };
-        assert_eq!(["a", "a", "b", "b", "a"].map(is_there), [true, true, false, true, false]);
+        assert_eq!(["a", "a", "b", "b", "a"].map(survives_claim), [true, true, false, true, false]);
     }
 
     #[test]
-    fn a_link_to_another_disk_stays_when_the_data_are_given_up() {
-        let home = tempfile::tempdir().unwrap();
-        let (disk, link, target) =
-            (home.path().join("disk"), home.path().join("sled"), home.path().join("aside"));
+    fn move_away_keeps_symlink_and_discards_contents() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (disk, link, target) = (
+            temp_dir.path().join("disk"),
+            temp_dir.path().join("sled"),
+            temp_dir.path().join("aside"),
+        );
         fs::create_dir_all(disk.join("lost+found")).unwrap();
         std::os::unix::fs::symlink(&disk, &link).unwrap();
-        fs::create_dir(settle(&link).unwrap()).unwrap();
+        fs::create_dir(prepare_dir(&link).unwrap()).unwrap();
         move_away(&link, &target).unwrap();
         assert!(link.is_symlink() && !target.exists());
         assert_eq!(names(&disk), ["lost+found", "store.0.removed"]);

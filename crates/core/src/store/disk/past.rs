@@ -3,7 +3,7 @@
 //! A history entry is written once and removed once. sled would copy it repeatedly with its
 //! neighbors, at twice the cost of writing the config itself.
 //!
-//! A file contains `quohist1`, then records ([`Part`]). Each record has the log index of its batch
+//! A file contains `quohist1`, then records ([`FileRecord`]). Each record has the log index of its batch
 //! or an earlier one, and is written before the sled batch whose header covers it. Records beyond
 //! the header are truncated on open, because the Raft log replays them. The header's checksum over
 //! all entries detects records lost in a power failure.
@@ -22,51 +22,51 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub(in crate::store) use self::part::{Part, PartPlace};
-use self::part::{Parts, PastFile};
-pub(in crate::store) use self::spool::Spool;
-use super::{Fault, folder};
+pub(in crate::store) use self::part::{FileRecord, RecordLocation};
+use self::part::{HistoryFile, RecordReader};
+pub(in crate::store) use self::spool::HistoryAppender;
+use super::{StorageError, folder};
 use crate::crash;
-use crate::files::patiently;
+use crate::files::retry_on_fd_exhaustion;
 use crate::kind::history;
-use crate::store::Stub;
+use crate::store::HistoryEntry;
 
-const NAME: &str = "history";
+const FILE_NAME: &str = "history";
 /// Temporary file that an earlier release used when rewriting its single history file.
-const UNFINISHED: &str = "history.new";
+const LEGACY_TEMP_FILE: &str = "history.new";
 
 /// The history files of one directory.
 #[derive(Debug)]
-pub(super) struct PastFiles {
+pub(super) struct HistoryFiles {
     dir: PathBuf,
     /// The size at which the newest file is rotated.
     file_bytes: u64,
     /// All files except the newest, with their sizes, oldest first.
-    older: VecDeque<(Arc<PastFile>, u64)>,
-    newest: Spool,
+    older: VecDeque<(Arc<HistoryFile>, u64)>,
+    newest: HistoryAppender,
     /// The live entries, by ID.
-    live: BTreeMap<u64, Live>,
+    live: BTreeMap<u64, LiveEntry>,
     live_bytes: u64,
     /// During compaction, the IDs that may still need to be copied out of the oldest file.
-    leaving: Option<std::vec::IntoIter<u64>>,
+    to_copy: Option<std::vec::IntoIter<u64>>,
     /// Unlinked files that are still open, with their remaining sizes.
-    nameless: Vec<(Arc<PastFile>, u64)>,
+    unlinked: Vec<(Arc<HistoryFile>, u64)>,
 }
 
 /// A live history entry, with the length of its record and the number of its file.
 #[derive(Debug)]
-struct Live {
-    stub: Arc<Stub>,
+struct LiveEntry {
+    entry: Arc<HistoryEntry>,
     bytes: u32,
     file: u32,
 }
 
 /// Returns the path of a history file. File 0 keeps the name that earlier releases used for their
 /// single file.
-fn path_of(dir: &Path, number: u32) -> PathBuf {
+fn file_path(dir: &Path, number: u32) -> PathBuf {
     match number {
-        0 => dir.join(NAME),
-        number => dir.join(format!("{NAME}.{number:08}")),
+        0 => dir.join(FILE_NAME),
+        number => dir.join(format!("{FILE_NAME}.{number:08}")),
     }
 }
 
@@ -75,7 +75,7 @@ fn files(dir: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        let name = path.file_name().and_then(|name| name.to_str()?.strip_prefix(NAME));
+        let name = path.file_name().and_then(|name| name.to_str()?.strip_prefix(FILE_NAME));
         let number = match name {
             Some("") => Some(0),
             Some(rest) => rest.strip_prefix('.').and_then(|number| number.parse().ok()),
@@ -87,38 +87,41 @@ fn files(dir: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
     Ok(files)
 }
 
-fn open_file(path: &Path, number: u32) -> io::Result<Arc<PastFile>> {
-    let file = patiently(|| File::options().read(true).write(true).open(path))?;
-    Ok(Arc::new(PastFile { number, file }))
+fn open_file(path: &Path, number: u32) -> io::Result<Arc<HistoryFile>> {
+    let file = retry_on_fd_exhaustion(|| File::options().read(true).write(true).open(path))?;
+    Ok(Arc::new(HistoryFile { number, file }))
 }
 
 /// Loads the history entries as of log index `applied`. Their payloads stay on disk.
-pub(super) fn read(dir: &Path, applied: Option<u64>) -> Result<BTreeMap<u64, Stub>, Fault> {
+pub(super) fn read(
+    dir: &Path,
+    applied: Option<u64>,
+) -> Result<BTreeMap<u64, HistoryEntry>, StorageError> {
     let mut live = BTreeMap::new();
     for (number, path) in files(dir)? {
-        let mut parts = Parts::open(open_file(&path, number)?, 0, applied)?;
-        while let Some((Part { id, row, .. }, place)) = parts.next()? {
+        let mut reader = RecordReader::open(open_file(&path, number)?, 0, applied)?;
+        while let Some((FileRecord { id, row, .. }, location)) = reader.next()? {
             if row.is_empty() {
                 live.remove(&id);
             } else {
-                live.insert(id, Stub::at(&history::decode(row)?, place));
+                live.insert(id, HistoryEntry::on_disk(&history::decode(row)?, location));
             }
         }
-        if parts.is_cut()? {
+        if reader.needs_truncation()? {
             break;
         }
     }
     Ok(live)
 }
 
-impl PastFiles {
+impl HistoryFiles {
     /// Creates the first history file in a new directory.
-    pub(super) fn create(dir: &Path, file_bytes: u64) -> Result<Self, Fault> {
-        let newest = Spool::create(&path_of(dir, 0), 0)?;
+    pub(super) fn create(dir: &Path, file_bytes: u64) -> Result<Self, StorageError> {
+        let newest = HistoryAppender::create(&file_path(dir, 0), 0)?;
         Ok(Self::new(dir, file_bytes, newest))
     }
 
-    fn new(dir: &Path, file_bytes: u64, newest: Spool) -> Self {
+    fn new(dir: &Path, file_bytes: u64, newest: HistoryAppender) -> Self {
         Self {
             dir: dir.to_path_buf(),
             file_bytes,
@@ -126,8 +129,8 @@ impl PastFiles {
             newest,
             live: BTreeMap::new(),
             live_bytes: 0,
-            leaving: None,
-            nameless: Vec::new(),
+            to_copy: None,
+            unlinked: Vec::new(),
         }
     }
 
@@ -137,52 +140,52 @@ impl PastFiles {
         dir: &Path,
         file_bytes: u64,
         applied: Option<u64>,
-        records: Vec<Arc<Stub>>,
-    ) -> Result<Self, Fault> {
-        folder::remove_file(&dir.join(UNFINISHED))?;
+        records: Vec<Arc<HistoryEntry>>,
+    ) -> Result<Self, StorageError> {
+        folder::remove_file(&dir.join(LEGACY_TEMP_FILE))?;
         let (mut live, mut live_bytes) = (BTreeMap::new(), 0);
-        let mut held: BTreeMap<u32, Arc<PastFile>> = BTreeMap::new();
+        let mut existing: BTreeMap<u32, Arc<HistoryFile>> = BTreeMap::new();
         // Loading already validated everything up to the last live record.
-        let mut known = (0, 0);
-        for stub in records {
-            let place = stub
-                .place()
-                .ok_or(Fault::Malformed("history: an entry has no location in this store"))?;
-            let (file, bytes) = (place.file.number, place.bytes);
-            known = known.max((file, place.end()));
+        let mut validated = (0, 0);
+        for entry in records {
+            let location = entry.location().ok_or(StorageError::Malformed(
+                "history: an entry has no location in this store",
+            ))?;
+            let (file, bytes) = (location.file.number, location.bytes);
+            validated = validated.max((file, location.end()));
             live_bytes += u64::from(bytes);
-            live.insert(stub.id, Live { stub, bytes, file });
-            held.entry(file).or_insert(place.file);
+            live.insert(entry.id, LiveEntry { entry, bytes, file });
+            existing.entry(file).or_insert(location.file);
         }
         let mut older = VecDeque::new();
-        let mut is_cut = false;
+        let mut is_truncated = false;
         for (number, path) in files(dir)? {
-            if is_cut {
+            if is_truncated {
                 fs::remove_file(path)?;
                 continue;
             }
-            let file = held.remove(&number).map_or_else(|| open_file(&path, number), Ok)?;
+            let file = existing.remove(&number).map_or_else(|| open_file(&path, number), Ok)?;
             let mut end = file.file.metadata()?.len();
-            if number >= known.0 {
-                let offset = if number == known.0 { known.1 } else { 0 };
-                let mut parts = Parts::open(Arc::clone(&file), offset, applied)?;
-                while parts.next()?.is_some() {}
-                is_cut = parts.is_cut()?;
-                end = parts.offset;
+            if number >= validated.0 {
+                let offset = if number == validated.0 { validated.1 } else { 0 };
+                let mut reader = RecordReader::open(Arc::clone(&file), offset, applied)?;
+                while reader.next()?.is_some() {}
+                is_truncated = reader.needs_truncation()?;
+                end = reader.offset;
             }
             older.push_back((file, end));
         }
-        if !held.is_empty() {
-            return Err(Fault::Malformed("history: a file is missing"));
+        if !existing.is_empty() {
+            return Err(StorageError::Malformed("history: a file is missing"));
         }
         let newest = match older.pop_back() {
             // The file has no valid magic number.
-            Some((file, 0)) => Spool::create(&path_of(dir, file.number), file.number)?,
+            Some((file, 0)) => HistoryAppender::create(&file_path(dir, file.number), file.number)?,
             Some((file, end)) => {
                 file.file.set_len(end)?;
-                Spool::resume(file, end)
+                HistoryAppender::resume(file, end)
             }
-            None => Spool::create(&path_of(dir, 0), 0)?,
+            None => HistoryAppender::create(&file_path(dir, 0), 0)?,
         };
         Ok(Self { older, live, live_bytes, ..Self::new(dir, file_bytes, newest) })
     }
@@ -194,38 +197,46 @@ impl PastFiles {
     }
 
     /// Buffers an entry at a log index. Its payload stays in memory until [`Self::commit`].
-    pub(super) fn put(&mut self, stub: &Arc<Stub>, index: u64) -> Result<(), Fault> {
-        let bytes = self.newest.put(stub, index)?;
-        let live = Live { stub: Arc::clone(stub), bytes, file: self.newest.file.number };
+    pub(super) fn put(
+        &mut self,
+        entry: &Arc<HistoryEntry>,
+        index: u64,
+    ) -> Result<(), StorageError> {
+        let bytes = self.newest.put(entry, index)?;
+        let live = LiveEntry { entry: Arc::clone(entry), bytes, file: self.newest.file.number };
         self.live_bytes += u64::from(bytes);
-        let before = self.live.insert(stub.id, live);
+        let before = self.live.insert(entry.id, live);
         self.live_bytes -= before.map_or(0, |before| u64::from(before.bytes));
         Ok(())
     }
 
     /// Buffers a tombstone for an entry at a log index.
-    pub(super) fn remove(&mut self, id: u64, index: u64) -> Result<(), Fault> {
+    pub(super) fn remove(&mut self, id: u64, index: u64) -> Result<(), StorageError> {
         // An entry that was added and removed between two writes needs no tombstone.
-        if let Some(gone) = self.live.remove(&id) {
-            self.live_bytes -= u64::from(gone.bytes);
-            self.newest.put_removal(id, index)?;
+        if let Some(removed) = self.live.remove(&id) {
+            self.live_bytes -= u64::from(removed.bytes);
+            self.newest.put_tombstone(id, index)?;
         }
         Ok(())
     }
 
     /// Buffers an entry from another directory, and commits if the buffer is full. Returns whether
     /// it committed.
-    pub(super) fn stage(&mut self, stub: &Arc<Stub>, index: u64) -> Result<bool, Fault> {
-        if let Some(PartPlace { file, .. }) = stub.place()
-            && !self.nameless.iter().rev().any(|(held, _)| Arc::ptr_eq(held, &file))
+    pub(super) fn stage(
+        &mut self,
+        entry: &Arc<HistoryEntry>,
+        index: u64,
+    ) -> Result<bool, StorageError> {
+        if let Some(RecordLocation { file, .. }) = entry.location()
+            && !self.unlinked.iter().rev().any(|(existing, _)| Arc::ptr_eq(existing, &file))
         {
             // The source directory was deleted. Hold the file open, so that its last reader does
             // not free it all at once.
             let bytes = file.file.metadata()?.len();
-            self.nameless.push((file, bytes));
+            self.unlinked.push((file, bytes));
         }
-        self.put(stub, index)?;
-        let is_due = self.newest.is_due();
+        self.put(entry, index)?;
+        let is_due = self.newest.is_buffer_full();
         if is_due {
             self.commit()?;
         }
@@ -234,43 +245,43 @@ impl PastFiles {
 
     /// Adds and removes entries so that exactly `records`, which must be sorted by ID, are live.
     /// Call [`Self::commit`] afterward.
-    pub(super) fn settle<'a>(
+    pub(super) fn reconcile<'a>(
         &mut self,
-        records: impl Iterator<Item = &'a Arc<Stub>>,
+        records: impl Iterator<Item = &'a Arc<HistoryEntry>>,
         index: u64,
-    ) -> Result<(), Fault> {
-        let held: Vec<u64> = self.live.keys().copied().collect();
-        let mut held = held.into_iter().peekable();
-        for stub in records {
-            while let Some(gone) = held.next_if(|id| *id < stub.id) {
-                self.remove(gone, index)?;
+    ) -> Result<(), StorageError> {
+        let existing: Vec<u64> = self.live.keys().copied().collect();
+        let mut existing = existing.into_iter().peekable();
+        for entry in records {
+            while let Some(removed) = existing.next_if(|id| *id < entry.id) {
+                self.remove(removed, index)?;
             }
-            if held.next_if_eq(&stub.id).is_none() {
-                self.stage(stub, index)?;
+            if existing.next_if_eq(&entry.id).is_none() {
+                self.stage(entry, index)?;
             }
         }
-        held.try_for_each(|gone| self.remove(gone, index))
+        existing.try_for_each(|removed| self.remove(removed, index))
     }
 
     /// Writes the buffered records and releases their payloads from memory.
-    pub(super) fn commit(&mut self) -> Result<(), Fault> {
+    pub(super) fn commit(&mut self) -> Result<(), StorageError> {
         self.newest.commit()?;
-        if self.newest.end >= self.file_bytes { self.roll() } else { Ok(()) }
+        if self.newest.end >= self.file_bytes { self.rotate() } else { Ok(()) }
     }
 
     /// Syncs the newest file and starts a new one.
-    fn roll(&mut self) -> Result<(), Fault> {
-        let ended = &self.newest;
-        ended.file.file.sync_data()?;
-        let number = ended
+    fn rotate(&mut self) -> Result<(), StorageError> {
+        let previous = &self.newest;
+        previous.file.file.sync_data()?;
+        let number = previous
             .file
             .number
             .checked_add(1)
-            .ok_or(Fault::Malformed("history: the file number overflowed"))?;
-        let next = Spool::create(&path_of(&self.dir, number), number)?;
+            .ok_or(StorageError::Malformed("history: the file number overflowed"))?;
+        let next = HistoryAppender::create(&file_path(&self.dir, number), number)?;
         folder::sync_dir(&self.dir)?;
-        let ended = std::mem::replace(&mut self.newest, next);
-        self.older.push_back((ended.file, ended.end));
+        let previous = std::mem::replace(&mut self.newest, next);
+        self.older.push_back((previous.file, previous.end));
         crash::point("history-rolled");
         Ok(())
     }
@@ -281,75 +292,75 @@ impl PastFiles {
     }
 
     /// Returns the total size above which compaction starts.
-    pub(super) const fn most_bytes(&self) -> u64 {
+    pub(super) const fn compaction_threshold(&self) -> u64 {
         2 * (self.live_bytes + self.file_bytes)
     }
 
-    /// Copies about `most` bytes of live records out of the oldest file. Returns true when none
+    /// Copies about `max_bytes` bytes of live records out of the oldest file. Returns true when none
     /// remain. Call [`Self::drop_oldest`] only after the copies and a sled header that covers them
     /// are durable.
-    pub(super) fn empty_oldest(&mut self, most: u64) -> Result<bool, Fault> {
+    pub(super) fn compact_oldest(&mut self, max_bytes: u64) -> Result<bool, StorageError> {
         if self.older.is_empty() {
-            self.roll()?;
+            self.rotate()?;
         }
         let Some((oldest, _)) = self.older.front() else { return Ok(false) };
         let oldest = oldest.number;
-        let mut leaving = match self.leaving.take() {
-            Some(leaving) => leaving,
+        let mut to_copy = match self.to_copy.take() {
+            Some(to_copy) => to_copy,
             None => {
-                let here = self.live.iter().filter(|(_, live)| live.file == oldest);
-                here.map(|(id, _)| *id).collect::<Vec<_>>().into_iter()
+                let in_oldest = self.live.iter().filter(|(_, live)| live.file == oldest);
+                in_oldest.map(|(id, _)| *id).collect::<Vec<_>>().into_iter()
             }
         };
         let mut copied = 0;
-        while copied < most
-            && let Some(id) = leaving.next()
+        while copied < max_bytes
+            && let Some(id) = to_copy.next()
         {
             // Skip entries removed since the compaction started.
-            if let Some(Live { stub, bytes, .. }) = self.live.get(&id) {
+            if let Some(LiveEntry { entry, bytes, .. }) = self.live.get(&id) {
                 copied += u64::from(*bytes);
-                let stub = Arc::clone(stub);
-                self.put(&stub, 0)?;
+                let entry = Arc::clone(entry);
+                self.put(&entry, 0)?;
             }
         }
-        let is_empty = leaving.len() == 0;
-        self.leaving = Some(leaving);
+        let is_empty = to_copy.len() == 0;
+        self.to_copy = Some(to_copy);
         self.commit()?;
         crash::point("history-copied");
         Ok(is_empty)
     }
 
     /// Makes the written records durable.
-    pub(super) fn sync(&self) -> Result<(), Fault> {
+    pub(super) fn sync(&self) -> Result<(), StorageError> {
         Ok(self.newest.file.file.sync_data()?)
     }
 
-    /// Unlinks the oldest file. [`Self::free`] reclaims its space.
-    pub(super) fn drop_oldest(&mut self) -> Result<(), Fault> {
-        self.leaving = None;
+    /// Unlinks the oldest file. [`Self::reclaim_step`] reclaims its space.
+    pub(super) fn drop_oldest(&mut self) -> Result<(), StorageError> {
+        self.to_copy = None;
         if let Some((file, bytes)) = self.older.pop_front() {
-            folder::remove_file(&path_of(&self.dir, file.number))?;
-            self.nameless.push((file, bytes));
+            folder::remove_file(&file_path(&self.dir, file.number))?;
+            self.unlinked.push((file, bytes));
             crash::point("history-deleted");
         }
         Ok(())
     }
 
     /// Returns whether unlinked files still use disk space.
-    pub(super) const fn is_to_free(&self) -> bool {
-        !self.nameless.is_empty()
+    pub(super) const fn has_unlinked_files(&self) -> bool {
+        !self.unlinked.is_empty()
     }
 
     /// Frees part of an unlinked file. Returns false if no such file is free of readers.
-    pub(super) fn free(&mut self) -> Result<bool, Fault> {
+    pub(super) fn reclaim_step(&mut self) -> Result<bool, StorageError> {
         // A state snapshot may still refer to the other files.
-        let unread = self.nameless.iter().position(|(file, _)| Arc::strong_count(file) == 1);
-        let Some(at) = unread else { return Ok(false) };
-        let (file, bytes) = self.nameless.swap_remove(at);
-        let left = bytes.saturating_sub(folder::FREED_BYTES);
-        if left > 0 {
-            file.file.set_len(left)?;
-            self.nameless.push((file, left));
+        let unreferenced = self.unlinked.iter().position(|(file, _)| Arc::strong_count(file) == 1);
+        let Some(at) = unreferenced else { return Ok(false) };
+        let (file, bytes) = self.unlinked.swap_remove(at);
+        let remaining = bytes.saturating_sub(folder::TRUNCATE_STEP_BYTES);
+        if remaining > 0 {
+            file.file.set_len(remaining)?;
+            self.unlinked.push((file, remaining));
         }
         Ok(true)
     }

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use super::{Batch, DiskError, DiskOptions, Lag};
+use super::{Backlog, Batch, DiskError, DiskOptions};
 use crate::store::Store;
 
 /// A request to the writer thread. Requests are handled in order.
 pub(super) enum Message {
-    Batch(Batch, Ticket),
-    Sync(oneshot::Sender<Result<Option<u64>, DiskError>>, Ticket),
-    Rebuild(Arc<Store>, Ticket),
+    Batch(Batch, QueuePermit),
+    Sync(oneshot::Sender<Result<Option<u64>, DiskError>>, QueuePermit),
+    Rebuild(Arc<Store>, QueuePermit),
     Close(oneshot::Sender<()>),
 }
 
@@ -36,21 +36,21 @@ struct Counters {
 
 /// A message's reservation of queue capacity. It is released on drop, when the batch is written or
 /// discarded.
-pub(super) struct Ticket {
+pub(super) struct QueuePermit {
     _permits: (OwnedSemaphorePermit, OwnedSemaphorePermit),
     counters: Arc<Counters>,
-    lag: Lag,
+    backlog: Backlog,
 }
 
-impl Ticket {
+impl QueuePermit {
     pub(super) const fn bytes(&self) -> u64 {
-        self.lag.bytes
+        self.backlog.bytes
     }
 }
 
-impl Drop for Ticket {
+impl Drop for QueuePermit {
     fn drop(&mut self) {
-        let Lag { batches, entries, bytes } = self.lag;
+        let Backlog { batches, entries, bytes } = self.backlog;
         self.counters.batches.fetch_sub(batches, Ordering::Relaxed);
         self.counters.entries.fetch_sub(entries, Ordering::Relaxed);
         self.counters.bytes.fetch_sub(bytes, Ordering::Relaxed);
@@ -64,15 +64,15 @@ struct Queued {
     urgent: bool,
     closed: bool,
     /// Whether batches are being dropped, as during a rebuild.
-    passes_over: bool,
+    drops_batches: bool,
 }
 
 pub(super) struct Queue {
     queued: Mutex<Queued>,
     wake: Condvar,
-    places: Arc<Semaphore>,
-    room: Arc<Semaphore>,
-    room_bytes: u32,
+    slots: Arc<Semaphore>,
+    byte_budget: Arc<Semaphore>,
+    max_bytes: u32,
     counters: Arc<Counters>,
     options: DiskOptions,
 }
@@ -80,13 +80,13 @@ pub(super) struct Queue {
 impl Queue {
     pub(super) fn new(options: DiskOptions) -> Self {
         // Each permit is one byte, and permits are counted in a u32.
-        let room_bytes = u32::try_from(options.queue_bytes).unwrap_or(u32::MAX);
+        let max_bytes = u32::try_from(options.queue_bytes).unwrap_or(u32::MAX);
         Self {
             queued: Mutex::default(),
             wake: Condvar::new(),
-            places: Arc::new(Semaphore::new(options.queue_batches)),
-            room: Arc::new(Semaphore::new(room_bytes as usize)),
-            room_bytes,
+            slots: Arc::new(Semaphore::new(options.queue_batches)),
+            byte_budget: Arc::new(Semaphore::new(max_bytes as usize)),
+            max_bytes,
             counters: Arc::default(),
             options,
         }
@@ -99,26 +99,26 @@ impl Queue {
 
     /// Waits for capacity. A message larger than the queue reserves all of it. Returns `None` if
     /// the queue is closed.
-    pub(super) async fn place(&self, lag: Lag) -> Option<Ticket> {
-        let bytes = u32::try_from(lag.bytes).unwrap_or(u32::MAX).min(self.room_bytes);
-        let place = Arc::clone(&self.places).acquire_owned().await.ok()?;
-        let room = Arc::clone(&self.room).acquire_many_owned(bytes).await.ok()?;
+    pub(super) async fn reserve(&self, backlog: Backlog) -> Option<QueuePermit> {
+        let bytes = u32::try_from(backlog.bytes).unwrap_or(u32::MAX).min(self.max_bytes);
+        let reserve = Arc::clone(&self.slots).acquire_owned().await.ok()?;
+        let byte_budget = Arc::clone(&self.byte_budget).acquire_many_owned(bytes).await.ok()?;
         let counters = Arc::clone(&self.counters);
-        counters.batches.fetch_add(lag.batches, Ordering::Relaxed);
-        counters.entries.fetch_add(lag.entries, Ordering::Relaxed);
-        counters.bytes.fetch_add(lag.bytes, Ordering::Relaxed);
-        Some(Ticket { _permits: (place, room), counters, lag })
+        counters.batches.fetch_add(backlog.batches, Ordering::Relaxed);
+        counters.entries.fetch_add(backlog.entries, Ordering::Relaxed);
+        counters.bytes.fetch_add(backlog.bytes, Ordering::Relaxed);
+        Some(QueuePermit { _permits: (reserve, byte_budget), counters, backlog })
     }
 
     /// Appends a message. A closed queue drops it.
     pub(super) fn push(&self, message: Message) {
         let mut queued = self.lock();
-        if queued.closed || queued.passes_over && matches!(message, Message::Batch(..)) {
+        if queued.closed || queued.drops_batches && matches!(message, Message::Batch(..)) {
             drop(queued);
             return drop(message);
         }
-        if let Message::Batch(_, ticket) = &message {
-            queued.bytes = queued.bytes.saturating_add(ticket.bytes());
+        if let Message::Batch(_, permit) = &message {
+            queued.bytes = queued.bytes.saturating_add(permit.bytes());
         }
         queued.urgent |= message.is_urgent();
         queued.messages.push_back(message);
@@ -139,14 +139,14 @@ impl Queue {
     }
 
     /// Waits for messages, then lingers for more. Returns an empty list if none arrives within
-    /// `quiet`, and `None` if the queue is closed and empty.
-    pub(super) fn take(&self, quiet: Option<Duration>) -> Option<VecDeque<Message>> {
+    /// `idle_timeout`, and `None` if the queue is closed and empty.
+    pub(super) fn take(&self, idle_timeout: Option<Duration>) -> Option<VecDeque<Message>> {
         let queued = self.lock();
         let is_empty = |queued: &mut Queued| queued.messages.is_empty() && !queued.closed;
-        let queued = match quiet {
+        let queued = match idle_timeout {
             None => self.wake.wait_while(queued, is_empty).unwrap_or_else(PoisonError::into_inner),
-            Some(quiet) => {
-                let waited = self.wake.wait_timeout_while(queued, quiet, is_empty);
+            Some(idle_timeout) => {
+                let waited = self.wake.wait_timeout_while(queued, idle_timeout, is_empty);
                 let (queued, waited) = waited.unwrap_or_else(PoisonError::into_inner);
                 if waited.timed_out() {
                     return Some(VecDeque::new());
@@ -158,14 +158,14 @@ impl Queue {
             .wake
             .wait_timeout_while(queued, self.options.linger, |queued| !self.is_due(queued))
             .unwrap_or_else(PoisonError::into_inner);
-        let messages = Self::empty(&mut queued);
+        let messages = Self::drain(&mut queued);
         (!messages.is_empty()).then_some(messages)
     }
 
     /// Drops queued and future batches, so that the producer never waits for them.
-    pub(super) fn pass_over(&self) {
+    pub(super) fn drop_batches(&self) {
         let mut queued = self.lock();
-        queued.passes_over = true;
+        queued.drops_batches = true;
         queued.bytes = 0;
         let (dropped, kept) = std::mem::take(&mut queued.messages)
             .into_iter()
@@ -176,8 +176,8 @@ impl Queue {
     }
 
     /// Resumes accepting batches.
-    pub(super) fn take_part(&self) {
-        self.lock().passes_over = false;
+    pub(super) fn accept_batches(&self) {
+        self.lock().drops_batches = false;
     }
 
     /// Returns whether the queue is closed.
@@ -185,7 +185,7 @@ impl Queue {
         self.lock().closed
     }
 
-    fn empty(queued: &mut Queued) -> VecDeque<Message> {
+    fn drain(queued: &mut Queued) -> VecDeque<Message> {
         queued.bytes = 0;
         queued.urgent = false;
         std::mem::take(&mut queued.messages)
@@ -194,13 +194,13 @@ impl Queue {
     /// Closes the queue and wakes the producer and the consumer.
     pub(super) fn close(&self) {
         self.lock().closed = true;
-        self.places.close();
-        self.room.close();
+        self.slots.close();
+        self.byte_budget.close();
         self.wake.notify_all();
     }
 
-    pub(super) fn lag(&self) -> Lag {
-        Lag {
+    pub(super) fn backlog(&self) -> Backlog {
+        Backlog {
             batches: self.counters.batches.load(Ordering::Relaxed),
             entries: self.counters.entries.load(Ordering::Relaxed),
             bytes: self.counters.bytes.load(Ordering::Relaxed),

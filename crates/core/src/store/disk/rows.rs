@@ -12,9 +12,9 @@
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::Fault;
+use super::StorageError;
 use crate::key::GroupKey;
-use crate::kind::cell::{self, CellKey};
+use crate::kind::cell::{self, KvKey};
 use crate::kind::{config, gray, namespace, origin};
 use crate::store::RowChange;
 use crate::wire::{self, RecordError};
@@ -32,7 +32,7 @@ pub(super) const CHUNK_BYTES: usize = 6 * 1024;
 /// [`CHUNK_BYTES`] in the type of stored lengths.
 const CHUNK_BYTES_U32: u32 = 6 * 1024;
 
-const WHOLE: u8 = 0;
+const INLINE: u8 = 0;
 const CHUNKED: u8 = 1;
 
 /// Replaces a zero byte in the text of a key. UTF-8 never contains it, so keys stay distinct.
@@ -77,7 +77,7 @@ fn namespace_key(id: &str) -> Vec<u8> {
 }
 
 /// Returns the sled key of a KV entry.
-fn cell_key(key: &CellKey) -> Vec<u8> {
+fn kv_key(key: &KvKey) -> Vec<u8> {
     text_key(&[b"v", &[key.table as u8], key.name.as_bytes()])
 }
 
@@ -88,29 +88,29 @@ pub(super) fn chunk_key(entry: &[u8], index: u32) -> Vec<u8> {
 }
 
 /// Returns the sled key that a change affects.
-pub(super) fn key_of_change(change: &RowChange) -> Vec<u8> {
+pub(super) fn key_for_change(change: &RowChange) -> Vec<u8> {
     match change {
         RowChange::Config(key, _) => config_key(key),
         RowChange::Origin(id, _) => origin_key(*id),
         RowChange::Gray(key, name, _) => gray_key(key, name),
         RowChange::History(id, _) => history_key(*id),
         RowChange::Namespace(id, _) => namespace_key(id.as_str()),
-        RowChange::Cell(key, _) => cell_key(key),
+        RowChange::Kv(key, _) => kv_key(key),
     }
 }
 
 /// Returns the key and encoded row of a change. The row is `None` for a deletion.
-pub(super) fn entry_of(change: &RowChange) -> (Vec<u8>, Option<Bytes>) {
+pub(super) fn encode_change(change: &RowChange) -> (Vec<u8>, Option<Bytes>) {
     let row = match change {
-        RowChange::Config(key, kept) => kept.as_ref().map(|kept| config::row(key, kept)),
-        RowChange::Origin(id, kept) => kept.as_ref().map(|kept| origin::row(*id, kept)),
-        RowChange::Gray(key, _, kept) => kept.as_ref().map(|kept| gray::row(key, kept)),
+        RowChange::Config(key, value) => value.as_ref().map(|value| config::row(key, value)),
+        RowChange::Origin(id, value) => value.as_ref().map(|value| origin::row(*id, value)),
+        RowChange::Gray(key, _, value) => value.as_ref().map(|value| gray::row(key, value)),
         // History is not stored in sled.
         RowChange::History(..) => None,
-        RowChange::Namespace(_, kept) => kept.as_ref().map(|kept| namespace::row(kept)),
-        RowChange::Cell(key, kept) => kept.as_ref().map(|kept| cell::row(key, kept)),
+        RowChange::Namespace(_, value) => value.as_ref().map(|value| namespace::row(value)),
+        RowChange::Kv(key, value) => value.as_ref().map(|value| cell::row(key, value)),
     };
-    (key_of_change(change), row)
+    (key_for_change(change), row)
 }
 
 /// The count and combined checksum of all entries.
@@ -123,18 +123,18 @@ pub(super) struct Totals {
 impl Totals {
     pub(super) fn add(&mut self, entry: &[u8], crc: u32) {
         self.rows = self.rows.wrapping_add(1);
-        self.sum = self.sum.wrapping_add(share(entry, crc));
+        self.sum = self.sum.wrapping_add(checksum_term(entry, crc));
     }
 
     fn subtract(&mut self, entry: &[u8], crc: u32) {
         self.rows = self.rows.wrapping_sub(1);
-        self.sum = self.sum.wrapping_sub(share(entry, crc));
+        self.sum = self.sum.wrapping_sub(checksum_term(entry, crc));
     }
 }
 
 /// Returns an entry's contribution to the combined checksum. The key's and the entry's checksums
 /// are mixed, so that contributions do not cancel out.
-fn share(entry: &[u8], crc: u32) -> u64 {
+fn checksum_term(entry: &[u8], crc: u32) -> u64 {
     let mut mixed = u64::from(crc32c::crc32c(entry)) << 32 | u64::from(crc);
     mixed = (mixed ^ (mixed >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     mixed = (mixed ^ (mixed >> 33)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
@@ -155,13 +155,13 @@ impl HeaderRow {
         [&crc32c::crc32c(&body).to_be_bytes(), body.as_slice()].concat()
     }
 
-    pub(super) fn decode(value: &[u8]) -> Result<Self, Fault> {
-        let (crc, body) = take_u32(value).ok_or(Fault::Malformed("header"))?;
+    pub(super) fn decode(value: &[u8]) -> Result<Self, StorageError> {
+        let (crc, body) = take_u32(value).ok_or(StorageError::Malformed("header"))?;
         if crc != crc32c::crc32c(body) {
-            return Err(Fault::Malformed("header checksum"));
+            return Err(StorageError::Malformed("header checksum"));
         }
-        let (rows, rest) = take_u64(body).ok_or(Fault::Malformed("header"))?;
-        let (sum, header) = take_u64(rest).ok_or(Fault::Malformed("header"))?;
+        let (rows, rest) = take_u64(body).ok_or(StorageError::Malformed("header"))?;
+        let (sum, header) = take_u64(rest).ok_or(StorageError::Malformed("header"))?;
         Ok(Self { totals: Totals { rows, sum }, header: Bytes::copy_from_slice(header) })
     }
 }
@@ -184,22 +184,22 @@ pub(super) struct EntryValue<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Body<'a> {
     /// The row is stored inline.
-    Whole(&'a [u8]),
+    Inline(&'a [u8]),
     /// The row's length, and the number of chunk keys that follow.
     Chunked { length: u32, chunks: u32 },
 }
 
 impl<'a> EntryValue<'a> {
-    pub(super) fn decode(value: &'a [u8]) -> Result<Self, Fault> {
-        let malformed = || Fault::Malformed("entry");
+    pub(super) fn decode(value: &'a [u8]) -> Result<Self, StorageError> {
+        let malformed = || StorageError::Malformed("entry");
         let (tag, rest) = value.split_first().ok_or_else(malformed)?;
         let (crc, rest) = take_u32(rest).ok_or_else(malformed)?;
         let body = match *tag {
-            WHOLE => Body::Whole(rest),
+            INLINE => Body::Inline(rest),
             CHUNKED => {
                 let (length, rest) = take_u32(rest).ok_or_else(malformed)?;
                 let (chunks, rest) = take_u32(rest).ok_or_else(malformed)?;
-                if !rest.is_empty() || chunks != chunks_of(length) {
+                if !rest.is_empty() || chunks != chunk_count(length) {
                     return Err(malformed());
                 }
                 Body::Chunked { length, chunks }
@@ -211,13 +211,13 @@ impl<'a> EntryValue<'a> {
 
     const fn chunks(&self) -> u32 {
         match self.body {
-            Body::Whole(_) => 0,
+            Body::Inline(_) => 0,
             Body::Chunked { chunks, .. } => chunks,
         }
     }
 }
 
-const fn chunks_of(length: u32) -> u32 {
+const fn chunk_count(length: u32) -> u32 {
     length.div_ceil(CHUNK_BYTES_U32)
 }
 
@@ -233,7 +233,7 @@ pub(super) fn put(
     entry: &[u8],
     row: Option<&[u8]>,
     old: Option<&[u8]>,
-) -> Result<(), Fault> {
+) -> Result<(), StorageError> {
     let old = old.map(EntryValue::decode).transpose()?;
     if let Some(old) = &old {
         totals.subtract(entry, old.crc);
@@ -256,17 +256,17 @@ fn insert(
     totals: &mut Totals,
     entry: &[u8],
     row: &[u8],
-) -> Result<u32, Fault> {
+) -> Result<u32, StorageError> {
     let crc = entry_crc(entry, row);
     totals.add(entry, crc);
     let crc = crc.to_be_bytes();
     if row.len() <= CHUNK_BYTES {
-        batch.insert(entry, [&[WHOLE], crc.as_slice(), row].concat());
+        batch.insert(entry, [&[INLINE], crc.as_slice(), row].concat());
         return Ok(0);
     }
     let length =
-        u32::try_from(row.len()).map_err(|_| Fault::Malformed("row: larger than 4 GiB"))?;
-    let chunks = chunks_of(length);
+        u32::try_from(row.len()).map_err(|_| StorageError::Malformed("row: larger than 4 GiB"))?;
+    let chunks = chunk_count(length);
     batch.insert(
         entry,
         [&[CHUNKED], crc.as_slice(), &length.to_be_bytes(), &chunks.to_be_bytes()].concat(),
@@ -278,7 +278,7 @@ fn insert(
 }
 
 /// Returns the sled key for an encoded row.
-pub(super) fn key_of(row: Bytes) -> Result<Vec<u8>, Fault> {
+pub(super) fn key_for_row(row: Bytes) -> Result<Vec<u8>, StorageError> {
     let row = wire::Row::decode(row).map_err(RecordError::from)?;
     match row.row.ok_or(RecordError::UnknownKind)? {
         wire::row::Row::Config(row) => {
@@ -292,6 +292,6 @@ pub(super) fn key_of(row: Bytes) -> Result<Vec<u8>, Fault> {
         }
         wire::row::Row::History(row) => Ok(history_key(row.id)),
         wire::row::Row::Namespace(row) => Ok(namespace_key(&row.id)),
-        wire::row::Row::Cell(row) => Ok(cell_key(&cell::from_row(row)?.0)),
+        wire::row::Row::Cell(row) => Ok(kv_key(&cell::from_row(row)?.0)),
     }
 }

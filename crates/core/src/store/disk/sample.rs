@@ -7,16 +7,16 @@ use proptest::prelude::*;
 
 use super::Batch;
 use crate::command::{
-    Cause, Command, Describe, Presence, Proposal, ProposalId, Publish, PublishGray, Remove,
-    RemoveGray, RemoveNamespace, SetNamespace, TrimHistory, Writer,
+    Cause, Command, ConfigMetadata, Presence, Proposal, ProposalId, Publish, PublishGray, Remove,
+    RemoveGray, RemoveNamespace, SetNamespace, TrimHistory, WriteSource,
 };
 use crate::content::{ContentType, Md5};
 use crate::key::{GroupKey, NamespaceId};
-use crate::kind::cell::{CellKey, CellWrite, Expected, Fate, Table};
-use crate::kind::gray::Rule;
-use crate::kind::history::History;
+use crate::kind::cell::{KvKey, KvOp, Mutation, Precondition, Table};
+use crate::kind::gray::GrayRule;
+use crate::kind::history::HistoryRecord;
 use crate::store::{State, Store};
-use crate::time::{LogTime, Revision, Stamp};
+use crate::time::{LogTime, Revision, Timestamp};
 
 pub(in crate::store) fn key(number: u32) -> GroupKey {
     GroupKey::from_record(&format!("public\u{2}DEFAULT_GROUP\u{2}service-{number:06}")).unwrap()
@@ -25,11 +25,11 @@ pub(in crate::store) fn key(number: u32) -> GroupKey {
 pub(in crate::store) fn publish(number: u32, content: Bytes) -> Command {
     Command::Publish(Publish {
         key: key(number),
-        md5: Md5::of(&content),
+        md5: Md5::compute(&content),
         content,
         content_type: ContentType::Text,
-        describe: Describe { tags: Some("a,b".to_owned()), ..Describe::default() },
-        writer: Writer { user: "nacos".to_owned(), ip: "10.0.0.1".to_owned() },
+        metadata: ConfigMetadata { tags: Some("a,b".to_owned()), ..ConfigMetadata::default() },
+        source: WriteSource { user: "nacos".to_owned(), ip: "10.0.0.1".to_owned() },
         expected: None,
         presence: Presence::Any,
         cause: Cause::Publish,
@@ -39,25 +39,30 @@ pub(in crate::store) fn publish(number: u32, content: Bytes) -> Command {
 fn gray(number: u32, content: Bytes) -> Command {
     Command::PublishGray(PublishGray {
         key: key(number),
-        rule: Rule::Tag(format!("t{}", content.len() % 3).into()),
-        md5: Md5::of(&content),
+        rule: GrayRule::Tag(format!("t{}", content.len() % 3).into()),
+        md5: Md5::compute(&content),
         content,
         app: Some("app".to_owned()),
         encrypted_data_key: String::new(),
-        writer: Writer::default(),
+        source: WriteSource::default(),
         expected: None,
     })
 }
 
 /// Returns one of the less common commands, on a small set of keys.
-fn other(number: u8, content: Bytes) -> Command {
-    let cell = CellKey::new(Table::Lock, if number % 16 < 8 { "a" } else { "b" });
-    let write =
-        |fate| Command::WriteCells(vec![CellWrite { key: cell, expected: Expected::Any, fate }]);
+fn rare_command(number: u8, content: Bytes) -> Command {
+    let kv_key = KvKey::new(Table::Lock, if number % 16 < 8 { "a" } else { "b" });
+    let write = |mutation| {
+        Command::KvTransaction(vec![KvOp {
+            key: kv_key,
+            precondition: Precondition::Any,
+            mutation,
+        }])
+    };
     let id = NamespaceId::parse(if number % 16 < 8 { "dev" } else { "test" }).unwrap();
     match number % 6 {
-        0 => write(Fate::Removed),
-        1 => write(Fate::Put { value: content, lifetime_ms: None }),
+        0 => write(Mutation::Delete),
+        1 => write(Mutation::Put { value: content, ttl_ms: None }),
         2 => Command::RemoveNamespace(RemoveNamespace { id, force: true }),
         3 => Command::SetNamespace(SetNamespace {
             id,
@@ -68,14 +73,14 @@ fn other(number: u8, content: Bytes) -> Command {
         4 => Command::RemoveGray(RemoveGray {
             key: key((number % 3).into()),
             name: format!("t{}", number % 4),
-            writer: Writer::default(),
+            source: WriteSource::default(),
         }),
         _ => Command::TrimHistory(TrimHistory { before: LogTime(0), versions: 2, limit: 5 }),
     }
 }
 
 pub(in crate::store) fn remove(number: u32) -> Command {
-    Command::Remove(Remove::new(key(number), Writer::default()))
+    Command::Remove(Remove::new(key(number), WriteSource::default()))
 }
 
 /// Returns deterministic, incompressible bytes.
@@ -97,21 +102,21 @@ pub(in crate::store) fn command() -> impl Strategy<Value = Command> {
             .prop_map(|(number, seed, length)| publish(number, noise(seed, length))),
         2 => (0..8_u32).prop_map(remove),
         // Level 3 enables the history.
-        1 => Just(Command::Raise { level: 3 }),
+        1 => Just(Command::RaiseLevel { level: 3 }),
         1 => (0..3_u32, any::<u64>(), 0..9_000_usize)
             .prop_map(|(number, seed, length)| gray(number, noise(seed, length))),
-        2 => any::<u8>().prop_map(|number| other(number, noise(number.into(), 100))),
+        2 => any::<u8>().prop_map(|number| rare_command(number, noise(number.into(), 100))),
     ]
 }
 
 /// Applies commands to a store and produces the matching disk batches.
 #[derive(Default)]
-pub(in crate::store) struct Feed {
+pub(in crate::store) struct BatchSource {
     pub(in crate::store) store: Arc<Store>,
     index: u64,
 }
 
-impl Feed {
+impl BatchSource {
     pub(in crate::store) fn from(state: State) -> Self {
         let index = state.header().applied.map_or(0, |(_, index)| index + 1);
         Self { store: Arc::new(Store::new(state)), index }
@@ -125,34 +130,34 @@ impl Feed {
         let mut apply = self.store.apply();
         apply.set_membership(Bytes::from_static(b"members"));
         let applied =
-            apply.proposal(revision, &Proposal { id, time: Stamp::at(1000 + index), command });
-        apply.mark(1, index, revision);
+            apply.proposal(revision, &Proposal { id, time: Timestamp::at(1000 + index), command });
+        apply.set_applied(1, index, revision);
         let mut changes = applied.changes;
         changes.extend(apply.origin_changes());
         Batch { changes, header: apply.header_record() }
     }
 
     pub(in crate::store) fn state(&self) -> State {
-        self.store.freeze()
+        self.store.snapshot()
     }
 }
 
-pub(in crate::store) fn fed(commands: Vec<Command>) -> State {
-    let mut feed = Feed::default();
+pub(in crate::store) fn state_after(commands: Vec<Command>) -> State {
+    let mut source = BatchSource::default();
     for command in commands {
-        feed.step(command);
+        source.step(command);
     }
-    feed.state()
+    source.state()
 }
 
 pub(in crate::store) fn assert_same(got: &State, want: &State) {
     assert_eq!(got.header(), want.header());
     assert_eq!(got.hash(), want.hash());
     assert!(got.configs().eq(want.configs()), "configurations differ");
-    assert!(whole_history(got) == whole_history(want), "history differs");
+    assert!(read_history(got) == read_history(want), "history differs");
 }
 
 /// Reads all history entries with their payloads.
-pub(in crate::store) fn whole_history(state: &State) -> Vec<Arc<History>> {
-    state.all_history().map(|stub| stub.read().unwrap()).collect()
+pub(in crate::store) fn read_history(state: &State) -> Vec<Arc<HistoryRecord>> {
+    state.all_history().map(|entry| entry.read().unwrap()).collect()
 }

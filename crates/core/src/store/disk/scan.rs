@@ -12,8 +12,8 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::rows::{self, Body, EntryValue, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
-use super::tree::{applied_of, header_of, open_db};
-use super::{DiskOptions, Fault, past};
+use super::tree::{decode_applied_index, open_db, read_header};
+use super::{DiskOptions, StorageError, past};
 use crate::store::{State, StateBuilder};
 
 /// Minimum and maximum size of a slice, in bytes.
@@ -22,15 +22,19 @@ const SLICE_BYTES: (u64, u64) = (8 * 1024 * 1024, 64 * 1024 * 1024);
 const SLICES: u64 = 16;
 
 /// Loads the state from a directory.
-pub(super) fn read(dir: &Path, options: &DiskOptions) -> Result<State, Fault> {
-    let (least, most) = SLICE_BYTES;
+pub(super) fn read(dir: &Path, options: &DiskOptions) -> Result<State, StorageError> {
+    let (min_bytes, max_bytes) = SLICE_BYTES;
     let slice = fs::metadata(dir.join("db"))?.len() / SLICES;
-    read_sliced(dir, options, slice.clamp(least, most))
+    read_sliced(dir, options, slice.clamp(min_bytes, max_bytes))
 }
 
-pub(super) fn read_sliced(dir: &Path, options: &DiskOptions, slice: u64) -> Result<State, Fault> {
-    let HeaderRow { totals: expected, header } = header_of(&open_db(dir, options)?)?;
-    let mut scan = Scan { dir, options, slice, held: Slice::default(), next: 0, is_last: false };
+pub(super) fn read_sliced(
+    dir: &Path,
+    options: &DiskOptions,
+    slice: u64,
+) -> Result<State, StorageError> {
+    let HeaderRow { totals: expected, header } = read_header(&open_db(dir, options)?)?;
+    let mut scan = Scan { dir, options, slice, current: Slice::default(), next: 0, is_last: false };
     let mut builder = StateBuilder::default();
     let mut totals = Totals::default();
     let mut key = Vec::new();
@@ -41,41 +45,46 @@ pub(super) fn read_sliced(dir: &Path, options: &DiskOptions, slice: u64) -> Resu
         }
         if rows::is_unescaped(&key) {
             // Updates would go to the escaped key and leave this entry behind.
-            return Err(Fault::UnescapedKey);
+            return Err(StorageError::UnescapedKey);
         }
         let EntryValue { crc, body } = EntryValue::decode(value)?;
         let row = match body {
-            Body::Whole(row) => Bytes::copy_from_slice(row),
-            Body::Chunked { length, chunks } => gather(&mut scan, &key, length, chunks)?,
+            Body::Inline(row) => Bytes::copy_from_slice(row),
+            Body::Chunked { length, chunks } => join_chunks(&mut scan, &key, length, chunks)?,
         };
         if crc != rows::entry_crc(&key, &row) {
-            return Err(Fault::Malformed("entry checksum"));
+            return Err(StorageError::Malformed("entry checksum"));
         }
         totals.add(&key, crc);
         builder.row(row)?;
     }
     if totals != expected {
-        return Err(Fault::Malformed("totals"));
+        return Err(StorageError::Malformed("totals"));
     }
-    for stub in past::read(dir, applied_of(&header)?)?.into_values() {
-        builder.history(stub);
+    for entry in past::read(dir, decode_applied_index(&header)?)?.into_values() {
+        builder.history(entry);
     }
     Ok(builder.finish(&header)?)
 }
 
 /// Joins the chunks that follow an entry. Allocates for the data actually read, not for the
 /// unverified `length`.
-fn gather(scan: &mut Scan<'_>, entry: &[u8], length: u32, chunks: u32) -> Result<Bytes, Fault> {
+fn join_chunks(
+    scan: &mut Scan<'_>,
+    entry: &[u8],
+    length: u32,
+    chunks: u32,
+) -> Result<Bytes, StorageError> {
     let mut row = Vec::new();
     for index in 0..chunks {
-        let (key, value) = scan.next()?.ok_or(Fault::Malformed("chunk"))?;
+        let (key, value) = scan.next()?.ok_or(StorageError::Malformed("chunk"))?;
         if *key != *rows::chunk_key(entry, index) {
-            return Err(Fault::Malformed("chunk"));
+            return Err(StorageError::Malformed("chunk"));
         }
         row.extend_from_slice(value);
     }
     if u32::try_from(row.len()) != Ok(length) {
-        return Err(Fault::Malformed("chunk length"));
+        return Err(StorageError::Malformed("chunk length"));
     }
     Ok(row.into())
 }
@@ -109,32 +118,33 @@ struct Scan<'a> {
     dir: &'a Path,
     options: &'a DiskOptions,
     slice: u64,
-    held: Slice,
+    current: Slice,
     next: usize,
     is_last: bool,
 }
 
 impl Scan<'_> {
-    fn next(&mut self) -> Result<Option<Pair<'_>>, Fault> {
-        if self.next == self.held.entries.len() && !self.is_last {
+    fn next(&mut self) -> Result<Option<Pair<'_>>, StorageError> {
+        if self.next == self.current.entries.len() && !self.is_last {
             self.read_slice()?;
         }
         self.next += 1;
-        Ok(self.held.get(self.next - 1))
+        Ok(self.current.get(self.next - 1))
     }
 
-    fn read_slice(&mut self) -> Result<(), Fault> {
-        let last = self.held.entries.len().checked_sub(1).and_then(|last| self.held.get(last));
+    fn read_slice(&mut self) -> Result<(), StorageError> {
+        let last =
+            self.current.entries.len().checked_sub(1).and_then(|last| self.current.get(last));
         // The empty key sorts first, and no entry uses it.
         let last = last.map(|(key, _)| key.to_vec()).unwrap_or_default();
-        self.held = Slice::default();
+        self.current = Slice::default();
         self.next = 0;
         let db = open_db(self.dir, self.options)?;
         for entry in db.range::<&[u8], _>((Bound::Excluded(last.as_slice()), Bound::Unbounded)) {
             let (key, value) = entry?;
-            let (key, value) = (self.held.put(&key), self.held.put(&value));
-            self.held.entries.push((key, value));
-            if self.held.bytes.len() as u64 >= self.slice {
+            let (key, value) = (self.current.put(&key), self.current.put(&value));
+            self.current.entries.push((key, value));
+            if self.current.bytes.len() as u64 >= self.slice {
                 return Ok(());
             }
         }

@@ -8,26 +8,28 @@ use std::time::Duration;
 
 use prost::Message as _;
 
-use super::past::PastFiles;
+use super::past::HistoryFiles;
 use super::rows::{self, FORMAT, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
-use super::writer::Pending;
-use super::{DiskOptions, Fault, folder};
+use super::writer::MergedBatch;
+use super::{DiskOptions, StorageError, folder};
 use crate::crash;
-use crate::store::{RowChange, State, Stub};
+use crate::store::{HistoryEntry, RowChange, State};
 use crate::wire;
 
 /// Interval of sled's background flush.
 const FLUSH_EVERY_MS: u64 = 500;
 /// After a handle is dropped, sled's I/O threads can hold the file lock briefly, and release it
 /// without notice. Opening retries for two seconds in total.
-const LOCK_TRIES: u32 = 100;
-const LOCK_PAUSE: Duration = Duration::from_millis(20);
+const MAX_LOCK_ATTEMPTS: u32 = 100;
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// History bytes above the compaction threshold at which compaction becomes urgent.
 const OVERDUE_BYTES: u64 = 256 * 1024 * 1024;
 
 /// Runs code that calls sled, and converts a panic into an error. sled panics on many unexpected
 /// conditions.
-pub(super) fn guarded<T>(run: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fault> {
+pub(super) fn catch_sled_panic<T>(
+    run: impl FnOnce() -> Result<T, StorageError>,
+) -> Result<T, StorageError> {
     // Unwinding is safe here, because sled is closed after every error.
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|cause| {
         let text = cause
@@ -35,58 +37,58 @@ pub(super) fn guarded<T>(run: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fa
             .map(String::as_str)
             .or_else(|| cause.downcast_ref::<&str>().copied())
             .unwrap_or("unknown");
-        Err(Fault::Panicked(text.to_owned()))
+        Err(StorageError::Panicked(text.to_owned()))
     })
 }
 
 /// An open sled directory.
-pub(super) struct Tree {
+pub(super) struct SledTree {
     db: sled::Db,
     /// A second handle to sled's log, for syncing. sled's own flush does not flush the disk's
     /// cache.
     log: File,
     totals: Totals,
     applied: Option<u64>,
-    past: PastFiles,
-    /// History bytes written since the last call to [`Tree::take_grown`].
-    grown: u64,
+    history_files: HistoryFiles,
+    /// History bytes written since the last call to [`SledTree::take_history_growth`].
+    history_growth: u64,
 }
 
 /// The urgency of history compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Chores {
-    Nothing,
+pub(super) enum CompactionNeed {
+    NotNeeded,
     /// The history files use more space than they should.
     Due,
     /// The history files use far too much space.
     Overdue,
 }
 
-impl Tree {
+impl SledTree {
     /// Opens an existing directory. `history` opens the history files up to the applied log index.
     pub(super) fn open(
         dir: &Path,
         options: &DiskOptions,
-        history: impl FnOnce(Option<u64>) -> Result<PastFiles, Fault>,
-    ) -> Result<Self, Fault> {
+        history: impl FnOnce(Option<u64>) -> Result<HistoryFiles, StorageError>,
+    ) -> Result<Self, StorageError> {
         let db = open_db(dir, options)?;
-        let HeaderRow { totals, header } = header_of(&db)?;
-        let applied = applied_of(&header)?;
-        let past = history(applied)?;
-        Ok(Self { db, log: log_of(dir)?, totals, applied, past, grown: 0 })
+        let HeaderRow { totals, header } = read_header(&db)?;
+        let applied = decode_applied_index(&header)?;
+        let history_files = history(applied)?;
+        Ok(Self { db, log: open_log(dir)?, totals, applied, history_files, history_growth: 0 })
     }
 
     /// Creates a directory. Fill it with [`Self::stage`] and finish with [`Self::write`].
-    pub(super) fn create(dir: &Path, options: &DiskOptions) -> Result<Self, Fault> {
+    pub(super) fn create(dir: &Path, options: &DiskOptions) -> Result<Self, StorageError> {
         let db = open_db(dir, options)?;
-        let past = PastFiles::create(dir, options.history_file_bytes)?;
-        let (log, totals) = (log_of(dir)?, Totals::default());
-        Ok(Self { db, log, totals, applied: None, past, grown: 0 })
+        let history_files = HistoryFiles::create(dir, options.history_file_bytes)?;
+        let (log, totals) = (open_log(dir)?, Totals::default());
+        Ok(Self { db, log, totals, applied: None, history_files, history_growth: 0 })
     }
 
     /// Closes sled and returns the history files, still open.
-    pub(super) fn into_history(self) -> PastFiles {
-        self.past
+    pub(super) fn into_history(self) -> HistoryFiles {
+        self.history_files
     }
 
     /// Returns the index of the last log entry written to this tree.
@@ -95,30 +97,30 @@ impl Tree {
     }
 
     /// Writes the merged changes and the header that covers them, in one batch.
-    pub(super) fn write(&mut self, pending: &Pending) -> Result<(), Fault> {
+    pub(super) fn write(&mut self, pending: &MergedBatch) -> Result<(), StorageError> {
         let mut batch = sled::Batch::default();
         let mut totals = self.totals;
-        let applied = applied_of(pending.header())?;
+        let applied = decode_applied_index(pending.header())?;
         for (entry, change) in pending.changes() {
-            if let RowChange::History(id, kept) = change {
+            if let RowChange::History(id, value) = change {
                 let index = applied.unwrap_or_default();
-                match kept {
-                    Some(stub) => self.past.put(stub, index)?,
-                    None => self.past.remove(*id, index)?,
+                match value {
+                    Some(history_entry) => self.history_files.put(history_entry, index)?,
+                    None => self.history_files.remove(*id, index)?,
                 }
                 continue;
             }
             // The insert reads the same node, so fetching the old value costs no extra I/O.
             let old = self.db.get(entry)?;
-            let (_, row) = rows::entry_of(change);
+            let (_, row) = rows::encode_change(change);
             rows::put(&mut batch, &mut totals, entry, row.as_deref(), old.as_deref())?;
         }
         batch.insert(FORMAT_KEY, &FORMAT.to_be_bytes());
         batch.insert(HEADER_KEY, HeaderRow::encode(totals, pending.header()));
         // Write the history records before the header that covers them.
-        let before = self.past.bytes();
-        self.past.commit()?;
-        self.grown += self.past.bytes() - before;
+        let before = self.history_files.bytes();
+        self.history_files.commit()?;
+        self.history_growth += self.history_files.bytes() - before;
         self.db.apply_batch(batch)?;
         (self.totals, self.applied) = (totals, applied);
         Ok(())
@@ -130,61 +132,66 @@ impl Tree {
         batch: &mut sled::Batch,
         entry: &[u8],
         row: &[u8],
-    ) -> Result<(), Fault> {
+    ) -> Result<(), StorageError> {
         rows::put(batch, &mut self.totals, entry, Some(row), None)
     }
 
     /// Buffers a history entry during a rebuild. Returns whether the buffer was written.
-    pub(super) fn stage_history(&mut self, stub: &Arc<Stub>, index: u64) -> Result<bool, Fault> {
-        self.past.stage(stub, index)
+    pub(super) fn stage_history(
+        &mut self,
+        history_entry: &Arc<HistoryEntry>,
+        index: u64,
+    ) -> Result<bool, StorageError> {
+        self.history_files.stage(history_entry, index)
     }
 
-    pub(super) fn commit_staged(&self, batch: sled::Batch) -> Result<(), Fault> {
+    pub(super) fn commit_staged(&self, batch: sled::Batch) -> Result<(), StorageError> {
         Ok(self.db.apply_batch(batch)?)
     }
 
     /// Makes the history files match `state`. The caller must then write a header that covers them.
-    pub(super) fn settle_history(&mut self, state: &State) -> Result<(), Fault> {
-        self.past.settle(state.all_history(), state.applied_index())
+    pub(super) fn reconcile_history(&mut self, state: &State) -> Result<(), StorageError> {
+        self.history_files.reconcile(state.all_history(), state.applied_index())
     }
 
-    /// Returns how urgently [`Self::tidy`] needs to run.
-    pub(super) fn chores(&self) -> Chores {
-        let (bytes, most) = (self.past.bytes(), self.past.most_bytes());
-        if bytes > most + OVERDUE_BYTES {
-            Chores::Overdue
-        } else if bytes > most || self.past.is_to_free() {
-            Chores::Due
+    /// Returns how urgently [`Self::compact_step`] needs to run.
+    pub(super) fn compaction_need(&self) -> CompactionNeed {
+        let (bytes, max_bytes) =
+            (self.history_files.bytes(), self.history_files.compaction_threshold());
+        if bytes > max_bytes + OVERDUE_BYTES {
+            CompactionNeed::Overdue
+        } else if bytes > max_bytes || self.history_files.has_unlinked_files() {
+            CompactionNeed::Due
         } else {
-            Chores::Nothing
+            CompactionNeed::NotNeeded
         }
     }
 
     /// Returns the history bytes written since the last call.
-    pub(super) const fn take_grown(&mut self) -> u64 {
-        std::mem::replace(&mut self.grown, 0)
+    pub(super) const fn take_history_growth(&mut self) -> u64 {
+        std::mem::replace(&mut self.history_growth, 0)
     }
 
-    /// Runs one compaction step: frees part of an unlinked file, or copies about `most` bytes.
-    pub(super) fn tidy(&mut self, most: u64) -> Result<(), Fault> {
-        let is_freed = self.past.free()?;
+    /// Runs one compaction step: frees part of an unlinked file, or copies about `max_bytes` bytes.
+    pub(super) fn compact_step(&mut self, max_bytes: u64) -> Result<(), StorageError> {
+        let is_freed = self.history_files.reclaim_step()?;
         if !is_freed
-            && self.past.bytes() > self.past.most_bytes()
-            && self.past.empty_oldest(most)?
+            && self.history_files.bytes() > self.history_files.compaction_threshold()
+            && self.history_files.compact_oldest(max_bytes)?
         {
             // Sync the header first. An older header would expect entries that the deleted file
             // held.
             self.db.flush()?;
             self.log.sync_data()?;
-            self.past.sync()?;
+            self.history_files.sync()?;
             crash::point("history-durable");
-            self.past.drop_oldest()?;
+            self.history_files.drop_oldest()?;
         }
         Ok(())
     }
 
     /// Makes everything written so far durable.
-    pub(super) fn sync(&self, dir: &Path) -> Result<(), Fault> {
+    pub(super) fn sync(&self, dir: &Path) -> Result<(), StorageError> {
         self.db.flush()?;
         self.log.sync_data()?;
         // Also sync the other files and the directory entries.
@@ -192,7 +199,7 @@ impl Tree {
     }
 }
 
-pub(super) fn open_db(dir: &Path, options: &DiskOptions) -> Result<sled::Db, Fault> {
+pub(super) fn open_db(dir: &Path, options: &DiskOptions) -> Result<sled::Db, StorageError> {
     if dir.exists() {
         folder::remove_generating(dir)?;
     }
@@ -200,10 +207,10 @@ pub(super) fn open_db(dir: &Path, options: &DiskOptions) -> Result<sled::Db, Fau
         .path(dir)
         .cache_capacity(options.cache_bytes)
         .flush_every_ms(Some(FLUSH_EVERY_MS));
-    for _ in 1..LOCK_TRIES {
+    for _ in 1..MAX_LOCK_ATTEMPTS {
         match config.open() {
             Err(sled::Error::Io(error)) if error.to_string().contains("acquire lock") => {
-                std::thread::sleep(LOCK_PAUSE);
+                std::thread::sleep(LOCK_RETRY_DELAY);
             }
             opened => return Ok(opened?),
         }
@@ -211,25 +218,28 @@ pub(super) fn open_db(dir: &Path, options: &DiskOptions) -> Result<sled::Db, Fau
     Ok(config.open()?)
 }
 
-fn log_of(dir: &Path) -> Result<File, Fault> {
+fn open_log(dir: &Path) -> Result<File, StorageError> {
     Ok(File::options().read(true).write(true).open(dir.join("db"))?)
 }
 
 /// Reads the header, which every directory has after its first batch. A missing header means that
 /// sled lost its data and created an empty database.
-pub(super) fn header_of(db: &sled::Db) -> Result<HeaderRow, Fault> {
-    let format =
-        db.get(FORMAT_KEY)?.ok_or(Fault::Malformed("store: the format version is missing"))?;
-    let format = <[u8; 4]>::try_from(&*format).map_err(|_| Fault::Malformed("format"))?;
+pub(super) fn read_header(db: &sled::Db) -> Result<HeaderRow, StorageError> {
+    let format = db
+        .get(FORMAT_KEY)?
+        .ok_or(StorageError::Malformed("store: the format version is missing"))?;
+    let format = <[u8; 4]>::try_from(&*format).map_err(|_| StorageError::Malformed("format"))?;
     match u32::from_be_bytes(format) {
         FORMAT => {}
-        other => return Err(Fault::Format(other)),
+        other => return Err(StorageError::Format(other)),
     }
-    let value = db.get(HEADER_KEY)?.ok_or(Fault::Malformed("store: the header is missing"))?;
+    let value =
+        db.get(HEADER_KEY)?.ok_or(StorageError::Malformed("store: the header is missing"))?;
     HeaderRow::decode(&value)
 }
 
-pub(super) fn applied_of(header: &[u8]) -> Result<Option<u64>, Fault> {
-    let header = wire::StoreHeader::decode(header).map_err(|_| Fault::Malformed("header"))?;
+pub(super) fn decode_applied_index(header: &[u8]) -> Result<Option<u64>, StorageError> {
+    let header =
+        wire::StoreHeader::decode(header).map_err(|_| StorageError::Malformed("header"))?;
     Ok(header.has_applied.then_some(header.applied_index))
 }

@@ -13,49 +13,49 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::past::PastFiles;
-use super::queue::{Message, Queue, Ticket};
-use super::rebuild::{follow, rebuild};
-use super::tree::{Chores, Tree, applied_of, guarded};
-use super::{Batch, DiskError, DiskOptions, Fault, change_bytes, folder, rows};
+use super::past::HistoryFiles;
+use super::queue::{Message, Queue, QueuePermit};
+use super::rebuild::{rebuild, write_diff};
+use super::tree::{CompactionNeed, SledTree, catch_sled_panic, decode_applied_index};
+use super::{Batch, DiskError, DiskOptions, StorageError, change_bytes, folder, rows};
 use crate::crash;
-use crate::store::{RowChange, Store, Stub};
+use crate::store::{HistoryEntry, RowChange, Store};
 
 /// Time without a batch after which the disk is considered idle.
-const QUIET: Duration = Duration::from_millis(100);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Minimum and maximum bytes copied per history compaction step.
-const COPIED_BYTES: (u64, u64) = (1024 * 1024, 16 * 1024 * 1024);
+const COMPACTION_STEP_BYTES: (u64, u64) = (1024 * 1024, 16 * 1024 * 1024);
 /// Length of one member's compaction turn, in log entries.
 const TURN_ENTRIES: u64 = 4096;
-/// The value of [`Shared::written`] before anything is written.
-const NOTHING: u64 = u64::MAX;
+/// The value of [`WriterShared::written`] before anything is written.
+const NO_INDEX: u64 = u64::MAX;
 
 /// State shared by the handle and the writer thread.
-pub(super) struct Shared {
+pub(super) struct WriterShared {
     pub(super) queue: Queue,
     suspended: AtomicBool,
     written: AtomicU64,
     /// This node's position among the members, and their number. Determines its compaction turns.
-    turn: Mutex<(u64, u64)>,
+    compaction_turn: Mutex<(u64, u64)>,
     /// Makes the next writes fail.
     #[cfg(test)]
-    pub(super) full: AtomicBool,
+    pub(super) inject_disk_full: AtomicBool,
     /// Blocks a rebuild in progress.
     #[cfg(test)]
-    pub(super) held: AtomicBool,
+    pub(super) rebuild_paused: AtomicBool,
 }
 
-impl Shared {
+impl WriterShared {
     pub(super) fn new(options: DiskOptions) -> Self {
         Self {
             queue: Queue::new(options),
             suspended: AtomicBool::new(false),
-            written: AtomicU64::new(NOTHING),
-            turn: Mutex::new((0, 1)),
+            written: AtomicU64::new(NO_INDEX),
+            compaction_turn: Mutex::new((0, 1)),
             #[cfg(test)]
-            full: AtomicBool::new(false),
+            inject_disk_full: AtomicBool::new(false),
             #[cfg(test)]
-            held: AtomicBool::new(false),
+            rebuild_paused: AtomicBool::new(false),
         }
     }
 
@@ -64,17 +64,17 @@ impl Shared {
     }
 
     pub(super) fn written(&self) -> Option<u64> {
-        Some(self.written.load(Ordering::Acquire)).filter(|index| *index != NOTHING)
+        Some(self.written.load(Ordering::Acquire)).filter(|index| *index != NO_INDEX)
     }
 
-    pub(super) fn set_turn(&self, place: u64, members: u64) {
-        *self.turn.lock() = (place, members.max(1));
+    pub(super) fn set_compaction_turn(&self, position: u64, members: u64) {
+        *self.compaction_turn.lock() = (position, members.max(1));
     }
 
-    /// Blocks while `held` is set. Polls, because closing the queue wakes only its consumer.
+    /// Blocks while `rebuild_paused` is set. Polls, because closing the queue wakes only its consumer.
     #[cfg(test)]
-    pub(super) fn wait_while_held(&self) {
-        while self.held.load(Ordering::Acquire) && !self.queue.is_closed() {
+    pub(super) fn wait_while_paused(&self) {
+        while self.rebuild_paused.load(Ordering::Acquire) && !self.queue.is_closed() {
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -82,30 +82,30 @@ impl Shared {
 
 /// Merged batches: the last change to each key, and the last header.
 #[derive(Default)]
-pub(super) struct Pending {
+pub(super) struct MergedBatch {
     changes: BTreeMap<Vec<u8>, RowChange>,
     header: Option<Bytes>,
     bytes: u64,
-    tickets: Vec<Ticket>,
+    permits: Vec<QueuePermit>,
 }
 
-impl Pending {
-    fn add(&mut self, batch: Batch, ticket: Ticket) {
+impl MergedBatch {
+    fn add(&mut self, batch: Batch, permit: QueuePermit) {
         batch.changes.into_iter().for_each(|change| self.put(change));
-        self.end(batch.header);
-        self.tickets.push(ticket);
+        self.set_header(batch.header);
+        self.permits.push(permit);
     }
 
     pub(super) fn put(&mut self, change: RowChange) {
         self.bytes = self.bytes.saturating_add(change_bytes(&change));
-        let key = rows::key_of_change(&change);
+        let key = rows::key_for_change(&change);
         if let Some(before) = self.changes.insert(key, change) {
             self.bytes = self.bytes.saturating_sub(change_bytes(&before));
         }
     }
 
     /// Sets the header that covers the changes.
-    pub(super) fn end(&mut self, header: Bytes) {
+    pub(super) fn set_header(&mut self, header: Bytes) {
         self.header = Some(header);
     }
 
@@ -125,14 +125,14 @@ impl Pending {
 pub(super) struct DiskWriter {
     dir: PathBuf,
     options: DiskOptions,
-    shared: Arc<Shared>,
+    shared: Arc<WriterShared>,
     /// Messages taken from the queue but not yet handled.
     inbox: VecDeque<Message>,
-    pending: Pending,
-    tree: Option<Tree>,
+    pending: MergedBatch,
+    tree: Option<SledTree>,
     /// The log index that the last rebuild included. Batches up to it can still arrive, and are
     /// skipped.
-    covered: Option<u64>,
+    rebuilt_index: Option<u64>,
 }
 
 impl Drop for DiskWriter {
@@ -143,21 +143,21 @@ impl Drop for DiskWriter {
 }
 
 impl DiskWriter {
-    pub(super) fn new(dir: PathBuf, options: DiskOptions, shared: Arc<Shared>) -> Self {
+    pub(super) fn new(dir: PathBuf, options: DiskOptions, shared: Arc<WriterShared>) -> Self {
         let (inbox, pending) = Default::default();
-        Self { dir, options, shared, inbox, pending, tree: None, covered: None }
+        Self { dir, options, shared, inbox, pending, tree: None, rebuilt_index: None }
     }
 
     /// Runs until the queue is closed and empty, then flushes and closes sled.
-    pub(super) fn run(mut self, history: Vec<Arc<Stub>>) {
+    pub(super) fn run(mut self, history: Vec<Arc<HistoryEntry>>) {
         self.start(history);
         let mut closing = Vec::new();
-        while let Some(messages) = self.shared.queue.take(self.quiet()) {
-            let is_quiet = messages.is_empty();
+        while let Some(messages) = self.shared.queue.take(self.idle_timeout()) {
+            let is_idle = messages.is_empty();
             self.inbox = messages;
             while let Some(message) = self.inbox.pop_front() {
                 match message {
-                    Message::Batch(batch, ticket) => self.merge(batch, ticket),
+                    Message::Batch(batch, permit) => self.merge(batch, permit),
                     Message::Sync(reply, _ticket) => {
                         self.write();
                         if reply.send(self.sync()).is_err() {
@@ -169,7 +169,7 @@ impl DiskWriter {
                 }
             }
             self.write();
-            self.tidy(is_quiet);
+            self.compact_history(is_idle);
         }
         if self.tree.is_some()
             && let Err(error) = self.sync()
@@ -184,28 +184,28 @@ impl DiskWriter {
         }
     }
 
-    fn start(&mut self, history: Vec<Arc<Stub>>) {
-        let opened = guarded(|| {
+    fn start(&mut self, history: Vec<Arc<HistoryEntry>>) {
+        let opened = catch_sled_panic(|| {
             if folder::is_absent(&self.dir)? {
                 let built = rebuild(&self.dir, &self.options, &Store::default(), &self.shared);
                 return built.map(|(tree, _)| tree);
             }
-            if !folder::begin_opening(&self.dir)? {
-                return Err(Fault::DiedOpening);
+            if !folder::record_open_attempt(&self.dir)? {
+                return Err(StorageError::OpenInterrupted);
             }
-            let tree = Tree::open(&self.dir, &self.options, |applied| {
-                PastFiles::open(&self.dir, self.options.history_file_bytes, applied, history)
+            let tree = SledTree::open(&self.dir, &self.options, |applied| {
+                HistoryFiles::open(&self.dir, self.options.history_file_bytes, applied, history)
             });
-            folder::clear_deaths(&self.dir)?;
+            folder::clear_open_attempts(&self.dir)?;
             tree
         });
-        self.adopt(opened);
+        self.install_tree(opened);
     }
 
-    fn adopt(&mut self, opened: Result<Tree, Fault>) {
+    fn install_tree(&mut self, opened: Result<SledTree, StorageError>) {
         match opened {
             Ok(tree) => {
-                self.note_written(tree.applied());
+                self.set_written_index(tree.applied());
                 self.tree = Some(tree);
                 self.shared.suspended.store(false, Ordering::Release);
             }
@@ -213,15 +213,15 @@ impl DiskWriter {
         }
     }
 
-    fn note_written(&self, applied: Option<u64>) {
-        self.shared.written.store(applied.unwrap_or(NOTHING), Ordering::Release);
+    fn set_written_index(&self, applied: Option<u64>) {
+        self.shared.written.store(applied.unwrap_or(NO_INDEX), Ordering::Release);
     }
 
-    fn merge(&mut self, batch: Batch, ticket: Ticket) {
-        if self.tree.is_none() || self.is_covered(&batch) {
+    fn merge(&mut self, batch: Batch, permit: QueuePermit) {
+        if self.tree.is_none() || self.is_already_written(&batch) {
             return;
         }
-        self.pending.add(batch, ticket);
+        self.pending.add(batch, permit);
         if self.pending.bytes >= self.options.merge_bytes
             || self.pending.changes.len() >= self.options.merge_keys
         {
@@ -235,9 +235,9 @@ impl DiskWriter {
         if pending.header.is_none() {
             return;
         }
-        let written = guarded(|| {
+        let written = catch_sled_panic(|| {
             #[cfg(test)]
-            if self.shared.full.load(Ordering::Acquire) {
+            if self.shared.inject_disk_full.load(Ordering::Acquire) {
                 return Err(std::io::Error::from(std::io::ErrorKind::StorageFull).into());
             }
             tree.write(&pending)
@@ -246,7 +246,7 @@ impl DiskWriter {
             Ok(()) => {
                 crash::point("store-batch-written");
                 let applied = tree.applied();
-                self.note_written(applied);
+                self.set_written_index(applied);
             }
             Err(fault) => self.suspend(&fault),
         }
@@ -254,7 +254,7 @@ impl DiskWriter {
 
     fn sync(&mut self) -> Result<Option<u64>, DiskError> {
         let tree = self.tree.as_ref().ok_or(DiskError::Suspended)?;
-        match guarded(|| tree.sync(&self.dir)) {
+        match catch_sled_panic(|| tree.sync(&self.dir)) {
             Ok(()) => Ok(tree.applied()),
             Err(fault) => {
                 self.suspend(&fault);
@@ -264,8 +264,8 @@ impl DiskWriter {
     }
 
     /// Logs `fault` and stops using sled.
-    fn suspend(&mut self, fault: &Fault) {
-        if matches!(fault, Fault::Closing) {
+    fn suspend(&mut self, fault: &StorageError) {
+        if matches!(fault, StorageError::Closing) {
             tracing::info!(
                 "on-disk store rebuild interrupted by shutdown; it restarts at the next start"
             );
@@ -277,13 +277,13 @@ impl DiskWriter {
                 "on-disk store suspended; the node continues from memory and the Raft log"
             );
         }
-        self.pending = Pending::default();
+        self.pending = MergedBatch::default();
         self.close();
     }
 
     fn close(&mut self) {
         let tree = self.tree.take();
-        if let Err(fault) = guarded(|| {
+        if let Err(fault) = catch_sled_panic(|| {
             drop(tree);
             Ok(())
         }) {
@@ -291,55 +291,55 @@ impl DiskWriter {
         }
     }
 
-    fn is_covered(&mut self, batch: &Batch) -> bool {
-        let Some(covered) = self.covered else { return false };
-        let is_covered = matches!(applied_of(&batch.header), Ok(Some(index)) if index <= covered);
-        if !is_covered {
-            self.covered = None;
+    fn is_already_written(&mut self, batch: &Batch) -> bool {
+        let Some(rebuilt_index) = self.rebuilt_index else { return false };
+        let is_already_written = matches!(decode_applied_index(&batch.header), Ok(Some(index)) if index <= rebuilt_index);
+        if !is_already_written {
+            self.rebuilt_index = None;
         }
-        is_covered
+        is_already_written
     }
 
     /// Rebuilds the directory from `store`. The final diff includes all batches submitted before
     /// it, so those are dropped and apply does not wait.
     fn rebuild(&mut self, store: &Store) {
-        self.pending = Pending::default();
+        self.pending = MergedBatch::default();
         self.close();
-        self.shared.queue.pass_over();
+        self.shared.queue.drop_batches();
         self.inbox.retain(|message| !matches!(message, Message::Batch(..)));
-        let rebuilt = guarded(|| rebuild(&self.dir, &self.options, store, &self.shared));
-        self.shared.queue.take_part();
-        let followed = rebuilt.and_then(|(mut tree, state)| {
-            guarded(|| {
-                follow(&mut tree, &state, &store.freeze(), u64::MAX)?;
+        let rebuilt = catch_sled_panic(|| rebuild(&self.dir, &self.options, store, &self.shared));
+        self.shared.queue.accept_batches();
+        let caught_up = rebuilt.and_then(|(mut tree, state)| {
+            catch_sled_panic(|| {
+                write_diff(&mut tree, &state, &store.snapshot(), u64::MAX)?;
                 Ok(tree)
             })
         });
-        self.adopt(followed);
-        self.covered = self.tree.as_ref().and_then(Tree::applied);
+        self.install_tree(caught_up);
+        self.rebuilt_index = self.tree.as_ref().and_then(SledTree::applied);
     }
 
     /// Returns how long to wait for a batch before running compaction, or `None` if no compaction
     /// is needed.
-    fn quiet(&self) -> Option<Duration> {
+    fn idle_timeout(&self) -> Option<Duration> {
         let tree = self.tree.as_ref()?;
-        (tree.chores() != Chores::Nothing).then_some(QUIET)
+        (tree.compaction_need() != CompactionNeed::NotNeeded).then_some(IDLE_TIMEOUT)
     }
 
     /// Runs one history compaction step, sized to the recent write rate. Under load the members
     /// take turns, because a write waits only for the fastest quorum.
-    fn tidy(&mut self, is_quiet: bool) {
+    fn compact_history(&mut self, is_idle: bool) {
         let Some(tree) = &mut self.tree else { return };
-        let (place, members) = *self.shared.turn.lock();
-        let is_turn = tree.applied().unwrap_or_default() / TURN_ENTRIES % members == place;
-        let (least, most) = COPIED_BYTES;
-        let copied = (2 * members * tree.take_grown()).clamp(least, most);
-        let is_to_do = match tree.chores() {
-            Chores::Nothing => false,
-            Chores::Due => is_quiet || is_turn,
-            Chores::Overdue => true,
+        let (position, members) = *self.shared.compaction_turn.lock();
+        let is_turn = tree.applied().unwrap_or_default() / TURN_ENTRIES % members == position;
+        let (min_bytes, max_bytes) = COMPACTION_STEP_BYTES;
+        let copied = (2 * members * tree.take_history_growth()).clamp(min_bytes, max_bytes);
+        let should_compact = match tree.compaction_need() {
+            CompactionNeed::NotNeeded => false,
+            CompactionNeed::Due => is_idle || is_turn,
+            CompactionNeed::Overdue => true,
         };
-        if is_to_do && let Err(fault) = guarded(|| tree.tidy(copied)) {
+        if should_compact && let Err(fault) = catch_sled_panic(|| tree.compact_step(copied)) {
             self.suspend(&fault);
         }
     }

@@ -7,13 +7,13 @@ const ZSTD: u8 = 1;
 
 /// The length, checksum and flags of a block, not yet verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct BlockHead {
+pub(super) struct BlockHeader {
     pub(super) length: usize,
     crc: u32,
     flags: u8,
 }
 
-fn crc_of(length: u32, flags: u8, data: &[u8]) -> u32 {
+fn block_crc(length: u32, flags: u8, data: &[u8]) -> u32 {
     let crc = crc32c::crc32c(&length.to_le_bytes());
     crc32c::crc32c_append(crc32c::crc32c_append(crc, &[flags]), data)
 }
@@ -24,17 +24,18 @@ pub(super) fn encode(
     zstd: &mut zstd::bulk::Compressor<'_>,
     out: &mut Vec<u8>,
 ) -> io::Result<()> {
-    let packed = zstd.compress(data)?;
-    let (flags, data) = if packed.len() < data.len() { (ZSTD, &*packed) } else { (RAW, data) };
+    let compressed = zstd.compress(data)?;
+    let (flags, data) =
+        if compressed.len() < data.len() { (ZSTD, &*compressed) } else { (RAW, data) };
     let length = u32::try_from(data.len()).map_err(io::Error::other)?;
     out.extend_from_slice(&length.to_le_bytes());
-    out.extend_from_slice(&crc_of(length, flags, data).to_le_bytes());
+    out.extend_from_slice(&block_crc(length, flags, data).to_le_bytes());
     out.push(flags);
     out.extend_from_slice(data);
     Ok(())
 }
 
-impl BlockHead {
+impl BlockHeader {
     /// Decodes the checksum and flags that follow a length. Checks `length` against `limit` before
     /// anything is allocated.
     pub(super) fn decode(length: u32, rest: [u8; 5], limit: usize) -> Result<Self, &'static str> {
@@ -50,14 +51,14 @@ impl BlockHead {
     }
 
     /// Verifies a block's checksum and decompresses it to at most `limit` bytes.
-    pub(super) fn open(
+    pub(super) fn verify_and_decompress(
         self,
         data: Vec<u8>,
         zstd: &mut zstd::bulk::Decompressor<'_>,
         limit: usize,
     ) -> Result<Vec<u8>, &'static str> {
         let length = u32::try_from(data.len()).map_err(|_| "invalid block length")?;
-        if self.crc != crc_of(length, self.flags, &data) {
+        if self.crc != block_crc(length, self.flags, &data) {
             return Err("block checksum mismatch");
         }
         if self.flags == RAW {

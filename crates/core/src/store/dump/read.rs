@@ -8,16 +8,17 @@ use std::path::Path;
 use bytes::Bytes;
 use md5::{Digest, Md5};
 
-use super::block::BlockHead;
+use super::block::BlockHeader;
 use super::{
-    BLOCK_BYTES, DumpError, DumpHead, DumpInfo, END_MAGIC, MAGIC, MAX_ROW_BYTES, State, VERSION,
+    BLOCK_BYTES, END_MAGIC, MAGIC, MAX_ROW_BYTES, SnapshotFileError, SnapshotFileHeader,
+    SnapshotFileInfo, State, VERSION,
 };
-use crate::files::patiently;
+use crate::files::retry_on_fd_exhaustion;
 use crate::store::StateBuilder;
 use crate::wire::RecordError;
 
 /// Maximum size of the header block. The membership takes a few kilobytes.
-const MAX_HEAD_BYTES: usize = 16 * 1024 * 1024;
+const MAX_HEADER_BYTES: usize = 16 * 1024 * 1024;
 /// Maximum size of a row block. Releases up to 0.2 let a row's length prefix (at most four bytes)
 /// extend past the end of a block.
 const MAX_BLOCK_BYTES: usize = BLOCK_BYTES + 3;
@@ -26,48 +27,51 @@ const MAX_BLOCK_BYTES: usize = BLOCK_BYTES + 3;
 /// History payloads go to an unlinked temporary file next to `path`, if one can be created.
 ///
 /// # Errors
-/// Returns [`DumpError`] if the file is unreadable, corrupt or from a newer release.
-pub fn read(path: &Path) -> Result<(State, DumpInfo), DumpError> {
-    let file = patiently(|| File::open(path)).map_err(DumpError::io(path, "open"))?;
-    let mut builder = StateBuilder::beside(path);
+/// Returns [`SnapshotFileError`] if the file is unreadable, corrupt or from a newer release.
+pub fn read(path: &Path) -> Result<(State, SnapshotFileInfo), SnapshotFileError> {
+    let file =
+        retry_on_fd_exhaustion(|| File::open(path)).map_err(SnapshotFileError::io(path, "open"))?;
+    let mut builder = StateBuilder::with_temp_file(path);
     let mut is_newer = false;
-    let read = Reader::new(file, path)?.all(|row| {
+    let read = Reader::new(file, path)?.read_all(|row| {
         builder.row(row).map_err(|error| {
             is_newer = error == RecordError::UnknownKind;
             "row"
         })
     });
     if is_newer {
-        return Err(DumpError::NewerRow { path: path.to_path_buf() });
+        return Err(SnapshotFileError::NewerRow { path: path.to_path_buf() });
     }
     let (info, end) = read?;
     let state = builder
-        .finish(&info.head.store_header)
+        .finish(&info.header.store_header)
         .map_err(|_| corrupt(path, end, "the rows do not match the totals in the header"))?;
     Ok((state, info))
 }
 
-/// Verifies a file like [`read`], but does not decode the rows. Calls `pace` with the byte count
-/// after each MiB; an error from `pace` aborts the read.
+/// Verifies a file like [`read`], but does not decode the rows. Calls `throttle` with the byte count
+/// after each MiB; an error from `throttle` aborts the read.
 ///
 /// # Errors
-/// Returns [`DumpError`] if the file is unreadable, corrupt or from a newer release.
+/// Returns [`SnapshotFileError`] if the file is unreadable, corrupt or from a newer release.
 pub fn verify(
     path: &Path,
-    pace: impl FnMut(usize) -> io::Result<()>,
-) -> Result<DumpInfo, DumpError> {
-    let file = patiently(|| File::open(path)).map_err(DumpError::io(path, "open"))?;
-    let paced = Paced { file, pace, bytes: 0 };
-    Reader::new(paced, path)?.all(|_| Ok(())).map(|(info, _)| info)
+    throttle: impl FnMut(usize) -> io::Result<()>,
+) -> Result<SnapshotFileInfo, SnapshotFileError> {
+    let file =
+        retry_on_fd_exhaustion(|| File::open(path)).map_err(SnapshotFileError::io(path, "open"))?;
+    let throttled = ThrottledReader { file, throttle, bytes: 0 };
+    Reader::new(throttled, path)?.read_all(|_| Ok(())).map(|(info, _)| info)
 }
 
 /// Reads and verifies only the header of a snapshot file.
 ///
 /// # Errors
-/// Returns [`DumpError`] if the header is unreadable, corrupt or from a newer release.
-pub fn head(path: &Path) -> Result<DumpHead, DumpError> {
-    let file = patiently(|| File::open(path)).map_err(DumpError::io(path, "open"))?;
-    Reader::new(file, path)?.head()
+/// Returns [`SnapshotFileError`] if the header is unreadable, corrupt or from a newer release.
+pub fn read_header(path: &Path) -> Result<SnapshotFileHeader, SnapshotFileError> {
+    let file =
+        retry_on_fd_exhaustion(|| File::open(path)).map_err(SnapshotFileError::io(path, "open"))?;
+    Reader::new(file, path)?.read_header()
 }
 
 /// Fuzzing entry point: parses `bytes` as a file, as a block and as rows. It must return without
@@ -77,34 +81,34 @@ pub fn fuzz_block(bytes: &[u8]) {
     let path = Path::new("fuzz");
     let mut builder = StateBuilder::default();
     if let Ok(reader) = Reader::new(bytes, path)
-        && let Ok((info, _)) = reader.all(|row| builder.row(row).map_err(|_| "row"))
+        && let Ok((info, _)) = reader.read_all(|row| builder.row(row).map_err(|_| "row"))
     {
-        drop(builder.finish(&info.head.store_header));
+        drop(builder.finish(&info.header.store_header));
     }
     if let Ok(mut reader) = Reader::new(bytes, path)
         && let Ok(Some(data)) = reader.block(MAX_BLOCK_BYTES)
     {
-        let mut rows = Rows::default();
+        let mut rows = RowSplitter::default();
         let mut builder = StateBuilder::default();
         black_box(rows.feed(&data, &mut |row| builder.row(row).map_err(|_| "row")).is_ok());
     }
-    let mut rows = Rows::default();
+    let mut rows = RowSplitter::default();
     let mut take = |row| StateBuilder::default().row(row).map_err(|_| "row");
     black_box(rows.feed(bytes, &mut take).is_ok());
 }
 
 /// A file reader throttled by a callback.
-struct Paced<P> {
+struct ThrottledReader<P> {
     file: File,
-    pace: P,
-    /// Bytes read since the last call to `pace`.
+    throttle: P,
+    /// Bytes read since the last call to `throttle`.
     bytes: usize,
 }
 
-impl<P: FnMut(usize) -> io::Result<()>> Read for Paced<P> {
+impl<P: FnMut(usize) -> io::Result<()>> Read for ThrottledReader<P> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.bytes >= BLOCK_BYTES {
-            (self.pace)(std::mem::take(&mut self.bytes))?;
+            (self.throttle)(std::mem::take(&mut self.bytes))?;
         }
         let read = self.file.read(buffer)?;
         self.bytes += read;
@@ -112,8 +116,8 @@ impl<P: FnMut(usize) -> io::Result<()>> Read for Paced<P> {
     }
 }
 
-fn corrupt(path: &Path, offset: u64, what: &'static str) -> DumpError {
-    DumpError::Corrupt { path: path.to_path_buf(), offset, what }
+fn corrupt(path: &Path, offset: u64, reason: &'static str) -> SnapshotFileError {
+    SnapshotFileError::Corrupt { path: path.to_path_buf(), offset, reason }
 }
 
 struct Reader<'a, R> {
@@ -121,97 +125,100 @@ struct Reader<'a, R> {
     path: &'a Path,
     zstd: zstd::bulk::Decompressor<'static>,
     hash: Md5,
-    /// Bytes read so far. `began` is the start of the current block or field.
+    /// Bytes read so far. `field_start` is the start of the current block or field.
     offset: u64,
-    began: u64,
+    field_start: u64,
 }
 
 impl<'a, R: Read> Reader<'a, R> {
-    fn new(source: R, path: &'a Path) -> Result<Self, DumpError> {
-        let zstd = zstd::bulk::Decompressor::new().map_err(DumpError::io(path, "decompress"))?;
-        Ok(Self { source, path, zstd, hash: Md5::new(), offset: 0, began: 0 })
+    fn new(source: R, path: &'a Path) -> Result<Self, SnapshotFileError> {
+        let zstd =
+            zstd::bulk::Decompressor::new().map_err(SnapshotFileError::io(path, "decompress"))?;
+        Ok(Self { source, path, zstd, hash: Md5::new(), offset: 0, field_start: 0 })
     }
 
-    fn corrupt(&self, what: &'static str) -> DumpError {
-        corrupt(self.path, self.began, what)
+    fn corrupt(&self, reason: &'static str) -> SnapshotFileError {
+        corrupt(self.path, self.field_start, reason)
     }
 
-    fn exactly(&mut self, buffer: &mut [u8]) -> Result<(), DumpError> {
+    fn read_exact(&mut self, buffer: &mut [u8]) -> Result<(), SnapshotFileError> {
         self.source.read_exact(buffer).map_err(|error| {
             if error.kind() == io::ErrorKind::UnexpectedEof {
                 self.corrupt("unexpected end of file")
             } else {
-                DumpError::io(self.path, "read")(error)
+                SnapshotFileError::io(self.path, "read")(error)
             }
         })?;
         self.offset += buffer.len() as u64;
         Ok(())
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], DumpError> {
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], SnapshotFileError> {
         let mut array = [0; N];
-        self.exactly(&mut array)?;
+        self.read_exact(&mut array)?;
         Ok(array)
     }
 
     /// Reads `N` bytes and adds them to the file hash.
-    fn hashed<const N: usize>(&mut self) -> Result<[u8; N], DumpError> {
+    fn read_hashed<const N: usize>(&mut self) -> Result<[u8; N], SnapshotFileError> {
         let array = self.array()?;
         self.hash.update(array);
         Ok(array)
     }
 
-    fn head(&mut self) -> Result<DumpHead, DumpError> {
-        if self.hashed()? != MAGIC {
+    fn read_header(&mut self) -> Result<SnapshotFileHeader, SnapshotFileError> {
+        if self.read_hashed()? != MAGIC {
             return Err(self.corrupt("not a snapshot file"));
         }
-        match u32::from_le_bytes(self.hashed()?) {
+        match u32::from_le_bytes(self.read_hashed()?) {
             VERSION => {}
-            version if version > VERSION => return Err(DumpError::NewerFormat { version }),
+            version if version > VERSION => return Err(SnapshotFileError::NewerFormat { version }),
             _ => return Err(self.corrupt("invalid format version")),
         }
-        let data = self.block(MAX_HEAD_BYTES)?.ok_or_else(|| self.corrupt("missing header"))?;
-        DumpHead::decode(data.into()).map_err(|_| self.corrupt("invalid header"))
+        let data = self.block(MAX_HEADER_BYTES)?.ok_or_else(|| self.corrupt("missing header"))?;
+        SnapshotFileHeader::decode(data.into()).map_err(|_| self.corrupt("invalid header"))
     }
 
     /// Returns the next block's data, or `None` after the last block.
-    fn block(&mut self, limit: usize) -> Result<Option<Vec<u8>>, DumpError> {
-        self.began = self.offset;
-        let length = u32::from_le_bytes(self.hashed()?);
+    fn block(&mut self, limit: usize) -> Result<Option<Vec<u8>>, SnapshotFileError> {
+        self.field_start = self.offset;
+        let length = u32::from_le_bytes(self.read_hashed()?);
         if length == 0 {
             return Ok(None);
         }
-        let rest = self.hashed()?;
-        let prefix = BlockHead::decode(length, rest, limit).map_err(|what| self.corrupt(what))?;
+        let rest = self.read_hashed()?;
+        let prefix =
+            BlockHeader::decode(length, rest, limit).map_err(|reason| self.corrupt(reason))?;
         let mut data = vec![0; prefix.length];
-        self.exactly(&mut data)?;
+        self.read_exact(&mut data)?;
         self.hash.update(&data);
-        match prefix.open(data, &mut self.zstd, limit) {
+        match prefix.verify_and_decompress(data, &mut self.zstd, limit) {
             Ok(data) => Ok(Some(data)),
-            Err(what) => Err(self.corrupt(what)),
+            Err(reason) => Err(self.corrupt(reason)),
         }
     }
 
     /// Reads the entire file. Returns its summary and the offset at which the rows end.
-    fn all(
+    fn read_all(
         mut self,
         mut take: impl FnMut(Bytes) -> Result<(), &'static str>,
-    ) -> Result<(DumpInfo, u64), DumpError> {
-        let head = self.head()?;
-        let mut rows = Rows::default();
+    ) -> Result<(SnapshotFileInfo, u64), SnapshotFileError> {
+        let header = self.read_header()?;
+        let mut rows = RowSplitter::default();
         while let Some(data) = self.block(MAX_BLOCK_BYTES)? {
-            rows.feed(&data, &mut take).map_err(|what| self.corrupt(what))?;
+            rows.feed(&data, &mut take).map_err(|reason| self.corrupt(reason))?;
         }
-        let end = self.began;
+        let end = self.field_start;
         if !rows.partial.is_empty() {
             return Err(self.corrupt("the last row is truncated"));
         }
-        self.trailer(rows.count)
-            .map(|hash| (DumpInfo { head, rows: rows.count, bytes: self.offset, hash }, end))
+        self.trailer(rows.count).map(|hash| {
+            (SnapshotFileInfo { header, rows: rows.count, bytes: self.offset, hash }, end)
+        })
     }
 
-    fn trailer(&mut self, rows: u64) -> Result<[u8; 16], DumpError> {
-        self.began = self.offset;
+    fn trailer(&mut self, rows: u64) -> Result<[u8; 16], SnapshotFileError> {
+        self.field_start = self.offset;
         let count: [u8; 8] = self.array()?;
         let hash: [u8; 16] = self.array()?;
         let crc = u32::from_le_bytes(self.array()?);
@@ -228,20 +235,20 @@ impl<'a, R: Read> Reader<'a, R> {
         match self.source.read(&mut [0]) {
             Ok(0) => Ok(hash),
             Ok(_) => Err(self.corrupt("unexpected data after the trailer")),
-            Err(error) => Err(DumpError::io(self.path, "read")(error)),
+            Err(error) => Err(SnapshotFileError::io(self.path, "read")(error)),
         }
     }
 }
 
 /// Splits blocks into rows.
 #[derive(Default)]
-struct Rows {
+struct RowSplitter {
     /// The start of a row that continues in the next block, including its length prefix.
     partial: Vec<u8>,
     count: u64,
 }
 
-impl Rows {
+impl RowSplitter {
     fn feed(
         &mut self,
         data: &[u8],
@@ -255,12 +262,12 @@ impl Rows {
                 Some((start, length)) => (start + length).saturating_sub(self.partial.len()),
                 None => 1,
             };
-            let Some((more, later)) = rest.split_at_checked(missing) else {
+            let Some((more, remainder)) = rest.split_at_checked(missing) else {
                 self.partial.extend_from_slice(rest);
                 return Ok(());
             };
             self.partial.extend_from_slice(more);
-            rest = later;
+            rest = remainder;
             if let Some((start, length)) = row_bounds(&self.partial)?
                 && self.partial.len() == start + length
             {
@@ -269,11 +276,11 @@ impl Rows {
             }
         }
         while let Some((start, length)) = row_bounds(rest)?
-            && let Some((whole, later)) = rest.split_at_checked(start + length)
+            && let Some((framed, remainder)) = rest.split_at_checked(start + length)
         {
-            let row = whole.get(start..).unwrap_or_default();
+            let row = framed.get(start..).unwrap_or_default();
             self.take(Bytes::copy_from_slice(row), take)?;
-            rest = later;
+            rest = remainder;
         }
         self.partial.extend_from_slice(rest);
         Ok(())

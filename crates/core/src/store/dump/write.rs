@@ -9,14 +9,14 @@ use md5::{Digest, Md5};
 use prost::encoding::{encode_varint, encoded_len_varint};
 
 use super::{
-    BLOCK_BYTES, DumpError, DumpHead, DumpInfo, END_MAGIC, MAGIC, MAX_ROW_BYTES, State, VERSION,
-    block,
+    BLOCK_BYTES, END_MAGIC, MAGIC, MAX_ROW_BYTES, SnapshotFileError, SnapshotFileHeader,
+    SnapshotFileInfo, State, VERSION, block,
 };
 use crate::crash;
-use crate::files::patiently;
+use crate::files::retry_on_fd_exhaustion;
 use crate::removal::discard;
 use crate::store::disk::folder;
-use crate::wire::{self, exact};
+use crate::wire::{self, encode_exact};
 
 /// The fastest zstd level, because the writer may share two cores with the entire server.
 const ZSTD_LEVEL: i32 = 1;
@@ -26,21 +26,21 @@ const SYNC_BYTES: usize = 1024 * 1024;
 /// Creates or replaces the snapshot file at `path` and syncs it. Blocks. The caller then calls
 /// [`finish_rename`].
 ///
-/// After each MiB, syncs the file and calls `pace` with the bytes written since its last call.
-/// `pace` may sleep, so that Raft log syncs do not queue behind this file. An error from `pace`
+/// After each MiB, syncs the file and calls `throttle` with the bytes written since its last call.
+/// `throttle` may sleep, so that Raft log syncs do not queue behind this file. An error from `throttle`
 /// aborts the write.
 ///
 /// # Errors
-/// Returns [`DumpError::Io`] and discards the partial file.
+/// Returns [`SnapshotFileError::Io`] and discards the partial file.
 pub fn write(
     state: &State,
     cluster_id: u64,
     path: &Path,
-    pace: impl FnMut(usize) -> io::Result<()>,
-) -> Result<DumpInfo, DumpError> {
-    let result = patiently(|| File::create(path))
-        .and_then(|file| DumpWriter::new(file, pace)?.state(state, cluster_id))
-        .map_err(DumpError::io(path, "write"));
+    throttle: impl FnMut(usize) -> io::Result<()>,
+) -> Result<SnapshotFileInfo, SnapshotFileError> {
+    let result = retry_on_fd_exhaustion(|| File::create(path))
+        .and_then(|file| SnapshotFileWriter::new(file, throttle)?.state(state, cluster_id))
+        .map_err(SnapshotFileError::io(path, "write"));
     if result.is_err()
         && let Err(error) = discard(path)
     {
@@ -52,16 +52,16 @@ pub fn write(
 /// Durably renames a written or received snapshot file to its final path.
 ///
 /// # Errors
-/// Returns [`DumpError::Io`] if the rename or the directory sync fails.
-pub fn finish_rename(tmp: &Path, path: &Path) -> Result<(), DumpError> {
-    fs::rename(tmp, path).map_err(DumpError::io(path, "rename to"))?;
+/// Returns [`SnapshotFileError::Io`] if the rename or the directory sync fails.
+pub fn finish_rename(tmp: &Path, path: &Path) -> Result<(), SnapshotFileError> {
+    fs::rename(tmp, path).map_err(SnapshotFileError::io(path, "rename to"))?;
     crash::point("snapshot-named");
-    folder::sync_parent(path).map_err(DumpError::io(path, "sync the directory of"))
+    folder::sync_parent(path).map_err(SnapshotFileError::io(path, "sync the directory of"))
 }
 
-struct DumpWriter<P> {
+struct SnapshotFileWriter<P> {
     file: File,
-    pace: P,
+    throttle: P,
     hash: Md5,
     zstd: zstd::bulk::Compressor<'static>,
     bytes: u64,
@@ -71,11 +71,11 @@ struct DumpWriter<P> {
     out: Vec<u8>,
 }
 
-impl<P: FnMut(usize) -> io::Result<()>> DumpWriter<P> {
-    fn new(file: File, pace: P) -> io::Result<Self> {
+impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
+    fn new(file: File, throttle: P) -> io::Result<Self> {
         Ok(Self {
             file,
-            pace,
+            throttle,
             hash: Md5::new(),
             zstd: zstd::bulk::Compressor::new(ZSTD_LEVEL)?,
             bytes: 0,
@@ -85,10 +85,10 @@ impl<P: FnMut(usize) -> io::Result<()>> DumpWriter<P> {
         })
     }
 
-    fn state(mut self, state: &State, cluster_id: u64) -> io::Result<DumpInfo> {
+    fn state(mut self, state: &State, cluster_id: u64) -> io::Result<SnapshotFileInfo> {
         let header =
-            exact(&wire::SnapshotHeader { cluster_id, store_header: state.header_record() });
-        let head = DumpHead::decode(header.clone()).map_err(io::Error::other)?;
+            encode_exact(&wire::SnapshotHeader { cluster_id, store_header: state.header_record() });
+        let file_header = SnapshotFileHeader::decode(header.clone()).map_err(io::Error::other)?;
         self.out.extend_from_slice(&MAGIC);
         self.out.extend_from_slice(&VERSION.to_le_bytes());
         self.block(&header)?;
@@ -97,12 +97,12 @@ impl<P: FnMut(usize) -> io::Result<()>> DumpWriter<P> {
             rows += 1;
             self.row(&row.map_err(io::Error::other)?)?;
         }
-        self.full_block()?;
+        self.finish_block()?;
         self.out.extend_from_slice(&0_u32.to_le_bytes());
         self.flush()?;
         let hash = self.trailer(rows)?;
         self.file.sync_all()?;
-        Ok(DumpInfo { head, rows, bytes: self.bytes, hash })
+        Ok(SnapshotFileInfo { header: file_header, rows, bytes: self.bytes, hash })
     }
 
     fn row(&mut self, row: &Bytes) -> io::Result<()> {
@@ -115,23 +115,23 @@ impl<P: FnMut(usize) -> io::Result<()>> DumpWriter<P> {
             )));
         }
         if self.rows.len() + encoded_len_varint(row.len() as u64) > BLOCK_BYTES {
-            self.full_block()?;
+            self.finish_block()?;
         }
         encode_varint(row.len() as u64, &mut self.rows);
         let mut rest: &[u8] = row;
         loop {
-            let room = BLOCK_BYTES.saturating_sub(self.rows.len());
-            let Some((now, later)) = rest.split_at_checked(room) else { break };
-            self.rows.extend_from_slice(now);
-            self.full_block()?;
-            rest = later;
+            let remaining = BLOCK_BYTES.saturating_sub(self.rows.len());
+            let Some((fitting, overflow)) = rest.split_at_checked(remaining) else { break };
+            self.rows.extend_from_slice(fitting);
+            self.finish_block()?;
+            rest = overflow;
         }
         self.rows.extend_from_slice(rest);
         Ok(())
     }
 
     /// Writes the current block, unless it is empty.
-    fn full_block(&mut self) -> io::Result<()> {
+    fn finish_block(&mut self) -> io::Result<()> {
         let mut rows = std::mem::take(&mut self.rows);
         if !rows.is_empty() {
             self.block(&rows)?;
@@ -146,7 +146,7 @@ impl<P: FnMut(usize) -> io::Result<()>> DumpWriter<P> {
         self.flush()
     }
 
-    /// Writes the encoded bytes, and syncs and calls `pace` when due.
+    /// Writes the encoded bytes, and syncs and calls `throttle` when due.
     fn flush(&mut self) -> io::Result<()> {
         self.file.write_all(&self.out)?;
         self.hash.update(&self.out);
@@ -155,7 +155,7 @@ impl<P: FnMut(usize) -> io::Result<()>> DumpWriter<P> {
         self.out.clear();
         if self.unsynced >= SYNC_BYTES {
             self.file.sync_data()?;
-            (self.pace)(std::mem::take(&mut self.unsynced))?;
+            (self.throttle)(std::mem::take(&mut self.unsynced))?;
         }
         Ok(())
     }

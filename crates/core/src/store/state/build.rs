@@ -7,61 +7,61 @@ use prost::Message;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{Header, State, Sum};
+use super::{DigestSum, State, StateHeader};
 use crate::key::GroupKey;
-use crate::kind::cluster::ClusterFacts;
-use crate::kind::config::{self, ConfigDatum};
-use crate::kind::gray::{self, Releases};
+use crate::kind::cluster::ClusterMetadata;
+use crate::kind::config::{self, ConfigEntry};
+use crate::kind::gray::{self, GrayReleases};
 use crate::kind::{cell, history, namespace, origin};
-use crate::store::Stub;
-use crate::store::disk::past::Spool;
-use crate::time::{self, LogTime, Revision, SteadyTime};
+use crate::store::HistoryEntry;
+use crate::store::disk::past::HistoryAppender;
+use crate::time::{self, LogTime, MonotonicTime, Revision};
 use crate::wire::{self, RecordError};
 
 /// A builder that loads a state row by row.
 #[derive(Debug, Default)]
 pub struct StateBuilder {
     state: State,
-    configs: Vec<(GroupKey, ConfigDatum)>,
+    configs: Vec<(GroupKey, ConfigEntry)>,
     /// The temporary file for history payloads. Without it, they stay in memory.
-    spool: Option<Spool>,
+    spool: Option<HistoryAppender>,
 }
 
 /// Builds a map with well-filled B-tree nodes. Sorted insertion would leave every node half empty,
 /// so three of every five entries are inserted first, and the other two fill the gaps.
-fn packed<K: Ord + Clone, V: Clone>(entries: Vec<(K, V)>) -> OrdMap<K, V> {
+fn build_packed_map<K: Ord + Clone, V: Clone>(entries: Vec<(K, V)>) -> OrdMap<K, V> {
     let mut map = OrdMap::new();
-    let mut later = Vec::with_capacity(entries.len() / 5 * 2 + 2);
+    let mut deferred = Vec::with_capacity(entries.len() / 5 * 2 + 2);
     for (number, (key, value)) in entries.into_iter().enumerate() {
         if number % 5 % 2 == 1 {
-            later.push((key, value));
+            deferred.push((key, value));
         } else {
             map.insert(key, value);
         }
     }
-    map.extend(later);
+    map.extend(deferred);
     map
 }
 
 impl StateBuilder {
     /// Creates a builder that stores history payloads in an unlinked temporary file next to `path`.
     /// The file is freed with the state.
-    pub(in crate::store) fn beside(path: &Path) -> Self {
-        let spool = Spool::unnamed(path)
+    pub(in crate::store) fn with_temp_file(path: &Path) -> Self {
+        let spool = HistoryAppender::temporary(path)
             .inspect_err(|error| tracing::info!(%error, "cannot create a temporary history file; loading the history into memory"))
             .ok();
         Self { spool, ..Self::default() }
     }
 
     /// Adds a history entry.
-    pub(in crate::store) fn history(&mut self, stub: Stub) -> Arc<Stub> {
-        self.state.extra.add(stub.digest());
-        self.state.past.read_back(stub)
+    pub(in crate::store) fn history(&mut self, history_entry: HistoryEntry) -> Arc<HistoryEntry> {
+        self.state.extra.add(history_entry.digest());
+        self.state.history_index.insert_loaded(history_entry)
     }
 
-    fn spool(&mut self, stub: &Arc<Stub>) {
+    fn spool(&mut self, history_entry: &Arc<HistoryEntry>) {
         if let Some(file) = &mut self.spool
-            && let Err(error) = file.stage(stub)
+            && let Err(error) = file.stage(history_entry)
         {
             tracing::warn!(%error, "cannot write the temporary history file; loading the remaining history into \
                  memory");
@@ -77,10 +77,10 @@ impl StateBuilder {
         let row = wire::Row::decode(bytes)?;
         match row.row.ok_or(RecordError::UnknownKind)? {
             wire::row::Row::Config(row) => {
-                let (key, datum) = config::from_row(row)?;
-                let digest = datum.digest(&key);
+                let (key, entry) = config::from_row(row)?;
+                let digest = entry.digest(&key);
                 self.state.config_hash = self.state.config_hash.wrapping_add(digest);
-                self.configs.push((key, datum));
+                self.configs.push((key, entry));
             }
             wire::row::Row::Origin(row) => {
                 let (id, origin) = origin::from_row(row)?;
@@ -89,8 +89,8 @@ impl StateBuilder {
             wire::row::Row::Gray(row) => {
                 let (key, gray) = gray::from_row(row)?;
                 self.state.extra.add(gray.digest(&key));
-                let held = self.state.grays.get(&key);
-                if let Some(releases) = Releases::with(held, &Arc::new(gray)) {
+                let existing = self.state.grays.get(&key);
+                if let Some(releases) = GrayReleases::with(existing, &Arc::new(gray)) {
                     self.state.grays.insert(key, releases);
                 }
             }
@@ -100,13 +100,13 @@ impl StateBuilder {
                 self.state.namespaces.insert(namespace.id.clone(), Arc::new(namespace));
             }
             wire::row::Row::Cell(row) => {
-                let (key, cell) = cell::from_row(row)?;
-                self.state.extra.add(cell.digest(&key));
-                self.state.cells.insert(key, Arc::new(cell));
+                let (key, kv_entry) = cell::from_row(row)?;
+                self.state.extra.add(kv_entry.digest(&key));
+                self.state.kv_entries.insert(key, Arc::new(kv_entry));
             }
             wire::row::Row::History(row) => {
-                let stub = self.history(Stub::of(history::from_row(row)?));
-                self.spool(&stub);
+                let history_entry = self.history(HistoryEntry::in_memory(history::from_row(row)?));
+                self.spool(&history_entry);
             }
         }
         Ok(())
@@ -120,18 +120,25 @@ impl StateBuilder {
         if let Some(Err(error)) = self.spool.map(|mut file| file.commit()) {
             tracing::warn!(%error, "cannot flush the temporary history file; keeping the newest history in memory");
         }
-        self.state.configs = packed(self.configs);
+        self.state.configs = build_packed_map(self.configs);
         let header = wire::StoreHeader::decode(header)?;
-        let is_apart = header.feature_level >= time::LEVEL;
-        self.state.header = Header {
+        let has_monotonic_time = header.feature_level >= time::LEVEL;
+        self.state.header = StateHeader {
             applied: header.has_applied.then_some((header.applied_term, header.applied_index)),
             revision: Revision(header.revision),
             time: LogTime(header.time_ms),
-            steady: SteadyTime(if is_apart { header.steady_ms } else { header.time_ms }),
+            monotonic: MonotonicTime(if has_monotonic_time {
+                header.steady_ms
+            } else {
+                header.time_ms
+            }),
             membership: Bytes::copy_from_slice(&header.membership),
-            cluster: ClusterFacts { feature_level: header.feature_level, retired: header.retired },
+            cluster: ClusterMetadata {
+                feature_level: header.feature_level,
+                retired: header.retired,
+            },
         };
-        self.state.past.set_last(header.last_history);
+        self.state.history_index.set_last_id(header.last_history);
         if self.state.configs.len() as u64 != header.config_count {
             return Err(RecordError::Field("config_count"));
         }
@@ -144,7 +151,7 @@ impl StateBuilder {
                 (*header.extra_hash).try_into().map_err(|_| RecordError::Field("extra_hash"))?,
             ),
         };
-        if self.state.extra != (Sum { count: header.extra_count, hash }) {
+        if self.state.extra != (DigestSum { count: header.extra_count, hash }) {
             return Err(RecordError::Field("extra_hash"));
         }
         Ok(self.state)

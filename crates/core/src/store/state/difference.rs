@@ -7,11 +7,11 @@ use imbl::ordmap::DiffItem;
 
 use super::{RowChange, State};
 use crate::key::GroupKey;
-use crate::kind::gray::{Gray, Releases};
-use crate::store::Stub;
+use crate::kind::gray::{GrayRelease, GrayReleases};
+use crate::store::HistoryEntry;
 
 /// Returns the key of a diff item and its value in the newer map.
-fn later<'a, K, V>(item: &DiffItem<'a, 'a, K, V>) -> (&'a K, Option<&'a V>) {
+fn newer_side<'a, K, V>(item: &DiffItem<'a, 'a, K, V>) -> (&'a K, Option<&'a V>) {
     match *item {
         DiffItem::Add(key, value) | DiffItem::Update { new: (key, value), .. } => {
             (key, Some(value))
@@ -22,15 +22,16 @@ fn later<'a, K, V>(item: &DiffItem<'a, 'a, K, V>) -> (&'a K, Option<&'a V>) {
 
 fn gray_changes(
     key: &GroupKey,
-    before: Option<&Releases>,
-    now: Option<&Releases>,
+    before: Option<&GrayReleases>,
+    now: Option<&GrayReleases>,
 ) -> Vec<RowChange> {
-    let change = |gray: &Arc<Gray>, kept| RowChange::Gray(key.clone(), gray.name.clone(), kept);
-    let is_gone = |gray: &&Arc<Gray>| now.is_none_or(|now| now.named(&gray.name).is_none());
-    let gone = before.into_iter().flat_map(Releases::iter).filter(is_gone);
-    let kept = now.into_iter().flat_map(Releases::iter);
-    let kept = kept.map(|gray| change(gray, Some(Arc::clone(gray))));
-    gone.map(|gray| change(gray, None)).chain(kept).collect()
+    let change =
+        |gray: &Arc<GrayRelease>, current| RowChange::Gray(key.clone(), gray.name.clone(), current);
+    let is_removed = |gray: &&Arc<GrayRelease>| now.is_none_or(|now| now.get(&gray.name).is_none());
+    let removed = before.into_iter().flat_map(GrayReleases::iter).filter(is_removed);
+    let current = now.into_iter().flat_map(GrayReleases::iter);
+    let current = current.map(|gray| change(gray, Some(Arc::clone(gray))));
+    removed.map(|gray| change(gray, None)).chain(current).collect()
 }
 
 impl State {
@@ -39,20 +40,20 @@ impl State {
         &'a self,
         before: &'a Self,
     ) -> impl Iterator<Item = RowChange> + 'a {
-        let configs = before.configs.diff(&self.configs).map(|it| later(&it));
-        let configs = configs.map(|(key, datum)| RowChange::Config(key.clone(), datum.cloned()));
-        let origins = before.origins.diff(&self.origins).map(|it| later(&it));
+        let configs = before.configs.diff(&self.configs).map(|it| newer_side(&it));
+        let configs = configs.map(|(key, config)| RowChange::Config(key.clone(), config.cloned()));
+        let origins = before.origins.diff(&self.origins).map(|it| newer_side(&it));
         let origins = origins.map(|(id, origin)| RowChange::Origin(*id, origin.cloned()));
         let grays = before.grays.diff(&self.grays).flat_map(|it| {
-            let (key, now) = later(&it);
+            let (key, now) = newer_side(&it);
             gray_changes(key, before.grays.get(key), now)
         });
-        let namespaces = before.namespaces.diff(&self.namespaces).map(|it| later(&it));
+        let namespaces = before.namespaces.diff(&self.namespaces).map(|it| newer_side(&it));
         let namespaces =
-            namespaces.map(|(id, kept)| RowChange::Namespace(id.clone(), kept.cloned()));
-        let cells = before.cells.diff(&self.cells).map(|it| later(&it));
-        let cells = cells.map(|(key, cell)| RowChange::Cell(key.clone(), cell.cloned()));
-        configs.chain(origins).chain(grays).chain(namespaces).chain(cells)
+            namespaces.map(|(id, value)| RowChange::Namespace(id.clone(), value.cloned()));
+        let kv_entries = before.kv_entries.diff(&self.kv_entries).map(|it| newer_side(&it));
+        let kv_entries = kv_entries.map(|(key, entry)| RowChange::Kv(key.clone(), entry.cloned()));
+        configs.chain(origins).chain(grays).chain(namespaces).chain(kv_entries)
     }
 
     /// Returns the index of the last applied log entry, or 0 if there is none.
@@ -61,7 +62,10 @@ impl State {
     }
 
     /// Iterates over the history entries starting at `id`, oldest first.
-    pub(in crate::store) fn history_from(&self, id: u64) -> impl Iterator<Item = &Arc<Stub>> {
-        self.past.from(id)
+    pub(in crate::store) fn history_from(
+        &self,
+        id: u64,
+    ) -> impl Iterator<Item = &Arc<HistoryEntry>> {
+        self.history_index.from(id)
     }
 }

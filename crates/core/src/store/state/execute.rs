@@ -8,16 +8,18 @@ use bytes::Bytes;
 use super::{Applied, RowChange, State};
 use crate::command::{
     Cause, ChangeEvent, ChangeItem, Command, Outcome, Publish, PublishGray, Remove, RemoveGray,
-    RemoveNamespace, Reply, SetNamespace, TrimHistory, Writer,
+    RemoveNamespace, Reply, SetNamespace, TrimHistory, WriteSource,
 };
 use crate::key::GroupKey;
-use crate::kind::cell::{CellKey, CellWrite, Expected, Fate, MAX_CELLS, MODE, NO_MODE, Table};
-use crate::kind::cluster::ClusterFacts;
-use crate::kind::config::{self, ConfigDatum, Drafts};
-use crate::kind::gray::{self, Releases};
-use crate::kind::history::{self, History, Kept, Operation};
+use crate::kind::cell::{
+    AUTH_MODE_KEY, AUTH_MODE_UNSET, KvKey, KvOp, MAX_KV_ENTRIES, Mutation, Precondition, Table,
+};
+use crate::kind::cluster::ClusterMetadata;
+use crate::kind::config::{self, ConfigEntry, PreparedConfigs};
+use crate::kind::gray::{self, GrayReleases};
+use crate::kind::history::{self, HistoryPayload, HistoryRecord, Operation};
 use crate::kind::namespace::{MAX_NAMESPACES, Namespace};
-use crate::store::Stub;
+use crate::store::HistoryEntry;
 use crate::time::{LogTime, Revision};
 
 /// Maximum history entries that one command trims, regardless of its own limit.
@@ -25,22 +27,22 @@ const MAX_TRIMMED: u32 = 10_000;
 
 /// The attributes of a write that are recorded in the history.
 #[derive(Clone, Copy)]
-struct Author<'a> {
-    writer: &'a Writer,
+struct WriteContext<'a> {
+    source: &'a WriteSource,
     cause: Cause,
     revision: Revision,
     /// The number of history entries that the command writes.
     parts: u32,
 }
 
-fn refused(revision: Revision, outcome: Outcome) -> Applied {
+fn rejection(revision: Revision, outcome: Outcome) -> Applied {
     let reply = Reply { revision, version: 0, outcome };
     Applied { reply, ..Applied::default() }
 }
 
 /// Returns the per-config version limit of `trim`, if it is stricter than the limit that apply
 /// always enforces.
-fn versions_of(trim: TrimHistory) -> Option<usize> {
+fn version_limit(trim: TrimHistory) -> Option<usize> {
     Some(trim.versions as usize).filter(|versions| (1..history::MAX_VERSIONS).contains(versions))
 }
 
@@ -49,38 +51,47 @@ impl State {
         &mut self,
         revision: Revision,
         command: &Command,
-        drafts: &mut Drafts,
+        prepared_configs: &mut PreparedConfigs,
     ) -> Applied {
         match command {
-            Command::Publish(publish) => self.publish(revision, publish, 1, drafts),
+            Command::Publish(publish) => self.publish(revision, publish, 1, prepared_configs),
             Command::Remove(remove) => self.remove(revision, remove, 1),
-            Command::Raise { level } => self.decide(revision, |facts| facts.raise(*level)),
-            Command::Found { level } => self.found(revision, *level),
-            Command::Retire { nodes } => self.decide(revision, |facts| facts.retire(nodes)),
-            Command::Checkpoint => self.decide(revision, |_| ()),
+            Command::RaiseLevel { level } => {
+                self.update_cluster(revision, |cluster| cluster.raise_level(*level))
+            }
+            Command::Bootstrap { level } => self.bootstrap(revision, *level),
+            Command::RetireNodes { nodes } => {
+                self.update_cluster(revision, |cluster| cluster.retire(nodes))
+            }
+            Command::Checkpoint => self.update_cluster(revision, |_| ()),
             Command::PublishGray(publish) => self.publish_gray(revision, publish),
             Command::RemoveGray(remove) => self.remove_gray(revision, remove),
             Command::SetNamespace(set) => self.set_namespace(revision, set),
             Command::RemoveNamespace(remove) => self.remove_namespace(revision, remove),
             Command::TrimHistory(trim) => self.trim_history(revision, *trim),
-            Command::Changes(items) => self.change_all(revision, items, drafts),
-            Command::WriteCells(writes) => self.write_cells(revision, writes),
+            Command::Changes(items) => self.apply_changes(revision, items, prepared_configs),
+            Command::KvTransaction(writes) => self.apply_kv_transaction(revision, writes),
         }
     }
 
-    fn decide(&mut self, revision: Revision, decide: impl FnOnce(&mut ClusterFacts)) -> Applied {
-        decide(&mut self.header.cluster);
+    fn update_cluster(
+        &mut self,
+        revision: Revision,
+        update_cluster: impl FnOnce(&mut ClusterMetadata),
+    ) -> Applied {
+        update_cluster(&mut self.header.cluster);
         Applied { reply: Reply { revision, ..Reply::default() }, ..Applied::default() }
     }
 
-    fn found(&mut self, revision: Revision, level: u32) -> Applied {
-        let is_first = self.has_just_begun(revision);
-        let mut applied = self.decide(revision, |facts| facts.raise(level));
+    fn bootstrap(&mut self, revision: Revision, level: u32) -> Applied {
+        let is_first = self.is_new_cluster(revision);
+        let mut applied = self.update_cluster(revision, |cluster| cluster.raise_level(level));
         if is_first {
-            let key = CellKey::new(Table::Access, MODE);
-            let fate = Fate::Put { value: Bytes::from_static(NO_MODE), lifetime_ms: None };
-            let write = CellWrite { key, expected: Expected::Absent, fate };
-            applied.changes = self.write_cells(revision, &[write]).changes;
+            let key = KvKey::new(Table::Access, AUTH_MODE_KEY);
+            let mutation =
+                Mutation::Put { value: Bytes::from_static(AUTH_MODE_UNSET), ttl_ms: None };
+            let write = KvOp { key, precondition: Precondition::Absent, mutation };
+            applied.changes = self.apply_kv_transaction(revision, &[write]).changes;
         }
         applied
     }
@@ -90,90 +101,100 @@ impl State {
         revision: Revision,
         publish: &Publish,
         parts: u32,
-        drafts: &mut Drafts,
+        prepared_configs: &mut PreparedConfigs,
     ) -> Applied {
         let before = self.configs.get(&publish.key).cloned();
         let time = self.header.time;
-        let (datum, reply) = config::publish(before.as_ref(), publish, drafts, revision, time);
-        let Some(datum) = datum else {
+        let (entry, reply) =
+            config::publish(before.as_ref(), publish, prepared_configs, revision, time);
+        let Some(entry) = entry else {
             return Applied { reply, ..Applied::default() };
         };
-        let changed = before.as_ref().map(ConfigDatum::md5) != Some(datum.md5());
-        self.forget_hash_of(&publish.key);
-        self.config_hash = self.config_hash.wrapping_add(datum.digest(&publish.key));
-        let key = self.insert(&publish.key, datum.clone());
-        let md5 = Some(datum.md5());
+        let changed = before.as_ref().map(ConfigEntry::md5) != Some(entry.md5());
+        self.subtract_config_hash(&publish.key);
+        self.config_hash = self.config_hash.wrapping_add(entry.digest(&publish.key));
+        let key = self.insert(&publish.key, entry.clone());
+        let md5 = Some(entry.md5());
         let mut applied = Applied { reply, ..Applied::default() };
-        let is_undone = match publish.cause {
-            Cause::Rollback { of } => self.rewithdraw(&key, Some(of), None, &mut applied),
+        let is_restored = match publish.cause {
+            Cause::Rollback { history_id: of } => {
+                self.update_withdrawal(&key, Some(of), None, &mut applied)
+            }
             Cause::Publish | Cause::Import | Cause::Clone => false,
         };
-        if changed || is_undone {
+        if changed || is_restored {
             applied.events.push(ChangeEvent { key: key.clone(), md5 });
         }
-        applied.changes.push(RowChange::Config(key.clone(), Some(datum.clone())));
-        let (operation, kept) = match before {
-            None => (Operation::Insert, datum),
+        applied.changes.push(RowChange::Config(key.clone(), Some(entry.clone())));
+        let (operation, payload) = match before {
+            None => (Operation::Insert, entry),
             Some(before) => (Operation::Update, before),
         };
-        let author = Author { writer: &publish.writer, cause: publish.cause, revision, parts };
-        self.remember(key, operation, Kept::Formal(kept), author, &mut applied);
+        let context =
+            WriteContext { source: &publish.source, cause: publish.cause, revision, parts };
+        self.record_history(key, operation, HistoryPayload::Formal(payload), context, &mut applied);
         applied
     }
 
     /// Inserts a config. Reuses the existing key, so that its string stays shared.
-    fn insert(&mut self, key: &GroupKey, datum: ConfigDatum) -> GroupKey {
-        if let Some((held, _)) = self.configs.get_key_value(key) {
-            let held = held.clone();
-            self.configs.insert(held.clone(), datum);
-            return held;
+    fn insert(&mut self, key: &GroupKey, entry: ConfigEntry) -> GroupKey {
+        if let Some((existing, _)) = self.configs.get_key_value(key) {
+            let existing = existing.clone();
+            self.configs.insert(existing.clone(), entry);
+            return existing;
         }
-        self.configs.insert(key.clone(), datum);
+        self.configs.insert(key.clone(), entry);
         key.clone()
     }
 
     fn remove(&mut self, revision: Revision, remove: &Remove, parts: u32) -> Applied {
         let before = self.configs.get(&remove.key);
-        if let Some(outcome) = config::refusal(before, remove.expected, remove.presence) {
-            return refused(revision, outcome);
+        if let Some(outcome) = config::check_preconditions(before, remove.expected, remove.presence)
+        {
+            return rejection(revision, outcome);
         }
-        self.forget_hash_of(&remove.key);
-        let Some(datum) = self.configs.remove(&remove.key) else {
-            return refused(revision, Outcome::Absent);
+        self.subtract_config_hash(&remove.key);
+        let Some(entry) = self.configs.remove(&remove.key) else {
+            return rejection(revision, Outcome::Absent);
         };
         let mut applied = Applied {
-            reply: Reply { revision, version: datum.version(), outcome: Outcome::Done },
+            reply: Reply { revision, version: entry.version(), outcome: Outcome::Done },
             events: vec![ChangeEvent { key: remove.key.clone(), md5: None }],
             changes: vec![RowChange::Config(remove.key.clone(), None)],
         };
-        let author = Author { writer: &remove.writer, cause: remove.cause, revision, parts };
-        let kept = Kept::Formal(datum);
-        self.remember(remove.key.clone(), Operation::Delete, kept, author, &mut applied);
+        let context = WriteContext { source: &remove.source, cause: remove.cause, revision, parts };
+        let payload = HistoryPayload::Formal(entry);
+        self.record_history(remove.key.clone(), Operation::Delete, payload, context, &mut applied);
         // Withdraw the gray releases: they stay listed, but no client receives them. Rolling back a
         // creation leaves them active.
         if !matches!(remove.cause, Cause::Rollback { .. }) {
-            self.rewithdraw(&remove.key, None, Some(self.past.last()), &mut applied);
+            self.update_withdrawal(
+                &remove.key,
+                None,
+                Some(self.history_index.last_id()),
+                &mut applied,
+            );
         }
         applied
     }
 
     /// Changes `withdrawn_by` from `before` to `after` in a config's gray releases. Returns whether
     /// any release changed.
-    fn rewithdraw(
+    fn update_withdrawal(
         &mut self,
         key: &GroupKey,
         before: Option<u64>,
         after: Option<u64>,
         applied: &mut Applied,
     ) -> bool {
-        let Some(releases) = self.releases(key).cloned() else { return false };
-        let is_meant = |gray: &&Arc<gray::Gray>| gray.withdrawn_by == before;
-        let has_level = self.header.cluster.feature_level >= gray::WITHDRAWING_LEVEL;
-        if !has_level || !releases.iter().any(|gray| is_meant(&gray)) {
+        let Some(releases) = self.gray_releases(key).cloned() else { return false };
+        let is_affected = |gray: &&Arc<gray::GrayRelease>| gray.withdrawn_by == before;
+        let has_level = self.header.cluster.feature_level >= gray::WITHDRAW_LEVEL;
+        if !has_level || !releases.iter().any(|gray| is_affected(&gray)) {
             return false;
         }
-        let changed = releases.rewithdrawn(before, after);
-        for (old, new) in releases.iter().zip(changed.iter()).filter(|(old, _)| is_meant(old)) {
+        let changed = releases.replace_withdrawn_by(before, after);
+        for (old, new) in releases.iter().zip(changed.iter()).filter(|(old, _)| is_affected(old)) {
             self.extra.subtract(old.digest(key));
             self.extra.add(new.digest(key));
             let change = RowChange::Gray(key.clone(), new.name.clone(), Some(Arc::clone(new)));
@@ -183,31 +204,31 @@ impl State {
         true
     }
 
-    fn forget_hash_of(&mut self, key: &GroupKey) {
-        if let Some(datum) = self.configs.get(key) {
-            self.config_hash = self.config_hash.wrapping_sub(datum.digest(key));
+    fn subtract_config_hash(&mut self, key: &GroupKey) {
+        if let Some(entry) = self.configs.get(key) {
+            self.config_hash = self.config_hash.wrapping_sub(entry.digest(key));
         }
     }
 
     /// Adds a history entry and evicts those over the limits. Does nothing below level 3.
-    fn remember(
+    fn record_history(
         &mut self,
         key: GroupKey,
         operation: Operation,
-        kept: Kept,
-        author: Author<'_>,
+        payload: HistoryPayload,
+        context: WriteContext<'_>,
         applied: &mut Applied,
     ) {
         if self.header.cluster.feature_level < history::LEVEL {
             return;
         }
-        let Author { writer, cause, revision, parts } = author;
-        let record = Arc::new(Stub::of(History {
-            id: self.past.last() + 1,
+        let WriteContext { source, cause, revision, parts } = context;
+        let record = Arc::new(HistoryEntry::in_memory(HistoryRecord {
+            id: self.history_index.last_id() + 1,
             key,
             operation,
-            kept,
-            writer: writer.clone(),
+            payload,
+            source: source.clone(),
             cause,
             revision,
             time: self.header.time,
@@ -216,86 +237,96 @@ impl State {
         self.extra.add(record.digest());
         applied.changes.push(RowChange::History(record.id, Some(Arc::clone(&record))));
         let key = record.key.clone();
-        self.past.add(record);
-        while let Some(gone) = self.past.give_way(&key, history::MAX_BYTES) {
-            self.extra.subtract(gone.digest());
-            applied.changes.push(RowChange::History(gone.id, None));
+        self.history_index.add(record);
+        while let Some(removed) = self.history_index.evict_one(&key, history::MAX_BYTES) {
+            self.extra.subtract(removed.digest());
+            applied.changes.push(RowChange::History(removed.id, None));
         }
     }
 
     fn publish_gray(&mut self, revision: Revision, publish: &PublishGray) -> Applied {
-        let key = self.held_key(&publish.key);
+        let key = self.shared_key(&publish.key);
         let releases = self.grays.get(&key).cloned();
         let (gray, reply) = gray::publish(releases.as_ref(), publish, revision, self.header.time);
         let Some(gray) = gray else {
             return Applied { reply, ..Applied::default() };
         };
         let mut applied = Applied { reply, ..Applied::default() };
-        let before = releases.as_ref().and_then(|releases| releases.named(&gray.name)).cloned();
+        let before = releases.as_ref().and_then(|releases| releases.get(&gray.name)).cloned();
         if let Some(before) = &before {
             self.extra.subtract(before.digest(&key));
         }
         self.extra.add(gray.digest(&key));
-        if let Some(releases) = Releases::with(releases.as_ref(), &gray) {
+        if let Some(releases) = GrayReleases::with(releases.as_ref(), &gray) {
             self.grays.insert(key.clone(), releases);
         }
-        let same = |before: &gray::Gray| {
-            before.md5 == gray.md5 && before.rule == gray.rule && before.is_in_force()
+        let same = |before: &gray::GrayRelease| {
+            before.md5 == gray.md5 && before.rule == gray.rule && before.is_active()
         };
         if !before.as_deref().is_some_and(same) {
-            self.tell_of(&key, &mut applied);
+            self.emit_change(&key, &mut applied);
         }
         applied.changes.push(RowChange::Gray(
             key.clone(),
             gray.name.clone(),
             Some(Arc::clone(&gray)),
         ));
-        let (operation, kept) = match before {
+        let (operation, payload) = match before {
             None => (Operation::Insert, gray),
             Some(before) => (Operation::Update, before),
         };
-        let author = Author { writer: &publish.writer, cause: Cause::Publish, revision, parts: 1 };
-        self.remember(key, operation, Kept::Gray(kept), author, &mut applied);
+        let context =
+            WriteContext { source: &publish.source, cause: Cause::Publish, revision, parts: 1 };
+        self.record_history(key, operation, HistoryPayload::Gray(payload), context, &mut applied);
         applied
     }
 
     fn remove_gray(&mut self, revision: Revision, remove: &RemoveGray) -> Applied {
-        let key = self.held_key(&remove.key);
+        let key = self.shared_key(&remove.key);
         let releases = self.grays.get(&key).cloned();
-        let held = releases.as_ref().and_then(|releases| releases.named(&remove.name)).cloned();
-        let Some(gray) = held else { return refused(revision, Outcome::Absent) };
+        let existing = releases.as_ref().and_then(|releases| releases.get(&remove.name)).cloned();
+        let Some(gray) = existing else { return rejection(revision, Outcome::Absent) };
         self.extra.subtract(gray.digest(&key));
-        match Releases::of(Releases::without(releases.as_ref(), &remove.name)) {
+        match GrayReleases::from_unsorted(GrayReleases::without(releases.as_ref(), &remove.name)) {
             Some(rest) => drop(self.grays.insert(key.clone(), rest)),
             None => drop(self.grays.remove(&key)),
         }
         let reply = Reply { revision, version: gray.version, outcome: Outcome::Done };
         let mut applied = Applied { reply, ..Applied::default() };
-        self.tell_of(&key, &mut applied);
+        self.emit_change(&key, &mut applied);
         applied.changes.push(RowChange::Gray(key.clone(), gray.name.clone(), None));
-        let author = Author { writer: &remove.writer, cause: Cause::Publish, revision, parts: 1 };
-        self.remember(key, Operation::Delete, Kept::Gray(gray), author, &mut applied);
+        let context =
+            WriteContext { source: &remove.source, cause: Cause::Publish, revision, parts: 1 };
+        self.record_history(
+            key,
+            Operation::Delete,
+            HistoryPayload::Gray(gray),
+            context,
+            &mut applied,
+        );
         applied
     }
 
     /// Returns the stored config's key if it exists, so that the string is shared.
-    fn held_key(&self, key: &GroupKey) -> GroupKey {
-        self.configs.get_key_value(key).map_or_else(|| key.clone(), |(held, _)| held.clone())
+    fn shared_key(&self, key: &GroupKey) -> GroupKey {
+        self.configs
+            .get_key_value(key)
+            .map_or_else(|| key.clone(), |(existing, _)| existing.clone())
     }
 
     /// Emits a change event for a key. The dispatcher determines which clients are affected.
-    fn tell_of(&self, key: &GroupKey, applied: &mut Applied) {
-        let md5 = self.config(key).map(|datum| datum.md5());
+    fn emit_change(&self, key: &GroupKey, applied: &mut Applied) {
+        let md5 = self.config(key).map(|entry| entry.md5());
         applied.events.push(ChangeEvent { key: key.clone(), md5 });
     }
 
     fn set_namespace(&mut self, revision: Revision, set: &SetNamespace) -> Applied {
         let before = self.namespaces.get(&set.id).cloned();
         match (&before, set.is_new) {
-            (Some(_), true) => return refused(revision, Outcome::Exists),
-            (None, false) => return refused(revision, Outcome::Absent),
+            (Some(_), true) => return rejection(revision, Outcome::Exists),
+            (None, false) => return rejection(revision, Outcome::Absent),
             (None, true) if self.namespaces.len() >= MAX_NAMESPACES => {
-                return refused(revision, Outcome::InUse);
+                return rejection(revision, Outcome::InUse);
             }
             _ => {}
         }
@@ -314,10 +345,10 @@ impl State {
 
     fn remove_namespace(&mut self, revision: Revision, remove: &RemoveNamespace) -> Applied {
         let Some(namespace) = self.namespaces.get(&remove.id).cloned() else {
-            return refused(revision, Outcome::Absent);
+            return rejection(revision, Outcome::Absent);
         };
         if !remove.force && self.configs_in(&remove.id).next().is_some() {
-            return refused(revision, Outcome::InUse);
+            return rejection(revision, Outcome::InUse);
         }
         self.namespaces.remove(&remove.id);
         self.extra.subtract(namespace.digest());
@@ -329,101 +360,103 @@ impl State {
     }
 
     /// Applies a KV transaction atomically. All preconditions are checked before the first write.
-    fn write_cells(&mut self, revision: Revision, writes: &[CellWrite]) -> Applied {
-        let now = self.header.steady;
-        let refusal = |outcome, number| Applied {
+    fn apply_kv_transaction(&mut self, revision: Revision, writes: &[KvOp]) -> Applied {
+        let now = self.header.monotonic;
+        let reject = |outcome, number| Applied {
             reply: Reply { revision, version: number, outcome },
             ..Applied::default()
         };
         for (number, write) in (1..).zip(writes) {
-            let before = self.cells.get(&write.key);
+            let before = self.kv_entries.get(&write.key);
             if !write.holds(before, now) {
-                let outcome = match write.expected {
-                    Expected::Any | Expected::Absent => Outcome::Exists,
-                    Expected::Present => Outcome::Absent,
-                    Expected::Created(_) | Expected::Written(_) => Outcome::CasMismatch,
+                let outcome = match write.precondition {
+                    Precondition::Any | Precondition::Absent => Outcome::Exists,
+                    Precondition::Present => Outcome::Absent,
+                    Precondition::Created(_) | Precondition::Written(_) => Outcome::CasMismatch,
                 };
-                return refusal(outcome, number);
+                return reject(outcome, number);
             }
-            let is_new = before.is_none() && matches!(write.fate, Fate::Put { .. });
-            if is_new && self.cells.len() >= MAX_CELLS {
-                return refusal(Outcome::InUse, number);
+            let is_new = before.is_none() && matches!(write.mutation, Mutation::Put { .. });
+            if is_new && self.kv_entries.len() >= MAX_KV_ENTRIES {
+                return reject(Outcome::InUse, number);
             }
         }
         let mut applied = Applied::default();
-        for write in writes.iter().filter(|write| write.fate != Fate::Kept) {
-            let before = self.cells.get(&write.key).cloned();
+        for write in writes.iter().filter(|write| write.mutation != Mutation::Keep) {
+            let before = self.kv_entries.get(&write.key).cloned();
             let next = write.next(before.as_ref(), revision, now);
             if let Some(before) = before {
                 self.extra.subtract(before.digest(&write.key));
             }
             match &next {
-                Some(cell) => {
-                    self.extra.add(cell.digest(&write.key));
-                    self.cells.insert(write.key.clone(), Arc::clone(cell));
+                Some(entry) => {
+                    self.extra.add(entry.digest(&write.key));
+                    self.kv_entries.insert(write.key.clone(), Arc::clone(entry));
                 }
-                None => drop(self.cells.remove(&write.key)),
+                None => drop(self.kv_entries.remove(&write.key)),
             }
-            applied.changes.push(RowChange::Cell(write.key.clone(), next));
+            applied.changes.push(RowChange::Kv(write.key.clone(), next));
         }
         applied.reply = Reply { revision, version: 0, outcome: Outcome::Done };
         applied
     }
 
     /// Returns whether [`Command::TrimHistory`] would remove anything, or `None` if
-    /// [`Self::count_beyond`] must be called first.
+    /// [`Self::track_version_limit`] must be called first.
     pub(in crate::store) fn would_trim(&self, trim: TrimHistory) -> Option<bool> {
-        let is_known = versions_of(trim).is_none_or(|most| self.past.knows_beyond(most));
-        is_known.then(|| !self.to_trim(TrimHistory { limit: 1, ..trim }).is_empty())
+        let is_known = version_limit(trim)
+            .is_none_or(|max_versions| self.history_index.tracks_version_limit(max_versions));
+        is_known.then(|| !self.ids_to_trim(TrimHistory { limit: 1, ..trim }).is_empty())
     }
 
     /// Starts tracking the configs that exceed the version limit of `trim`. Scans all configs if
     /// the limit changed.
-    pub(in crate::store) fn count_beyond(&mut self, trim: TrimHistory) {
-        if let Some(most) = versions_of(trim) {
-            self.past.count_beyond(most);
+    pub(in crate::store) fn track_version_limit(&mut self, trim: TrimHistory) {
+        if let Some(max_versions) = version_limit(trim) {
+            self.history_index.track_version_limit(max_versions);
         }
     }
 
     /// Returns the IDs of the history entries to remove.
-    fn to_trim(&self, trim: TrimHistory) -> Vec<u64> {
+    fn ids_to_trim(&self, trim: TrimHistory) -> Vec<u64> {
         let limit = trim.limit.min(MAX_TRIMMED) as usize;
-        let mut gone = self.written_before(trim.before, limit);
-        if let Some(versions) = versions_of(trim) {
-            let room = limit.saturating_sub(gone.len());
-            let first = gone.last().copied().unwrap_or_default();
-            let beyond = self.past.beyond().flat_map(|key| {
-                let excess = self.past.count_of(key).saturating_sub(versions);
-                self.past.ids_of(key).take(excess)
+        let mut removed = self.written_before(trim.before, limit);
+        if let Some(versions) = version_limit(trim) {
+            let remaining = limit.saturating_sub(removed.len());
+            let first = removed.last().copied().unwrap_or_default();
+            let over_limit = self.history_index.over_limit().flat_map(|key| {
+                let excess = self.history_index.count_for_key(key).saturating_sub(versions);
+                self.history_index.ids_for_key(key).take(excess)
             });
-            let beyond: Vec<u64> = beyond.filter(|id| *id > first).take(room).collect();
-            gone.extend(beyond);
+            let over_limit: Vec<u64> =
+                over_limit.filter(|id| *id > first).take(remaining).collect();
+            removed.extend(over_limit);
         }
-        gone
+        removed
     }
 
     /// Returns the IDs of up to `limit` of the oldest entries written before `date`.
     fn written_before(&self, date: LogTime, limit: usize) -> Vec<u64> {
-        let (mut old, mut sure) = (Vec::new(), 0);
-        for record in self.past.all().take(MAX_TRIMMED as usize) {
+        let (mut old, mut confirmed) = (Vec::new(), 0);
+        for record in self.history_index.all().take(MAX_TRIMMED as usize) {
             // A future timestamp comes from a wrong clock. Treat the entry as being as old as the
             // next one.
-            let is_wrong = record.time > self.header.time;
-            if sure >= limit || (record.time >= date && !is_wrong) {
+            let is_future = record.time > self.header.time;
+            if confirmed >= limit || (record.time >= date && !is_future) {
                 break;
             }
             old.push(record.id);
-            sure = if is_wrong { sure } else { old.len() };
+            confirmed = if is_future { confirmed } else { old.len() };
         }
-        old.truncate(sure.min(limit));
+        old.truncate(confirmed.min(limit));
         old
     }
 
     fn trim_history(&mut self, revision: Revision, trim: TrimHistory) -> Applied {
         let mut applied = Applied::default();
-        self.count_beyond(trim);
-        for id in self.to_trim(trim) {
-            if let Some(record) = self.past.remove(id) {
+        self.track_version_limit(trim);
+        for id in self.ids_to_trim(trim) {
+            if let Some(record) = self.history_index.remove(id) {
                 self.extra.subtract(record.digest());
                 applied.changes.push(RowChange::History(id, None));
             }
@@ -435,33 +468,39 @@ impl State {
 
     /// Applies a multi-config change atomically. All preconditions are checked before the first
     /// write.
-    fn change_all(
+    fn apply_changes(
         &mut self,
         revision: Revision,
         items: &[ChangeItem],
-        drafts: &mut Drafts,
+        prepared_configs: &mut PreparedConfigs,
     ) -> Applied {
         for (number, item) in (1..).zip(items) {
             let before = self.configs.get(item.key());
-            let refusal = match item {
-                ChangeItem::Publish(it) => config::refusal(before, it.expected, it.presence),
-                ChangeItem::Remove(it) => config::refusal(before, it.expected, it.presence),
+            let reject = match item {
+                ChangeItem::Publish(it) => {
+                    config::check_preconditions(before, it.expected, it.presence)
+                }
+                ChangeItem::Remove(it) => {
+                    config::check_preconditions(before, it.expected, it.presence)
+                }
             };
-            if let Some(outcome) = refusal {
+            if let Some(outcome) = reject {
                 let reply = Reply { revision, version: number, outcome };
                 return Applied { reply, ..Applied::default() };
             }
         }
         // Removing a missing config creates no history entry.
-        let is_kept = |item: &&ChangeItem| match item {
+        let writes_history = |item: &&ChangeItem| match item {
             ChangeItem::Publish(_) => true,
             ChangeItem::Remove(remove) => self.configs.contains_key(&remove.key),
         };
-        let parts = u32::try_from(items.iter().filter(is_kept).count()).unwrap_or(u32::MAX);
+        let parts = u32::try_from(items.iter().filter(writes_history).count()).unwrap_or(u32::MAX);
         let mut applied = Applied::default();
         for item in items {
             let Applied { reply: _, events, changes } = match item {
-                ChangeItem::Publish(publish) => self.publish(revision, publish, parts, drafts),
+                ChangeItem::Publish(publish) => {
+                    self.publish(revision, publish, parts, prepared_configs)
+                }
                 ChangeItem::Remove(remove) => self.remove(revision, remove, parts),
             };
             applied.events.extend(events);

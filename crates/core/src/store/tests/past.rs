@@ -4,34 +4,34 @@
 use super::*;
 use crate::command::{PublishGray, RemoveGray, RemoveNamespace, SetNamespace};
 use crate::key::NamespaceId;
-use crate::kind::gray::{Labels, MAX_RELEASES, Rule};
+use crate::kind::gray::{ClientLabels, GrayRule, MAX_GRAY_RELEASES};
 use crate::kind::history::{MAX_VERSIONS, Operation};
 
-pub(super) fn rule(number: u8) -> Rule {
+pub(super) fn rule(number: u8) -> GrayRule {
     match number % 4 {
-        0 => Rule::Beta("10.0.0.1".into()),
-        tag => Rule::Tag(tag.to_string().into()),
+        0 => GrayRule::Beta("10.0.0.1".into()),
+        tag => GrayRule::Tag(tag.to_string().into()),
     }
 }
 
-pub(super) fn gray(number: u8, rule: Rule, content: &str) -> Command {
+pub(super) fn gray(number: u8, rule: GrayRule, content: &str) -> Command {
     Command::PublishGray(PublishGray {
         key: key(number),
         rule,
         content: Bytes::copy_from_slice(content.as_bytes()),
-        md5: Md5::of(content.as_bytes()),
+        md5: Md5::compute(content.as_bytes()),
         app: None,
         encrypted_data_key: String::new(),
-        writer: Writer { user: "u".to_owned(), ip: "10.0.0.9".to_owned() },
+        source: WriteSource { user: "u".to_owned(), ip: "10.0.0.9".to_owned() },
         expected: None,
     })
 }
 
-pub(super) fn end_gray(number: u8, name: &str) -> Command {
+pub(super) fn remove_gray(number: u8, name: &str) -> Command {
     Command::RemoveGray(RemoveGray {
         key: key(number),
         name: name.to_owned(),
-        writer: Writer::default(),
+        source: WriteSource::default(),
     })
 }
 
@@ -49,16 +49,16 @@ pub(super) fn namespace(number: u8) -> Command {
 }
 
 /// A state at feature level 3 that applies commands in sequence.
-struct Given {
+struct HistoryFixture {
     state: State,
     last: u64,
 }
 
-impl Given {
+impl HistoryFixture {
     fn new() -> Self {
-        let mut given = Self { state: State::default(), last: 0 };
-        given.apply(Command::Raise { level: 3 });
-        given
+        let mut fixture = Self { state: State::default(), last: 0 };
+        fixture.apply(Command::RaiseLevel { level: 3 });
+        fixture
     }
 
     fn apply(&mut self, command: Command) -> crate::store::Applied {
@@ -69,7 +69,7 @@ impl Given {
     /// Applies `command` as a rollback of the newest history entry.
     fn undo_last(&mut self, mut command: Command) -> crate::store::Applied {
         let undone =
-            Cause::Rollback { of: self.state.all_history().map(|it| it.id).max().unwrap() };
+            Cause::Rollback { history_id: self.state.all_history().map(|it| it.id).max().unwrap() };
         if let Command::Publish(Publish { cause, .. }) | Command::Remove(Remove { cause, .. }) =
             &mut command
         {
@@ -84,90 +84,90 @@ impl Given {
 
     fn history(&self, number: u8) -> Vec<(&'static str, String)> {
         let text = |content: Bytes| String::from_utf8(content.to_vec()).unwrap();
-        let records = self.state.history_of(&key(number));
-        let whole = records.map(|stub| stub.read().unwrap());
-        whole.map(|it| (it.operation.letter(), text(it.kept.content()))).collect()
+        let records = self.state.config_history(&key(number));
+        let complete = records.map(|entry| entry.read().unwrap());
+        complete.map(|it| (it.operation.op_type(), text(it.payload.content()))).collect()
     }
 }
 
-fn told(applied: &crate::store::Applied) -> usize {
+fn event_count(applied: &crate::store::Applied) -> usize {
     applied.events.len()
 }
 
 #[test]
-fn a_record_has_the_new_content_of_a_creation_and_the_old_one_of_a_change() {
-    let mut given = Given::new();
+fn history_stores_new_content_on_create_and_old_content_on_update() {
+    let mut fixture = HistoryFixture::new();
     for command in [publish(1, "a", None), publish(1, "b", None), publish(1, "b", None), remove(1)]
     {
-        given.apply(command);
+        fixture.apply(command);
     }
-    given.apply(remove(1));
+    fixture.apply(remove(1));
     let want = [("D", "b"), ("U", "b"), ("U", "a"), ("I", "a")];
     let want: Vec<_> = want.map(|(letter, text)| (letter, text.to_owned())).into();
-    assert_eq!(given.history(1), want);
-    let ids: Vec<_> = given.state.all_history().map(|record| record.id).collect();
+    assert_eq!(fixture.history(1), want);
+    let ids: Vec<_> = fixture.state.all_history().map(|record| record.id).collect();
     assert_eq!(ids, [1, 2, 3, 4]);
 }
 
 #[test]
-fn nothing_is_kept_below_level_3() {
+fn history_is_not_recorded_below_level_3() {
     let mut state = State::default();
     state.apply(Revision(1), &proposal(1, 1, publish(1, "a", None)));
-    assert_eq!((state.history_count(), state.history_of(&key(1)).count()), (0, 0));
+    assert_eq!((state.history_count(), state.config_history(&key(1)).count()), (0, 0));
 }
 
 #[test]
-fn the_oldest_records_give_way_by_count_and_by_age() {
-    let mut given = Given::new();
+fn history_evicts_oldest_by_count_and_age() {
+    let mut fixture = HistoryFixture::new();
     for number in 0..MAX_VERSIONS + 5 {
-        given.apply(publish(1, &number.to_string(), None));
+        fixture.apply(publish(1, &number.to_string(), None));
     }
-    assert_eq!(given.state.history_count(), MAX_VERSIONS);
-    given.apply(publish(2, "x", None));
-    let newest = given.state.history_of(&key(1)).next().unwrap().time;
+    assert_eq!(fixture.state.history_count(), MAX_VERSIONS);
+    fixture.apply(publish(2, "x", None));
+    let newest = fixture.state.config_history(&key(1)).next().unwrap().time;
     let trim = |before, versions, limit| {
         Command::TrimHistory(TrimHistory { before: LogTime(before), versions, limit })
     };
-    assert_eq!(given.apply(trim(0, 10, 30)).reply.version, 30);
-    assert_eq!(given.state.history_count(), MAX_VERSIONS + 1 - 30);
-    assert_eq!(given.apply(trim(0, 10, 1000)).reply.version, 60);
-    assert_eq!(given.state.history_of(&key(1)).count(), 10);
-    assert_eq!(given.apply(trim(newest.0, 0, 1000)).reply.version, 9);
-    assert_eq!((given.history(1).len(), given.history(2).len()), (1, 1));
-    assert!(given.state.is_extra_hash_right());
+    assert_eq!(fixture.apply(trim(0, 10, 30)).reply.version, 30);
+    assert_eq!(fixture.state.history_count(), MAX_VERSIONS + 1 - 30);
+    assert_eq!(fixture.apply(trim(0, 10, 1000)).reply.version, 60);
+    assert_eq!(fixture.state.config_history(&key(1)).count(), 10);
+    assert_eq!(fixture.apply(trim(newest.0, 0, 1000)).reply.version, 9);
+    assert_eq!((fixture.history(1).len(), fixture.history(2).len()), (1, 1));
+    assert!(fixture.state.verify_extra_hash());
 }
 
 #[test]
-fn the_oldest_records_of_all_give_way_by_their_bytes() {
+fn history_evicts_oldest_by_total_size() {
     use crate::kind::history::MAX_BYTES;
-    let mut given = Given::new();
+    let mut fixture = HistoryFixture::new();
     // All gray releases share one content buffer, which keeps this test's memory low.
     let command = gray(1, rule(0), &"x".repeat(32 * 1024 * 1024));
     for _ in 0..40 {
-        given.apply(command.clone());
+        fixture.apply(command.clone());
     }
-    assert!(given.state.history_bytes() <= MAX_BYTES, "{}", given.state.history_bytes());
-    let ids: Vec<_> = given.state.all_history().map(|record| record.id).collect();
+    assert!(fixture.state.history_bytes() <= MAX_BYTES, "{}", fixture.state.history_bytes());
+    let ids: Vec<_> = fixture.state.all_history().map(|record| record.id).collect();
     assert_eq!(ids, (10..=40).collect::<Vec<_>>());
-    assert!(given.state.is_extra_hash_right());
+    assert!(fixture.state.verify_extra_hash());
 }
 
 #[test]
 fn history_size_counts_gray_address_lists() {
-    let mut given = Given::new();
+    let mut fixture = HistoryFixture::new();
     for _ in 0..10 {
-        given.apply(gray(1, Rule::Beta("10.0.0.1,".repeat(7000).into()), "x"));
+        fixture.apply(gray(1, GrayRule::Beta("10.0.0.1,".repeat(7000).into()), "x"));
     }
     let each = 63_000 + 1 + crate::kind::history::OVERHEAD_BYTES;
-    assert_eq!(given.state.history_bytes(), 10 * each);
-    assert_eq!(given.state.history_excess(10 * each, 1000), None);
-    assert_eq!(given.state.history_excess(0, 3).map(|trim| trim.limit), Some(3));
-    assert_eq!(given.state.history_excess(0, 1000).map(|trim| trim.limit), Some(9));
-    let trim = given.state.history_excess(4 * each, 1000).unwrap();
+    assert_eq!(fixture.state.history_bytes(), 10 * each);
+    assert_eq!(fixture.state.history_excess(10 * each, 1000), None);
+    assert_eq!(fixture.state.history_excess(0, 3).map(|trim| trim.limit), Some(3));
+    assert_eq!(fixture.state.history_excess(0, 1000).map(|trim| trim.limit), Some(9));
+    let trim = fixture.state.history_excess(4 * each, 1000).unwrap();
     // The second time, the records that the command was computed for are already gone.
     for _ in 0..2 {
-        given.apply(Command::TrimHistory(trim));
-        let ids: Vec<_> = given.state.all_history().map(|record| record.id).collect();
+        fixture.apply(Command::TrimHistory(trim));
+        let ids: Vec<_> = fixture.state.all_history().map(|record| record.id).collect();
         assert_eq!(ids, [7, 8, 9, 10]);
     }
 }
@@ -176,95 +176,104 @@ fn history_size_counts_gray_address_lists() {
 #[test]
 fn apply_evicts_no_history_for_gray_address_lists() {
     use crate::kind::history::{MAX_BYTES, OVERHEAD_BYTES};
-    let mut given = Given::new();
+    let mut fixture = HistoryFixture::new();
     let content = "x".repeat(usize::try_from(MAX_BYTES / 64 - OVERHEAD_BYTES).unwrap());
     let command = gray(1, rule(0), &content);
     for _ in 0..64 {
-        given.apply(command.clone());
+        fixture.apply(command.clone());
     }
-    assert_eq!(given.state.history_count(), 64);
-    let trim = given.state.history_excess(MAX_BYTES, 1000).unwrap();
-    given.apply(Command::TrimHistory(trim));
-    assert_eq!(given.state.history_count(), 63);
+    assert_eq!(fixture.state.history_count(), 64);
+    let trim = fixture.state.history_excess(MAX_BYTES, 1000).unwrap();
+    fixture.apply(Command::TrimHistory(trim));
+    assert_eq!(fixture.state.history_count(), 63);
 }
 
 #[test]
-fn listeners_are_told_of_releases_that_change_what_somebody_sees() {
-    let mut given = Given::new();
-    given.apply(publish(1, "formal", None));
-    let beta = || Rule::Beta("10.0.0.1".into());
-    assert_eq!(told(&given.apply(gray(1, beta(), "beta"))), 1);
-    assert_eq!(told(&given.apply(gray(1, beta(), "beta"))), 0);
-    assert_eq!(told(&given.apply(gray(1, Rule::Beta("10.0.0.2".into()), "beta"))), 1);
-    let seen = |given: &Given, ip| given.state.standing(&key(1)).md5_for(&Labels::new(ip, ""));
-    assert_eq!(seen(&given, "10.0.0.2"), Some(Md5::of(b"beta")));
-    assert_eq!(seen(&given, "10.0.0.1"), Some(Md5::of(b"formal")));
-    assert_eq!(told(&given.apply(end_gray(1, "beta"))), 1);
-    assert_eq!(given.outcome(end_gray(1, "beta")), Outcome::Absent);
-    assert!(given.state.releases(&key(1)).is_none());
-    let letters: Vec<_> = given.history(1).into_iter().map(|(letter, _)| letter).collect();
+fn gray_publish_emits_event_only_when_clients_are_affected() {
+    let mut fixture = HistoryFixture::new();
+    fixture.apply(publish(1, "formal", None));
+    let beta = || GrayRule::Beta("10.0.0.1".into());
+    assert_eq!(event_count(&fixture.apply(gray(1, beta(), "beta"))), 1);
+    assert_eq!(event_count(&fixture.apply(gray(1, beta(), "beta"))), 0);
+    assert_eq!(event_count(&fixture.apply(gray(1, GrayRule::Beta("10.0.0.2".into()), "beta"))), 1);
+    let client_md5 = |fixture: &HistoryFixture, ip| {
+        fixture.state.published_versions(&key(1)).md5_for(&ClientLabels::new(ip, ""))
+    };
+    assert_eq!(client_md5(&fixture, "10.0.0.2"), Some(Md5::compute(b"beta")));
+    assert_eq!(client_md5(&fixture, "10.0.0.1"), Some(Md5::compute(b"formal")));
+    assert_eq!(event_count(&fixture.apply(remove_gray(1, "beta"))), 1);
+    assert_eq!(fixture.outcome(remove_gray(1, "beta")), Outcome::Absent);
+    assert!(fixture.state.gray_releases(&key(1)).is_none());
+    let letters: Vec<_> = fixture.history(1).into_iter().map(|(letter, _)| letter).collect();
     assert_eq!(letters, ["D", "U", "U", "I", "I"]);
-    let names: Vec<_> = given
+    let names: Vec<_> = fixture
         .state
-        .history_of(&key(1))
+        .config_history(&key(1))
         .map(|record| record.gray_name.as_deref().unwrap_or_default().to_owned())
         .collect();
     assert_eq!(names, ["beta", "beta", "beta", "beta", ""]);
 }
 
 #[test]
-fn who_got_a_release_sees_nothing_once_its_configuration_is_removed() {
-    let mut given = Given::new();
-    let seen = |given: &Given| {
-        given.state.standing(&key(1)).md5_for(&Labels::new("10.0.0.1", "")).map(|md5| md5.0)
+fn config_removal_withdraws_gray_releases() {
+    let mut fixture = HistoryFixture::new();
+    let client_md5 = |fixture: &HistoryFixture| {
+        fixture
+            .state
+            .published_versions(&key(1))
+            .md5_for(&ClientLabels::new("10.0.0.1", ""))
+            .map(|md5| md5.0)
     };
-    let of = |text: &[u8]| Some(Md5::of(text).0);
+    let digest = |text: &[u8]| Some(Md5::compute(text).0);
     // Below level 5 nothing is withdrawn, for compatibility with older members.
-    for (level, want) in [(3, of(b"beta")), (5, None)] {
-        given.apply(Command::Raise { level });
-        given.apply(publish(1, "formal", None));
-        given.apply(gray(1, rule(0), "beta"));
-        assert_eq!(seen(&given), of(b"beta"));
-        assert_eq!(told(&given.apply(remove(1))), 1);
-        assert_eq!(seen(&given), want, "{level}");
-        assert!(given.state.is_extra_hash_right());
+    for (level, want) in [(3, digest(b"beta")), (5, None)] {
+        fixture.apply(Command::RaiseLevel { level });
+        fixture.apply(publish(1, "formal", None));
+        fixture.apply(gray(1, rule(0), "beta"));
+        assert_eq!(client_md5(&fixture), digest(b"beta"));
+        assert_eq!(event_count(&fixture.apply(remove(1))), 1);
+        assert_eq!(client_md5(&fixture), want, "{level}");
+        assert!(fixture.state.verify_extra_hash());
     }
-    assert!(given.state.releases(&key(1)).is_some_and(|held| held.named("beta").is_some()));
-    given.apply(publish(1, "again", None));
-    assert_eq!(seen(&given), of(b"again"));
-    assert_eq!(told(&given.apply(gray(1, rule(0), "beta"))), 1);
-    assert_eq!(seen(&given), of(b"beta"));
+    assert!(
+        fixture.state.gray_releases(&key(1)).is_some_and(|releases| releases.get("beta").is_some())
+    );
+    fixture.apply(publish(1, "again", None));
+    assert_eq!(client_md5(&fixture), digest(b"again"));
+    assert_eq!(event_count(&fixture.apply(gray(1, rule(0), "beta"))), 1);
+    assert_eq!(client_md5(&fixture), digest(b"beta"));
     // Rolling back the removal restores the gray release. Rolling back a creation leaves it active.
-    given.apply(remove(1));
-    assert_eq!(seen(&given), None);
-    assert_eq!(told(&given.undo_last(publish(1, "again", None))), 1);
-    assert_eq!(seen(&given), Some(Md5::of(b"beta").0));
-    given.undo_last(remove(1));
-    assert_eq!(seen(&given), Some(Md5::of(b"beta").0));
+    fixture.apply(remove(1));
+    assert_eq!(client_md5(&fixture), None);
+    assert_eq!(event_count(&fixture.undo_last(publish(1, "again", None))), 1);
+    assert_eq!(client_md5(&fixture), Some(Md5::compute(b"beta").0));
+    fixture.undo_last(remove(1));
+    assert_eq!(client_md5(&fixture), Some(Md5::compute(b"beta").0));
     // A gray release without formal content still reaches the clients that it selects.
-    given.apply(gray(2, rule(0), "alone"));
-    let alone = given.state.standing(&key(2)).md5_for(&Labels::new("10.0.0.1", ""));
-    assert_eq!(alone, Some(Md5::of(b"alone")));
-    assert!(given.state.is_extra_hash_right());
+    fixture.apply(gray(2, rule(0), "alone"));
+    let alone =
+        fixture.state.published_versions(&key(2)).md5_for(&ClientLabels::new("10.0.0.1", ""));
+    assert_eq!(alone, Some(Md5::compute(b"alone")));
+    assert!(fixture.state.verify_extra_hash());
 }
 
 #[test]
-fn releases_are_bounded_but_may_be_written_again() {
-    let mut given = Given::new();
-    for number in 0..MAX_RELEASES {
-        let rule = Rule::Tag(number.to_string().into());
-        assert_eq!(given.outcome(gray(1, rule, "x")), Outcome::Done);
+fn gray_release_limit_allows_updates() {
+    let mut fixture = HistoryFixture::new();
+    for number in 0..MAX_GRAY_RELEASES {
+        let rule = GrayRule::Tag(number.to_string().into());
+        assert_eq!(fixture.outcome(gray(1, rule, "x")), Outcome::Done);
     }
-    let more = || gray(1, Rule::Tag("more".into()), "x");
-    assert_eq!(given.outcome(more()), Outcome::TooManyReleases);
-    assert_eq!(given.outcome(gray(1, Rule::Tag("3".into()), "y")), Outcome::Done);
-    given.apply(end_gray(1, "tag_3"));
-    assert_eq!(given.outcome(more()), Outcome::Done);
+    let more = || gray(1, GrayRule::Tag("more".into()), "x");
+    assert_eq!(fixture.outcome(more()), Outcome::TooManyGrayReleases);
+    assert_eq!(fixture.outcome(gray(1, GrayRule::Tag("3".into()), "y")), Outcome::Done);
+    fixture.apply(remove_gray(1, "tag_3"));
+    assert_eq!(fixture.outcome(more()), Outcome::Done);
 }
 
 #[test]
-fn a_namespace_in_use_is_removed_by_force_only() {
-    let mut given = Given::new();
+fn namespace_removal_requires_force_when_in_use() {
+    let mut fixture = HistoryFixture::new();
     let id = || NamespaceId::parse("public").unwrap();
     let set = |is_new| {
         Command::SetNamespace(SetNamespace {
@@ -274,38 +283,43 @@ fn a_namespace_in_use_is_removed_by_force_only() {
             is_new,
         })
     };
-    let gone = |force| Command::RemoveNamespace(RemoveNamespace { id: id(), force });
-    assert_eq!(given.outcome(set(false)), Outcome::Absent);
-    assert_eq!(given.outcome(set(true)), Outcome::Done);
-    assert_eq!(given.outcome(set(true)), Outcome::Exists);
-    assert_eq!(given.outcome(set(false)), Outcome::Done);
-    given.apply(publish(1, "a", None));
-    assert_eq!(given.outcome(gone(false)), Outcome::InUse);
-    assert_eq!(given.outcome(gone(true)), Outcome::Done);
-    assert_eq!(given.outcome(gone(true)), Outcome::Absent);
-    assert_eq!(given.state.config_count(), 1);
+    let remove_namespace = |force| Command::RemoveNamespace(RemoveNamespace { id: id(), force });
+    assert_eq!(fixture.outcome(set(false)), Outcome::Absent);
+    assert_eq!(fixture.outcome(set(true)), Outcome::Done);
+    assert_eq!(fixture.outcome(set(true)), Outcome::Exists);
+    assert_eq!(fixture.outcome(set(false)), Outcome::Done);
+    fixture.apply(publish(1, "a", None));
+    assert_eq!(fixture.outcome(remove_namespace(false)), Outcome::InUse);
+    assert_eq!(fixture.outcome(remove_namespace(true)), Outcome::Done);
+    assert_eq!(fixture.outcome(remove_namespace(true)), Outcome::Absent);
+    assert_eq!(fixture.state.config_count(), 1);
 }
 
 #[test]
-fn changes_of_several_keys_are_made_whole_or_not_at_all() {
-    let mut given = Given::new();
-    given.apply(publish(1, "a", None));
+fn multi_config_change_is_atomic() {
+    let mut fixture = HistoryFixture::new();
+    fixture.apply(publish(1, "a", None));
     let item = |number, content: &str, presence| {
         let Command::Publish(publish) = publish(number, content, None) else { unreachable!() };
         ChangeItem::Publish(Publish { presence, ..publish })
     };
-    let refused = given
-        .apply(Command::Changes(vec![item(1, "b", Presence::Any), item(2, "c", Presence::Old)]));
-    assert_eq!((refused.reply.outcome, refused.reply.version), (Outcome::Absent, 2));
-    assert_eq!((given.state.config_count(), given.history(1).len()), (1, 1));
-    let done = given.apply(Command::Changes(vec![
-        item(1, "b", Presence::Old),
-        item(2, "c", Presence::New),
-        ChangeItem::Remove(Remove::new(key(3), Writer::default())),
+    let rejected = fixture.apply(Command::Changes(vec![
+        item(1, "b", Presence::Any),
+        item(2, "c", Presence::MustExist),
+    ]));
+    assert_eq!((rejected.reply.outcome, rejected.reply.version), (Outcome::Absent, 2));
+    assert_eq!((fixture.state.config_count(), fixture.history(1).len()), (1, 1));
+    let done = fixture.apply(Command::Changes(vec![
+        item(1, "b", Presence::MustExist),
+        item(2, "c", Presence::MustNotExist),
+        ChangeItem::Remove(Remove::new(key(3), WriteSource::default())),
     ]));
     assert_eq!((done.reply.outcome, done.events.len()), (Outcome::Done, 2));
-    let revisions: Vec<_> = given.state.all_history().map(|record| record.revision.0).collect();
+    let revisions: Vec<_> = fixture.state.all_history().map(|record| record.revision.0).collect();
     assert_eq!(revisions, [2, 4, 4]);
-    assert_eq!(given.outcome(Command::Changes(vec![item(2, "d", Presence::New)])), Outcome::Exists);
-    assert_eq!(given.state.history(1).unwrap().operation, Operation::Insert);
+    assert_eq!(
+        fixture.outcome(Command::Changes(vec![item(2, "d", Presence::MustNotExist)])),
+        Outcome::Exists
+    );
+    assert_eq!(fixture.state.history(1).unwrap().operation, Operation::Insert);
 }

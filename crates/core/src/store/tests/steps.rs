@@ -11,13 +11,13 @@ fn key(text: &str) -> GroupKey {
 }
 
 #[test]
-fn configurations_between_keys() {
+fn configs_between_returns_keys_within_bounds() {
     let all = ["a/G/x", "a-b/G/x", "b/G/x", "b/G/y", "b/H/a"];
     let mut state = State::default();
     for (at, text) in (1..).zip(all) {
-        let Command::Publish(mut wanted) = publish(0, "content", None) else { unreachable!() };
-        wanted.key = key(text);
-        state.apply(Revision(at), &proposal(at, 1000, Command::Publish(wanted)));
+        let Command::Publish(mut command) = publish(0, "content", None) else { unreachable!() };
+        command.key = key(text);
+        state.apply(Revision(at), &proposal(at, 1000, Command::Publish(command)));
     }
     for (after, before, within, want) in [
         ("", "", "", "a/G/x a-b/G/x b/G/x b/G/y b/H/a"),
@@ -34,8 +34,9 @@ fn configurations_between_keys() {
         ("", "a/G/x", "b", ""),
         ("", "", "c", ""),
     ] {
-        let of = |text: &str| (!text.is_empty()).then(|| key(text));
-        let (after, before, within) = (of(after), of(before), NamespaceId::parse(within).ok());
+        let optional_key = |text: &str| (!text.is_empty()).then(|| key(text));
+        let (after, before, within) =
+            (optional_key(after), optional_key(before), NamespaceId::parse(within).ok());
         let found = || state.configs_between((after.as_ref(), before.as_ref()), within.as_ref());
         let name = |(key, _): (&GroupKey, _)| key.as_str().replace('\u{2}', "/");
         let names: Vec<_> = found().map(name).collect();

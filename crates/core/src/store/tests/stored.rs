@@ -9,18 +9,19 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 
 use crate::command::{
-    Cause, ChangeItem, Command, Describe, ExpectedMd5, Presence, Proposal, ProposalId, Publish,
-    PublishGray, Remove, RemoveGray, RemoveNamespace, SetNamespace, TrimHistory, Writer,
+    Cause, ChangeItem, Command, ConfigMetadata, ExpectedMd5, Presence, Proposal, ProposalId,
+    Publish, PublishGray, Remove, RemoveGray, RemoveNamespace, SetNamespace, TrimHistory,
+    WriteSource,
 };
 use crate::content::{ContentType, Md5};
 use crate::key::{GroupKey, NamespaceId};
-use crate::kind::cell::{CellKey, CellWrite, Expected, Fate, Table};
-use crate::kind::gray::Rule;
+use crate::kind::cell::{KvKey, KvOp, Mutation, Precondition, Table};
+use crate::kind::gray::GrayRule;
 use crate::kind::history::MAX_VERSIONS;
-use crate::record::{decode_proposal, encode_command, encode_reply, seal};
-use crate::store::disk::past::Part;
+use crate::record::{decode_proposal, encode_command, encode_proposal, encode_reply};
+use crate::store::disk::past::FileRecord;
 use crate::store::{State, StateBuilder};
-use crate::time::{LogTime, Revision, Stamp, SteadyTime};
+use crate::time::{LogTime, MonotonicTime, Revision, Timestamp};
 
 /// One record of each type, as a name and hexadecimal bytes.
 const RECORDS: &str = include_str!("../../../../../tests/fixtures/records/store.txt");
@@ -42,26 +43,26 @@ fn key(number: u64) -> GroupKey {
     GroupKey::from_record(&format!("{namespace}\u{2}G{}\u{2}d{number}", number % 3)).unwrap()
 }
 
-fn writer(number: u64) -> Writer {
-    Writer { user: format!("user-{}", number % 4), ip: format!("10.0.0.{}", number % 7) }
+fn writer(number: u64) -> WriteSource {
+    WriteSource { user: format!("user-{}", number % 4), ip: format!("10.0.0.{}", number % 7) }
 }
 
-fn publishing(number: u64, content: &str) -> Publish {
+fn sample_publish(number: u64, content: &str) -> Publish {
     Publish {
         key: key(number),
         content: Bytes::copy_from_slice(content.as_bytes()),
-        md5: Md5::of(content.as_bytes()),
+        md5: Md5::compute(content.as_bytes()),
         content_type: ContentType::Properties,
-        describe: Describe::default(),
-        writer: writer(number),
+        metadata: ConfigMetadata::default(),
+        source: writer(number),
         expected: None,
         presence: Presence::Any,
         cause: Cause::Publish,
     }
 }
 
-fn described() -> Describe {
-    Describe {
+fn sample_metadata() -> ConfigMetadata {
+    ConfigMetadata {
         app: Some("app".to_owned()),
         tags: Some("one,two".to_owned()),
         description: "what for ✓".to_owned(),
@@ -73,28 +74,28 @@ fn described() -> Describe {
     }
 }
 
-fn gray(number: u64, rule: Rule, content: &str) -> PublishGray {
+fn gray(number: u64, rule: GrayRule, content: &str) -> PublishGray {
     PublishGray {
         key: key(number),
         rule,
         content: Bytes::copy_from_slice(content.as_bytes()),
-        md5: Md5::of(content.as_bytes()),
+        md5: Md5::compute(content.as_bytes()),
         app: Some("gray".to_owned()),
         encrypted_data_key: "key".to_owned(),
-        writer: writer(number),
+        source: writer(number),
         expected: None,
     }
 }
 
-fn beta() -> Rule {
-    Rule::Beta("10.0.0.1,10.0.0.2".into())
+fn beta() -> GrayRule {
+    GrayRule::Beta("10.0.0.1,10.0.0.2".into())
 }
 
-fn end_gray(number: u64, name: &str) -> Command {
+fn remove_gray(number: u64, name: &str) -> Command {
     Command::RemoveGray(RemoveGray {
         key: key(number),
         name: name.to_owned(),
-        writer: writer(number),
+        source: writer(number),
     })
 }
 
@@ -103,40 +104,44 @@ fn namespace(id: &str, name: &str, is_new: bool) -> Command {
     Command::SetNamespace(SetNamespace { id, name, description: "of tests".to_owned(), is_new })
 }
 
-fn put(table: Table, name: &str, expected: Expected, lifetime_ms: Option<u64>) -> CellWrite {
+fn put(table: Table, name: &str, expected: Precondition, ttl_ms: Option<u64>) -> KvOp {
     let value = Bytes::copy_from_slice(format!("value of {name}").as_bytes());
-    CellWrite { key: CellKey::new(table, name), expected, fate: Fate::Put { value, lifetime_ms } }
+    KvOp {
+        key: KvKey::new(table, name),
+        precondition: expected,
+        mutation: Mutation::Put { value, ttl_ms },
+    }
 }
 
 /// Returns the commands introduced at a feature level, including cases of rejection, retained
 /// metadata and expiry.
 fn commands(level: u32) -> Vec<Command> {
-    let publish = |number, content| Command::Publish(publishing(number, content));
+    let publish = |number, content| Command::Publish(sample_publish(number, content));
     match level {
         1 => vec![
-            Command::Publish(Publish { describe: described(), ..publishing(1, "one") }),
+            Command::Publish(Publish { metadata: sample_metadata(), ..sample_publish(1, "one") }),
             publish(1, "two"),
             publish(2, "配置 ✓"),
             Command::Publish(Publish {
-                expected: Some(ExpectedMd5::Digest(Md5::of(b"two"))),
-                describe: Describe { tags: Some(String::new()), ..Describe::default() },
-                ..publishing(1, "three")
+                expected: Some(ExpectedMd5::Digest(Md5::compute(b"two"))),
+                metadata: ConfigMetadata { tags: Some(String::new()), ..ConfigMetadata::default() },
+                ..sample_publish(1, "three")
             }),
             Command::Publish(Publish {
                 expected: Some(ExpectedMd5::NeverEqual),
-                ..publishing(1, "refused")
+                ..sample_publish(1, "refused")
             }),
             publish(5, ""),
             Command::Remove(Remove::new(key(2), writer(2))),
             Command::Remove(Remove::new(key(2), writer(2))),
         ],
-        2 => vec![Command::Retire { nodes: vec![7, u64::MAX, 7] }, Command::Checkpoint],
+        2 => vec![Command::RetireNodes { nodes: vec![7, u64::MAX, 7] }, Command::Checkpoint],
         3 => vec![
             publish(1, "four"),
             Command::PublishGray(gray(1, beta(), "beta")),
-            Command::PublishGray(gray(1, Rule::Tag("canary".into()), "tagged")),
+            Command::PublishGray(gray(1, GrayRule::Tag("canary".into()), "tagged")),
             Command::PublishGray(PublishGray { app: None, ..gray(1, beta(), "beta again") }),
-            end_gray(1, "tag_canary"),
+            remove_gray(1, "tag_canary"),
             namespace("space", "Space", true),
             namespace("other", "Other", true),
             namespace("space", "Spaces", false),
@@ -146,41 +151,41 @@ fn commands(level: u32) -> Vec<Command> {
             }),
             Command::Changes(vec![
                 ChangeItem::Publish(Publish {
-                    presence: Presence::New,
+                    presence: Presence::MustNotExist,
                     cause: Cause::Import,
-                    ..publishing(3, "imported")
+                    ..sample_publish(3, "imported")
                 }),
                 ChangeItem::Remove(Remove::new(key(5), writer(5))),
             ]),
-            Command::Publish(Publish { cause: Cause::Clone, ..publishing(4, "cloned") }),
+            Command::Publish(Publish { cause: Cause::Clone, ..sample_publish(4, "cloned") }),
             Command::Remove(Remove {
-                expected: Some(ExpectedMd5::Digest(Md5::of(b"four"))),
-                presence: Presence::Old,
+                expected: Some(ExpectedMd5::Digest(Md5::compute(b"four"))),
+                presence: Presence::MustExist,
                 ..Remove::new(key(1), writer(1))
             }),
             Command::TrimHistory(TrimHistory { before: LogTime(0), versions: 3, limit: 2 }),
         ],
         4 => vec![
-            Command::WriteCells(vec![
-                put(Table::Service, "public\u{2}G\u{2}s", Expected::Absent, None),
-                put(Table::Instance, "public\u{2}G\u{2}s\u{2}a", Expected::Any, None),
-                put(Table::Lock, "lock", Expected::Absent, Some(2)),
+            Command::KvTransaction(vec![
+                put(Table::Service, "public\u{2}G\u{2}s", Precondition::Absent, None),
+                put(Table::Instance, "public\u{2}G\u{2}s\u{2}a", Precondition::Any, None),
+                put(Table::Lock, "lock", Precondition::Absent, Some(2)),
             ]),
-            Command::WriteCells(vec![put(Table::Lock, "lock", Expected::Absent, Some(9))]),
-            Command::WriteCells(vec![
-                put(Table::Lock, "lock", Expected::Present, Some(1000)),
-                put(Table::Overlay, "public\u{2}G\u{2}s\u{2}1.1.1.1:80:c", Expected::Any, None),
-                put(Table::Switches, "naming", Expected::Any, None),
+            Command::KvTransaction(vec![put(Table::Lock, "lock", Precondition::Absent, Some(9))]),
+            Command::KvTransaction(vec![
+                put(Table::Lock, "lock", Precondition::Present, Some(1000)),
+                put(Table::Overlay, "public\u{2}G\u{2}s\u{2}1.1.1.1:80:c", Precondition::Any, None),
+                put(Table::Switches, "naming", Precondition::Any, None),
             ]),
         ],
         7 => vec![
-            Command::Found { level: 7 },
-            Command::WriteCells(vec![
-                put(Table::Access, "mode", Expected::Any, None),
-                put(Table::User, "dev", Expected::Absent, None),
-                put(Table::Role, "developer", Expected::Absent, None),
-                put(Table::Token, "0123", Expected::Absent, Some(1000)),
-                put(Table::Audit, "head", Expected::Any, None),
+            Command::Bootstrap { level: 7 },
+            Command::KvTransaction(vec![
+                put(Table::Access, "mode", Precondition::Any, None),
+                put(Table::User, "dev", Precondition::Absent, None),
+                put(Table::Role, "developer", Precondition::Absent, None),
+                put(Table::Token, "0123", Precondition::Absent, Some(1000)),
+                put(Table::Audit, "head", Precondition::Any, None),
             ]),
         ],
         _ => vec![
@@ -193,12 +198,12 @@ fn commands(level: u32) -> Vec<Command> {
 
 /// A state that applies proposals from two alternating origins.
 #[derive(Default)]
-struct Given {
+struct GoldenFixture {
     state: State,
     last: u64,
 }
 
-impl Given {
+impl GoldenFixture {
     fn proposal(&self, command: Command) -> Proposal {
         let number = self.last + 1;
         let id = ProposalId {
@@ -209,34 +214,38 @@ impl Given {
         };
         // Simulate two leaders with skewed clocks.
         let date = LogTime(1000 + 3 * number - 5 * (number % 2));
-        Proposal { id, time: Stamp { date, steady: SteadyTime(2 * number) }, command }
+        Proposal {
+            id,
+            time: Timestamp { wall: date, monotonic: MonotonicTime(2 * number) },
+            command,
+        }
     }
 
     fn apply(&mut self, proposal: &Proposal) -> Bytes {
         self.last += 1;
         let revision = Revision(self.last);
         let reply = self.state.apply(revision, proposal).reply;
-        self.state.mark(2, self.last - 1, revision);
+        self.state.set_applied(2, self.last - 1, revision);
         encode_reply(reply)
     }
 
     /// Applies the commands of each level up to `level`, with one duplicate proposal per level.
     fn up_to(level: u32) -> Self {
-        let mut given = Self::default();
-        given.state.set_membership(Bytes::from_static(b"members"));
+        let mut fixture = Self::default();
+        fixture.state.set_membership(Bytes::from_static(b"members"));
         for level in 1..=level {
             if level > 1 {
-                given.apply(&given.proposal(Command::Raise { level }));
+                fixture.apply(&fixture.proposal(Command::RaiseLevel { level }));
             }
             for command in commands(level) {
-                let proposal = given.proposal(command);
-                given.apply(&proposal);
+                let proposal = fixture.proposal(command);
+                fixture.apply(&proposal);
             }
-            let again = given.proposal(commands(1).remove(1));
-            given.apply(&again);
-            given.apply(&again);
+            let again = fixture.proposal(commands(1).remove(1));
+            fixture.apply(&again);
+            fixture.apply(&again);
         }
-        given
+        fixture
     }
 }
 
@@ -248,10 +257,11 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn each_feature_level_has_the_hash_that_it_had() {
-    let hashes: Vec<_> = (1..=7).map(|level| hex(&Given::up_to(level).state.hash())).collect();
+fn state_hash_matches_golden_at_each_feature_level() {
+    let hashes: Vec<_> =
+        (1..=7).map(|level| hex(&GoldenFixture::up_to(level).state.hash())).collect();
     assert_eq!(hashes, HASHES);
-    let mut new = Given::default();
+    let mut new = GoldenFixture::default();
     for command in commands(7).into_iter().chain(commands(3)) {
         new.apply(&new.proposal(command));
     }
@@ -271,39 +281,39 @@ impl Random {
 }
 
 fn any_command(random: &mut Random, number: u64) -> Command {
-    let (some, content) = (random.below(12), format!("content {}", random.below(6)));
-    let publish = || publishing(some, &content);
+    let (key_number, content) = (random.below(12), format!("content {}", random.below(6)));
+    let publish = || sample_publish(key_number, &content);
     match random.below(24) {
         0..=9 => Command::Publish(publish()),
-        10..=12 => Command::Remove(Remove::new(key(some), writer(some))),
+        10..=12 => Command::Remove(Remove::new(key(key_number), writer(key_number))),
         13 => Command::Publish(Publish {
-            describe: Describe { app: Some(content.clone()), ..described() },
-            cause: Cause::Rollback { of: random.below(number) },
+            metadata: ConfigMetadata { app: Some(content.clone()), ..sample_metadata() },
+            cause: Cause::Rollback { history_id: random.below(number) },
             ..publish()
         }),
-        14 | 15 => Command::PublishGray(gray(some, beta(), &content)),
-        16 => Command::PublishGray(gray(some, Rule::Tag("canary".into()), &content)),
-        17 => end_gray(some, "beta"),
+        14 | 15 => Command::PublishGray(gray(key_number, beta(), &content)),
+        16 => Command::PublishGray(gray(key_number, GrayRule::Tag("canary".into()), &content)),
+        17 => remove_gray(key_number, "beta"),
         18 => Command::Changes(vec![
             ChangeItem::Publish(publish()),
-            ChangeItem::Remove(Remove::new(key(random.below(12)), writer(some))),
-            ChangeItem::Publish(publishing(random.below(12), &content)),
+            ChangeItem::Remove(Remove::new(key(random.below(12)), writer(key_number))),
+            ChangeItem::Publish(sample_publish(random.below(12), &content)),
         ]),
         19 => namespace("space", &content, random.below(2) == 0),
-        20 => Command::WriteCells(vec![put(
+        20 => Command::KvTransaction(vec![put(
             Table::Lock,
-            &format!("lock {}", some % 3),
-            if some < 6 { Expected::Absent } else { Expected::Any },
+            &format!("lock {}", key_number % 3),
+            if key_number < 6 { Precondition::Absent } else { Precondition::Any },
             Some(random.below(40)),
         )]),
         21 => Command::Remove(Remove {
-            cause: Cause::Rollback { of: random.below(number) },
-            ..Remove::new(key(some), writer(some))
+            cause: Cause::Rollback { history_id: random.below(number) },
+            ..Remove::new(key(key_number), writer(key_number))
         }),
         // Pause trimming at times, so that configs reach the version limit.
         _ if number % 4000 < 2000 => Command::Publish(publish()),
         _ => Command::TrimHistory(TrimHistory {
-            before: LogTime(if some < 4 { 3 * number - random.below(900) } else { 0 }),
+            before: LogTime(if key_number < 4 { 3 * number - random.below(900) } else { 0 }),
             versions: [0, 1, 3, 5, 9, 25, 90, 99, 100, 101, 5000]
                 [usize::try_from(random.below(11)).unwrap()],
             limit: u32::try_from(random.below(9)).unwrap(),
@@ -312,68 +322,68 @@ fn any_command(random: &mut Random, number: u64) -> Command {
 }
 
 #[test]
-fn thousands_of_commands_leave_the_replies_and_the_state_that_they_left() {
-    let (mut given, mut random) = (Given::default(), Random(0x9e37_79b9_7f4a_7c15));
-    let (mut seen, mut longest) = (Vec::new(), 0);
+fn long_command_sequence_matches_golden_replies_and_state() {
+    let (mut fixture, mut random) = (GoldenFixture::default(), Random(0x9e37_79b9_7f4a_7c15));
+    let (mut transcript, mut longest) = (Vec::new(), 0);
     for number in 1..=6000 {
         let command = match number {
             // Most of the run is at level 5.
-            200 => Command::Raise { level: 2 },
-            300 => Command::Raise { level: 3 },
-            900 => Command::Raise { level: 4 },
-            1200 => Command::Raise { level: 5 },
+            200 => Command::RaiseLevel { level: 2 },
+            300 => Command::RaiseLevel { level: 3 },
+            900 => Command::RaiseLevel { level: 4 },
+            1200 => Command::RaiseLevel { level: 5 },
             _ => any_command(&mut random, number),
         };
         // Skip commands above the cluster's feature level.
-        if command.level() > given.state.header().cluster.feature_level.max(2) {
+        if command.level() > fixture.state.header().cluster.feature_level.max(2) {
             continue;
         }
-        seen.extend_from_slice(&given.apply(&given.proposal(command)));
-        seen.extend_from_slice(&given.state.hash());
-        longest = longest.max(given.state.history_of(&key(1)).count());
+        transcript.extend_from_slice(&fixture.apply(&fixture.proposal(command)));
+        transcript.extend_from_slice(&fixture.state.hash());
+        longest = longest.max(fixture.state.config_history(&key(1)).count());
         if number % 1000 == 0 {
             // Reload the state from its rows, as after a restart.
             let mut builder = StateBuilder::default();
-            given.state.rows().for_each(|row| builder.row(row.unwrap()).unwrap());
-            given.state = builder.finish(&given.state.header_record()).unwrap();
+            fixture.state.rows().for_each(|row| builder.row(row.unwrap()).unwrap());
+            fixture.state = builder.finish(&fixture.state.header_record()).unwrap();
         }
     }
     assert_eq!(longest, MAX_VERSIONS, "the version limit was never reached");
-    assert_eq!(hex(&Md5::of(&seen).0), "151bfa7987ce4a8b41d699a4eb1343c1");
+    assert_eq!(hex(&Md5::compute(&transcript).0), "151bfa7987ce4a8b41d699a4eb1343c1");
 }
 
 fn proposals() -> impl Iterator<Item = Proposal> {
     let id = ProposalId { origin: u64::MAX, nonce: 2, sequence: 300, floor: 299 };
-    let all = (1..=5).flat_map(commands).chain([Command::Raise { level: 5 }]);
-    let time = Stamp { date: LogTime(1_700_000_000_000), ..Stamp::default() };
+    let all = (1..=5).flat_map(commands).chain([Command::RaiseLevel { level: 5 }]);
+    let time = Timestamp { wall: LogTime(1_700_000_000_000), ..Timestamp::default() };
     all.map(move |command| Proposal { id, time, command })
 }
 
 /// Returns the level 7 proposals, which carry both timestamps.
 fn later_proposals() -> impl Iterator<Item = Proposal> {
     let id = ProposalId { origin: 1, nonce: 1, sequence: 1, floor: 1 };
-    let time = Stamp { date: LogTime(1_700_000_000_000), steady: SteadyTime(300) };
+    let time = Timestamp { wall: LogTime(1_700_000_000_000), monotonic: MonotonicTime(300) };
     commands(7).into_iter().map(move |command| Proposal { id, time, command })
 }
 
 /// Returns the log records, followed by the snapshot and on-disk store records.
 fn records() -> Vec<(&'static str, Bytes)> {
-    let sealed = |it: Proposal| seal(it.id, it.time, &encode_command(&it.command));
-    let mut records: Vec<_> = proposals().map(|it| ("command", sealed(it))).collect();
-    let state = Given::up_to(5).state;
+    let encode = |it: Proposal| encode_proposal(it.id, it.time, &encode_command(&it.command));
+    let mut records: Vec<_> = proposals().map(|it| ("command", encode(it))).collect();
+    let state = GoldenFixture::up_to(5).state;
     records.extend(state.rows().map(|row| ("row", row.unwrap())));
     records.push(("header", state.header_record()));
     let row = state.all_history().next().unwrap().row().unwrap();
-    records.push(("part", Part { id: 1, index: 9, row }.encode().unwrap()));
-    records.extend(later_proposals().map(|it| ("later-command", sealed(it))));
-    let state = Given::up_to(7).state;
+    records.push(("part", FileRecord { id: 1, index: 9, row }.encode().unwrap()));
+    records.extend(later_proposals().map(|it| ("later-command", encode(it))));
+    let state = GoldenFixture::up_to(7).state;
     records.extend(state.rows().map(|row| ("later-row", row.unwrap())));
     records.push(("later-header", state.header_record()));
     records
 }
 
 #[test]
-fn one_record_of_each_kind_has_the_bytes_that_it_had() {
+fn record_encoding_matches_golden() {
     let mut written = String::new();
     for (name, bytes) in records() {
         writeln!(written, "{name} {}", hex(&bytes)).unwrap();
@@ -384,25 +394,26 @@ fn one_record_of_each_kind_has_the_bytes_that_it_had() {
 }
 
 #[test]
-fn records_of_each_kind_are_read() {
-    let of = |kind: &'static str| {
+fn golden_records_decode() {
+    let fixtures = |kind: &'static str| {
         RECORDS.lines().filter_map(move |line| {
             let digits = line.strip_prefix(kind)?.trim().as_bytes();
             let byte = |pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
             Some(digits.chunks(2).map(byte).collect::<Bytes>())
         })
     };
-    let commands = |kind| of(kind).map(|bytes| decode_proposal(bytes).unwrap()).collect::<Vec<_>>();
+    let commands =
+        |kind| fixtures(kind).map(|bytes| decode_proposal(bytes).unwrap()).collect::<Vec<_>>();
     assert_eq!(commands("command"), proposals().collect::<Vec<_>>());
     assert_eq!(commands("later-command"), later_proposals().collect::<Vec<_>>());
     let state = |rows, header| {
         let mut builder = StateBuilder::default();
-        of(rows).for_each(|row| builder.row(row).unwrap());
-        builder.finish(&of(header).next().unwrap()).unwrap()
+        fixtures(rows).for_each(|row| builder.row(row).unwrap());
+        builder.finish(&fixtures(header).next().unwrap()).unwrap()
     };
     assert_eq!(hex(&state("later-row", "later-header").hash()), HASHES[6]);
     let state = state("row", "header");
     assert_eq!(hex(&state.hash()), HASHES[4]);
-    let part = Part::decode(&of("part").next().unwrap()).unwrap();
-    assert_eq!((part.id, part.row), (1, state.all_history().next().unwrap().row().unwrap()));
+    let record = FileRecord::decode(&fixtures("part").next().unwrap()).unwrap();
+    assert_eq!((record.id, record.row), (1, state.all_history().next().unwrap().row().unwrap()));
 }

@@ -3,8 +3,8 @@
 use super::*;
 
 /// Returns a closed log with entries 0 to 9 in one segment, and that segment's path.
-async fn ten(len: usize) -> (TempDir, PathBuf) {
-    let mut log = Log::new(LogOptions { segment_bytes: 8192, ..small() }).await;
+async fn log_with_ten_entries(len: usize) -> (TempDir, PathBuf) {
+    let mut log = TestLog::new(LogOptions { segment_bytes: 8192, ..small() }).await;
     log.store.save_vote(&Vote::new(1, 1)).await.unwrap();
     for index in 0..10 {
         log.append(vec![entry(1, index, len)]).await.unwrap();
@@ -14,20 +14,20 @@ async fn ten(len: usize) -> (TempDir, PathBuf) {
 }
 
 /// Returns the offset at which the valid records end.
-fn end_of(path: &Path) -> usize {
+fn records_end(path: &Path) -> usize {
     fs::read(path).unwrap().iter().rposition(|byte| *byte != 0).unwrap() + 1
 }
 
-async fn open(dir: TempDir) -> Result<Log, LogError> {
-    Log::open(dir, LogOptions { segment_bytes: 8192, ..small() }).await
+async fn open(dir: TempDir) -> Result<TestLog, LogError> {
+    TestLog::open(dir, LogOptions { segment_bytes: 8192, ..small() }).await
 }
 
 #[tokio::test]
-async fn the_last_record_torn_anywhere_is_cut() {
-    let (dir, path) = ten(40).await;
-    let whole = fs::read(&path).unwrap();
-    let end = end_of(&path);
-    let begin = end - record::HEAD_BYTES - 41;
+async fn recovery_truncates_last_record_torn_at_any_byte() {
+    let (dir, path) = log_with_ten_entries(40).await;
+    let intact = fs::read(&path).unwrap();
+    let end = records_end(&path);
+    let begin = end - record::RECORD_HEADER_BYTES - 41;
     let mut dir = Some(dir);
     // A torn write loses its end, loses its start, or contains wrong bytes.
     type Tear = fn(&mut [u8], usize);
@@ -38,19 +38,19 @@ async fn the_last_record_torn_anywhere_is_cut() {
     ];
     for tear in tears {
         for cut in 0..end - begin {
-            let mut bytes = whole.clone();
+            let mut bytes = intact.clone();
             tear(&mut bytes[begin..end], cut);
             fs::write(&path, &bytes).unwrap();
             let summary = verify(dir.as_ref().unwrap().path()).unwrap();
             let mut log = open(dir.take().unwrap()).await.unwrap();
             let all = log.all().await;
-            if bytes == whole {
+            if bytes == intact {
                 assert_eq!(all.len(), 10);
             } else {
                 assert_eq!(all, entries(0..9, 40), "cut {cut}");
                 let dirty = bytes[begin..end].iter().any(|byte| *byte != 0);
                 assert_eq!(summary.torn_at, dirty.then(|| (path.clone(), begin as u64)));
-                assert_eq!(end_of(&path), begin_of_zero(&whole, begin), "zeroed");
+                assert_eq!(records_end(&path), begin_of_zero(&intact, begin), "zeroed");
             }
             // The truncated bytes must not reappear after the next record.
             log.append(vec![entry(2, all.len() as u64, 3)]).await.unwrap();
@@ -66,15 +66,15 @@ fn begin_of_zero(bytes: &[u8], begin: usize) -> usize {
 }
 
 #[tokio::test]
-async fn valid_records_of_a_torn_batch_are_cut_as_well() {
-    let mut log = Log::new(LogOptions { segment_bytes: 8192, ..small() }).await;
+async fn recovery_truncates_valid_records_after_torn_one() {
+    let mut log = TestLog::new(LogOptions { segment_bytes: 8192, ..small() }).await;
     log.append(entries(0..5, 40)).await.unwrap();
     log.append(entries(5..10, 40)).await.unwrap();
     let path = segment::list(log.dir.path()).unwrap()[0].1.clone();
     let dir = log.close();
     // The middle record of the second batch did not reach the disk, but the later ones did.
-    let end = end_of(&path);
-    let middle = end - 3 * (record::HEAD_BYTES + 41);
+    let end = records_end(&path);
+    let middle = end - 3 * (record::RECORD_HEADER_BYTES + 41);
     let mut bytes = fs::read(&path).unwrap();
     bytes[middle + 31] ^= 1;
     fs::write(&path, &bytes).unwrap();
@@ -86,20 +86,20 @@ async fn valid_records_of_a_torn_batch_are_cut_as_well() {
 }
 
 #[tokio::test]
-async fn a_flipped_byte_in_the_middle_is_refused() {
-    let (dir, path) = ten(40).await;
-    let whole = fs::read(&path).unwrap();
-    let record = record::HEAD_BYTES + 41;
-    let first = end_of(&path) - 10 * record;
+async fn recovery_rejects_flipped_byte_in_durable_record() {
+    let (dir, path) = log_with_ten_entries(40).await;
+    let intact = fs::read(&path).unwrap();
+    let record = record::RECORD_HEADER_BYTES + 41;
+    let first = records_end(&path) - 10 * record;
     // All but the last record were durable when the last was written.
     for at in first..first + 9 * record {
-        let mut bytes = whole.clone();
+        let mut bytes = intact.clone();
         bytes[at] ^= 0x10;
         fs::write(&path, &bytes).unwrap();
         let bad = (first + (at - first) / record * record) as u64;
         match verify(dir.path()) {
-            Err(LogError::Corrupt { path: named, offset, .. }) => {
-                assert_eq!((named, offset), (path.clone(), bad), "byte {at}");
+            Err(LogError::Corrupt { path: reported, offset, .. }) => {
+                assert_eq!((reported, offset), (path.clone(), bad), "byte {at}");
             }
             other => panic!("byte {at}: {other:?}"),
         }
@@ -107,87 +107,87 @@ async fn a_flipped_byte_in_the_middle_is_refused() {
     let error = LogStore::open(dir.path(), small()).unwrap_err();
     assert!(error.to_string().contains("00000001.seg at offset"), "{error}");
     // A rejected log is not modified.
-    assert_eq!(fs::read(&path).unwrap().len(), whole.len());
+    assert_eq!(fs::read(&path).unwrap().len(), intact.len());
 }
 
 #[tokio::test]
-async fn a_zeroed_sector_in_the_middle_is_refused() {
-    let (dir, path) = ten(200).await;
+async fn recovery_rejects_zeroed_durable_sector() {
+    let (dir, path) = log_with_ten_entries(200).await;
     let file = fs::OpenOptions::new().write(true).open(&path).unwrap();
     file.write_all_at(&[0; 512], 1024).unwrap();
     assert!(matches!(verify(dir.path()), Err(LogError::Corrupt { .. })));
 }
 
 #[tokio::test]
-async fn a_flipped_byte_in_a_header_is_refused() {
-    let mut log = Log::new(small()).await;
+async fn recovery_rejects_corrupt_segment_header() {
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..100, 100)).await.unwrap();
     let files = segment::list(log.dir.path()).unwrap();
     assert!(files.len() > 2);
     let dir = log.close();
     for (_, path) in files {
-        let whole = fs::read(&path).unwrap();
+        let intact = fs::read(&path).unwrap();
         for at in 0..segment::HEADER_BYTES {
-            let mut bytes = whole.clone();
+            let mut bytes = intact.clone();
             bytes[at] ^= 0x80;
             fs::write(&path, &bytes).unwrap();
             match LogStore::open(dir.path(), small()) {
-                Err(LogError::Corrupt { path: named, .. }) => assert_eq!(named, path),
+                Err(LogError::Corrupt { path: reported, .. }) => assert_eq!(reported, path),
                 other => panic!("{} byte {at}: {other:?}", path.display()),
             }
         }
-        fs::write(&path, &whole).unwrap();
+        fs::write(&path, &intact).unwrap();
     }
     assert_eq!(verify(dir.path()).unwrap().entries, 100);
 }
 
 #[tokio::test]
-async fn any_bad_record_in_an_older_segment_is_refused() {
-    let mut log = Log::new(small()).await;
+async fn recovery_rejects_bad_record_in_older_segment() {
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..100, 100)).await.unwrap();
     let files = segment::list(log.dir.path()).unwrap();
     let dir = log.close();
     let path = &files[files.len() - 2].1;
-    let whole = fs::read(path).unwrap();
-    let end = end_of(path);
+    let intact = fs::read(path).unwrap();
+    let end = records_end(path);
     for at in (segment::HEADER_BYTES..end).step_by(13).chain([end - 1]) {
-        let mut bytes = whole.clone();
+        let mut bytes = intact.clone();
         bytes[at] ^= 2;
         fs::write(path, &bytes).unwrap();
         let error = verify(dir.path()).unwrap_err();
         assert!(matches!(&error, LogError::Corrupt { path: p, .. } if p == path), "{at}: {error}");
     }
     // A truncated older segment is rejected too.
-    fs::write(path, &whole[..end - 40]).unwrap();
+    fs::write(path, &intact[..end - 40]).unwrap();
     assert!(matches!(verify(dir.path()), Err(LogError::Corrupt { .. })));
 }
 
 #[tokio::test]
-async fn a_missing_segment_is_refused() {
-    let mut log = Log::new(small()).await;
+async fn recovery_rejects_missing_segment() {
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..200, 100)).await.unwrap();
     let files = segment::list(log.dir.path()).unwrap();
     let dir = log.close();
     for missing in [0, 1, files.len() - 2] {
         let path = &files[missing].1;
-        let whole = fs::read(path).unwrap();
+        let intact = fs::read(path).unwrap();
         fs::remove_file(path).unwrap();
         let error = verify(dir.path()).unwrap_err();
         assert!(matches!(error, LogError::Corrupt { .. }), "{missing}: {error}");
-        fs::write(path, whole).unwrap();
+        fs::write(path, intact).unwrap();
     }
     verify(dir.path()).unwrap();
 }
 
 #[tokio::test]
-async fn a_crash_between_seal_and_next_segment_is_mended() {
-    let mut log = Log::new(small()).await;
+async fn recovery_handles_crash_between_seal_and_next_segment() {
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..100, 100)).await.unwrap();
     let files = segment::list(log.dir.path()).unwrap();
-    let kept = verify_without(&files[files.len() - 1].1, log.close());
-    let mut log = Log::open(kept.0, small()).await.unwrap();
-    assert_eq!(log.all().await.len(), kept.1);
-    let next = kept.1 as u64;
+    let surviving = verify_without(&files[files.len() - 1].1, log.close());
+    let mut log = TestLog::open(surviving.0, small()).await.unwrap();
+    assert_eq!(log.all().await.len(), surviving.1);
+    let next = surviving.1 as u64;
     log.append(entries(next..next + 1, 100)).await.unwrap();
     let mut log = log.reopen().await;
     assert_eq!(log.all().await, entries(0..next + 1, 100));
@@ -201,8 +201,8 @@ fn verify_without(path: &Path, dir: TempDir) -> (TempDir, usize) {
 }
 
 #[tokio::test]
-async fn a_newer_format_is_told_from_damage() {
-    let (dir, path) = ten(1).await;
+async fn open_distinguishes_newer_format_from_corruption() {
+    let (dir, path) = log_with_ten_entries(1).await;
     let mut bytes = fs::read(&path).unwrap();
     bytes[8] = 9;
     let crc = crc32c::crc32c(&bytes[..segment::HEADER_BYTES - 4]);
@@ -213,8 +213,8 @@ async fn a_newer_format_is_told_from_damage() {
 }
 
 #[tokio::test]
-async fn damage_found_while_reading_is_an_error() {
-    let mut log = Log::new(LogOptions { cache_bytes: 0, ..small() }).await;
+async fn read_fails_on_corrupt_record() {
+    let mut log = TestLog::new(LogOptions { cache_bytes: 0, ..small() }).await;
     log.append(entries(0..10, 100)).await.unwrap();
     let path = segment::list(log.dir.path()).unwrap()[0].1.clone();
     let file = fs::OpenOptions::new().write(true).open(&path).unwrap();
@@ -225,8 +225,8 @@ async fn damage_found_while_reading_is_an_error() {
 }
 
 #[tokio::test]
-async fn a_crash_before_purged_files_are_deleted_is_mended() {
-    let mut log = Log::new(small()).await;
+async fn recovery_deletes_segments_purged_before_crash() {
+    let mut log = TestLog::new(small()).await;
     log.store.save_vote(&Vote::new(3, 3)).await.unwrap();
     log.append(entries(0..200, 100)).await.unwrap();
     let files = segment::list(log.dir.path()).unwrap();
@@ -234,18 +234,18 @@ async fn a_crash_before_purged_files_are_deleted_is_mended() {
     log.store.purge(id(1, 180)).await.unwrap();
     let dir = log.close();
     let left = segment::list(dir.path()).unwrap();
-    let gone = files.len() - left.len();
-    assert!(gone >= 3);
+    let deleted = files.len() - left.len();
+    assert!(deleted >= 3);
     // Segments are deleted oldest first, so a crash can leave any suffix of them.
-    for back in 1..=gone {
-        for at in gone - back..gone {
+    for back in 1..=deleted {
+        for at in deleted - back..deleted {
             fs::write(&files[at].1, &copies[at]).unwrap();
         }
         let scratch = tempfile::tempdir().unwrap();
         for (_, path) in segment::list(dir.path()).unwrap() {
             fs::copy(&path, scratch.path().join(path.file_name().unwrap())).unwrap();
         }
-        let mut log = Log::open(scratch, small()).await.unwrap();
+        let mut log = TestLog::open(scratch, small()).await.unwrap();
         assert_eq!(log.all().await, entries(181..200, 100));
         assert_eq!(log.reader.read_vote().await.unwrap(), Some(Vote::new(3, 3)));
         let log = log.close();
@@ -254,12 +254,12 @@ async fn a_crash_before_purged_files_are_deleted_is_mended() {
 }
 
 #[tokio::test]
-async fn damaged_facts_are_refused() {
-    let mut log = Log::new(small()).await;
+async fn recovery_rejects_corrupt_initial_state_records() {
+    let mut log = TestLog::new(small()).await;
     log.store.save_vote(&Vote::new(3, 3)).await.unwrap();
     log.append(entries(0..26, 100)).await.unwrap();
     // Reduce the newest segment to its initial state records.
-    let newest = |log: &Log| segment::list(log.dir.path()).unwrap().pop().unwrap().1;
+    let newest = |log: &TestLog| segment::list(log.dir.path()).unwrap().pop().unwrap().1;
     let first = newest(&log);
     let mut next = 26;
     while newest(&log) == first {
@@ -268,12 +268,13 @@ async fn damaged_facts_are_refused() {
     }
     let path = newest(&log);
     let dir = log.close();
-    let whole = fs::read(&path).unwrap();
-    let facts = segment::HEADER_BYTES..segment::HEADER_BYTES + record::HEAD_BYTES + 1;
-    for at in facts.clone() {
-        let mut bytes = whole.clone();
+    let intact = fs::read(&path).unwrap();
+    let state_records =
+        segment::HEADER_BYTES..segment::HEADER_BYTES + record::RECORD_HEADER_BYTES + 1;
+    for at in state_records.clone() {
+        let mut bytes = intact.clone();
         bytes[at] ^= 4;
-        bytes[facts.end..].fill(0);
+        bytes[state_records.end..].fill(0);
         fs::write(&path, &bytes).unwrap();
         let error = verify(dir.path()).unwrap_err();
         assert!(matches!(error, LogError::Corrupt { offset: 44, .. }), "{at}: {error}");
@@ -281,8 +282,8 @@ async fn damaged_facts_are_refused() {
 }
 
 #[tokio::test]
-async fn a_purge_that_is_not_written_deletes_nothing() {
-    let mut log = Log::new(small()).await;
+async fn unwritten_purge_deletes_no_segment() {
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..100, 100)).await.unwrap();
     let before = log.segments();
     log.store.truncate_after(None).await.unwrap();
@@ -296,8 +297,8 @@ async fn a_purge_that_is_not_written_deletes_nothing() {
 }
 
 /// Simulates a power loss, which can drop any sectors written after the last fsync.
-async fn lose_power(durable: u64, later: u64, len: usize, kept: Vec<bool>) {
-    let mut log = Log::new(LogOptions { segment_bytes: 1 << 16, ..small() }).await;
+async fn lose_power(durable: u64, later: u64, len: usize, surviving: Vec<bool>) {
+    let mut log = TestLog::new(LogOptions { segment_bytes: 1 << 16, ..small() }).await;
     for index in 0..durable {
         log.append(vec![entry(1, index, len)]).await.unwrap();
     }
@@ -308,14 +309,14 @@ async fn lose_power(durable: u64, later: u64, len: usize, kept: Vec<bool>) {
     let dir = log.close();
     let mut bytes = fs::read(&path).unwrap();
     assert_ne!(bytes, before);
-    let mut kept = kept.into_iter().cycle();
+    let mut surviving = surviving.into_iter().cycle();
     for (new, old) in bytes.chunks_mut(512).zip(before.chunks(512)) {
-        if new != old && !kept.next().unwrap() {
+        if new != old && !surviving.next().unwrap() {
             new.copy_from_slice(old);
         }
     }
     fs::write(&path, &bytes).unwrap();
-    let mut log = Log::open(dir, small()).await.unwrap();
+    let mut log = TestLog::open(dir, small()).await.unwrap();
     let all = log.all().await;
     assert!((durable..=durable + later).contains(&(all.len() as u64)));
     assert_eq!(all, entries(0..all.len() as u64, len));
@@ -332,13 +333,13 @@ proptest::proptest! {
     })]
 
     #[test]
-    fn power_loss_keeps_what_was_acknowledged(
+    fn power_loss_keeps_acknowledged_entries(
         durable in 1_u64..6,
         later in 1_u64..20,
         len in 1_usize..900,
-        kept in proptest::collection::vec(proptest::bool::ANY, 1..40),
+        surviving in proptest::collection::vec(proptest::bool::ANY, 1..40),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(lose_power(durable, later, len, kept));
+        runtime.block_on(lose_power(durable, later, len, surviving));
     }
 }

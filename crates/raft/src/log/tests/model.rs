@@ -8,10 +8,10 @@ use super::*;
 enum Step {
     Append { count: usize, len: usize, wait: bool },
     Truncate { back: usize },
-    Purge { share: u8 },
+    Purge { fraction: u8 },
     PurgeAhead { by: u64 },
     Vote,
-    Committed { share: u8 },
+    Committed { fraction: u8 },
     Read { start: u64, len: u64 },
     Restart,
 }
@@ -21,10 +21,10 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (1_usize..20, 0_usize..400, any::<bool>())
             .prop_map(|(count, len, wait)| Step::Append { count, len, wait }),
         3 => (0_usize..40).prop_map(|back| Step::Truncate { back }),
-        3 => any::<u8>().prop_map(|share| Step::Purge { share }),
+        3 => any::<u8>().prop_map(|fraction| Step::Purge { fraction }),
         1 => (0_u64..9).prop_map(|by| Step::PurgeAhead { by }),
         2 => Just(Step::Vote),
-        2 => any::<u8>().prop_map(|share| Step::Committed { share }),
+        2 => any::<u8>().prop_map(|fraction| Step::Committed { fraction }),
         4 => (0_u64..200, 0_u64..60).prop_map(|(start, len)| Step::Read { start, len }),
         2 => Just(Step::Restart),
     ]
@@ -49,14 +49,14 @@ impl Model {
         self.last().map_or(0, |id| id.index + 1)
     }
 
-    fn at(&self, share: u8) -> Option<LogId> {
-        let at = self.entries.len() * usize::from(share) / 256;
+    fn at(&self, fraction: u8) -> Option<LogId> {
+        let at = self.entries.len() * usize::from(fraction) / 256;
         self.entries.get(at).map(|entry| entry.log_id)
     }
 }
 
 async fn run(steps: Vec<Step>, options: LogOptions) {
-    let mut log = Log::new(options).await;
+    let mut log = TestLog::new(options).await;
     let mut model = Model::default();
     for step in steps {
         log = apply(log, &mut model, step).await;
@@ -67,7 +67,7 @@ async fn run(steps: Vec<Step>, options: LogOptions) {
     check(&mut log, &model).await;
 }
 
-async fn apply(mut log: Log, model: &mut Model, step: Step) -> Log {
+async fn apply(mut log: TestLog, model: &mut Model, step: Step) -> TestLog {
     match step {
         Step::Append { count, len, wait } => {
             let new: Vec<_> =
@@ -84,8 +84,8 @@ async fn apply(mut log: Log, model: &mut Model, step: Step) -> Log {
             model.term += 1;
             log.store.truncate_after(model.last()).await.unwrap();
         }
-        Step::Purge { share } => {
-            if let Some(upto) = model.at(share) {
+        Step::Purge { fraction } => {
+            if let Some(upto) = model.at(fraction) {
                 model.entries.retain(|entry| entry.log_id.index > upto.index);
                 model.purged = Some(upto);
                 log.store.purge(upto).await.unwrap();
@@ -102,8 +102,8 @@ async fn apply(mut log: Log, model: &mut Model, step: Step) -> Log {
             model.vote = Some(Vote::new(model.term, 3));
             log.store.save_vote(&Vote::new(model.term, 3)).await.unwrap();
         }
-        Step::Committed { share } => {
-            model.committed = model.at(share);
+        Step::Committed { fraction } => {
+            model.committed = model.at(fraction);
             log.store.save_committed(model.committed).await.unwrap();
         }
         Step::Read { start, len } => {
@@ -122,7 +122,7 @@ async fn apply(mut log: Log, model: &mut Model, step: Step) -> Log {
     log
 }
 
-async fn check(log: &mut Log, model: &Model) {
+async fn check(log: &mut TestLog, model: &Model) {
     assert_eq!(log.all().await, model.entries);
     assert_eq!(log.handle.last_log_id(), model.last());
     assert_eq!(log.handle.purged(), model.purged);
@@ -138,21 +138,21 @@ proptest! {
     })]
 
     #[test]
-    fn the_log_is_a_list(steps in prop::collection::vec(step(), 1..60)) {
+    fn log_matches_list_model(steps in prop::collection::vec(step(), 1..60)) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(run(steps, LogOptions { segment_bytes: 1024, ..small() }));
     }
 
     #[test]
-    fn no_bytes_make_the_parser_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn record_parser_does_not_panic_on_arbitrary_bytes(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         fuzz_record(&bytes);
         // Most inputs fail on the kind or the length, so fix those to reach the decoder.
         let mut bytes = bytes;
-        if let Some(kind) = bytes.get_mut(record::KIND_AT) {
+        if let Some(kind) = bytes.get_mut(record::KIND_OFFSET) {
             *kind = *kind % 6 + 1;
         }
-        if bytes.len() >= record::HEAD_BYTES {
-            let len = u32::try_from(bytes.len() - record::HEAD_BYTES).unwrap();
+        if bytes.len() >= record::RECORD_HEADER_BYTES {
+            let len = u32::try_from(bytes.len() - record::RECORD_HEADER_BYTES).unwrap();
             bytes[..4].copy_from_slice(&len.to_le_bytes());
         }
         fuzz_record(&bytes);

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use super::*;
-use crate::log::record::{Draft, HEAD_BYTES, KIND_AT, Kind};
-use crate::log::segment::{HEADER_BYTES, Preamble, Segment};
+use crate::log::record::{KIND_OFFSET, PendingRecord, RECORD_HEADER_BYTES, RecordKind};
+use crate::log::segment::{HEADER_BYTES, Segment, SegmentHeader};
 use crate::types::Member;
 
 /// One record of each kind as release 0.1 writes it, after a segment's header.
@@ -19,7 +19,7 @@ fn line(written: &mut String, name: &str, bytes: &[u8]) {
 }
 
 #[test]
-fn one_record_of_each_kind_has_the_bytes_that_it_had() {
+fn record_encoding_matches_golden() {
     let (sequence, salt) = (7, 0x0123_4567_89ab_cdef);
     let member = Member {
         peer: "10.0.0.1:9849".to_owned(),
@@ -32,24 +32,24 @@ fn one_record_of_each_kind_has_the_bytes_that_it_had() {
     let membership =
         Entry { log_id: id(1, 1), payload: EntryPayload::Membership(members.unwrap()) };
     let (blank, normal) = (entry(3, 8, 0), entry(3, 9, 5));
-    let about = |kind| Draft::about(kind, Some(&id(2, 300)));
-    let drafts = [
-        ("blank", Draft::entry(&blank)),
-        ("normal", Draft::entry(&normal)),
-        ("membership", Draft::entry(&membership)),
-        ("vote", Draft::vote(&Vote::new_committed(4, u64::MAX))),
-        ("truncate-after", about(Kind::TruncateAfter)),
-        ("truncate-all", Draft::about(Kind::TruncateAfter, None)),
-        ("committed", about(Kind::Committed)),
-        ("purged", about(Kind::Purged)),
-        ("seal", Draft::about(Kind::Seal, None)),
+    let control = |kind| PendingRecord::control(kind, Some(&id(2, 300)));
+    let records = [
+        ("blank", PendingRecord::entry(&blank)),
+        ("normal", PendingRecord::entry(&normal)),
+        ("membership", PendingRecord::entry(&membership)),
+        ("vote", PendingRecord::vote(&Vote::new_committed(4, u64::MAX))),
+        ("truncate-after", control(RecordKind::TruncateAfter)),
+        ("truncate-all", PendingRecord::control(RecordKind::TruncateAfter, None)),
+        ("committed", control(RecordKind::Committed)),
+        ("purged", control(RecordKind::Purged)),
+        ("seal", PendingRecord::control(RecordKind::Seal, None)),
     ];
     let mut written = String::new();
-    let header = Preamble { sequence, first_index: 300, salt, facts_bytes: 60 };
+    let header = SegmentHeader { sequence, first_index: 300, salt, state_bytes: 60 };
     line(&mut written, "header", &header.bytes());
-    for (name, draft) in drafts {
+    for (name, pending) in records {
         let mut bytes = Vec::new();
-        draft.put(&mut bytes, record::seed(sequence, salt), 104);
+        pending.encode_into(&mut bytes, record::seed(sequence, salt), 104);
         line(&mut written, name, &bytes);
     }
     let differs = written.lines().zip(RECORDS.lines()).find(|(now, then)| now != then);
@@ -59,8 +59,8 @@ fn one_record_of_each_kind_has_the_bytes_that_it_had() {
 
 /// Returns a closed log of three entries, its only segment, and the offset at which its records
 /// end.
-async fn three() -> (TempDir, PathBuf, u64) {
-    let mut log = Log::new(small()).await;
+async fn log_with_three_entries() -> (TempDir, PathBuf, u64) {
+    let mut log = TestLog::new(small()).await;
     log.append(entries(0..3, 9)).await.unwrap();
     let path = segment::list(log.dir.path()).unwrap().remove(0).1;
     let dir = log.close();
@@ -70,26 +70,26 @@ async fn three() -> (TempDir, PathBuf, u64) {
 
 /// Rewrites the segment's last entry with another kind or tag and a valid checksum.
 fn change_last(path: &Path, end: u64, change: impl FnOnce(&mut [u8])) -> u64 {
-    let begin = end - (HEAD_BYTES + 10) as u64;
+    let begin = end - (RECORD_HEADER_BYTES + 10) as u64;
     let segment = Segment::open(path, 1, true).unwrap();
-    let mut record = vec![0; HEAD_BYTES + 10];
+    let mut record = vec![0; RECORD_HEADER_BYTES + 10];
     segment.file.read_exact_at(&mut record, begin).unwrap();
     change(&mut record);
-    let crc = crc32c::crc32c_append(segment.seed, &record[KIND_AT..]);
+    let crc = crc32c::crc32c_append(segment.seed, &record[KIND_OFFSET..]);
     record[4..8].copy_from_slice(&crc.to_le_bytes());
     segment.file.write_all_at(&record, begin).unwrap();
     begin
 }
 
 #[tokio::test]
-async fn a_record_of_a_later_release_is_refused_and_not_cut_off() {
+async fn record_of_newer_release_is_rejected_without_truncation() {
     let later: [fn(&mut [u8]); 3] = [
-        |record| record[KIND_AT] = 7,
-        |record| record[KIND_AT] = 255,
-        |record| record[HEAD_BYTES] = 3,
+        |record| record[KIND_OFFSET] = 7,
+        |record| record[KIND_OFFSET] = 255,
+        |record| record[RECORD_HEADER_BYTES] = 3,
     ];
     for change in later {
-        let (dir, path, end) = three().await;
+        let (dir, path, end) = log_with_three_entries().await;
         let begin = change_last(&path, end, change);
         let before = fs::read(&path).unwrap();
         for error in
@@ -104,9 +104,9 @@ async fn a_record_of_a_later_release_is_refused_and_not_cut_off() {
 }
 
 #[tokio::test]
-async fn only_a_higher_format_is_a_newer_one() {
+async fn only_higher_format_version_is_reported_as_newer() {
     for (version, is_newer) in [(0_u32, false), (2, true), (u32::MAX, true)] {
-        let (dir, path, _) = three().await;
+        let (dir, path, _) = log_with_three_entries().await;
         let mut bytes = fs::read(&path).unwrap();
         bytes[8..12].copy_from_slice(&version.to_le_bytes());
         let crc = crc32c::crc32c(&bytes[..HEADER_BYTES - 4]);
@@ -114,7 +114,7 @@ async fn only_a_higher_format_is_a_newer_one() {
         fs::write(&path, &bytes).unwrap();
         let error = verify(dir.path()).unwrap_err();
         let newer =
-            matches!(error, LogError::NewerFormat { version: named, .. } if named == version);
+            matches!(error, LogError::NewerFormat { version: reported, .. } if reported == version);
         assert_eq!(newer, is_newer, "{error}");
     }
 }

@@ -11,13 +11,13 @@ use super::*;
 use crate::types::StoredMembership;
 
 #[derive(Debug, Clone, Default)]
-struct Machine {
+struct StubStateMachine {
     applied: Option<LogId>,
     membership: StoredMembership,
     snapshot: Arc<Mutex<Option<SnapshotMetaOf<TypeConfig>>>>,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Machine {
+impl RaftSnapshotBuilder<TypeConfig> for StubStateMachine {
     type SnapshotData = ();
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, ()>> {
@@ -30,7 +30,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Machine {
     }
 }
 
-impl RaftStateMachine<TypeConfig> for Machine {
+impl RaftStateMachine<TypeConfig> for StubStateMachine {
     type SnapshotData = ();
     type SnapshotBuilder = Self;
 
@@ -75,18 +75,20 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
 /// A log builder for the suite, which runs with the default cache and with one so small that nearly
 /// all reads go to disk.
-struct Builder(LogOptions);
+struct LogBuilder(LogOptions);
 
-impl StoreBuilder<TypeConfig, LogStore, Machine, TempDir> for Builder {
-    async fn build(&self) -> Result<(TempDir, LogStore, Machine), StorageError<TypeConfig>> {
-        let log = Log::new(self.0.clone()).await;
-        Ok((log.dir, log.store, Machine::default()))
+impl StoreBuilder<TypeConfig, LogStore, StubStateMachine, TempDir> for LogBuilder {
+    async fn build(
+        &self,
+    ) -> Result<(TempDir, LogStore, StubStateMachine), StorageError<TypeConfig>> {
+        let log = TestLog::new(self.0.clone()).await;
+        Ok((log.dir, log.store, StubStateMachine::default()))
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn openraft_suite() {
-    Suite::test_all(Builder(LogOptions { segment_bytes: 1 << 20, ..LogOptions::default() }))
+    Suite::test_all(LogBuilder(LogOptions { segment_bytes: 1 << 20, ..LogOptions::default() }))
         .await
         .unwrap();
 }
@@ -94,5 +96,5 @@ async fn openraft_suite() {
 #[tokio::test(flavor = "multi_thread")]
 async fn openraft_suite_from_disk() {
     let options = LogOptions { segment_bytes: 512, cache_bytes: 0, ..small() };
-    Suite::test_all(Builder(options)).await.unwrap();
+    Suite::test_all(LogBuilder(options)).await.unwrap();
 }

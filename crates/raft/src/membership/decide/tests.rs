@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::*;
 
-fn neighbour(cluster: u64, configs: u64, is_ready: bool) -> Neighbour {
-    Neighbour { id: cluster + 100, cluster: Some(cluster), members: 1, configs, is_ready }
+fn peer_info(cluster: u64, configs: u64, is_ready: bool) -> PeerInfo {
+    PeerInfo { id: cluster + 100, cluster: Some(cluster), members: 1, configs, is_ready }
 }
 
 fn names(all: &[&str]) -> Vec<String> {
@@ -14,51 +14,59 @@ fn names(all: &[&str]) -> Vec<String> {
 
 /// Returns the addresses reported as conflicts. `a` is in this cluster, `b` and `c` are in another,
 /// `d` is in none, and `e` is unreachable.
-fn told(members: &[&str], peers: &[&str], once: &[&str]) -> Vec<String> {
-    let there = BTreeMap::from([
-        ("a", neighbour(1, 0, true)),
-        ("b", neighbour(2, 0, true)),
-        ("c", neighbour(2, 0, true)),
-        ("d", Neighbour { cluster: None, ..neighbour(3, 0, false) }),
+fn conflicts(members: &[&str], peers: &[&str], former: &[&str]) -> Vec<String> {
+    let responding = BTreeMap::from([
+        ("a", peer_info(1, 0, true)),
+        ("b", peer_info(2, 0, true)),
+        ("c", peer_info(2, 0, true)),
+        ("d", PeerInfo { cluster: None, ..peer_info(3, 0, false) }),
     ]);
-    let heard =
-        |address: &str| Heard { neighbour: there.get(address).cloned(), ..Heard::default() };
-    let past = KnownPeers { members: names(once).into_iter().collect(), ..KnownPeers::default() };
+    let status_of = |address: &str| PeerStatus {
+        peer_info: responding.get(address).cloned(),
+        ..PeerStatus::default()
+    };
+    let known_peers =
+        KnownPeers { members: names(former).into_iter().collect(), ..KnownPeers::default() };
     let members = names(members).into_iter().collect();
-    foreign(1, &members, &names(peers), &past, heard).into_iter().map(|(at, _)| at).collect()
+    conflicting_peers(1, &members, &names(peers), &known_peers, status_of)
+        .into_iter()
+        .map(|(at, _)| at)
+        .collect()
 }
 
 #[test]
-fn a_list_that_has_only_grown_old_is_no_mistake() {
+fn former_member_in_peers_is_not_a_conflict() {
     let all = ["a", "b", "d", "e"];
-    assert_eq!(told(&["a"], &all, &[]), ["b"]);
-    assert_eq!(told(&["a"], &all, &["b"]), names(&[]));
+    assert_eq!(conflicts(&["a"], &all, &[]), ["b"]);
+    assert_eq!(conflicts(&["a"], &all, &["b"]), names(&[]));
     // A foreign node at a current member's address is always a conflict.
-    assert_eq!(told(&["a", "b"], &all, &["b"]), ["b"]);
-    assert_eq!(told(&["a", "c"], &[], &[]), ["c"]);
+    assert_eq!(conflicts(&["a", "b"], &all, &["b"]), ["b"]);
+    assert_eq!(conflicts(&["a", "c"], &[], &[]), ["c"]);
 }
 
-fn advice(mine: &Neighbour, others: &[Neighbour], is_undecided: bool) -> String {
-    let foreign: Vec<_> =
+fn advice(local: &PeerInfo, others: &[PeerInfo], is_unresolved: bool) -> String {
+    let conflicting: Vec<_> =
         others.iter().zip(["b:1", "c:1"]).map(|(it, at)| (at.to_owned(), it.clone())).collect();
-    let problem = describe(("a:1", mine), &foreign, is_undecided, |words| format!("q {words}"));
-    problem.map(|problem| problem.to_string()).unwrap_or_default()
+    let alarm = conflict_alarm(("a:1", local), &conflicting, is_unresolved, |subcommand| {
+        format!("q {subcommand}")
+    });
+    alarm.map(|alarm| alarm.to_string()).unwrap_or_default()
 }
 
 #[test]
-fn all_nodes_propose_the_same_cluster() {
+fn all_nodes_recommend_the_same_cluster() {
     let [few, many, none] =
-        [neighbour(1, 2, false), neighbour(2, 9, false), neighbour(3, 0, false)];
+        [peer_info(1, 2, false), peer_info(2, 9, false), peer_info(3, 0, false)];
     let text = advice(&few, &[many.clone(), none.clone()], true);
     assert!(text.contains("b:1 with 9 and c:1 with 0"), "{text}");
     assert!(text.contains("join b:1, run `q join b:1 --give-up-data`; to keep it, run `q keep`"));
     let text = advice(&many, &[few.clone(), none.clone()], true);
     assert!(text.contains("to keep this node's data, run `q keep`"), "{text}");
     // A ready cluster ranks above one with more configs.
-    let text = advice(&many, &[Neighbour { is_ready: true, ..few.clone() }, none.clone()], true);
+    let text = advice(&many, &[PeerInfo { is_ready: true, ..few.clone() }, none.clone()], true);
     assert!(text.contains("to set this node's data aside and join b:1"), "{text}");
     // In a tie, all nodes still recommend the same cluster.
-    let empty = neighbour(4, 0, false);
+    let empty = peer_info(4, 0, false);
     let one = advice(&none, std::slice::from_ref(&empty), true);
     let other = advice(&empty, std::slice::from_ref(&none), true);
     assert!(
@@ -68,18 +76,18 @@ fn all_nodes_propose_the_same_cluster() {
 }
 
 #[test]
-fn a_cluster_that_serves_only_says_so() {
-    let mine = Neighbour { members: 3, ..neighbour(1, 5, true) };
-    let text = advice(&mine, &[neighbour(2, 900, false)], false);
+fn serving_cluster_only_raises_alarm() {
+    let local = PeerInfo { members: 3, ..peer_info(1, 5, true) };
+    let text = advice(&local, &[peer_info(2, 900, false)], false);
     assert!(text.contains("belong to other clusters (b:1)") && text.contains("join a:1"), "{text}");
-    let lost = Neighbour { is_ready: false, ..mine };
-    let text = advice(&lost, &[neighbour(2, 0, true)], false);
+    let lost = PeerInfo { is_ready: false, ..local };
+    let text = advice(&lost, &[peer_info(2, 0, true)], false);
     assert!(text.contains("`q join b:1 --give-up-data`"), "{text}");
     assert_eq!(advice(&lost, &[], false), "");
 }
 
 #[test]
-fn addresses_that_other_machines_cannot_reach() {
+fn is_loopback_recognizes_local_addresses() {
     for (address, want) in [
         ("127.0.0.1:7848", true),
         ("[::1]:7848", true),

@@ -7,69 +7,72 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::receiver::{Next, SentPart, refused};
+use super::receiver::{ReceiveAction, SnapshotChunk, storage_error_status};
 use super::{Prefix, wire};
-use crate::inner::Inner;
-use crate::peer::codec::vote_out;
+use crate::inner::NodeState;
+use crate::peer::codec::vote_to_wire;
 use crate::snapshot::RaftSnapshot;
 use crate::types::{SnapshotMeta, Vote};
 
 /// Maximum time that a response waits for the installation. The sender then polls again.
-const WAIT: Duration = Duration::from_secs(5);
+const INSTALL_WAIT: Duration = Duration::from_secs(5);
 
-fn answer(held: Prefix, vote: Option<Vote>) -> wire::SnapshotHeld {
-    let Prefix { bytes, checksum } = held;
-    wire::SnapshotHeld { bytes, checksum, vote: vote.as_ref().map(vote_out) }
+fn response(received_prefix: Prefix, vote: Option<Vote>) -> wire::SnapshotHeld {
+    let Prefix { bytes, checksum } = received_prefix;
+    wire::SnapshotHeld { bytes, checksum, vote: vote.as_ref().map(vote_to_wire) }
 }
 
-impl Inner {
+impl NodeState {
     /// Handles one message of a snapshot transfer.
-    pub(crate) async fn take_snapshot_part(
+    pub(crate) async fn handle_snapshot_chunk(
         self: &Arc<Self>,
         put: wire::SnapshotPut,
     ) -> Result<wire::SnapshotHeld, Status> {
-        let message = SentPart::try_from(put)?;
-        let (receiver, taken) = (Arc::clone(&self.receiver), message.clone());
+        let message = SnapshotChunk::try_from(put)?;
+        let (receiver, chunk) = (Arc::clone(&self.snapshot_receiver), message.clone());
         let next = self
             .host()
-            .blocking(move || receiver.take(&taken))
+            .run_blocking(move || receiver.receive_chunk(&chunk))
             .await
-            .map_err(|error| refused(&error))??;
-        let mut whole = match next {
-            Next::Held(held) => return Ok(answer(held, None)),
-            Next::Await(whole) => whole,
-            Next::Install(tell, whole) => {
+            .map_err(|error| storage_error_status(&error))??;
+        let mut installing = match next {
+            ReceiveAction::Acknowledge(received_prefix) => {
+                return Ok(response(received_prefix, None));
+            }
+            ReceiveAction::Await(installing) => installing,
+            ReceiveAction::Install(outcome_sender, installing) => {
                 // Install in a separate task, because the sender may cancel this call and poll
                 // again.
-                let (inner, SentPart { vote, meta, .. }) = (Arc::clone(self), message);
+                let (inner, SnapshotChunk { vote, meta, .. }) = (Arc::clone(self), message);
                 let install = async move {
                     let installed = inner.install_received(vote, meta);
                     if let Some(outcome) = inner.stop.run_until_cancelled(installed).await {
-                        tell.send_replace(Some(outcome));
+                        outcome_sender.send_replace(Some(outcome));
                     }
                 };
                 self.host().spawn(&self.tasks, &tokio::runtime::Handle::current(), install);
-                whole
+                installing
             }
         };
-        let outcome = match timeout(WAIT, whole.outcome.wait_for(Option::is_some)).await {
-            Err(_) => return Ok(answer(whole.held, None)),
-            Ok(Ok(outcome)) => outcome.clone(),
-            Ok(Err(_)) => None,
-        };
-        self.receiver.end(&whole);
+        let outcome =
+            match timeout(INSTALL_WAIT, installing.outcome.wait_for(Option::is_some)).await {
+                Err(_) => return Ok(response(installing.received, None)),
+                Ok(Ok(outcome)) => outcome.clone(),
+                Ok(Err(_)) => None,
+            };
+        self.snapshot_receiver.end(&installing);
         let stopped = || Err(Status::unavailable("the node is stopping"));
-        Ok(answer(whole.held, Some(outcome.unwrap_or_else(stopped)?)))
+        Ok(response(installing.received, Some(outcome.unwrap_or_else(stopped)?)))
     }
 
     async fn install_received(&self, vote: Vote, meta: SnapshotMeta) -> Result<Vote, Status> {
-        let (snapshots, position) = (Arc::clone(&self.applied.snapshots), meta.last_log_id);
-        let received = self.host().blocking(move || snapshots.received(position)).await;
+        let (snapshots, position) = (Arc::clone(&self.replica.snapshots), meta.last_log_id);
+        let received = self.host().run_blocking(move || snapshots.received(position)).await;
         let snapshot = received.flatten().map_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {
                 Status::data_loss(error.to_string())
             } else {
-                refused(&error)
+                storage_error_status(&error)
             }
         })?;
         let installed = self.raft.install_full_snapshot(vote, RaftSnapshot { meta, snapshot });

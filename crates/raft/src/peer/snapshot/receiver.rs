@@ -16,44 +16,44 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{Prefix, meta_in, wire};
-use crate::peer::codec::{Garbled, vote_in};
+use super::{Prefix, meta_from_wire, wire};
+use crate::peer::codec::{MalformedMessage, vote_from_wire};
 use crate::snapshot::SnapshotDir;
 use crate::types::{LogId, SnapshotMeta, Vote};
 
 /// Time for which a partial file is retained without activity.
-const KEPT: Duration = Duration::from_hours(1);
+const PARTIAL_FILE_TTL: Duration = Duration::from_hours(1);
 
 /// The result of an installation, once it has finished: this node's vote, or the error.
 type Installed = Option<Result<Vote, Status>>;
 
 /// The receiver of this node's incoming snapshot.
 #[derive(Debug)]
-pub(crate) struct Receiver {
+pub(crate) struct SnapshotReceiver {
     path: PathBuf,
-    slot: Mutex<Receiving>,
+    slot: Mutex<ReceiverState>,
 }
 
 #[derive(Debug)]
-struct Receiving {
-    arrived: Arrived,
+struct ReceiverState {
+    phase: ReceivePhase,
     /// The time of the last message from a sender, or of process startup.
-    touched: Instant,
+    last_activity: Instant,
 }
 
 #[derive(Debug)]
-enum Arrived {
+enum ReceivePhase {
     /// The file is not open. An earlier process may have left one.
-    Unread,
+    Unopened,
     Partial(Partial),
-    Whole(Installing),
+    Complete(Installing),
 }
 
 /// A partially received snapshot file.
 #[derive(Debug)]
 struct Partial {
     file: File,
-    held: Prefix,
+    received: Prefix,
     /// The term of the latest leader that sent a message.
     term: u64,
 }
@@ -64,13 +64,13 @@ pub(super) struct Installing {
     position: Option<LogId>,
     /// The sender's vote. Raft accepts or rejects the snapshot for this vote only.
     vote: Vote,
-    pub(super) held: Prefix,
+    pub(super) received: Prefix,
     pub(super) outcome: watch::Receiver<Installed>,
 }
 
 /// A decoded message of a snapshot transfer.
 #[derive(Debug, Clone)]
-pub(super) struct SentPart {
+pub(super) struct SnapshotChunk {
     pub(super) vote: Vote,
     pub(super) meta: SnapshotMeta,
     size_bytes: u64,
@@ -80,9 +80,9 @@ pub(super) struct SentPart {
 
 /// The next step after a message.
 #[derive(Debug)]
-pub(super) enum Next {
+pub(super) enum ReceiveAction {
     /// Respond with the prefix received so far.
-    Held(Prefix),
+    Acknowledge(Prefix),
     /// Install the snapshot, which is complete.
     Install(watch::Sender<Installed>, Installing),
     /// Wait for the installation in progress.
@@ -93,7 +93,7 @@ fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-pub(super) fn refused(error: &io::Error) -> Status {
+pub(super) fn storage_error_status(error: &io::Error) -> Status {
     let text = format!("cannot store the snapshot: {error}");
     if is_disk_full(error) { Status::resource_exhausted(text) } else { Status::internal(text) }
 }
@@ -102,15 +102,15 @@ impl Partial {
     fn open(path: &Path) -> io::Result<Self> {
         let file =
             File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-        let held = Prefix::default().up_to(&file, u64::MAX)?;
-        Ok(Self { file, held, term: 0 })
+        let received = Prefix::default().extended_to(&file, u64::MAX)?;
+        Ok(Self { file, received, term: 0 })
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(bytes, self.held.bytes)?;
+        self.file.write_all_at(bytes, self.received.bytes)?;
         // Flush each chunk, so that the final sync is short.
         self.file.sync_data()?;
-        self.held = self.held.and(bytes);
+        self.received = self.received.extended_by(bytes);
         crash::point("install-chunk-written");
         Ok(())
     }
@@ -132,104 +132,108 @@ impl Partial {
     }
 
     /// Appends the next part, or restarts the file if the offset is 0. Ignores any other part.
-    fn take(&mut self, path: &Path, offset: u64, part: &SentPart) -> io::Result<()> {
+    fn receive_chunk(&mut self, path: &Path, offset: u64, chunk: &SnapshotChunk) -> io::Result<()> {
         if offset == 0 {
-            if self.held.bytes > 0 {
+            if self.received.bytes > 0 {
                 discard(path)?;
                 *self = Self { term: self.term, ..Self::open(path)? };
             }
-            self.check_space(part.size_bytes)?;
+            self.check_space(chunk.size_bytes)?;
         }
-        if offset != self.held.bytes {
+        if offset != self.received.bytes {
             return Ok(());
         }
-        let written = self.write(&part.bytes);
+        let written = self.write(&chunk.bytes);
         if written.is_err() {
-            self.file.set_len(self.held.bytes)?;
+            self.file.set_len(self.received.bytes)?;
         }
         written
     }
 }
 
-impl Receiver {
+impl SnapshotReceiver {
     pub(crate) fn new(dir: &SnapshotDir) -> Self {
-        let slot = Receiving { arrived: Arrived::Unread, touched: Instant::now() };
+        let slot = ReceiverState { phase: ReceivePhase::Unopened, last_activity: Instant::now() };
         Self { path: dir.partial(), slot: Mutex::new(slot) }
     }
 
     /// Stores a message's chunk, if any, and returns the next step. Blocking.
-    pub(super) fn take(&self, message: &SentPart) -> Result<Next, Status> {
+    pub(super) fn receive_chunk(&self, message: &SnapshotChunk) -> Result<ReceiveAction, Status> {
         // A chunk that the sender has timed out may still be being written.
         let slot = self.slot.try_lock();
         let mut slot =
             slot.ok_or_else(|| Status::unavailable("another snapshot chunk is being written"))?;
-        slot.touched = Instant::now();
-        if let Arrived::Whole(whole) = &slot.arrived {
-            if whole.position == message.meta.last_log_id && whole.vote == message.vote {
-                return Ok(Next::Await(whole.clone()));
+        slot.last_activity = Instant::now();
+        if let ReceivePhase::Complete(installing) = &slot.phase {
+            if installing.position == message.meta.last_log_id && installing.vote == message.vote {
+                return Ok(ReceiveAction::Await(installing.clone()));
             }
-            if !whole.has_ended() {
+            if !installing.has_ended() {
                 return Err(Status::unavailable("another snapshot is being installed"));
             }
-            slot.arrived = Arrived::Unread;
+            slot.phase = ReceivePhase::Unopened;
         }
-        let mut partial = match std::mem::replace(&mut slot.arrived, Arrived::Unread) {
-            Arrived::Partial(partial) => partial,
-            Arrived::Unread | Arrived::Whole(_) => {
-                Partial::open(&self.path).map_err(|error| refused(&error))?
+        let mut partial = match std::mem::replace(&mut slot.phase, ReceivePhase::Unopened) {
+            ReceivePhase::Partial(partial) => partial,
+            ReceivePhase::Unopened | ReceivePhase::Complete(_) => {
+                Partial::open(&self.path).map_err(|error| storage_error_status(&error))?
             }
         };
         let term = message.vote.leader_id.term;
         if term < partial.term {
-            slot.arrived = Arrived::Partial(partial);
+            slot.phase = ReceivePhase::Partial(partial);
             return Err(Status::unavailable("a leader of a later term is sending a snapshot"));
         }
         partial.term = term;
         if let Some(offset) = message.offset.filter(|_| !message.bytes.is_empty()) {
-            let taken = partial.take(&self.path, offset, message);
-            if taken.as_ref().is_err_and(is_disk_full) && partial.held.bytes > 0 {
+            let result = partial.receive_chunk(&self.path, offset, message);
+            if result.as_ref().is_err_and(is_disk_full) && partial.received.bytes > 0 {
                 // Free the space for the log, which needs it more.
-                discard(&self.path).map_err(|error| refused(&error))?;
+                discard(&self.path).map_err(|error| storage_error_status(&error))?;
             }
-            taken.map_err(|error| refused(&error))?;
+            result.map_err(|error| storage_error_status(&error))?;
         }
-        let held = partial.held;
+        let received = partial.received;
         // The end is a separate message, sent after the sender has verified the checksum of all
         // chunks.
         let is_end = message.bytes.is_empty() && message.offset == Some(message.size_bytes);
-        if !is_end || held.bytes != message.size_bytes {
-            slot.arrived = Arrived::Partial(partial);
-            return Ok(Next::Held(held));
+        if !is_end || received.bytes != message.size_bytes {
+            slot.phase = ReceivePhase::Partial(partial);
+            return Ok(ReceiveAction::Acknowledge(received));
         }
-        let (tell, outcome) = watch::channel(None);
-        let whole =
-            Installing { position: message.meta.last_log_id, vote: message.vote, held, outcome };
-        slot.arrived = Arrived::Whole(whole.clone());
-        Ok(Next::Install(tell, whole))
+        let (outcome_sender, outcome) = watch::channel(None);
+        let installing = Installing {
+            position: message.meta.last_log_id,
+            vote: message.vote,
+            received,
+            outcome,
+        };
+        slot.phase = ReceivePhase::Complete(installing.clone());
+        Ok(ReceiveAction::Install(outcome_sender, installing))
     }
 
     /// Forgets an installation whose result the sender has received.
     pub(super) fn end(&self, ended: &Installing) {
         let mut slot = self.slot.lock();
-        if let Arrived::Whole(whole) = &slot.arrived
-            && whole.outcome.same_channel(&ended.outcome)
+        if let ReceivePhase::Complete(installing) = &slot.phase
+            && installing.outcome.same_channel(&ended.outcome)
         {
-            slot.arrived = Arrived::Unread;
+            slot.phase = ReceivePhase::Unopened;
         }
     }
 
     /// Returns whether an abandoned partial file may exist.
-    pub(crate) fn is_left(&self) -> bool {
-        self.slot.try_lock().is_some_and(|slot| slot.is_left())
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.slot.try_lock().is_some_and(|slot| slot.is_abandoned())
     }
 
     /// Deletes an abandoned partial file. Blocking.
-    pub(crate) fn sweep(&self) {
+    pub(crate) fn delete_abandoned(&self) {
         let mut slot = self.slot.lock();
-        if !slot.is_left() {
+        if !slot.is_abandoned() {
             return;
         }
-        (slot.arrived, slot.touched) = (Arrived::Unread, Instant::now());
+        (slot.phase, slot.last_activity) = (ReceivePhase::Unopened, Instant::now());
         if !self.path.exists() {
             return;
         }
@@ -242,10 +246,11 @@ impl Receiver {
     }
 }
 
-impl Receiving {
-    fn is_left(&self) -> bool {
-        let is_busy = matches!(&self.arrived, Arrived::Whole(whole) if !whole.has_ended());
-        !is_busy && self.touched.elapsed() > KEPT
+impl ReceiverState {
+    fn is_abandoned(&self) -> bool {
+        let is_busy =
+            matches!(&self.phase, ReceivePhase::Complete(installing) if !installing.has_ended());
+        !is_busy && self.last_activity.elapsed() > PARTIAL_FILE_TTL
     }
 }
 
@@ -255,13 +260,13 @@ impl Installing {
     }
 }
 
-impl TryFrom<wire::SnapshotPut> for SentPart {
-    type Error = Garbled;
+impl TryFrom<wire::SnapshotPut> for SnapshotChunk {
+    type Error = MalformedMessage;
 
-    fn try_from(put: wire::SnapshotPut) -> Result<Self, Garbled> {
-        let wire::SnapshotPut { head, offset, bytes } = put;
-        let head = head.ok_or(Garbled("snapshot header"))?;
-        let (vote, meta) = (vote_in(head.vote)?, meta_in(&head)?);
-        Ok(Self { vote, meta, size_bytes: head.size_bytes, offset, bytes })
+    fn try_from(put: wire::SnapshotPut) -> Result<Self, MalformedMessage> {
+        let wire::SnapshotPut { head: header, offset, bytes } = put;
+        let header = header.ok_or(MalformedMessage("snapshot header"))?;
+        let (vote, meta) = (vote_from_wire(header.vote)?, meta_from_wire(&header)?);
+        Ok(Self { vote, meta, size_bytes: header.size_bytes, offset, bytes })
     }
 }

@@ -7,18 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use quorate_core::files::read_part;
+use quorate_core::files::read_range;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::underway::{Hold, PATIENCE};
-use super::{meta_in, wire};
+use super::underway::{LogRetentionGuard, STALL_TIMEOUT};
+use super::{meta_from_wire, wire};
 use crate::host::Host;
 use crate::peer::Client;
-use crate::peer::codec::vote_in;
-use crate::snapshot::{Incoming, RaftSnapshot, SnapshotDir};
+use crate::peer::codec::vote_from_wire;
+use crate::snapshot::{IncomingSnapshot, RaftSnapshot, SnapshotDir};
 use crate::types::Vote;
 
 /// Small enough for each chunk to arrive within ten seconds of the previous one, even over a slow
@@ -27,52 +27,52 @@ const CHUNK_BYTES: usize = 128 << 10;
 /// Chunks read ahead of the network.
 const CHUNKS_AHEAD: usize = 4;
 /// Timeout for receiving the next chunk.
-const CHUNK_DEADLINE: Duration = Duration::from_mins(1);
+const CHUNK_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Sends a snapshot, waits until the peer has installed it, and returns the peer's vote.
 pub(super) async fn send(
     mut client: Client,
     host: &Host,
     file: Arc<File>,
-    head: wire::SnapshotHead,
-    hold: &Hold,
+    header: wire::SnapshotHead,
+    hold: &LogRetentionGuard,
 ) -> Result<Vote, Status> {
     let (parts, queue) = mpsc::channel(CHUNKS_AHEAD);
-    let reading = read_file(host, file, head, parts, hold);
-    let answer = client.snapshot(ReceiverStream::new(queue));
-    tokio::pin!(answer);
+    let reading = read_file(host, file, header, parts, hold);
+    let response = client.snapshot(ReceiverStream::new(queue));
+    tokio::pin!(response);
     let reply = tokio::select! {
         biased;
         // An early response is a rejection.
-        reply = &mut answer => reply?,
+        reply = &mut response => reply?,
         read = reading => {
             read?;
-            let late = |_| Status::deadline_exceeded("timed out waiting for the peer to install the snapshot");
-            timeout(PATIENCE, answer).await.map_err(late)??
+            let timed_out = |_| Status::deadline_exceeded("timed out waiting for the peer to install the snapshot");
+            timeout(STALL_TIMEOUT, response).await.map_err(timed_out)??
         }
     };
-    Ok(vote_in(reply.into_inner().vote)?)
+    Ok(vote_from_wire(reply.into_inner().vote)?)
 }
 
 /// Reads the file into the queue, some chunks ahead of the network.
 async fn read_file(
     host: &Host,
     file: Arc<File>,
-    head: wire::SnapshotHead,
+    header: wire::SnapshotHead,
     parts: mpsc::Sender<wire::SnapshotPart>,
-    hold: &Hold,
+    hold: &LogRetentionGuard,
 ) -> Result<(), Status> {
-    let mut part = wire::snapshot_part::Part::Head(head);
+    let mut part = wire::snapshot_part::Part::Head(header);
     let mut offset = 0;
     loop {
-        match timeout(PATIENCE, parts.send(wire::SnapshotPart { part: Some(part) })).await {
-            Ok(Ok(())) => hold.moved(),
+        match timeout(STALL_TIMEOUT, parts.send(wire::SnapshotPart { part: Some(part) })).await {
+            Ok(Ok(())) => hold.last_progress(),
             // The peer rejected the call or disconnected. The call's result has the reason.
             Ok(Err(_)) => return Ok(()),
             Err(_) => return Err(Status::deadline_exceeded("timed out sending a snapshot chunk")),
         }
         let file = Arc::clone(&file);
-        let chunk = host.blocking(move || read_part(&file, offset, CHUNK_BYTES)).await??;
+        let chunk = host.run_blocking(move || read_range(&file, offset, CHUNK_BYTES)).await??;
         if chunk.is_empty() {
             return Ok(());
         }
@@ -87,36 +87,36 @@ pub(in crate::peer) async fn receive(
     host: &Host,
     dir: &SnapshotDir,
 ) -> Result<(Vote, RaftSnapshot), Status> {
-    let head = match next(&mut parts).await? {
-        Some(wire::snapshot_part::Part::Head(head)) => head,
+    let header = match next(&mut parts).await? {
+        Some(wire::snapshot_part::Part::Head(header)) => header,
         _ => {
             return Err(Status::invalid_argument(
                 "the snapshot stream does not start with a header",
             ));
         }
     };
-    let (vote, meta) = (vote_in(head.vote)?, meta_in(&head)?);
+    let (vote, meta) = (vote_from_wire(header.vote)?, meta_from_wire(&header)?);
     let failed = |error: io::Error| Status::internal(error.to_string());
     let position = meta.last_log_id;
-    let mut incoming = Incoming::create(dir).map_err(failed)?;
+    let mut incoming = IncomingSnapshot::create(dir).map_err(failed)?;
     while let Some(part) = next(&mut parts).await? {
         let wire::snapshot_part::Part::Chunk(chunk) = part else {
             return Err(Status::invalid_argument("duplicate header in the snapshot stream"));
         };
-        let written = host.blocking(move || incoming.write(&chunk)).await;
+        let written = host.run_blocking(move || incoming.write(&chunk)).await;
         incoming = written.flatten().map_err(failed)?;
     }
-    if incoming.size_bytes() != head.size_bytes {
+    if incoming.size_bytes() != header.size_bytes {
         return Err(Status::data_loss("the snapshot size does not match its header"));
     }
-    let finished = host.blocking(move || incoming.finish(position)).await;
+    let finished = host.run_blocking(move || incoming.finish(position)).await;
     Ok((vote, RaftSnapshot { meta, snapshot: finished.flatten().map_err(failed)? }))
 }
 
 async fn next(
     parts: &mut tonic::Streaming<wire::SnapshotPart>,
 ) -> Result<Option<wire::snapshot_part::Part>, Status> {
-    match timeout(CHUNK_DEADLINE, parts.next()).await {
+    match timeout(CHUNK_TIMEOUT, parts.next()).await {
         Ok(Some(part)) => Ok(part?.part),
         Ok(None) => Ok(None),
         Err(_) => Err(Status::deadline_exceeded("timed out waiting for a snapshot chunk")),

@@ -7,7 +7,7 @@ use ldap3::adapters::EntriesOnly;
 use ldap3::{Ldap, LdapError, Scope, SearchEntry, SearchOptions, dn_escape, ldap_escape};
 
 use super::account::{self, AccountStatus, values};
-use super::settings::DirectorySettings;
+use super::settings::LdapSettings;
 use crate::access::dn::normalize;
 use crate::clock;
 
@@ -24,7 +24,7 @@ const IS_GROUP: &str = "(|(member=*)(uniqueMember=*)(memberUid=*)(objectClass=gr
 
 /// A failed exchange with the LDAP server.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum DirectoryError {
+pub(super) enum LdapRequestError {
     #[error("{0}")]
     Request(#[from] LdapError),
     #[error("bind as {dn} (ldap_bind) failed: {source}")]
@@ -64,7 +64,7 @@ struct SearchPage {
 /// A connection that is bound as the search account.
 pub(super) struct Searcher<'a> {
     pub(super) ldap: Ldap,
-    pub(super) settings: &'a DirectorySettings,
+    pub(super) settings: &'a LdapSettings,
 }
 
 impl Searcher<'_> {
@@ -72,7 +72,7 @@ impl Searcher<'_> {
     pub(super) async fn user_by_login(
         &mut self,
         login: &str,
-    ) -> Result<Option<UserEntry>, DirectoryError> {
+    ) -> Result<Option<UserEntry>, LdapRequestError> {
         let filter = self.settings.filter.replace("{}", &ldap_escape(login));
         let Some(user) = self.user(&filter).await? else { return Ok(None) };
         if user.name == login && self.filter_compares_user_name() {
@@ -86,8 +86,8 @@ impl Searcher<'_> {
     pub(super) async fn user_by_name(
         &mut self,
         name: &str,
-    ) -> Result<Option<UserEntry>, DirectoryError> {
-        let DirectorySettings { filter, user_attribute, .. } = self.settings;
+    ) -> Result<Option<UserEntry>, LdapRequestError> {
+        let LdapSettings { filter, user_attribute, .. } = self.settings;
         let escaped = ldap_escape(name);
         let login = if self.filter_compares_user_name() { &*escaped } else { "*" };
         let filter = format!("(&({user_attribute}={escaped}){})", filter.replace("{}", login));
@@ -95,12 +95,12 @@ impl Searcher<'_> {
     }
 
     fn filter_compares_user_name(&self) -> bool {
-        let DirectorySettings { login_attributes, user_attribute, .. } = self.settings;
+        let LdapSettings { login_attributes, user_attribute, .. } = self.settings;
         login_attributes.iter().any(|it| it.eq_ignore_ascii_case(user_attribute))
     }
 
-    async fn user(&mut self, filter: &str) -> Result<Option<UserEntry>, DirectoryError> {
-        let DirectorySettings { base, user_attribute, .. } = self.settings;
+    async fn user(&mut self, filter: &str) -> Result<Option<UserEntry>, LdapRequestError> {
+        let LdapSettings { base, user_attribute, .. } = self.settings;
         let mut attributes: Vec<&str> = account::attributes().collect();
         attributes.push(user_attribute);
         let SearchPage { mut entries, is_truncated } =
@@ -124,7 +124,10 @@ impl Searcher<'_> {
     }
 
     /// Finds a user's groups, level by level up to the configured depth.
-    pub(super) async fn groups(&mut self, user: &UserEntry) -> Result<Membership, DirectoryError> {
+    pub(super) async fn groups(
+        &mut self,
+        user: &UserEntry,
+    ) -> Result<Membership, LdapRequestError> {
         let settings = self.settings;
         let mut found = Membership::default();
         let mut is_truncated = false;
@@ -166,7 +169,7 @@ impl Searcher<'_> {
     async fn remove_ambiguous_names(
         &mut self,
         found: &mut Membership,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), LdapRequestError> {
         let base = &self.settings.group_base;
         let names: Vec<String> = found.names.iter().cloned().collect();
         let mut batches: Vec<&[String]> = names.chunks(MAX_FILTER_TERMS).collect();
@@ -203,8 +206,8 @@ impl Searcher<'_> {
         filter: &str,
         attributes: Vec<&str>,
         limit: u16,
-    ) -> Result<SearchPage, DirectoryError> {
-        let failed = |source: LdapError| DirectoryError::Search {
+    ) -> Result<SearchPage, LdapRequestError> {
+        let failed = |source: LdapError| LdapRequestError::Search {
             base: base.to_owned(),
             source: Box::new(source),
         };
@@ -220,7 +223,7 @@ impl Searcher<'_> {
             }
             // ldap3 panics on a malformed entry.
             let read = std::panic::catch_unwind(AssertUnwindSafe(|| SearchEntry::construct(entry)));
-            entries.push(read.map_err(|_| DirectoryError::MalformedEntry)?);
+            entries.push(read.map_err(|_| LdapRequestError::MalformedEntry)?);
         }
         let result = stream.finish().await;
         let is_truncated = result.rc == SIZE_LIMIT_EXCEEDED;

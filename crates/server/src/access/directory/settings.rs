@@ -12,12 +12,12 @@ use crate::config::file;
 
 /// Connection and search settings for the LDAP server.
 #[derive(Debug, Clone)]
-pub(crate) struct DirectorySettings {
+pub(crate) struct LdapSettings {
     /// An `ldaps://` URL, or an `ldap://` URL, which uses StartTLS unless the host is loopback.
     pub(crate) url: String,
-    pub(crate) is_here: bool,
+    pub(crate) is_loopback: bool,
     /// The maximum age of cached results.
-    pub(crate) ask_every: Duration,
+    pub(crate) revalidation_interval: Duration,
     /// The search base for users.
     pub(crate) base: String,
     /// The search filter for users, with `{}` in place of the login name.

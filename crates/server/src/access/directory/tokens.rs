@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::search::Membership;
 use crate::access::dn::GROUP_DNS;
-use crate::access::issuers::{DIRECTORY, GROUPS};
+use crate::access::issuers::{GROUPS, LDAP_ISSUER};
 
 /// Maximum number of tracked credentials. One that is evicted is tracked again on its next use.
 const MAX_TRACKED: usize = 20_000;
@@ -22,17 +22,17 @@ const EARLY_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Returns the credential that a token carries for an LDAP user.
 pub(super) fn credential(name: &str, groups: &[&String], group_dns: &[&String]) -> String {
-    json!({"iss": DIRECTORY, "sub": name, GROUPS: groups, GROUP_DNS: group_dns}).to_string()
+    json!({"iss": LDAP_ISSUER, "sub": name, GROUPS: groups, GROUP_DNS: group_dns}).to_string()
 }
 
 /// Returns the user name in an LDAP user's credential.
 pub(in crate::access) fn user_name(credential: &str) -> Option<String> {
-    DirectoryClaims::parse(credential).map(|claims| claims.sub)
+    LdapClaims::parse(credential).map(|claims| claims.sub)
 }
 
 /// The contents of a [`credential`].
 #[derive(Debug, Deserialize)]
-struct DirectoryClaims {
+struct LdapClaims {
     iss: String,
     sub: String,
     #[serde(default)]
@@ -41,9 +41,9 @@ struct DirectoryClaims {
     group_dns: Option<Vec<String>>,
 }
 
-impl DirectoryClaims {
+impl LdapClaims {
     fn parse(credential: &str) -> Option<Self> {
-        serde_json::from_str(credential).ok().filter(|claims: &Self| claims.iss == DIRECTORY)
+        serde_json::from_str(credential).ok().filter(|claims: &Self| claims.iss == LDAP_ISSUER)
     }
 
     fn subject(&self) -> TokenSubject {
@@ -68,7 +68,7 @@ pub(super) enum TokenSubject {
 
 #[derive(Debug)]
 struct TrackedCredential {
-    claims: DirectoryClaims,
+    claims: LdapClaims,
     subject: TokenSubject,
     is_revoked: bool,
     /// When an early recheck was last requested.
@@ -77,36 +77,36 @@ struct TrackedCredential {
 
 /// The credentials of LDAP users that this node has seen.
 #[derive(Debug, Default)]
-pub(super) struct DirectoryTokens {
+pub(super) struct LdapTokens {
     tracked: Mutex<HashMap<Box<str>, TrackedCredential>>,
     /// Users to recheck before the next periodic round.
     early: Mutex<BTreeSet<TokenSubject>>,
     has_early: Notify,
-    changes: AtomicU64,
+    version: AtomicU64,
 }
 
-impl DirectoryTokens {
+impl LdapTokens {
     /// Returns whether a credential is revoked, and starts to track an unknown one.
     ///
     /// An unknown credential is rechecked at once, because it may have been revoked before this node saw it. So
     /// is a revoked one, because its user may have been unlocked and logged in at another node.
     pub(super) fn is_revoked(&self, credential: &str) -> bool {
         let mut tracked = self.tracked.lock();
-        if let Some(known) = tracked.get_mut(credential) {
-            if known.is_revoked && known.requested.elapsed() >= EARLY_RECHECK_INTERVAL {
-                known.requested = Instant::now();
-                self.recheck_early(known.subject.clone());
+        if let Some(entry) = tracked.get_mut(credential) {
+            if entry.is_revoked && entry.requested.elapsed() >= EARLY_RECHECK_INTERVAL {
+                entry.requested = Instant::now();
+                self.recheck_early(entry.subject.clone());
             }
-            return known.is_revoked;
+            return entry.is_revoked;
         }
-        let Some(claims) = DirectoryClaims::parse(credential) else { return false };
+        let Some(claims) = LdapClaims::parse(credential) else { return false };
         if tracked.len() >= MAX_TRACKED {
-            tracked.retain(|_, known| known.is_revoked);
+            tracked.retain(|_, entry| entry.is_revoked);
             if tracked.len() >= MAX_TRACKED / 2 {
                 tracked.clear();
             }
             // Makes idle connections present their credentials again.
-            self.changes.fetch_add(1, Ordering::Release);
+            self.version.fetch_add(1, Ordering::Release);
         }
         let (subject, requested) = (claims.subject(), Instant::now());
         self.recheck_early(subject.clone());
@@ -131,21 +131,21 @@ impl DirectoryTokens {
 
     /// Returns the users of all tracked credentials.
     pub(super) fn subjects(&self) -> BTreeSet<TokenSubject> {
-        self.tracked.lock().values().map(|known| known.subject.clone()).collect()
+        self.tracked.lock().values().map(|entry| entry.subject.clone()).collect()
     }
 
     /// Returns a counter that grows whenever a credential is revoked or restored.
-    pub(super) fn changes(&self) -> u64 {
-        self.changes.load(Ordering::Acquire)
+    pub(super) fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
     }
 
     /// Revokes or restores a user's credentials. `current` is `None` if the user is deleted, locked or disabled.
     pub(super) fn update(&self, subject: &TokenSubject, current: Option<&Membership>) {
         let mut tracked = self.tracked.lock();
-        for known in tracked.values_mut().filter(|known| known.subject == *subject) {
-            let is_revoked = !current.is_some_and(|current| known.claims.are_covered_by(current));
-            if std::mem::replace(&mut known.is_revoked, is_revoked) != is_revoked {
-                self.changes.fetch_add(1, Ordering::Release);
+        for entry in tracked.values_mut().filter(|entry| entry.subject == *subject) {
+            let is_revoked = !current.is_some_and(|current| entry.claims.are_covered_by(current));
+            if std::mem::replace(&mut entry.is_revoked, is_revoked) != is_revoked {
+                self.version.fetch_add(1, Ordering::Release);
             }
         }
     }
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn credential_is_revoked_when_user_or_group_is_lost() {
-        let tokens = DirectoryTokens::default();
+        let tokens = LdapTokens::default();
         let ada = credential("ada", &[&"ops".to_owned()], &[&"cn=dev,o=x".to_owned()]);
         let released = r#"{"iss":"ldap","sub":"bob@example.org","groups":[]}"#;
         for other in [&*ada, released, "0123456789ab", r#"{"iss":"https://a.example","sub":"e"}"#] {
@@ -188,7 +188,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn revoked_credential_requests_recheck_at_limited_rate() {
-        let (tokens, ada) = (DirectoryTokens::default(), credential("ada", &[], &[]));
+        let (tokens, ada) = (LdapTokens::default(), credential("ada", &[], &[]));
         let requests_recheck = || {
             tokens.is_revoked(&ada);
             tokens.early_subjects().now_or_never().is_some()

@@ -17,25 +17,25 @@ use tokio::time::{Instant, timeout};
 
 use super::fetch::Discovery;
 use super::parameters::{extra_parameters, scope, wants_refresh_token};
-use super::place::{self, IssuerRequest, ProviderError, WebAddress};
-use super::{IssuerClaims, Issuers, NO_KEY};
+use super::place::{self, ProviderError, ProviderRequest, ProviderUrl};
+use super::{IssuerClaims, KEY_NOT_FOUND, OidcKeyCache};
 use crate::access::login::LoggedIn;
 use crate::access::records::{self, Issuer};
-use crate::access::tokens::{Claims, random_text};
-use crate::access::{Access, Busy};
+use crate::access::tokens::{Claims, random_string};
+use crate::access::{Auth, AuthUnavailable};
 use crate::clock;
 use crate::text::{base64, pairs};
 
 /// Maximum number of concurrent code exchanges, which unauthenticated clients can trigger.
-pub(super) const MOST_CHANGED: usize = 16;
+pub(super) const MAX_CODE_EXCHANGES: usize = 16;
 /// Timeout for the provider's part of a login. It exceeds the timeout for discovery.
-pub(super) const PATIENCE: Duration = Duration::from_secs(12);
+pub(super) const PROVIDER_TIMEOUT: Duration = Duration::from_secs(12);
 /// Timeout for a UserInfo request that is needed only for the display name.
-const PATIENCE_FOR_NAME: Duration = Duration::from_secs(3);
+const DISPLAY_NAME_TIMEOUT: Duration = Duration::from_secs(3);
 /// Path of the redirect URI. An issuer-specific redirect URI appends the issuer's name.
-const RETURN: &str = "/console/login";
+const REDIRECT_PATH: &str = "/console/login";
 /// Length of the random values. Each character has nearly six bits of entropy.
-const LETTERS: usize = 43;
+const RANDOM_CHARS: usize = 43;
 
 /// The authorization URL, and the state that the console keeps during the login.
 #[derive(Debug, Serialize)]
@@ -58,7 +58,7 @@ pub(crate) struct LoginTicket {
 /// The provider's authorization response, with the ticket of its login.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Returned {
+pub(crate) struct AuthorizationResponse {
     kept: LoginTicket,
     code: String,
     state: String,
@@ -66,7 +66,7 @@ pub(crate) struct Returned {
     iss: Option<String>,
 }
 
-impl Returned {
+impl AuthorizationResponse {
     /// Returns the role mapping's name as reported by the console. It is not verified.
     pub(crate) fn issuer(&self) -> &str {
         &self.kept.issuer
@@ -75,16 +75,16 @@ impl Returned {
 
 /// The reason a browser login failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum NoLogin {
+pub(crate) enum OidcLoginError {
     /// The provider is unreachable or its response is invalid.
-    Issuer(String),
+    Provider(String),
     /// The login was denied.
-    Refused(String),
+    Denied(String),
     Busy,
 }
 
-impl From<Busy> for NoLogin {
-    fn from(Busy: Busy) -> Self {
+impl From<AuthUnavailable> for OidcLoginError {
+    fn from(AuthUnavailable: AuthUnavailable) -> Self {
         Self::Busy
     }
 }
@@ -99,20 +99,20 @@ pub(super) struct IssuedTokens {
 }
 
 /// A user whom the provider has authenticated and a role mapping admits.
-pub(crate) struct IssuerLogin {
+pub(crate) struct OidcLogin {
     /// The user name shown in lists.
     pub(super) name: String,
-    pub(super) said: IssuerClaims,
+    pub(super) claims: IssuerClaims,
     /// Empty if the provider returned no refresh token.
     pub(super) refresh_token: String,
 }
 
-impl Access {
+impl Auth {
     /// Returns the names of the role mappings that allow browser login, one per issuer and client
     /// ID.
     pub(crate) fn login_issuers(&self) -> Vec<String> {
         let mut names: BTreeMap<(String, String), String> = BTreeMap::new();
-        for (name, it) in self.entries().into_iter().filter(|(_, it)| it.is_for_login) {
+        for (name, it) in self.role_mappings().into_iter().filter(|(_, it)| it.is_for_login) {
             names.entry((it.url, it.audience)).or_insert(name);
         }
         let mut names: Vec<_> = names.into_values().collect();
@@ -120,18 +120,18 @@ impl Access {
         names
     }
 
-    pub(super) fn entries(&self) -> Vec<(String, Issuer)> {
-        self.node.store().look(|state| {
+    pub(super) fn role_mappings(&self) -> Vec<(String, Issuer)> {
+        self.node.store().with_state(|state| {
             records::issuers(state).map(|(name, issuer, _)| (name.to_owned(), issuer)).collect()
         })
     }
 
     /// Returns the named role mapping, and all mappings with the same issuer and audience.
-    fn login_issuer(&self, name: &str) -> Result<(Issuer, Vec<Issuer>), NoLogin> {
-        let all = self.entries();
+    fn login_issuer(&self, name: &str) -> Result<(Issuer, Vec<Issuer>), OidcLoginError> {
+        let all = self.role_mappings();
         let found = all.iter().find(|(known, it)| known == name && it.is_for_login);
         let Some((_, issuer)) = found.cloned() else {
-            return Err(NoLogin::Refused(format!(
+            return Err(OidcLoginError::Denied(format!(
                 "issuer {name:?} does not exist or does not allow browser login"
             )));
         };
@@ -142,149 +142,167 @@ impl Access {
 
     /// Returns whether browser login is enabled for more than one provider.
     fn has_several_issuers(&self) -> bool {
-        let all = self.entries();
+        let all = self.role_mappings();
         let mut urls = all.iter().filter(|(_, it)| it.is_for_login).map(|(_, it)| &it.url);
         urls.next().is_some_and(|first| urls.any(|url| url != first))
     }
 
     /// Returns the redirect URI: the shared one if a mix-up is impossible, otherwise an
     /// issuer-specific one.
-    fn return_address(&self, console: &str, name: &str, about: &Discovery) -> String {
-        if about.authorization_response_iss_parameter_supported || !self.has_several_issuers() {
-            format!("{console}{RETURN}")
+    fn redirect_uri(&self, console: &str, name: &str, discovery: &Discovery) -> String {
+        if discovery.authorization_response_iss_parameter_supported || !self.has_several_issuers() {
+            format!("{console}{REDIRECT_PATH}")
         } else {
-            format!("{console}{RETURN}/{}", pairs::encoded(name))
+            format!("{console}{REDIRECT_PATH}/{}", pairs::encoded(name))
         }
     }
 
     /// Maps a request to an issuer-specific redirect URI to the shared one, with `iss` set to that
     /// issuer. Returns `None` for any other path.
-    pub(crate) fn next_address(&self, path: &str, query: &str) -> Option<String> {
-        let name = path.strip_prefix(RETURN)?.strip_prefix('/')?;
+    pub(crate) fn shared_redirect_uri(&self, path: &str, query: &str) -> Option<String> {
+        let name = path.strip_prefix(REDIRECT_PATH)?.strip_prefix('/')?;
         let name = pairs::decode(name.as_bytes()).ok()?;
         let Ok((issuer, _)) = self.login_issuer(&name) else {
-            return Some(format!("{RETURN}?{query}"));
+            return Some(format!("{REDIRECT_PATH}?{query}"));
         };
-        let said = format!("iss={}", pairs::encoded(&issuer.url));
+        let iss_param = format!("iss={}", pairs::encoded(&issuer.url));
         let others = query.split('&').filter(|pair| !pair.starts_with("iss="));
-        let pairs: Vec<&str> = others.chain([&*said]).collect();
-        Some(format!("{RETURN}?{}", pairs.join("&")))
+        let pairs: Vec<&str> = others.chain([&*iss_param]).collect();
+        Some(format!("{REDIRECT_PATH}?{}", pairs.join("&")))
     }
 
     /// Starts a login for the console at the base URL `console`.
     ///
     /// # Errors
-    /// [`NoLogin`].
+    /// [`OidcLoginError`].
     pub(crate) async fn begin_login(
         &self,
         name: &str,
         console: &str,
-    ) -> Result<LoginRedirect, NoLogin> {
-        let (issuer, entries) = self.login_issuer(name)?;
-        let about = self.issuers.about(&issuer.url).await?;
-        let page = self.return_address(console, name, &about);
-        let endpoint = &about.authorization_endpoint;
-        WebAddress::parse(endpoint)
-            .map_err(|why| NoLogin::Issuer(format!("{name}: authorization endpoint: {why}")))?;
-        let random = || random_text(LETTERS).map_err(NoLogin::Issuer);
+    ) -> Result<LoginRedirect, OidcLoginError> {
+        let (issuer, role_mappings) = self.login_issuer(name)?;
+        let discovery = self.oidc_keys.discovery(&issuer.url).await?;
+        let redirect_uri = self.redirect_uri(console, name, &discovery);
+        let endpoint = &discovery.authorization_endpoint;
+        ProviderUrl::parse(endpoint).map_err(|reason| {
+            OidcLoginError::Provider(format!("{name}: authorization endpoint: {reason}"))
+        })?;
+        let random = || random_string(RANDOM_CHARS).map_err(OidcLoginError::Provider);
         let (state, nonce, verifier) = (random()?, random()?, random()?);
-        let challenge = base64::url_encoded(digest(&SHA256, verifier.as_bytes()).as_ref());
+        let challenge = base64::encode_url_safe(digest(&SHA256, verifier.as_bytes()).as_ref());
         let mut address = format!("{endpoint}{}", if endpoint.contains('?') { '&' } else { '?' });
         address.push_str(&form(&[
             ("response_type", "code"),
             ("client_id", &issuer.audience),
-            ("redirect_uri", &page),
-            ("scope", &scope(&about, &entries)),
+            ("redirect_uri", &redirect_uri),
+            ("scope", &scope(&discovery, &role_mappings)),
             ("state", &state),
             ("nonce", &nonce),
             ("code_challenge", &challenge),
             ("code_challenge_method", "S256"),
         ]));
-        for parameter in extra_parameters(&issuer, &entries) {
+        for parameter in extra_parameters(&issuer, &role_mappings) {
             address.push('&');
             address.push_str(&form(&[parameter]));
         }
-        let kept = LoginTicket { issuer: name.to_owned(), state, nonce, verifier };
-        Ok(LoginRedirect { address, kept })
+        let ticket = LoginTicket { issuer: name.to_owned(), state, nonce, verifier };
+        Ok(LoginRedirect { address, kept: ticket })
     }
 
     /// Completes a login for the console at the base URL `console`, and returns the user.
     ///
     /// # Errors
-    /// [`NoLogin`].
-    pub(crate) async fn end_login(
+    /// [`OidcLoginError`].
+    pub(crate) async fn complete_login(
         &self,
-        returned: &Returned,
+        response: &AuthorizationResponse,
         console: &str,
         from: IpAddr,
-    ) -> Result<IssuerLogin, NoLogin> {
-        let Returned { kept, code, state, iss } = returned;
-        let refused = |why: &str| NoLogin::Refused(format!("{}: {why}", kept.issuer));
-        if !bool::from(state.as_bytes().ct_eq(kept.state.as_bytes())) {
-            return Err(refused(
+    ) -> Result<OidcLogin, OidcLoginError> {
+        let AuthorizationResponse { kept: ticket, code, state, iss } = response;
+        let denied = |reason: &str| OidcLoginError::Denied(format!("{}: {reason}", ticket.issuer));
+        if !bool::from(state.as_bytes().ct_eq(ticket.state.as_bytes())) {
+            return Err(denied(
                 "the authorization response does not match this login request (state)",
             ));
         }
-        let (issuer, entries) = self.login_issuer(&kept.issuer)?;
+        let (issuer, role_mappings) = self.login_issuer(&ticket.issuer)?;
         if iss.as_ref().is_some_and(|iss| *iss != issuer.url) {
-            return Err(refused("the authorization response is from a different issuer (iss)"));
+            return Err(denied("the authorization response is from a different issuer (iss)"));
         }
         // The space keeps this rate limit key distinct from all local user names.
-        let guessed = format!("issuer {}", kept.issuer);
-        if self.passwords.guesses_too_much(&guessed, from) {
-            return Err(refused(
+        let limit_key = format!("issuer {}", ticket.issuer);
+        if self.passwords.is_blocked(&limit_key, from) {
+            return Err(denied(
                 "too many invalid authorization codes from this address; try again later",
             ));
         }
-        let about = self.issuers.about(&issuer.url).await?;
-        let says_who = about.authorization_response_iss_parameter_supported;
-        if iss.is_none() && (says_who || self.has_several_issuers()) {
-            return Err(refused("the authorization response does not identify its issuer (iss)"));
+        let discovery = self.oidc_keys.discovery(&issuer.url).await?;
+        let sends_iss = discovery.authorization_response_iss_parameter_supported;
+        if iss.is_none() && (sends_iss || self.has_several_issuers()) {
+            return Err(denied("the authorization response does not identify its issuer (iss)"));
         }
-        let page = &self.return_address(console, &kept.issuer, &about);
-        let late = || NoLogin::Issuer(format!("{}: no response within {PATIENCE:?}", kept.issuer));
-        let said = async {
-            let _turn = self.issuers.changed.acquire().await.map_err(|_| NoLogin::Busy)?;
-            let failed = |why: ProviderError| NoLogin::Issuer(format!("{}: {why}", kept.issuer));
-            let tokens = self.issuers.change(&about, &issuer, (code, page, &kept.verifier)).await;
+        let redirect_uri = &self.redirect_uri(console, &ticket.issuer, &discovery);
+        let timed_out = || {
+            OidcLoginError::Provider(format!(
+                "{}: no response within {PROVIDER_TIMEOUT:?}",
+                ticket.issuer
+            ))
+        };
+        let claims = async {
+            let _permit = self
+                .oidc_keys
+                .exchange_permits
+                .acquire()
+                .await
+                .map_err(|_| OidcLoginError::Busy)?;
+            let failed = |reason: ProviderError| {
+                OidcLoginError::Provider(format!("{}: {reason}", ticket.issuer))
+            };
+            let tokens = self
+                .oidc_keys
+                .exchange_code(&discovery, &issuer, (code, redirect_uri, &ticket.verifier))
+                .await;
             if tokens.as_ref().is_err_and(ProviderError::is_invalid_grant) {
-                let tag = self.passwords.tag(&guessed, code, "");
-                self.passwords.note_guess(&guessed, from, tag);
+                let tag = self.passwords.tag(&limit_key, code, "");
+                self.passwords.record_failure(&limit_key, from, tag);
             }
             let tokens = tokens.map_err(failed)?;
             let read = self.read_id_token(&tokens.id_token, &issuer).await;
-            let mut said = read.map_err(|why| refused(&format!("invalid ID token: {why}")))?;
-            said.belongs(&issuer.audience, &kept.nonce).map_err(refused)?;
-            let is_enough = said.has_all(&entries);
-            let is_whole = is_enough && said.called().is_some();
-            if !about.userinfo_endpoint.is_empty() && !is_whole {
-                let patience = if is_enough { PATIENCE_FOR_NAME } else { PATIENCE };
-                let more = self.issuers.ask_about(&about, &tokens.access_token);
-                match timeout(patience, more).await {
-                    Ok(Ok(more)) => said.learn(more).map_err(refused)?,
+            let mut claims =
+                read.map_err(|reason| denied(&format!("invalid ID token: {reason}")))?;
+            claims.validate_for_login(&issuer.audience, &ticket.nonce).map_err(denied)?;
+            let has_mapped_claims = claims.has_mapped_claims(&role_mappings);
+            let is_complete = has_mapped_claims && claims.display_name().is_some();
+            if !discovery.userinfo_endpoint.is_empty() && !is_complete {
+                let max_wait =
+                    if has_mapped_claims { DISPLAY_NAME_TIMEOUT } else { PROVIDER_TIMEOUT };
+                let user_info = self.oidc_keys.fetch_user_info(&discovery, &tokens.access_token);
+                match timeout(max_wait, user_info).await {
+                    Ok(Ok(user_info)) => claims.merge_user_info(user_info).map_err(denied)?,
                     // A missing display name must not fail the login.
-                    _ if is_enough => {}
-                    Ok(Err(why)) => return Err(failed(why)),
-                    Err(_) => return Err(late()),
+                    _ if has_mapped_claims => {}
+                    Ok(Err(reason)) => return Err(failed(reason)),
+                    Err(_) => return Err(timed_out()),
                 }
             }
-            Ok::<_, NoLogin>((said, tokens.refresh_token))
+            Ok::<_, OidcLoginError>((claims, tokens.refresh_token))
         };
-        let (said, refresh_token) =
-            timeout(PATIENCE, said).await.unwrap_or_else(|_| Err(late()))?;
-        said.check_groups(&entries).map_err(refused)?;
-        let said = said.in_brief(&entries, &issuer.audience);
+        let (claims, refresh_token) =
+            timeout(PROVIDER_TIMEOUT, claims).await.unwrap_or_else(|_| Err(timed_out()))?;
+        claims.check_groups(&role_mappings).map_err(denied)?;
+        let claims = claims.minimized(&role_mappings, &issuer.audience);
         // Check the role mappings now, so that nothing is stored for a denied user.
-        let session = said.session(&self.node.store().freeze(), u64::MAX).map_err(refused)?;
-        if refresh_token.is_empty() && wants_refresh_token(&entries) {
+        let session = claims.session(&self.node.store().snapshot(), u64::MAX).map_err(denied)?;
+        if refresh_token.is_empty() && wants_refresh_token(&role_mappings) {
             tracing::warn!(
-                issuer = kept.issuer,
+                issuer = ticket.issuer,
                 user = &*session.user,
                 "OIDC provider returned no refresh token; this login stays valid until token_ttl even \
                  if the user is removed at the provider"
             );
         }
-        Ok(IssuerLogin { name: session.user.into(), said, refresh_token })
+        Ok(OidcLogin { name: session.user.into(), claims, refresh_token })
     }
 
     pub(super) async fn read_id_token(
@@ -292,16 +310,19 @@ impl Access {
         token: &str,
         issuer: &Issuer,
     ) -> Result<IssuerClaims, &'static str> {
-        if !Issuers::is_theirs(token) {
+        if !OidcKeyCache::is_provider_token(token) {
             return Err("the token is not signed with RS256 or ES256");
         }
-        let read = || self.issuers.read(token, std::slice::from_ref(issuer), Instant::now());
+        let read = || self.oidc_keys.verify(token, std::slice::from_ref(issuer), Instant::now());
         match read() {
-            Err(NO_KEY) => {}
+            Err(KEY_NOT_FOUND) => {}
             read => return read,
         }
         // The provider may have rotated its keys since the last fetch.
-        self.issuers.learn_of(&issuer.url, PATIENCE).await.map_err(|Busy| NO_KEY)?;
+        self.oidc_keys
+            .fetch_keys(&issuer.url, PROVIDER_TIMEOUT)
+            .await
+            .map_err(|AuthUnavailable| KEY_NOT_FOUND)?;
         read()
     }
 
@@ -309,25 +330,26 @@ impl Access {
     /// login if it is revalidated.
     ///
     /// # Errors
-    /// [`NoLogin`].
-    pub(crate) fn welcome(
+    /// [`OidcLoginError`].
+    pub(crate) fn issue_login_token(
         &self,
-        arrived: &IssuerLogin,
+        oidc_login: &OidcLogin,
         login: Option<&str>,
-    ) -> Result<(String, LoggedIn), NoLogin> {
-        let refused = |why: &str| NoLogin::Refused(why.to_owned());
-        let view = self.view();
-        let said = &arrived.said;
-        let said = login.map_or_else(|| said.clone(), |login| said.with_login(login));
-        let session = said.session(&view.state, u64::MAX).map_err(refused)?;
+    ) -> Result<(String, LoggedIn), OidcLoginError> {
+        let denied = |reason: &str| OidcLoginError::Denied(reason.to_owned());
+        let snapshot = self.snapshot();
+        let id_claims = &oidc_login.claims;
+        let id_claims =
+            login.map_or_else(|| id_claims.clone(), |login| id_claims.with_login(login));
+        let session = id_claims.session(&snapshot.state, u64::MAX).map_err(denied)?;
         let ttl = self.token_ttl().as_secs();
         let (sub, exp) = (session.user.to_string(), clock::unix_ms() / 1000 + ttl);
-        let claims = Claims { sub, exp, cid: said.credential() };
-        let key = self.keys(&view.state).into_iter().next();
+        let claims = Claims { sub, exp, cid: id_claims.credential() };
+        let key = self.signing_keys(&snapshot.state).into_iter().next();
         let token = key
             .and_then(|key| key.sign(&claims))
-            .ok_or_else(|| refused("cannot sign the login token"))?;
-        Ok((claims.sub, LoggedIn { token, ttl, is_admin: session.rights.is_admin() }))
+            .ok_or_else(|| denied("cannot sign the login token"))?;
+        Ok((claims.sub, LoggedIn { token, ttl, is_admin: session.permissions.is_admin() }))
     }
 }
 
@@ -336,60 +358,61 @@ fn form(pairs: &[(&str, &str)]) -> String {
     pairs.iter().map(pair).collect::<Vec<_>>().join("&")
 }
 
-impl Issuers {
+impl OidcKeyCache {
     /// Exchanges an authorization code for tokens.
-    async fn change(
+    async fn exchange_code(
         &self,
-        about: &Discovery,
+        discovery: &Discovery,
         issuer: &Issuer,
-        (code, page, verifier): (&str, &str, &str),
+        (code, redirect_uri, verifier): (&str, &str, &str),
     ) -> Result<IssuedTokens, ProviderError> {
-        let sent = vec![
+        let params = vec![
             ("grant_type", "authorization_code"),
             ("code", code),
-            ("redirect_uri", page),
+            ("redirect_uri", redirect_uri),
             ("code_verifier", verifier),
         ];
-        self.tokens(about, issuer, sent).await
+        self.request_tokens(discovery, issuer, params).await
     }
 
     /// Sends a token request, authenticated with the client secret if one is configured.
-    pub(super) async fn tokens(
+    pub(super) async fn request_tokens(
         &self,
-        about: &Discovery,
+        discovery: &Discovery,
         issuer: &Issuer,
         grant: Vec<(&str, &str)>,
     ) -> Result<IssuedTokens, ProviderError> {
         let client = &*issuer.audience;
         let secret = self.files.client_secret(&issuer.url, client);
-        let (mut sent, mut authorization) = (grant, None);
-        let ways = &about.token_endpoint_auth_methods_supported;
+        let (mut params, mut authorization) = (grant, None);
+        let auth_methods = &discovery.token_endpoint_auth_methods_supported;
         match secret.as_deref() {
-            None => sent.push(("client_id", client)),
+            None => params.push(("client_id", client)),
             Some(secret)
-                if ways.is_empty() || ways.iter().any(|it| it == "client_secret_basic") =>
+                if auth_methods.is_empty()
+                    || auth_methods.iter().any(|it| it == "client_secret_basic") =>
             {
                 let both = format!("{}:{}", pairs::encoded(client), pairs::encoded(secret));
-                authorization = Some(format!("Basic {}", base64::encoded(both.as_bytes())));
+                authorization = Some(format!("Basic {}", base64::encode(both.as_bytes())));
             }
-            Some(secret) => sent.extend([("client_id", client), ("client_secret", secret)]),
+            Some(secret) => params.extend([("client_id", client), ("client_secret", secret)]),
         }
-        let request = IssuerRequest { authorization, form: Some(form(&sent)), accept: None };
-        let url = &about.token_endpoint;
-        let body = WebAddress::parse(url)?.send(&self.files.client().await?, request).await?;
-        place::read(&body).map_err(|error| ProviderError::invalid_response(url, &error))
+        let request = ProviderRequest { authorization, form: Some(form(&params)), accept: None };
+        let url = &discovery.token_endpoint;
+        let body = ProviderUrl::parse(url)?.send(&self.files.client().await?, request).await?;
+        place::parse_json(&body).map_err(|error| ProviderError::invalid_response(url, &error))
     }
 
     /// Fetches the claims of the user with this access token from the UserInfo endpoint.
-    pub(super) async fn ask_about(
+    pub(super) async fn fetch_user_info(
         &self,
-        about: &Discovery,
+        discovery: &Discovery,
         token: &str,
     ) -> Result<Value, ProviderError> {
         let authorization = Some(format!("Bearer {token}"));
-        let request = IssuerRequest { authorization, ..IssuerRequest::default() };
-        let url = &about.userinfo_endpoint;
-        let body = WebAddress::parse(url)?.send(&self.files.client().await?, request).await?;
+        let request = ProviderRequest { authorization, ..ProviderRequest::default() };
+        let url = &discovery.userinfo_endpoint;
+        let body = ProviderUrl::parse(url)?.send(&self.files.client().await?, request).await?;
         serde_json::from_slice(&body).map_err(|error| ProviderError::invalid_response(url, &error))
     }
 }

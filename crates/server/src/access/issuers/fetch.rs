@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::files::IssuerFiles;
-use super::place::{self, ACCEPT_JWKS, IssuerRequest, ProviderError, WebAddress};
+use super::place::{self, ACCEPT_JWKS, ProviderError, ProviderRequest, ProviderUrl};
 
 const MAX_KEYS: usize = 100;
 
@@ -56,8 +56,9 @@ pub(super) struct Discovery {
 impl Discovery {
     /// Returns whether all endpoints use TLS. That is not required of a plain HTTP issuer on
     /// loopback.
-    pub(super) fn is_as_safe_as(&self, issuer: &str) -> bool {
-        let is_secure = |url: &str| WebAddress::parse(url).is_ok_and(|place| place.is_secure());
+    pub(super) fn uses_tls_if_required(&self, issuer: &str) -> bool {
+        let is_secure =
+            |url: &str| ProviderUrl::parse(url).is_ok_and(|address| address.is_secure());
         let named = [
             &self.jwks_uri,
             &self.authorization_endpoint,
@@ -74,7 +75,7 @@ struct KeySet {
 }
 
 /// Fetches the signing keys and the metadata of `issuer`. `limit` applies to both requests together.
-pub(super) async fn all(
+pub(super) async fn fetch_keys_and_metadata(
     issuer: &str,
     files: &IssuerFiles,
     limit: Duration,
@@ -82,24 +83,24 @@ pub(super) async fn all(
     let both = async {
         let client = files.client().await?;
         let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let body = WebAddress::parse(&url)?.send(&client, IssuerRequest::default()).await?;
-        let about: Discovery =
-            place::read(&body).map_err(|error| ProviderError::invalid_response(&url, &error))?;
-        if about.issuer.is_empty() {
+        let body = ProviderUrl::parse(&url)?.send(&client, ProviderRequest::default()).await?;
+        let discovery: Discovery = place::parse_json(&body)
+            .map_err(|error| ProviderError::invalid_response(&url, &error))?;
+        if discovery.issuer.is_empty() {
             return Err(ProviderError::invalid_response(&url, &"the issuer field is missing"));
         }
-        if about.issuer != issuer {
+        if discovery.issuer != issuer {
             let configured = issuer.to_owned();
-            return Err(ProviderError::IssuerMismatch { configured, declared: about.issuer });
+            return Err(ProviderError::IssuerMismatch { configured, declared: discovery.issuer });
         }
-        if !about.is_as_safe_as(issuer) {
+        if !discovery.uses_tls_if_required(issuer) {
             return Err(ProviderError::invalid_response(&url, &"an endpoint does not use TLS"));
         }
-        let request = IssuerRequest { accept: Some(ACCEPT_JWKS), ..IssuerRequest::default() };
-        let body = WebAddress::parse(&about.jwks_uri)?.send(&client, request).await?;
+        let request = ProviderRequest { accept: Some(ACCEPT_JWKS), ..ProviderRequest::default() };
+        let body = ProviderUrl::parse(&discovery.jwks_uri)?.send(&client, request).await?;
         let keys = read_keys(&body)
-            .map_err(|error| ProviderError::invalid_response(&about.jwks_uri, &error))?;
-        Ok((keys, about))
+            .map_err(|error| ProviderError::invalid_response(&discovery.jwks_uri, &error))?;
+        Ok((keys, discovery))
     };
     timeout(limit, both).await.unwrap_or(Err(ProviderError::Timeout(limit)))
 }
@@ -112,23 +113,23 @@ pub(super) fn read_keys(text: &[u8]) -> Result<Keys, KeySetError> {
     }
     // RFC 7517 §5: keys of an unsupported type are ignored.
     let keys = keys.into_iter().filter_map(|key| serde_json::from_value::<Jwk>(key).ok());
-    let keys: Keys = keys.filter_map(usable).collect();
+    let keys: Keys = keys.filter_map(signing_key).collect();
     if keys.is_empty() { Err(KeySetError::NoUsableKey) } else { Ok(keys) }
 }
 
-fn usable(key: Jwk) -> Option<Arc<PublicKey>> {
+fn signing_key(key: Jwk) -> Option<Arc<PublicKey>> {
     let algorithm = if matches!(key.algorithm, AlgorithmParameters::RSA(_)) {
         Algorithm::RS256
-    } else if let AlgorithmParameters::EllipticCurve(of) = &key.algorithm
-        && of.curve == EllipticCurve::P256
+    } else if let AlgorithmParameters::EllipticCurve(params) = &key.algorithm
+        && params.curve == EllipticCurve::P256
     {
         Algorithm::ES256
     } else {
         return None;
     };
     let common = &key.common;
-    let is_for_it = common.key_algorithm.is_none_or(|it| it == algorithm.into())
+    let is_signing_key = common.key_algorithm.is_none_or(|it| it == algorithm.into())
         && common.public_key_use.as_ref().is_none_or(|it| *it == PublicKeyUse::Signature);
-    let read = DecodingKey::from_jwk(&key).ok().filter(|_| is_for_it)?;
+    let read = DecodingKey::from_jwk(&key).ok().filter(|_| is_signing_key)?;
     Some(Arc::new(PublicKey { id: key.common.key_id, algorithm, key: read }))
 }

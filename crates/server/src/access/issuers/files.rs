@@ -13,10 +13,10 @@ use tokio::sync::{Notify, OnceCell};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::config::file::decoded;
+use crate::config::file::decode_text;
 use crate::http_client::{HttpClient, HttpClientOptions, HttpError, ProxySettings};
-use crate::tls::expiry::Expiry;
-use crate::tls::files::{authorities, trust};
+use crate::tls::expiry::ExpiryMonitor;
+use crate::tls::files::{authorities, client_config};
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,7 +46,7 @@ impl ClientSecrets {
     pub(crate) fn read(path: &Path) -> Result<Self, ClientSecretsError> {
         let bytes =
             std::fs::read(path).map_err(|error| ClientSecretsError::Read(path.into(), error))?;
-        let text = decoded(bytes).map_err(|_| ClientSecretsError::Encoding(path.into()))?;
+        let text = decode_text(bytes).map_err(|_| ClientSecretsError::Encoding(path.into()))?;
         let lines = text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
         let secrets =
             lines.map(|(line, number)| match line.split_whitespace().collect::<Vec<_>>()[..] {
@@ -110,7 +110,7 @@ impl IssuerFiles {
         let create = || async {
             let authorities = current.authorities.clone();
             let created = spawn_blocking(move || {
-                let tls = Some(trust(&authorities).map_err(HttpError::Setup)?);
+                let tls = Some(client_config(&authorities).map_err(HttpError::Setup)?);
                 let proxies = ProxySettings::from_env();
                 HttpClient::new(HttpClientOptions {
                     tls,
@@ -135,7 +135,7 @@ impl IssuerFiles {
 
     /// Reloads the files until it is cancelled. An invalid file is logged once, and its previous content
     /// stays in use.
-    pub(crate) async fn reload_on_change(self: Arc<Self>, expiry: Arc<Expiry>) {
+    pub(crate) async fn reload_on_change(self: Arc<Self>, expiry: Arc<ExpiryMonitor>) {
         let mut logged = Vec::new();
         while self.ca_file.is_some() || self.secret_file.is_some() {
             sleep(RELOAD_INTERVAL).await;
@@ -149,17 +149,17 @@ impl IssuerFiles {
     }
 
     /// Reads both files once, and returns the setting and the error message for each that is invalid.
-    fn reload(&self, expiry: &Expiry) -> Vec<(&'static str, String)> {
+    fn reload(&self, expiry: &ExpiryMonitor) -> Vec<(&'static str, String)> {
         let mut errors = Vec::new();
         match self.ca_file.as_deref().map(authorities) {
             Some(Ok(authorities)) if authorities != self.trust.lock().authorities => {
-                expiry.note(CA_SETTING, &authorities);
+                expiry.record(CA_SETTING, &authorities);
                 *self.trust.lock() =
                     Arc::new(ProviderTrust { authorities, client: OnceCell::new() });
                 self.trust_changed.notify_one();
                 tracing::info!(setting = CA_SETTING, "file reloaded; LDAP uses it after a restart");
             }
-            Some(Err(fault)) => errors.push((CA_SETTING, fault.reason)),
+            Some(Err(cause)) => errors.push((CA_SETTING, cause.reason)),
             Some(Ok(_)) | None => {}
         }
         match self.secret_file.as_deref().map(ClientSecrets::read) {
@@ -180,8 +180,8 @@ mod tests {
 
     #[test]
     fn secret_file_errors_name_line_without_quoting_it() {
-        let home = tempfile::tempdir().unwrap();
-        let path = home.path().join("secrets");
+        let temp_dir = tempfile::tempdir().unwrap();
+        let path = temp_dir.path().join("secrets");
         let read = |text: &str| {
             std::fs::write(&path, text).unwrap();
             ClientSecrets::read(&path).map(|secrets| secrets.0.len())

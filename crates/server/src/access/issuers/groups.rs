@@ -1,9 +1,9 @@
 //! Diagnoses tokens whose `groups` claim cannot match because of the way the provider encodes it.
 
-use super::said::has;
+use super::said::claim_matches;
 use super::{GROUPS, IssuerClaims};
 use crate::access::records::Issuer;
-use crate::text::pattern::covers;
+use crate::text::pattern::matches;
 
 pub(super) const GROUP_OVERAGE: &str = "the provider omitted the groups claim because the user is in \
     too many groups (group overage); in Entra ID, emit only the groups assigned to the application, or \
@@ -17,39 +17,45 @@ impl IssuerClaims {
     /// more than 200 groups. Quorate does not call Microsoft Graph to resolve them.
     pub(super) fn has_group_overage(&self) -> bool {
         let is_marked = self.0.pointer("/_claim_names/groups").is_some()
-            || has(&self.0, "hasgroups", |value| value == "true");
-        is_marked && !has(&self.0, GROUPS, |_| true)
+            || claim_matches(&self.0, "hasgroups", |value| value == "true");
+        is_marked && !claim_matches(&self.0, GROUPS, |_| true)
     }
 
-    /// Checks whether the encoding of the groups denies access that `entries` are meant to grant. Logs a
+    /// Checks whether the encoding of the groups denies access that `mappings` are meant to grant. Logs a
     /// warning if omitted groups may cost the user some roles but another entry still matches.
     ///
     /// # Errors
     /// The cause, if no entry matches and the encoding of the groups may be the reason.
-    pub(super) fn check_groups(&self, entries: &[Issuer]) -> Result<(), &'static str> {
-        let applies = |entry: &&Issuer| {
-            entry.url == self.text("iss") && has(&self.0, "aud", |it| it == entry.audience)
+    pub(super) fn check_groups(&self, mappings: &[Issuer]) -> Result<(), &'static str> {
+        let applies = |mapping: &&Issuer| {
+            mapping.url == self.string_claim("iss")
+                && claim_matches(&self.0, "aud", |it| it == mapping.audience)
         };
-        let patterns: Vec<&String> =
-            entries.iter().filter(applies).filter_map(|entry| entry.claims.get(GROUPS)).collect();
+        let patterns: Vec<&String> = mappings
+            .iter()
+            .filter(applies)
+            .filter_map(|mapping| mapping.claims.get(GROUPS))
+            .collect();
         let is_unmatched_path = |pattern: &&String| {
             let ends_with_match = |path: &str| {
                 let name = path.rsplit('/').next().unwrap_or_default();
-                path.starts_with('/') && covers(pattern, name)
+                path.starts_with('/') && matches(pattern, name)
             };
-            has(&self.0, GROUPS, ends_with_match)
-                && !has(&self.0, GROUPS, |value| self.value_matches(GROUPS, pattern, value))
+            claim_matches(&self.0, GROUPS, ends_with_match)
+                && !claim_matches(&self.0, GROUPS, |value| {
+                    self.value_matches(GROUPS, pattern, value)
+                })
         };
         let is_overage = !patterns.is_empty() && self.has_group_overage();
         if !is_overage && !patterns.iter().any(is_unmatched_path) {
             return Ok(());
         }
-        if self.grants(entries.iter().map(|entry| ("", entry.clone()))).is_none() {
+        if self.grants(mappings.iter().map(|mapping| ("", mapping.clone()))).is_none() {
             return Err(if is_overage { GROUP_OVERAGE } else { GROUP_PATH });
         }
         if is_overage {
             tracing::warn!(
-                issuer = self.text("iss"),
+                issuer = self.string_claim("iss"),
                 subject = self.subject(),
                 cause = GROUP_OVERAGE,
                 "roles that depend on groups were not granted"

@@ -35,15 +35,15 @@ impl Discovery {
     }
 }
 
-/// Returns the `scope` parameter for a login that `entries` apply to.
-pub(super) fn scope(about: &Discovery, entries: &[Issuer]) -> String {
-    let needs_groups = entries.iter().any(|entry| entry.claims.contains_key(GROUPS));
+/// Returns the `scope` parameter for a login that `mappings` apply to.
+pub(super) fn scope(discovery: &Discovery, mappings: &[Issuer]) -> String {
+    let needs_groups = mappings.iter().any(|mapping| mapping.claims.contains_key(GROUPS));
     // `groups` is not a standard scope, so it is requested only from providers that list it.
-    let groups = Some(GROUPS).filter(|_| needs_groups && !about.scopes_supported.is_empty());
+    let groups = Some(GROUPS).filter(|_| needs_groups && !discovery.scopes_supported.is_empty());
     let defaults = ["profile", "email"].into_iter().chain(groups);
-    let defaults = defaults.filter(|scope| !about.omits_scope(scope));
-    let configured = entries.iter().flat_map(|entry| &entry.scopes).map(String::as_str);
-    let forced = entries.iter().filter_map(|entry| entry.auth_params.get(SCOPE));
+    let defaults = defaults.filter(|scope| !discovery.omits_scope(scope));
+    let configured = mappings.iter().flat_map(|mapping| &mapping.scopes).map(String::as_str);
+    let forced = mappings.iter().filter_map(|mapping| mapping.auth_params.get(SCOPE));
     let forced = forced.flat_map(|scopes| scopes.split_whitespace());
     let mut scopes = vec!["openid"];
     for scope in defaults.chain(configured).chain(forced) {
@@ -54,25 +54,25 @@ pub(super) fn scope(about: &Discovery, entries: &[Issuer]) -> String {
     scopes.join(" ")
 }
 
-/// Returns the extra parameters of all `entries`. If they conflict, the `selected` entry wins.
+/// Returns the extra parameters of all `mappings`. If they conflict, the `selected` entry wins.
 pub(super) fn extra_parameters<'a>(
     selected: &'a Issuer,
-    entries: &'a [Issuer],
+    mappings: &'a [Issuer],
 ) -> BTreeMap<&'a str, &'a str> {
-    let all = entries.iter().chain([selected]).flat_map(|entry| &entry.auth_params);
+    let all = mappings.iter().chain([selected]).flat_map(|mapping| &mapping.auth_params);
     let all = all.map(|(name, value)| (name.as_str(), value.as_str()));
     all.filter(|(name, _)| *name != SCOPE).collect()
 }
 
 /// Returns true if the entry requests a refresh token through an extra parameter.
-pub(super) fn has_offline_parameter(entry: &Issuer) -> bool {
-    entry.auth_params.get("access_type").is_some_and(|value| value == "offline")
-        || entry.auth_params.get(SCOPE).is_some_and(|value| value.contains(OFFLINE_ACCESS))
+pub(super) fn has_offline_parameter(mapping: &Issuer) -> bool {
+    mapping.auth_params.get("access_type").is_some_and(|value| value == "offline")
+        || mapping.auth_params.get(SCOPE).is_some_and(|value| value.contains(OFFLINE_ACCESS))
 }
 
-/// Returns true if one of `entries` requests a refresh token.
-pub(super) fn wants_refresh_token(entries: &[Issuer]) -> bool {
-    entries
+/// Returns true if one of `mappings` requests a refresh token.
+pub(super) fn wants_refresh_token(mappings: &[Issuer]) -> bool {
+    mappings
         .iter()
-        .any(|entry| entry.scopes.contains(OFFLINE_ACCESS) || has_offline_parameter(entry))
+        .any(|mapping| mapping.scopes.contains(OFFLINE_ACCESS) || has_offline_parameter(mapping))
 }

@@ -60,11 +60,11 @@ impl ProviderError {
 
 /// The URL of a provider's endpoint: `https://`, or `http://` on a loopback host.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct WebAddress(Url);
+pub(crate) struct ProviderUrl(Url);
 
 /// The variable parts of a request. The default is an unauthenticated `GET` for JSON.
 #[derive(Default)]
-pub(super) struct IssuerRequest {
+pub(super) struct ProviderRequest {
     pub(super) accept: Option<&'static str>,
     pub(super) authorization: Option<String>,
     /// Form body. If it is set, the request is a `POST`.
@@ -73,13 +73,13 @@ pub(super) struct IssuerRequest {
 
 /// An OAuth error response (RFC 6749 §5.2).
 #[derive(Default, Deserialize)]
-struct IssuerError {
+struct OAuthErrorResponse {
     error: String,
     #[serde(default)]
     error_description: String,
 }
 
-impl WebAddress {
+impl ProviderUrl {
     /// Parses a URL.
     ///
     /// # Errors
@@ -105,9 +105,9 @@ impl WebAddress {
     pub(super) async fn send(
         &self,
         client: &HttpClient,
-        request: IssuerRequest,
+        request: ProviderRequest,
     ) -> Result<Bytes, ProviderError> {
-        let IssuerRequest { accept, authorization, form } = request;
+        let ProviderRequest { accept, authorization, form } = request;
         // Requests are minutes apart, and a token request that fails on a stale connection is lost.
         let mut headers =
             vec![("accept", accept.unwrap_or("application/json")), ("connection", "close")];
@@ -127,13 +127,13 @@ impl WebAddress {
         if status == StatusCode::OK {
             return body.map_err(failed);
         }
-        let error: IssuerError = read(&body.unwrap_or_default()).unwrap_or_default();
+        let error: OAuthErrorResponse = parse_json(&body.unwrap_or_default()).unwrap_or_default();
         let (url, reason) = (self.0.to_string(), error.reason());
         Err(ProviderError::Status { url, status, code: error.error, reason })
     }
 }
 
-impl IssuerError {
+impl OAuthErrorResponse {
     /// Formats the error as one short line that starts with a colon, or as nothing if it is empty.
     fn reason(&self) -> String {
         let Self { error, error_description } = self;
@@ -154,12 +154,12 @@ impl IssuerError {
 }
 
 /// Parses a JSON response. Some providers send `null` instead of omitting a field.
-pub(super) fn read<T: DeserializeOwned>(answer: &[u8]) -> serde_json::Result<T> {
-    let mut answer: Value = serde_json::from_slice(answer)?;
-    if let Value::Object(said) = &mut answer {
-        said.retain(|_, value| !value.is_null());
+pub(super) fn parse_json<T: DeserializeOwned>(body: &[u8]) -> serde_json::Result<T> {
+    let mut body: Value = serde_json::from_slice(body)?;
+    if let Value::Object(fields) = &mut body {
+        fields.retain(|_, value| !value.is_null());
     }
-    serde_json::from_value(answer)
+    serde_json::from_value(body)
 }
 
 #[cfg(test)]
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn parse_requires_tls_except_on_loopback() {
-        for (url, want) in [
+        for (url, expected) in [
             ("https://a.example", Some((true, "https://a.example/"))),
             ("https://a.example:443/x", Some((true, "https://a.example/x"))),
             ("https://a.example:1/realms/x?y", Some((true, "https://a.example:1/realms/x?y"))),
@@ -185,19 +185,20 @@ mod tests {
             ("a.example", None),
             ("", None),
         ] {
-            let read = WebAddress::parse(url).ok();
-            let read = read.as_ref().map(|it| (it.is_secure(), it.0.as_str()));
-            assert_eq!(read, want, "{url}");
+            let parse_json = ProviderUrl::parse(url).ok();
+            let parse_json = parse_json.as_ref().map(|it| (it.is_secure(), it.0.as_str()));
+            assert_eq!(parse_json, expected, "{url}");
         }
     }
 
     #[test]
     fn reason_is_one_short_line() {
-        let reason = |body: &[u8]| read::<IssuerError>(body).unwrap_or_default().reason();
+        let reason =
+            |body: &[u8]| parse_json::<OAuthErrorResponse>(body).unwrap_or_default().reason();
         let long = format!(r#"{{"error":"a\nb","error_description":"{}"}}"#, "x".repeat(999));
         for more in ["", r#","error_description":null"#] {
-            let refused = format!(r#"{{"error":"invalid_grant"{more}}}"#);
-            assert_eq!(reason(refused.as_bytes()), ": invalid_grant");
+            let rejection = format!(r#"{{"error":"invalid_grant"{more}}}"#);
+            assert_eq!(reason(rejection.as_bytes()), ": invalid_grant");
         }
         assert!(reason(long.as_bytes()).starts_with(": ab xxx") && reason(b"<html>").is_empty());
         assert_eq!(reason(long.as_bytes()).chars().count(), MAX_REASON_CHARS);

@@ -10,170 +10,186 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::IssuerClaims;
-use super::browser::{IssuedTokens, IssuerLogin, NoLogin, PATIENCE};
+use super::browser::{IssuedTokens, OidcLogin, OidcLoginError, PROVIDER_TIMEOUT};
 use super::fetch::Discovery;
 use super::groups::GROUP_OVERAGE;
 use super::place::ProviderError;
 use crate::access::records::{Issuer, Login, RefreshToken};
 use crate::access::tokens::random_id;
-use crate::access::{Access, seal};
+use crate::access::{Auth, seal};
 
 /// Number of consecutive timeouts after which a provider is skipped.
-const MOST_SILENCES: usize = 3;
+const MAX_CONSECUTIVE_TIMEOUTS: usize = 3;
 
 /// The result of revalidating a login.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Later {
+pub(crate) enum RefreshOutcome {
     /// The login is still valid. Contains the new refresh token if the provider rotated it.
-    Same(Option<RefreshToken>),
+    Valid(Option<RefreshToken>),
     /// The login is revoked, for the given reason.
-    Over(String),
+    Revoked(String),
     /// The check failed for the given reason. The login stays valid.
-    Silent(String),
+    Failed(String),
 }
 
 /// Consecutive timeouts by issuer URL. An unresponsive provider is skipped for the rest of the
 /// round, so that it does not delay the users of other providers.
 #[derive(Debug, Default)]
-pub(crate) struct Silences(Mutex<BTreeMap<String, usize>>);
+pub(crate) struct RefreshFailures(Mutex<BTreeMap<String, usize>>);
 
-impl Silences {
-    fn note(&self, issuer: &str, is_silent: bool) {
+impl RefreshFailures {
+    fn record(&self, issuer: &str, timed_out: bool) {
         let mut all = self.0.lock();
-        if is_silent {
+        if timed_out {
             *all.entry(issuer.to_owned()).or_default() += 1;
         } else {
             all.remove(issuer);
         }
     }
 
-    fn are_enough(&self, issuer: &str) -> bool {
-        self.0.lock().get(issuer).is_some_and(|count| *count >= MOST_SILENCES)
+    fn should_skip(&self, issuer: &str) -> bool {
+        self.0.lock().get(issuer).is_some_and(|count| *count >= MAX_CONSECUTIVE_TIMEOUTS)
     }
 }
 
-impl IssuerLogin {
+impl OidcLogin {
     /// Returns the user's stable ID.
-    pub(crate) fn person(&self) -> String {
-        self.said.person()
+    pub(crate) fn user_id(&self) -> String {
+        self.claims.user_id()
     }
 }
 
-impl Access {
+impl Auth {
     /// Builds the records for a new login, reusing the ID of the user's previous one. Returns
     /// `None` if the login cannot be revalidated.
-    pub(crate) fn login_of(
+    pub(crate) fn login_records(
         &self,
-        arrived: &IssuerLogin,
+        oidc_login: &OidcLogin,
         before: Option<Login>,
     ) -> Option<(Login, RefreshToken)> {
-        let IssuerLogin { name, said, refresh_token } = arrived;
+        let OidcLogin { name, claims, refresh_token } = oidc_login;
         let secret = self.settings.secrets.first().filter(|_| !refresh_token.is_empty())?;
-        let sealed = seal::seal(secret, &said.person(), refresh_token)?;
+        let encrypted = seal::encrypt(secret, &claims.user_id(), refresh_token)?;
         let id = before.map_or_else(random_id, |before| Ok(before.id)).ok()?;
-        let login = Login { id, name: name.clone(), said: said.credential() };
-        Some((login, RefreshToken { sealed }))
+        let login = Login { id, name: name.clone(), said: claims.credential() };
+        Some((login, RefreshToken { sealed: encrypted }))
     }
 
     /// Returns the interval between revalidations.
-    pub(crate) const fn issuer_ask_every(&self) -> Duration {
-        self.settings.issuer_ask_every
+    pub(crate) const fn oidc_revalidation_interval(&self) -> Duration {
+        self.settings.oidc_revalidation_interval
     }
 
     /// Revalidates a login, unless its provider has timed out repeatedly.
-    pub(crate) async fn ask_again(
+    pub(crate) async fn revalidate(
         &self,
         login: &Login,
-        kept: &RefreshToken,
-        silences: &Silences,
-    ) -> Later {
-        let silent = |why: &str| Later::Silent(why.to_owned());
-        let Some(said) = IssuerClaims::of_credential(&login.said) else {
-            return silent("the stored login record is malformed");
+        stored: &RefreshToken,
+        failures: &RefreshFailures,
+    ) -> RefreshOutcome {
+        let failed = |cause: &str| RefreshOutcome::Failed(cause.to_owned());
+        let Some(claims) = IssuerClaims::from_credential(&login.said) else {
+            return failed("the stored login record is malformed");
         };
-        let same = |it: &Issuer| it.url == said.text("iss") && it.audience == said.text("aud");
-        let Some((_, issuer)) = self.entries().into_iter().find(|(_, it)| same(it)) else {
+        let same = |it: &Issuer| {
+            it.url == claims.string_claim("iss") && it.audience == claims.string_claim("aud")
+        };
+        let Some((_, issuer)) = self.role_mappings().into_iter().find(|(_, it)| same(it)) else {
             // Without a role mapping the login grants nothing anyway.
-            return Later::Same(None);
+            return RefreshOutcome::Valid(None);
         };
-        if silences.are_enough(&issuer.url) {
-            return silent("skipped after repeated timeouts of the OIDC provider");
+        if failures.should_skip(&issuer.url) {
+            return failed("skipped after repeated timeouts of the OIDC provider");
         }
-        let (person, secrets) = (said.person(), &self.settings.secrets);
-        let Some(refresh_token) = seal::open(secrets, &person, &kept.sealed) else {
-            return silent("cannot decrypt the refresh token with the configured cluster secrets");
+        let (user_id, secrets) = (claims.user_id(), &self.settings.secrets);
+        let Some(refresh_token) = seal::decrypt(secrets, &user_id, &stored.sealed) else {
+            return failed("cannot decrypt the refresh token with the configured cluster secrets");
         };
-        let Ok(asked) = timeout(PATIENCE, self.renew(&issuer, &refresh_token)).await else {
-            silences.note(&issuer.url, true);
-            return silent("the token refresh request timed out");
+        let Ok(refreshed) =
+            timeout(PROVIDER_TIMEOUT, self.refresh_tokens(&issuer, &refresh_token)).await
+        else {
+            failures.record(&issuer.url, true);
+            return failed("the token refresh request timed out");
         };
-        let (about, tokens) = match asked {
+        let (discovery, tokens) = match refreshed {
             Ok(renewed) => renewed,
-            Err(error) if error.is_invalid_grant() => return Later::Over(error.to_string()),
-            Err(error) => return Later::Silent(error.to_string()),
+            Err(error) if error.is_invalid_grant() => {
+                return RefreshOutcome::Revoked(error.to_string());
+            }
+            Err(error) => return RefreshOutcome::Failed(error.to_string()),
         };
-        let still =
-            timeout(PATIENCE, self.revocation_reason(&about, &issuer, &said, &tokens)).await;
-        silences.note(&issuer.url, still.is_err());
-        match still.unwrap_or(Err(ProviderError::Timeout(PATIENCE))) {
-            Ok(Some(reason)) => return Later::Over(reason.to_owned()),
+        let check = timeout(
+            PROVIDER_TIMEOUT,
+            self.revocation_reason(&discovery, &issuer, &claims, &tokens),
+        )
+        .await;
+        failures.record(&issuer.url, check.is_err());
+        match check.unwrap_or(Err(ProviderError::Timeout(PROVIDER_TIMEOUT))) {
+            Ok(Some(reason)) => return RefreshOutcome::Revoked(reason.to_owned()),
             Ok(None) => {}
             // The refresh succeeded, so continue: a rotated refresh token must not be lost.
-            Err(why) => {
-                tracing::debug!(error = %why, "cannot fetch the user's current OIDC claims")
+            Err(cause) => {
+                tracing::debug!(error = %cause, "cannot fetch the user's current OIDC claims")
             }
         }
         let next = Some(&tokens.refresh_token);
         let next = next.filter(|next| !next.is_empty() && **next != refresh_token);
-        let sealed = next.zip(secrets.first()).and_then(|(it, by)| seal::seal(by, &person, it));
-        Later::Same(sealed.map(|sealed| RefreshToken { sealed }))
+        let encrypted =
+            next.zip(secrets.first()).and_then(|(it, by)| seal::encrypt(by, &user_id, it));
+        RefreshOutcome::Valid(encrypted.map(|encrypted| RefreshToken { sealed: encrypted }))
     }
 
-    async fn renew(
+    async fn refresh_tokens(
         &self,
         issuer: &Issuer,
         refresh_token: &str,
     ) -> Result<(Arc<Discovery>, IssuedTokens), ProviderError> {
-        let about = self.issuers.about(&issuer.url).await.map_err(|why| match why {
-            NoLogin::Issuer(why) | NoLogin::Refused(why) => ProviderError::Unavailable(why),
-            NoLogin::Busy => ProviderError::Unavailable("discovery is rate limited".to_owned()),
-        })?;
-        let sent = vec![("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
-        let tokens = self.issuers.tokens(&about, issuer, sent).await?;
-        Ok((about, tokens))
+        let discovery =
+            self.oidc_keys.discovery(&issuer.url).await.map_err(|reason| match reason {
+                OidcLoginError::Provider(reason) | OidcLoginError::Denied(reason) => {
+                    ProviderError::Unavailable(reason)
+                }
+                OidcLoginError::Busy => {
+                    ProviderError::Unavailable("discovery is rate limited".to_owned())
+                }
+            })?;
+        let params = vec![("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
+        let tokens = self.oidc_keys.request_tokens(&discovery, issuer, params).await?;
+        Ok((discovery, tokens))
     }
 
     /// Compares a user's current claims with those from the login. Returns the reason to end the login,
     /// if there is one.
     async fn revocation_reason(
         &self,
-        about: &Discovery,
+        discovery: &Discovery,
         issuer: &Issuer,
-        said: &IssuerClaims,
+        claims: &IssuerClaims,
         tokens: &IssuedTokens,
     ) -> Result<Option<&'static str>, ProviderError> {
         const CHANGED: &str = "the user's claims have changed since the login";
         // Some providers return no ID token on refresh.
-        let mut now = if tokens.id_token.is_empty() {
-            IssuerClaims(json!({"sub": said.subject()}))
+        let mut current = if tokens.id_token.is_empty() {
+            IssuerClaims(json!({"sub": claims.subject()}))
         } else {
             self.read_id_token(&tokens.id_token, issuer)
                 .await
                 .map_err(ProviderError::InvalidToken)?
         };
-        if now.subject() != said.subject() {
+        if current.subject() != claims.subject() {
             return Ok(Some(CHANGED));
         }
-        if !said.is_answered_by(&now) {
-            if !about.userinfo_endpoint.is_empty() {
-                let more = self.issuers.ask_about(about, &tokens.access_token).await?;
-                now.learn(more).map_err(ProviderError::InvalidToken)?;
+        if !claims.has_claims_in(&current) {
+            if !discovery.userinfo_endpoint.is_empty() {
+                let user_info =
+                    self.oidc_keys.fetch_user_info(discovery, &tokens.access_token).await?;
+                current.merge_user_info(user_info).map_err(ProviderError::InvalidToken)?;
             } else if tokens.id_token.is_empty() {
                 return Ok(None);
             }
         }
-        let reason = if now.has_group_overage() { GROUP_OVERAGE } else { CHANGED };
-        Ok((!said.still_holds(&now)).then_some(reason))
+        let reason = if current.has_group_overage() { GROUP_OVERAGE } else { CHANGED };
+        Ok((!claims.has_values_in(&current)).then_some(reason))
     }
 }
 
@@ -182,13 +198,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_issuer_that_is_silent_again_and_again_is_left_alone() {
-        let silences = Silences::default();
-        let after = |issuer, is_silent| {
-            silences.note(issuer, is_silent);
-            ["a", "b"].map(|issuer| silences.are_enough(issuer))
+    fn provider_is_skipped_after_repeated_timeouts() {
+        let failures = RefreshFailures::default();
+        let after = |issuer, timed_out| {
+            failures.record(issuer, timed_out);
+            ["a", "b"].map(|issuer| failures.should_skip(issuer))
         };
-        for (issuer, is_silent, want) in [
+        for (issuer, timed_out, expected) in [
             ("a", true, [false, false]),
             ("a", true, [false, false]),
             ("b", true, [false, false]),
@@ -200,7 +216,7 @@ mod tests {
             ("b", true, [true, false]),
             ("a", false, [false, false]),
         ] {
-            assert_eq!(after(issuer, is_silent), want, "{issuer} {is_silent}");
+            assert_eq!(after(issuer, timed_out), expected, "{issuer} {timed_out}");
         }
     }
 }

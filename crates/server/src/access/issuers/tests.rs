@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
-use super::said::has;
+use super::said::claim_matches;
 use super::*;
-use crate::text::pattern::covers;
+use crate::text::pattern::matches;
 
 const URL: &str = "https://issuer.example";
 
-fn issuers() -> Issuers {
-    Issuers::new(Arc::default(), Counter::default())
+fn issuers() -> OidcKeyCache {
+    OidcKeyCache::new(Arc::default(), Counter::default())
 }
 
 /// Parses a key set with the key from RFC 7517 A.1 under each of `names`, plus unusable keys.
@@ -30,43 +30,44 @@ fn keys(names: &[&str]) -> Keys {
 }
 
 #[test]
-fn keys_are_fetched_once_a_minute_and_kept_for_a_day() {
+fn keys_are_fetched_once_a_minute_and_cached_for_a_day() {
     let issuers = issuers();
-    let begun = Instant::now();
+    let started = Instant::now();
     let knows = |id: &str, after| {
         let header = Header { kid: Some(id.to_owned()), ..Header::new(Algorithm::ES256) };
-        !issuers.candidate_keys(URL, &header, begun + after).is_empty()
+        !issuers.candidate_keys(URL, &header, started + after).is_empty()
     };
-    let want = |after| issuers.held.lock().entry(URL.into()).or_default().want(begun + after);
+    let expected =
+        |after| issuers.cache.lock().entry(URL.into()).or_default().request_fetch(started + after);
     let take = |keys, after| {
-        issuers.held.lock().get_mut(URL).unwrap().take(keys, begun + after);
+        issuers.cache.lock().get_mut(URL).unwrap().finish_fetch(keys, started + after);
     };
     let (second, minute) = (Duration::from_secs(1), Duration::from_mins(1));
-    assert!(!knows("a", second) && want(second));
+    assert!(!knows("a", second) && expected(second));
     take(Ok(keys(&["a"])), second);
     let known = ["a", "b", "secret", "other", "long", "new"].map(|id| knows(id, second));
     assert_eq!(known, [true, false, false, false, false, false]);
     // The provider rotates its key.
-    assert!(!want(minute), "the last fetch was less than a minute ago");
-    assert!(want(second + minute));
+    assert!(!expected(minute), "the last fetch was less than a minute ago");
+    assert!(expected(second + minute));
     take(Ok(keys(&["b"])), second + minute);
     assert_eq!([knows("a", minute * 2), knows("b", minute * 2)], [false, true]);
     // The provider is down. Using a key triggers a refresh, and the key stays valid for a day.
     let hour = minute * 61;
     assert!(knows("b", hour + second * 2));
-    assert_eq!(issuers.begin().collect::<Vec<_>>(), [URL.into()]);
+    assert_eq!(issuers.start_fetches().collect::<Vec<_>>(), [URL.into()]);
     take(Err(()), hour + second * 3);
-    assert!(knows("b", second + minute + KEEP) && !knows("b", second * 2 + minute + KEEP));
+    assert!(knows("b", second + minute + KEY_TTL) && !knows("b", second * 2 + minute + KEY_TTL));
 }
 
 #[test]
-fn who_is_reached_over_tls_names_nothing_that_is_not() {
+fn https_issuer_requires_https_endpoints() {
     let safe = format!("{URL}/x");
     for name in ["jwks_uri", "authorization_endpoint", "token_endpoint", "userinfo_endpoint"] {
         let is_as_safe = |issuer: &str, address: &str| {
             let mut about = json!({"jwks_uri": safe, "token_endpoint": safe});
             about[name] = address.into();
-            serde_json::from_value::<Discovery>(about).unwrap().is_as_safe_as(issuer)
+            serde_json::from_value::<Discovery>(about).unwrap().uses_tls_if_required(issuer)
         };
         assert!(is_as_safe(URL, &safe), "{name}");
         assert!(!is_as_safe(URL, "http://127.0.0.1:8848/x"), "{name}");
@@ -75,24 +76,24 @@ fn who_is_reached_over_tls_names_nothing_that_is_not() {
 }
 
 #[test]
-fn what_is_null_in_an_answer_is_not_said() {
-    let answer = br#"{"id_token": "a", "access_token": null, "refresh_token": null}"#;
-    let tokens: browser::IssuedTokens = place::read(answer).unwrap();
+fn null_response_fields_count_as_missing() {
+    let response = br#"{"id_token": "a", "access_token": null, "refresh_token": null}"#;
+    let tokens: browser::IssuedTokens = place::parse_json(response).unwrap();
     assert_eq!([&*tokens.id_token, &tokens.access_token, &tokens.refresh_token], ["a", "", ""]);
     let about = br#"{"userinfo_endpoint": null, "scopes_supported": null}"#;
-    assert_eq!(place::read::<Discovery>(about).unwrap(), Discovery::default());
-    assert!(place::read::<Discovery>(br#"{"jwks_uri": 1}"#).is_err());
+    assert_eq!(place::parse_json::<Discovery>(about).unwrap(), Discovery::default());
+    assert!(place::parse_json::<Discovery>(br#"{"jwks_uri": 1}"#).is_err());
 }
 
 #[test]
-fn claims_are_texts_lists_and_parts_of_objects() {
+fn claims_match_strings_lists_and_nested_fields() {
     let claims = json!({
         "sub": "repo:acme/orders:ref:refs/heads/main", "run": 7, "is": true, "none": null,
         "groups": ["ops", "dev"], "deep": [["ops"]],
         "realm_access": {"roles": ["publisher"]},
         "kubernetes.io": {"namespace": "prod", "serviceaccount": {"name": "orders"}},
     });
-    for (name, pattern, want) in [
+    for (name, pattern, expected) in [
         ("sub", "repo:acme/orders:*", true),
         ("sub", "repo:acme/order", false),
         ("run", "7", true),
@@ -108,12 +109,16 @@ fn claims_are_texts_lists_and_parts_of_objects() {
         ("kubernetes.io.serviceaccount.name", "orders", true),
         ("kubernetes.io.", "*", false),
     ] {
-        assert_eq!(has(&claims, name, |it| covers(pattern, it)), want, "{name}={pattern}");
+        assert_eq!(
+            claim_matches(&claims, name, |it| matches(pattern, it)),
+            expected,
+            "{name}={pattern}"
+        );
     }
 }
 
 #[test]
-fn roles_are_those_of_all_entries_that_fit() {
+fn roles_combine_all_matching_mappings() {
     let entry = |url: &str, audience: &str, claim: (&str, &str), role: &str| Issuer {
         url: url.to_owned(),
         audience: audience.to_owned(),
@@ -131,45 +136,51 @@ fn roles_are_those_of_all_entries_that_fit() {
     ];
     let grants = |mut claims: Value| {
         claims["iss"] = URL.into();
-        let said = IssuerClaims::of_credential(&IssuerClaims(claims).credential()).unwrap();
-        said.grants(entries.clone().into_iter())
+        let token_claims =
+            IssuerClaims::from_credential(&IssuerClaims(claims).credential()).unwrap();
+        token_claims.grants(entries.clone().into_iter())
     };
     let both = Some(("c x".to_owned(), ["reader".to_owned(), "writer".to_owned()].into()));
     assert_eq!(grants(json!({"aud": ["p", "q"], "sub": "x", "team": "t"})), both);
     assert_eq!(grants(json!({"aud": "q", "sub": "y", "team": "u"})), None);
     assert_eq!(grants(json!({"aud": "*", "sub": "x"})), None);
     assert!(
-        ["", "0123456789ab", "7", "[]"].iter().all(|id| IssuerClaims::of_credential(id).is_none())
+        ["", "0123456789ab", "7", "[]"]
+            .iter()
+            .all(|id| IssuerClaims::from_credential(id).is_none())
     );
-    let until = |end: Value| IssuerClaims(json!({"exp": end})).until();
+    let until = |end: Value| IssuerClaims(json!({"exp": end})).expires_at();
     let ends = [json!(7), json!(7.5), json!(u64::MAX), json!(1e300), json!(-1), json!("7")];
     assert_eq!(ends.map(until), [7, 7, u64::MAX, 0, 0, 0]);
-    assert_eq!(IssuerClaims(json!({})).until(), u64::MAX);
+    assert_eq!(IssuerClaims(json!({})).expires_at(), u64::MAX);
 }
 
 #[test]
-fn a_login_by_browser_takes_along_what_entries_look_at() {
+fn browser_login_keeps_only_mapped_claims() {
     let entry = |claims: &[(&str, &str)]| Issuer {
         url: URL.to_owned(),
         audience: "q".to_owned(),
-        claims: claims.iter().map(|(name, want)| ((*name).into(), (*want).into())).collect(),
+        claims: claims
+            .iter()
+            .map(|(name, expected)| ((*name).into(), (*expected).into()))
+            .collect(),
         roles: ["reader".to_owned()].into(),
         is_for_login: true,
         scopes: BTreeSet::new(),
         auth_params: BTreeMap::new(),
     };
     let entries = [entry(&[("groups", "ops-*")]), entry(&[("groups", "dev"), ("sub", "*")])];
-    let mut said =
+    let mut token_claims =
         IssuerClaims(json!({"iss": URL, "aud": ["q", "x"], "sub": "7", "nonce": "n", "exp": 1}));
-    assert!(!said.has_all(&entries));
-    assert!(said.learn(json!({"sub": "8", "groups": ["ops-a"]})).is_err());
+    assert!(!token_claims.has_mapped_claims(&entries));
+    assert!(token_claims.merge_user_info(json!({"sub": "8", "groups": ["ops-a"]})).is_err());
     let more = json!({"sub": "7", "groups": ["all", "ops-a", "ops-b"], "email": "a@b", "iss": "x"});
-    said.learn(more).unwrap();
-    assert!(said.has_all(&entries));
-    let brief = said.in_brief(&entries, "q");
-    let want = json!({"iss": URL, "aud": "q", "sub": "7", "groups": ["ops-a"], "quorate:called": "a@b",
+    token_claims.merge_user_info(more).unwrap();
+    assert!(token_claims.has_mapped_claims(&entries));
+    let brief = token_claims.minimized(&entries, "q");
+    let expected = json!({"iss": URL, "aud": "q", "sub": "7", "groups": ["ops-a"], "quorate:called": "a@b",
                "quorate:login": true});
-    assert_eq!(brief.0, want);
+    assert_eq!(brief.0, expected);
     let roles: BTreeSet<String> = ["reader".to_owned()].into();
     let granted =
         |entries: &[Issuer]| brief.grants(entries.iter().map(|entry| ("sso", entry.clone())));
@@ -183,21 +194,22 @@ fn a_login_by_browser_takes_along_what_entries_look_at() {
     let subject = "7".repeat(70);
     let long = IssuerClaims(json!({"iss": URL, "sub": subject, "name": "\u{1f600}".repeat(64)}));
     let (name, _) =
-        long.in_brief(&entries[1..], "q").grants([("sso", entry(&[]))].into_iter()).unwrap();
+        long.minimized(&entries[1..], "q").grants([("sso", entry(&[]))].into_iter()).unwrap();
     assert!(name.ends_with(&format!("\u{1f600} ({subject})")), "{name}");
     assert!((127..=128).contains(&name.encode_utf16().count()), "{name}");
-    for (name, want) in [
+    for (name, expected) in [
         ("ada", Some("ada")),
         ("a\u{202e}da", None),
         ("ada\u{200b}", None),
         ("\u{2066}ada", None),
         ("a\nda", None),
     ] {
-        assert_eq!(IssuerClaims(json!({"name": name})).called(), want, "{name:?}");
+        assert_eq!(IssuerClaims(json!({"name": name})).display_name(), expected, "{name:?}");
     }
 
-    let belongs = |claims: Value| IssuerClaims(claims).belongs("q", "n").err().unwrap_or_default();
-    for (claims, want) in [
+    let belongs =
+        |claims: Value| IssuerClaims(claims).validate_for_login("q", "n").err().unwrap_or_default();
+    for (claims, expected) in [
         (json!({"sub": "7", "nonce": "n"}), ""),
         (json!({"sub": "7", "nonce": "n", "azp": "q"}), ""),
         (json!({"sub": "7", "nonce": "n", "azp": "x"}), "azp"),
@@ -205,13 +217,13 @@ fn a_login_by_browser_takes_along_what_entries_look_at() {
         (json!({"sub": "7"}), "nonce"),
         (json!({"nonce": "n"}), "sub"),
     ] {
-        assert!(belongs(claims.clone()).contains(want), "{claims}");
-        assert_eq!(belongs(claims).is_empty(), want.is_empty());
+        assert!(belongs(claims.clone()).contains(expected), "{claims}");
+        assert_eq!(belongs(claims).is_empty(), expected.is_empty());
     }
 }
 
 #[test]
-fn what_was_said_at_a_login_is_looked_for_in_what_is_said_later() {
+fn revalidation_compares_claims_matched_at_login() {
     let entry = Issuer {
         url: URL.to_owned(),
         audience: "q".to_owned(),
@@ -221,8 +233,8 @@ fn what_was_said_at_a_login_is_looked_for_in_what_is_said_later() {
         scopes: BTreeSet::new(),
         auth_params: BTreeMap::new(),
     };
-    let told = json!({"iss": URL, "sub": "7", "groups": ["all", "ops-a"], "name": "ada"});
-    let said = IssuerClaims(told).in_brief(&[entry], "q");
+    let reported = json!({"iss": URL, "sub": "7", "groups": ["all", "ops-a"], "name": "ada"});
+    let token_claims = IssuerClaims(reported).minimized(&[entry], "q");
     for (now, is_answered, holds) in [
         (json!({"groups": ["ops-a", "new"], "name": "eve"}), true, true),
         (json!({"groups": ["ops-b"]}), true, false),
@@ -230,12 +242,18 @@ fn what_was_said_at_a_login_is_looked_for_in_what_is_said_later() {
         (json!({"team": "t"}), false, false),
     ] {
         let now = IssuerClaims(now);
-        assert_eq!((said.is_answered_by(&now), said.still_holds(&now)), (is_answered, holds));
+        assert_eq!(
+            (token_claims.has_claims_in(&now), token_claims.has_values_in(&now)),
+            (is_answered, holds)
+        );
     }
-    let again = said.with_login("id");
-    assert!(said.person() == again.person() && said.credential() != again.credential());
+    let again = token_claims.with_login("id");
+    assert!(
+        token_claims.user_id() == again.user_id()
+            && token_claims.credential() != again.credential()
+    );
     let other = IssuerClaims(json!({"iss": URL, "aud": "q", "sub": "8"}));
-    assert_ne!(said.person(), other.person());
+    assert_ne!(token_claims.user_id(), other.user_id());
 }
 
 /// Nodes of release 0.2.0 read the same records during a rolling upgrade.
@@ -257,12 +275,17 @@ fn token_without_key_id_is_not_tried_against_many_keys() {
     let entries = [serde_json::from_value(entry).unwrap()];
     let parts =
         [json!({"alg": "ES256"}).to_string(), json!({"iss": URL}).to_string(), "x".repeat(64)];
-    let token = parts.map(|part| crate::text::base64::url_encoded(part.as_bytes())).join(".");
+    let token = parts.map(|part| crate::text::base64::encode_url_safe(part.as_bytes())).join(".");
     for (count, expected) in
-        [(MAX_CANDIDATE_KEYS, NO_KEY), (MAX_CANDIDATE_KEYS + 1, "too many keys")]
+        [(MAX_CANDIDATE_KEYS, KEY_NOT_FOUND), (MAX_CANDIDATE_KEYS + 1, "too many keys")]
     {
-        issuers.held.lock().entry(URL.into()).or_default().take(Ok(keys(&vec!["a"; count])), now);
-        let error = issuers.read(&token, &entries, now).unwrap_err();
+        issuers
+            .cache
+            .lock()
+            .entry(URL.into())
+            .or_default()
+            .finish_fetch(Ok(keys(&vec!["a"; count])), now);
+        let error = issuers.verify(&token, &entries, now).unwrap_err();
         assert!(error.contains(expected), "{count}: {error}");
     }
 }

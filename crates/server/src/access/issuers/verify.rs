@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use super::parameters::{OFFLINE_ACCESS, has_offline_parameter};
 use super::place::ProviderError;
-use super::{DIRECTORY, fetch};
-use crate::access::Access;
+use super::{LDAP_ISSUER, fetch};
+use crate::access::Auth;
 use crate::access::records::Issuer;
 
 /// Short enough that the write still fits into the CLI's request timeout.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(4);
 
-impl Access {
+impl Auth {
     /// Runs discovery for a new issuer and returns warnings. An unreachable provider causes only a
     /// warning, because it may be deployed later than Quorate.
     ///
@@ -22,11 +22,17 @@ impl Access {
         &self,
         issuer: &Issuer,
     ) -> Result<Vec<String>, ProviderError> {
-        if issuer.url == DIRECTORY {
+        if issuer.url == LDAP_ISSUER {
             return Ok(Vec::new());
         }
-        let about = match fetch::all(&issuer.url, &self.issuers.files, VERIFY_TIMEOUT).await {
-            Ok((_, about)) => about,
+        let discovery = match fetch::fetch_keys_and_metadata(
+            &issuer.url,
+            &self.oidc_keys.files,
+            VERIFY_TIMEOUT,
+        )
+        .await
+        {
+            Ok((_, discovery)) => discovery,
             Err(error @ ProviderError::IssuerMismatch { .. }) => return Err(error),
             Err(error) => {
                 return Ok(vec![format!(
@@ -37,7 +43,7 @@ impl Access {
         };
         let mut warnings = Vec::new();
         let has_endpoints =
-            !about.authorization_endpoint.is_empty() && !about.token_endpoint.is_empty();
+            !discovery.authorization_endpoint.is_empty() && !discovery.token_endpoint.is_empty();
         if issuer.is_for_login && !has_endpoints {
             warnings.push(
                 "browser login will fail: the provider has no authorization or token endpoint"
@@ -45,7 +51,7 @@ impl Access {
             );
         }
         if issuer.scopes.contains(OFFLINE_ACCESS)
-            && about.omits_scope(OFFLINE_ACCESS)
+            && discovery.omits_scope(OFFLINE_ACCESS)
             && !has_offline_parameter(issuer)
         {
             warnings.push(

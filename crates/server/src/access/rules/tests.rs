@@ -2,17 +2,17 @@
 
 use super::*;
 
-fn place(text: &str) -> Place<'_> {
+fn resource_path(text: &str) -> ResourcePath<'_> {
     let mut parts = text.splitn(4, [':', '/']);
     let mut next = || parts.next().unwrap();
     let (namespace, group, kind) = (next(), next(), next());
-    let all = [Kind::Config, Kind::Naming, Kind::Lock];
+    let all = [ResourceKind::Config, ResourceKind::Naming, ResourceKind::Lock];
     let kind = all.into_iter().find(|known| known.name() == kind).unwrap();
-    Place { namespace, group, kind, name: next() }
+    ResourcePath { namespace, group, kind, name: next() }
 }
 
 #[test]
-fn patterns_grant_what_they_say_and_no_more() {
+fn patterns_grant_only_matching_resources() {
     for (resource, granted, denied) in [
         (
             "dev:*:*",
@@ -42,50 +42,60 @@ fn patterns_grant_what_they_say_and_no_more() {
         ("nacos/admin", "", "dev:G:config/x"),
         ("", "", "public:G:config/a"),
     ] {
-        let mut rights = Rights::default();
-        rights.grant(resource, "r");
-        for (keys, want) in [(granted, true), (denied, false)] {
+        let mut permissions = PermissionSet::default();
+        permissions.grant(resource, "r");
+        for (keys, expected) in [(granted, true), (denied, false)] {
             for key in keys.split_whitespace() {
-                assert_eq!(rights.may(Action::Read, place(key)), want, "{resource} {key}");
+                assert_eq!(
+                    permissions.allows(Action::Read, resource_path(key)),
+                    expected,
+                    "{resource} {key}"
+                );
             }
         }
-        assert!(!rights.may(Action::Write, place("dev:G1:config/x")), "{resource}");
+        assert!(!permissions.allows(Action::Write, resource_path("dev:G1:config/x")), "{resource}");
     }
 }
 
 #[test]
-fn areas_are_granted_one_by_one() {
-    let may = |resource, area, action| {
-        let mut rights = Rights::default();
-        rights.grant(resource, "rw");
-        rights.may_in(area, action)
+fn cluster_areas_are_granted_separately() {
+    let allows = |resource, area, action| {
+        let mut permissions = PermissionSet::default();
+        permissions.grant(resource, "rw");
+        permissions.allows_area(area, action)
     };
-    assert!(may("cluster/members", Area::Members, Action::Write));
-    assert!(may("nacos/admin", Area::Operations, Action::Write));
-    assert!(may("*", Area::State, Action::Read) && !may("*", Area::State, Action::Write));
+    assert!(allows("cluster/members", Area::Members, Action::Write));
+    assert!(allows("nacos/admin", Area::Operations, Action::Write));
+    assert!(allows("*", Area::State, Action::Read) && !allows("*", Area::State, Action::Write));
     for area in [Area::Access, Area::Backup, Area::Operations] {
-        assert!(!may("*", area, Action::Read) && !may("cluster/access", area, Action::Read));
-        assert!(Rights::all().may_in(area, Action::Administer));
+        assert!(!allows("*", area, Action::Read) && !allows("cluster/access", area, Action::Read));
+        assert!(PermissionSet::all().allows_area(area, Action::Administer));
     }
 }
 
 #[test]
-fn namespaces_are_known_by_any_right_there() {
-    let mut rights = Rights::default();
-    rights.grant("dev:G:config/a", "r");
-    rights.grant("test-*:*:*", "ra");
-    rights.grant("*:G:config/x", "a");
-    let writes = ["dev", "prod"].map(|it| rights.may_some_in(Action::Write, it));
-    let reads = ["dev", "test-1", "prod"].map(|it| rights.may_some_in(Action::Read, it));
+fn any_permission_makes_namespace_visible() {
+    let mut permissions = PermissionSet::default();
+    permissions.grant("dev:G:config/a", "r");
+    permissions.grant("test-*:*:*", "ra");
+    permissions.grant("*:G:config/x", "a");
+    let writes = ["dev", "prod"].map(|it| permissions.allows_any_in(Action::Write, it));
+    let reads = ["dev", "test-1", "prod"].map(|it| permissions.allows_any_in(Action::Read, it));
     assert_eq!((writes, reads), ([false; 2], [true, true, false]));
-    let known = ["dev", "test-1", "prod"].map(|it| (rights.knows(it), rights.administers(it)));
+    let known = ["dev", "test-1", "prod"]
+        .map(|it| (permissions.has_any_in(it), permissions.administers(it)));
     assert_eq!(known, [(true, false), (true, true), (true, false)]);
-    assert!(is_understood("*") && is_understood(":*:*") && !is_understood("a:b+:*"));
+    assert!(is_valid_resource("*") && is_valid_resource(":*:*") && !is_valid_resource("a:b+:*"));
 }
 
 #[test]
-fn lock_resource_is_understood_only_if_it_can_match() {
-    let lock = Place { namespace: "public", group: LOCK_GROUP, kind: Kind::Lock, name: "a" };
+fn lock_resource_is_valid_only_if_it_can_match() {
+    let lock = ResourcePath {
+        namespace: "public",
+        group: LOCK_GROUP,
+        kind: ResourceKind::Lock,
+        name: "a",
+    };
     for (resource, expected) in [
         ("public:*:lock/*", true),
         (":*:lock/a", true),
@@ -95,11 +105,11 @@ fn lock_resource_is_understood_only_if_it_can_match() {
         ("public:DEFAULT_GROUP:lock/*", false),
         ("*:G*:lock/*", false),
     ] {
-        let mut rights = Rights::default();
-        rights.grant(resource, "w");
-        assert_eq!(rights.may(Action::Write, lock), expected, "{resource}");
-        assert_eq!(is_understood(resource), expected, "{resource}");
+        let mut permissions = PermissionSet::default();
+        permissions.grant(resource, "w");
+        assert_eq!(permissions.allows(Action::Write, lock), expected, "{resource}");
+        assert_eq!(is_valid_resource(resource), expected, "{resource}");
         assert_eq!(is_unmatchable_lock(resource), !expected, "{resource}");
     }
-    assert!(is_understood("dev:G:*"));
+    assert!(is_valid_resource("dev:G:*"));
 }

@@ -8,18 +8,18 @@ use anyhow::{Context as _, Error, Result};
 use quorate_core::content::ContentType;
 use serde::{Deserialize, Deserializer, Serialize, de};
 
-use super::config::Live;
-use super::name::Name;
+use super::config::CurrentConfig;
+use super::name::ResourceName;
 use super::saved;
-use crate::archive::Item;
+use crate::archive::ArchiveItem;
 
 /// The name of the metadata file at the root of a directory.
-pub(super) const ABOUT_FILE: &str = "about.toml";
+pub(super) const METADATA_FILE: &str = "about.toml";
 
 /// The metadata of a configuration. In a publish, a field that is `None` keeps its stored value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct About {
+pub(crate) struct FileMetadata {
     #[serde(rename = "type")]
     pub(crate) content_type: Option<String>,
     pub(crate) description: Option<String>,
@@ -34,9 +34,9 @@ pub(crate) struct About {
     pub(crate) encrypted_data_key: Option<String>,
 }
 
-impl About {
+impl FileMetadata {
     /// Returns each field with its name in a publish request and its name in a read response.
-    pub(in crate::administer) const fn said(
+    pub(in crate::administer) const fn fields(
         &self,
     ) -> [(&Option<String>, &'static str, &'static str); 8] {
         [
@@ -52,10 +52,13 @@ impl About {
     }
 
     /// Returns the metadata of a stored configuration. Omits a type that the data ID implies.
-    pub(in crate::administer) fn of(live: &Live, name: &Name) -> Self {
-        let field = |key| live.text(key).filter(|text| !text.is_empty()).map(str::to_owned);
+    pub(in crate::administer) fn from_current(
+        current: &CurrentConfig,
+        name: &ResourceName,
+    ) -> Self {
+        let field = |key| current.text(key).filter(|text| !text.is_empty()).map(str::to_owned);
         Self {
-            content_type: field("type").filter(|it| it != type_of(&name.name)),
+            content_type: field("type").filter(|it| it != content_type_for(&name.name)),
             description: field("desc"),
             tags: field("configTags"),
             app: field("appName"),
@@ -67,7 +70,7 @@ impl About {
     }
 
     /// Returns the metadata of an archive entry.
-    pub(super) fn from_archive(item: Item) -> Self {
+    pub(super) fn from_archive(item: ArchiveItem) -> Self {
         let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
         Self {
             content_type: Some(ContentType::parse_or_text(&item.kind).as_str().to_owned()),
@@ -102,14 +105,14 @@ fn deserialize_tags<'de, D: Deserializer<'de>>(
     }
 }
 
-/// The sections of [`ABOUT_FILE`], keyed by the relative path of the file that each describes.
+/// The sections of [`METADATA_FILE`], keyed by the relative path of the file that each describes.
 #[derive(Debug, Default)]
-pub(super) struct AboutFile(BTreeMap<String, About>);
+pub(super) struct MetadataFile(BTreeMap<String, FileMetadata>);
 
-impl AboutFile {
+impl MetadataFile {
     /// Reads the file in `directory`. A missing file has no sections.
     pub(super) fn read(directory: &Path) -> Result<Self> {
-        let path = directory.join(ABOUT_FILE);
+        let path = directory.join(METADATA_FILE);
         if !path.exists() {
             return Ok(Self::default());
         }
@@ -119,7 +122,7 @@ impl AboutFile {
 
     /// Writes the file in `directory`, unless it would be new and empty.
     pub(super) fn write(&self, directory: &Path) -> Result<()> {
-        let path = directory.join(ABOUT_FILE);
+        let path = directory.join(METADATA_FILE);
         if self.0.is_empty() && !path.exists() {
             return Ok(());
         }
@@ -128,16 +131,16 @@ impl AboutFile {
     }
 
     /// Replaces the section of a configuration. Empty metadata removes the section.
-    pub(super) fn set(&mut self, name: &Name, about: About) {
-        if about == About::default() {
+    pub(super) fn set(&mut self, name: &ResourceName, metadata: FileMetadata) {
+        if metadata == FileMetadata::default() {
             self.0.remove(&name.to_string());
         } else {
-            self.0.insert(name.to_string(), about);
+            self.0.insert(name.to_string(), metadata);
         }
     }
 
     /// Removes the section of a file and returns it.
-    pub(super) fn take(&mut self, path: &str) -> About {
+    pub(super) fn take(&mut self, path: &str) -> FileMetadata {
         self.0.remove(path).unwrap_or_default()
     }
 
@@ -147,7 +150,7 @@ impl AboutFile {
 }
 
 /// Returns the content type that the extension of a data ID implies.
-pub(super) fn type_of(name: &str) -> &'static str {
+pub(super) fn content_type_for(name: &str) -> &'static str {
     match name.rsplit_once('.').map(|(_, end)| end.to_ascii_lowercase()).as_deref() {
         Some("yaml" | "yml") => "yaml",
         Some("json") => "json",

@@ -9,17 +9,17 @@ use anyhow::{Context as _, Error, Result, bail, ensure};
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
-use super::about::About;
-use super::config::{is_same, publish};
-use super::difference::difference;
+use super::about::FileMetadata;
+use super::config::{is_up_to_date, publish};
+use super::difference::unified_diff;
 use super::exports::{DefaultNames, ExportFile, FileFormat, has_extension};
 use super::folder::{Folder, can_be_file};
-use super::name::Name;
-use super::transfer::counted;
+use super::name::ResourceName;
 use super::transfer::input::{InputConfig, Layout, TransferInput};
-use super::{Desk, PUBLIC, Printout, saved};
+use super::transfer::pluralize;
+use super::{CommandContext, CommandOutput, DEFAULT_NAMESPACE, saved};
 use crate::access::rules::RULES_GROUP;
-use crate::administer::show::{complain, harmless, text};
+use crate::administer::show::{escape_control_chars, print_error, text};
 use crate::text::pairs::encoded;
 
 /// Maximum number of changes in one atomic write.
@@ -29,20 +29,20 @@ const MAX_CHANGES: usize = 1000;
 const MAX_BATCH_BYTES: usize = 16 << 20;
 
 /// Splits changes into batches that each fit in one request. An atomic list is never split.
-pub(in crate::administer) fn parts(changes: &[Value], is_atomic: bool) -> Vec<&[Value]> {
-    let mut parts = Vec::new();
+pub(in crate::administer) fn split_batches(changes: &[Value], is_atomic: bool) -> Vec<&[Value]> {
+    let mut batches = Vec::new();
     let (mut start, mut bytes) = (0, 0);
     for (at, change) in changes.iter().enumerate() {
         let size = change["publish"]["content"].as_str().map_or(0, str::len);
         if !is_atomic && at > start && (at - start == MAX_CHANGES || bytes + size > MAX_BATCH_BYTES)
         {
-            parts.extend(changes.get(start..at));
+            batches.extend(changes.get(start..at));
             (start, bytes) = (at, 0);
         }
         bytes += size;
     }
-    parts.extend(changes.get(start..).filter(|rest| !rest.is_empty()));
-    parts
+    batches.extend(changes.get(start..).filter(|rest| !rest.is_empty()));
+    batches
 }
 
 /// The arguments of `quorate apply` or `quorate config import`.
@@ -79,21 +79,21 @@ struct ApplyPlan {
 
 impl ApplyPlan {
     fn record(&mut self, outcome: &'static str, entry: &impl ToString, line: &str) {
-        self.text.extend([harmless(line).as_str(), "\n"]);
+        self.text.extend([escape_control_chars(line).as_str(), "\n"]);
         self.outcomes.entry(outcome).or_default().push(entry.to_string());
     }
 
     /// Records a change with its diff and the number of listening clients.
     async fn record_diff(
         &mut self,
-        desk: &Desk,
-        name: &Name,
+        ctx: &CommandContext,
+        name: &ResourceName,
         before: Option<&str>,
         after: Option<&str>,
     ) -> Result<()> {
         let mut clients = 0;
         if !self.has_unreachable_node {
-            let response = desk.listeners(name).await.map_err(Error::msg)?;
+            let response = ctx.listeners(name).await.map_err(Error::msg)?;
             clients = response["total"].as_u64().unwrap_or_default();
             self.has_unreachable_node = response["silentNodes"].as_u64().is_some_and(|it| it > 0);
         }
@@ -109,16 +109,16 @@ impl ApplyPlan {
         };
         self.record(outcome, name, &format!("{sign} {name}{listeners}"));
         let [before, after] = [before, after].map(Option::unwrap_or_default);
-        self.text.push_str(&difference(("server", before), ("local", after)));
+        self.text.push_str(&unified_diff(("server", before), ("local", after)));
         Ok(())
     }
 
     /// Deletes the configurations in `unmatched`, which have no file in the input.
     async fn prune(
         &mut self,
-        desk: &Desk,
+        ctx: &CommandContext,
         input: &TransferInput,
-        unmatched: BTreeMap<Name, Value>,
+        unmatched: BTreeMap<ResourceName, Value>,
     ) -> Result<()> {
         let ignored: BTreeSet<_> =
             input.ignored.iter().filter_map(|path| path.rsplit('/').next()).collect();
@@ -133,28 +133,29 @@ impl ApplyPlan {
                 self.record("kept", &name, &line);
                 continue;
             }
-            let live = desk.live(&name).await.map_err(Error::msg)?;
-            self.record_diff(desk, &name, Some(live.content().unwrap_or_default()), None).await?;
+            let live = ctx.fetch_current(&name).await.map_err(Error::msg)?;
+            self.record_diff(ctx, &name, Some(live.content().unwrap_or_default()), None).await?;
             self.changes.push(json!({"remove": {"namespace": name.namespace, "group": name.group,
                 "dataId": name.name, "expectedMd5": row["md5"]}}));
         }
         Ok(())
     }
 
-    fn report(&self, desk: &Desk, revisions: &[Value]) -> Printout {
+    fn report(&self, ctx: &CommandContext, revisions: &[Value]) -> CommandOutput {
         let rejected = self.outcomes.get("refused");
         let healthy = rejected.is_none();
-        if desk.is_json {
+        if ctx.is_json {
             let mut report = json!(self.outcomes);
             report["revisions"] = json!(revisions);
-            return Printout { healthy, text: format!("{report:#}\n") };
+            return CommandOutput { is_success: healthy, text: format!("{report:#}\n") };
         }
-        let changes = counted(self.changes.len(), "change");
+        let changes = pluralize(self.changes.len(), "change");
         let summary = match (rejected, revisions) {
             _ if self.changes.is_empty() => "no changes".to_owned(),
-            (Some(rejected), _) => {
-                harmless(&format!("the server would reject:\n  {}", rejected.join("\n  ")))
-            }
+            (Some(rejected), _) => escape_control_chars(&format!(
+                "the server would reject:\n  {}",
+                rejected.join("\n  ")
+            )),
             (None, []) => format!("{changes} would be made"),
             (None, [revision]) => format!(
                 "made {changes} at revision {revision}; to undo, run: quorate config rollback \
@@ -167,7 +168,7 @@ impl ApplyPlan {
         } else {
             ""
         };
-        Printout { healthy, text: format!("{}{warning}{summary}\n", self.text) }
+        CommandOutput { is_success: healthy, text: format!("{}{warning}{summary}\n", self.text) }
     }
 }
 
@@ -176,15 +177,15 @@ fn joined(revisions: &[Value]) -> String {
 }
 
 impl ApplyTask {
-    pub(super) async fn perform(self, desk: &Desk) -> Result<Printout> {
-        let mut input = self.read(desk.namespace.as_deref())?;
-        self.check_flags(desk, &mut input)?;
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+        let mut input = self.read(ctx.namespace.as_deref())?;
+        self.check_flags(ctx, &mut input)?;
         for note in &input.notes {
-            complain(note);
+            print_error(note);
         }
-        input.validate(desk).await?;
+        input.validate(ctx).await?;
         self.check_invalid(&input)?;
-        let plan = self.plan(desk, &input).await?;
+        let plan = self.plan(ctx, &input).await?;
         let (count, is_atomic) = (plan.changes.len(), matches!(self.mode, ApplyMode::Apply { .. }));
         ensure!(
             !is_atomic || count <= MAX_CHANGES,
@@ -193,8 +194,8 @@ impl ApplyTask {
         );
         let mut revisions = Vec::new();
         if !self.is_dry_run {
-            for batch in parts(&plan.changes, is_atomic) {
-                match desk.change(batch, false).await {
+            for batch in split_batches(&plan.changes, is_atomic) {
+                match ctx.commit_changes(batch, false).await {
                     Ok(mut response) => revisions.push(response["revision"].take()),
                     Err(error) if revisions.is_empty() => bail!("{error}"),
                     Err(error) => bail!(
@@ -204,7 +205,7 @@ impl ApplyTask {
                 }
             }
         }
-        Ok(plan.report(desk, &revisions))
+        Ok(plan.report(ctx, &revisions))
     }
 
     fn read(&self, namespace: Option<&str>) -> Result<TransferInput> {
@@ -226,20 +227,20 @@ impl ApplyTask {
                 folder.read()
             }
             ApplyMode::Import { format, .. } => {
-                let namespace = namespace.unwrap_or(PUBLIC);
+                let namespace = namespace.unwrap_or(DEFAULT_NAMESPACE);
                 ExportFile { path, format, encoding, namespace, names }.read()
             }
         }
     }
 
     /// Rejects `--prune` unless the input and the flags state exactly what it may delete.
-    fn check_flags(&self, desk: &Desk, input: &mut TransferInput) -> Result<()> {
+    fn check_flags(&self, ctx: &CommandContext, input: &mut TransferInput) -> Result<()> {
         let prune = matches!(self.mode, ApplyMode::Apply { prune: true });
         let (path, has_group) = (self.path.display(), self.names.group.is_some());
         match input.layout {
             Layout::File => ensure!(!prune, "--prune requires a directory, but {path} is a file"),
             Layout::Flat => ensure!(
-                !prune || has_group && desk.namespace.is_some(),
+                !prune || has_group && ctx.namespace.is_some(),
                 "{path} is a flat directory, so --prune requires --namespace and --group to select \
                  the group to prune"
             ),
@@ -267,13 +268,13 @@ impl ApplyTask {
         };
         bail!(
             "found {} in {}:\n  {}\nNothing was changed.{advice}",
-            counted(input.invalid.len(), "problem"),
+            pluralize(input.invalid.len(), "problem"),
             self.path.display(),
             input.invalid.join("\n  ")
         )
     }
 
-    async fn plan(&self, desk: &Desk, input: &TransferInput) -> Result<ApplyPlan> {
+    async fn plan(&self, ctx: &CommandContext, input: &TransferInput) -> Result<ApplyPlan> {
         let mut plan = ApplyPlan::default();
         for path in &input.ignored {
             plan.record("ignored", path, &format!("! ignored {path}"));
@@ -292,34 +293,34 @@ impl ApplyTask {
                 continue;
             }
             let path = format!("/quorate/v1/configs?namespace={}&", encoded(namespace));
-            for row in desk.rows(&path, "configs", usize::MAX).await.map_err(Error::msg)?.0 {
+            for row in ctx.rows(&path, "configs", usize::MAX).await.map_err(Error::msg)?.0 {
                 let [group, data_id] = ["group", "dataId"].map(|key| text(&row[key]));
-                rows.insert(Name::new(namespace, &group, &data_id), row);
+                rows.insert(ResourceName::new(namespace, &group, &data_id), row);
             }
         }
         for (name, config) in &input.configs {
             let content = content_for(&input.layout, config, None);
-            if !rows.remove(name).is_some_and(|row| has(&row, &content, &config.about)) {
-                self.plan_publish(desk, &mut plan, &input.layout, (name, config)).await?;
+            if !rows.remove(name).is_some_and(|row| row_matches(&row, &content, &config.about)) {
+                self.plan_publish(ctx, &mut plan, &input.layout, (name, config)).await?;
             }
         }
         if prune {
             rows.retain(|name, _| input.layout == Layout::Tree || name.group == self.names.group());
-            plan.prune(desk, input, rows).await?;
+            plan.prune(ctx, input, rows).await?;
         }
         Ok(plan)
     }
 
     async fn plan_publish(
         &self,
-        desk: &Desk,
+        ctx: &CommandContext,
         plan: &mut ApplyPlan,
         layout: &Layout,
-        (name, config): (&Name, &InputConfig),
+        (name, config): (&ResourceName, &InputConfig),
     ) -> Result<()> {
-        let live = desk.live(name).await.map_err(Error::msg)?;
+        let live = ctx.fetch_current(name).await.map_err(Error::msg)?;
         let content = content_for(layout, config, live.content());
-        if is_same(&content, &config.about, &live) {
+        if is_up_to_date(&content, &config.about, &live) {
             return Ok(());
         }
         match (self.mode, live.content()) {
@@ -330,15 +331,15 @@ impl ApplyTask {
             }
             // An import can create thousands of configurations, so it omits their diffs.
             (ApplyMode::Import { .. }, None) => plan.record("created", name, &format!("+ {name}")),
-            (_, before) => plan.record_diff(desk, name, before, Some(&content)).await?,
+            (_, before) => plan.record_diff(ctx, name, before, Some(&content)).await?,
         }
         let change = publish(name, &content, &config.about, &live);
         let content_type = text(&change["publish"]["type"]);
-        if let Some(error) = desk.mistake(&content_type, &content).await.map_err(Error::msg)? {
-            complain(&format!("{name}: {error}"));
+        if let Some(error) = ctx.check_syntax(&content_type, &content).await.map_err(Error::msg)? {
+            print_error(&format!("{name}: {error}"));
         }
         if self.is_dry_run
-            && let Some(reason) = desk.refusal(&change).await.map_err(Error::msg)?
+            && let Some(reason) = ctx.rejection_reason(&change).await.map_err(Error::msg)?
         {
             plan.outcomes.entry("refused").or_default().push(format!("{name}: {reason}"));
         }
@@ -353,15 +354,15 @@ fn content_for(layout: &Layout, config: &InputConfig, stored: Option<&str>) -> S
     if *layout == Layout::Export {
         config.content.clone()
     } else {
-        saved::with_line_ends(&config.content, stored)
+        saved::match_line_endings(&config.content, stored)
     }
 }
 
 /// Returns whether a row of the configuration list proves that a publish would change nothing. Rows
 /// omit some metadata, so `false` is inconclusive.
-pub(in crate::administer) fn has(row: &Value, content: &str, about: &About) -> bool {
-    row["md5"] == Md5::of(content.as_bytes()).to_string()
-        && about.said().iter().all(|(value, key, _)| {
+pub(in crate::administer) fn row_matches(row: &Value, content: &str, about: &FileMetadata) -> bool {
+    row["md5"] == Md5::compute(content.as_bytes()).to_string()
+        && about.fields().iter().all(|(value, key, _)| {
             value.as_deref().is_none_or(|value| row[*key].as_str() == Some(value))
         })
 }
@@ -371,13 +372,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_respect_count_and_size_limits() {
+    fn split_batches_respects_count_and_size_limits() {
         let changes = |sizes: &[usize]| -> Vec<Value> {
             let change = |size: &usize| json!({"publish": {"content": "x".repeat(*size)}});
             sizes.iter().map(change).collect()
         };
         let lengths = |sizes: &[usize], is_whole| {
-            parts(&changes(sizes), is_whole).iter().map(|part| part.len()).collect::<Vec<_>>()
+            split_batches(&changes(sizes), is_whole)
+                .iter()
+                .map(|part| part.len())
+                .collect::<Vec<_>>()
         };
         assert_eq!(lengths(&[1; 2500], false), [1000, 1000, 500]);
         assert_eq!(lengths(&[MAX_BATCH_BYTES, 1, MAX_BATCH_BYTES - 1, 1], false), [1, 2, 1]);

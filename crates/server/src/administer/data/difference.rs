@@ -4,16 +4,16 @@ use std::io::IsTerminal;
 
 use similar::TextDiff;
 
-use crate::administer::show::harmless;
+use crate::administer::show::escape_control_chars;
 
 /// Returns the diff of two `(label, text)` pairs with three lines of context, or "" if they are equal.
-pub(super) fn difference(before: (&str, &str), after: (&str, &str)) -> String {
-    let found = TextDiff::from_lines(before.1, after.1);
-    let text = found.unified_diff().context_radius(3).header(before.0, after.0).to_string();
+pub(super) fn unified_diff(before: (&str, &str), after: (&str, &str)) -> String {
+    let diff = TextDiff::from_lines(before.1, after.1);
+    let text = diff.unified_diff().context_radius(3).header(before.0, after.0).to_string();
     let is_plain = std::env::var_os("NO_COLOR").is_some_and(|set| !set.is_empty());
     match std::io::stdout().is_terminal() {
-        true if is_plain => harmless(&text),
-        true => colored(&harmless(&text)),
+        true if is_plain => escape_control_chars(&text),
+        true => colored(&escape_control_chars(&text)),
         false => text,
     }
 }
@@ -39,8 +39,8 @@ mod tests {
 
     #[test]
     fn diff_shows_changed_lines() {
-        assert_eq!(difference(("a", "x\n"), ("b", "x\n")), "");
-        let shown = difference(("a", "x\ny\n"), ("b", "x\nz\n"));
+        assert_eq!(unified_diff(("a", "x\n"), ("b", "x\n")), "");
+        let shown = unified_diff(("a", "x\ny\n"), ("b", "x\nz\n"));
         assert_eq!(shown, "--- a\n+++ b\n@@ -1,2 +1,2 @@\n x\n-y\n+z\n");
         assert!(colored(&shown).contains("\u{1b}[31m-y\u{1b}[0m\n"));
     }

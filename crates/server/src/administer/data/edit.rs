@@ -6,51 +6,52 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use super::about::type_of;
-use super::config::Live;
-use super::difference::difference;
-use super::name::Name;
-use super::{Desk, saved};
+use super::about::content_type_for;
+use super::config::CurrentConfig;
+use super::difference::unified_diff;
+use super::name::ResourceName;
+use super::{CommandContext, saved};
 use crate::access::tokens::random_id;
-use crate::administer::show::{complain, print};
+use crate::administer::show::{print, print_error};
 
 /// The edited content, in a temporary directory that only the user can read.
-pub(super) struct Draft {
-    folder: PathBuf,
+pub(super) struct EditBuffer {
+    directory: PathBuf,
     file: PathBuf,
     content: String,
 }
 
-impl Draft {
+impl EditBuffer {
     pub(super) fn content(&self) -> &str {
         &self.content
     }
 
     /// Deletes the temporary directory.
     pub(super) fn remove(&self) {
-        if let Err(error) = fs::remove_dir_all(&self.folder) {
-            complain(&format!("warning: cannot delete {}: {error}", self.folder.display()));
+        if let Err(error) = fs::remove_dir_all(&self.directory) {
+            print_error(&format!("warning: cannot delete {}: {error}", self.directory.display()));
         }
     }
 
     /// Appends the path of the draft to an error message, so that the edit is not lost.
-    pub(super) fn kept(&self, why: &str) -> String {
-        format!("{why}; your edit is saved in {}", self.file.display())
+    pub(super) fn with_saved_path(&self, reason: &str) -> String {
+        format!("{reason}; your edit is saved in {}", self.file.display())
     }
 
-    fn open(name: &Name, before: &str) -> Result<Self, String> {
-        let folder = std::env::temp_dir().join(format!("quorate-{}", random_id()?));
+    fn open(name: &ResourceName, before: &str) -> Result<Self, String> {
+        let directory = std::env::temp_dir().join(format!("quorate-{}", random_id()?));
         // Editors choose syntax highlighting by the file extension.
-        let file = folder.join(&name.name);
-        let made = DirBuilder::new().mode(0o700).create(&folder);
-        made.and_then(|()| fs::write(&file, before))
+        let file = directory.join(&name.name);
+        let created = DirBuilder::new().mode(0o700).create(&directory);
+        created
+            .and_then(|()| fs::write(&file, before))
             .map_err(|error| format!("cannot write {}: {error}", file.display()))?;
-        Ok(Self { folder, file, content: before.to_owned() })
+        Ok(Self { directory, file, content: before.to_owned() })
     }
 
     /// Runs the editor and reads the result. Drops the final newline that editors add if the original
     /// had none.
-    fn change(&mut self, before: &str) -> Result<(), String> {
+    fn run_editor(&mut self, before: &str) -> Result<(), String> {
         let variable = |name| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
         let editor =
             variable("VISUAL").or_else(|| variable("EDITOR")).unwrap_or_else(|| "vi".to_owned());
@@ -59,18 +60,19 @@ impl Draft {
             .args(["-c", &format!("{editor} \"$1\""), "sh"])
             .arg(&self.file)
             .status();
-        let is_done =
+        let is_success =
             run.map_err(|error| format!("cannot run editor {editor:?}: {error}"))?.success();
-        if !is_done {
-            let why = format!("editor {editor:?} failed: check $VISUAL and $EDITOR");
-            if fs::read(&self.file).is_ok_and(|left| left == before.as_bytes()) {
+        if !is_success {
+            let reason = format!("editor {editor:?} failed: check $VISUAL and $EDITOR");
+            if fs::read(&self.file).is_ok_and(|saved_bytes| saved_bytes == before.as_bytes()) {
                 self.remove();
-                return Err(why);
+                return Err(reason);
             }
-            return Err(self.kept(&why));
+            return Err(self.with_saved_path(&reason));
         }
-        let after = saved::read_content(&self.file, None).map_err(|why| self.kept(&why))?;
-        let mut after = saved::with_line_ends(&after, Some(before));
+        let after = saved::read_content(&self.file, None)
+            .map_err(|reason| self.with_saved_path(&reason))?;
+        let mut after = saved::match_line_endings(&after, Some(before));
         if !before.is_empty() && !before.ends_with('\n') && after.ends_with('\n') {
             after.pop();
         }
@@ -81,7 +83,7 @@ impl Draft {
 
 /// Prompts on stderr and returns the first letter of the reply. An empty reply selects the first letter
 /// of `allowed`, and a letter that is not in `allowed` counts as `n`.
-pub(super) fn ask(question: &str, allowed: &str) -> Result<char, String> {
+pub(super) fn prompt_choice(question: &str, allowed: &str) -> Result<char, String> {
     let mut out = std::io::stderr().lock();
     // The user can still reply if stderr is closed.
     drop(write!(out, "{question} ").and_then(|()| out.flush()));
@@ -90,53 +92,53 @@ pub(super) fn ask(question: &str, allowed: &str) -> Result<char, String> {
         .lock()
         .read_line(&mut line)
         .map_err(|error| format!("cannot read the reply: {error}"))?;
-    let given = line.trim().chars().next().map(|letter| letter.to_ascii_lowercase());
+    let choice = line.trim().chars().next().map(|character| character.to_ascii_lowercase());
     // End of input must not select the default.
     let default = if line.is_empty() { Some('n') } else { allowed.chars().next() };
-    Ok(given.or(default).filter(|letter| allowed.contains(*letter)).unwrap_or('n'))
+    Ok(choice.or(default).filter(|character| allowed.contains(*character)).unwrap_or('n'))
 }
 
 /// Opens the editor until the user accepts or rejects the result. Returns `None` if the content is
 /// unchanged or rejected.
 pub(super) async fn edit(
-    desk: &Desk,
-    name: &Name,
-    live: &Live,
+    ctx: &CommandContext,
+    name: &ResourceName,
+    current: &CurrentConfig,
     is_confirmed: bool,
-) -> Result<Option<Draft>, String> {
+) -> Result<Option<EditBuffer>, String> {
     if !is_confirmed && !std::io::stdin().is_terminal() {
         return Err(
             "cannot ask for confirmation: standard input is not a terminal. Pass --yes".to_owned()
         );
     }
-    let before = live.content().unwrap_or_default();
-    let mut draft = Draft::open(name, before)?;
+    let before = current.content().unwrap_or_default();
+    let mut draft = EditBuffer::open(name, before)?;
     loop {
-        draft.change(before)?;
+        draft.run_editor(before)?;
         if draft.content == before {
             draft.remove();
             return Ok(None);
         }
-        let content_type = live.text("type").unwrap_or_else(|| type_of(&name.name));
-        let checked = desk.mistake(content_type, &draft.content).await;
-        let mistake = checked.map_err(|why| draft.kept(&why))?;
-        if let Some(mistake) = &mistake {
-            complain(&format!("warning: invalid {content_type} in {name}: {mistake}"));
+        let content_type = current.text("type").unwrap_or_else(|| content_type_for(&name.name));
+        let checked = ctx.check_syntax(content_type, &draft.content).await;
+        let syntax_error = checked.map_err(|reason| draft.with_saved_path(&reason))?;
+        if let Some(syntax_error) = &syntax_error {
+            print_error(&format!("warning: invalid {content_type} in {name}: {syntax_error}"));
         }
         if is_confirmed {
             return Ok(Some(draft));
         }
-        print(&difference((&name.to_string(), before), ("edited", &draft.content)));
-        let (question, allowed) = if mistake.is_none() {
+        print(&unified_diff((&name.to_string(), before), ("edited", &draft.content)));
+        let (question, allowed) = if syntax_error.is_none() {
             ("Publish? [Y]es, [n]o, [e]dit again:", "yne")
         } else {
             ("Publish despite the syntax error? [E]dit again, [y]es, [n]o:", "eyn")
         };
-        match ask(question, allowed).map_err(|why| draft.kept(&why))? {
+        match prompt_choice(question, allowed).map_err(|reason| draft.with_saved_path(&reason))? {
             'y' => return Ok(Some(draft)),
             'e' => {}
             _ => {
-                complain(&draft.kept("nothing was published"));
+                print_error(&draft.with_saved_path("nothing was published"));
                 return Ok(None);
             }
         }

@@ -14,10 +14,10 @@ use std::path::Path;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use encoding_rs::{Encoding, UTF_8};
 
-use self::json::{ExportSource, JsonError};
-use super::about::{About, type_of};
+use self::json::{ExportSource, JsonExportError};
+use super::about::{FileMetadata, content_type_for};
 use super::folder::is_project_file;
-use super::name::{GROUP, Name};
+use super::name::{DEFAULT_GROUP, ResourceName};
 use super::transfer::input::{InputConfig, TransferInput};
 use crate::archive::{self, Unrecognized};
 use crate::parameters::is_longer;
@@ -43,7 +43,7 @@ pub(crate) struct DefaultNames {
 
 impl DefaultNames {
     pub(super) fn group(&self) -> &str {
-        self.group.as_deref().unwrap_or(GROUP)
+        self.group.as_deref().unwrap_or(DEFAULT_GROUP)
     }
 }
 
@@ -140,13 +140,13 @@ impl ExportFile<'_> {
         store: Option<ExportSource>,
     ) -> Result<(&'static str, Vec<ExportedPair>)> {
         let (store, mut entries) = json::parse(text, store).map_err(|error| match error {
-            JsonError::Malformed(_) | JsonError::UnknownObject if store.is_none() => {
+            JsonExportError::Malformed(_) | JsonExportError::UnknownObject if store.is_none() => {
                 anyhow!("{error}. {}", self.publish_hint())
             }
-            JsonError::Malformed(_)
-            | JsonError::UnknownObject
-            | JsonError::Ambiguous
-            | JsonError::Truncated => error.into(),
+            JsonExportError::Malformed(_)
+            | JsonExportError::UnknownObject
+            | JsonExportError::Ambiguous
+            | JsonExportError::Truncated => error.into(),
         })?;
         if let (ExportSource::Apollo, [entry]) = (store, entries.as_mut_slice())
             && entry.key == "content"
@@ -191,7 +191,7 @@ impl ExportFile<'_> {
     /// only if it consists of plain `key=value` lines.
     fn property_pairs(&self, text: &str) -> Result<Vec<ExportedPair>> {
         let is_declared = self.format.is_some() || has_extension(self.path, "properties");
-        let file_type = type_of(&self.file_name());
+        let file_type = content_type_for(&self.file_name());
         ensure!(
             is_declared || file_type == "text",
             "this {} file is not a supported export. {}",
@@ -224,7 +224,7 @@ impl ExportFile<'_> {
 
     /// Returns the name for a key, or `None` if the key is outside the prefix. The part before the
     /// first slash is the group. Later slashes become dots, because data IDs cannot contain slashes.
-    fn name(&self, key: &str) -> Option<Name> {
+    fn name(&self, key: &str) -> Option<ResourceName> {
         let prefix = self.names.prefix.trim_matches('/');
         let rest = key.trim_start_matches('/').strip_prefix(prefix)?;
         if !prefix.is_empty() && !rest.is_empty() && !rest.starts_with('/') {
@@ -232,12 +232,12 @@ impl ExportFile<'_> {
         }
         let rest = rest.trim_start_matches('/');
         let (group, data_id) = rest.split_once('/').unwrap_or((self.names.group(), rest));
-        Some(Name::new(self.namespace, group, &data_id.replace('/', ".")))
+        Some(ResourceName::new(self.namespace, group, &data_id.replace('/', ".")))
     }
 
     fn convert(&self, pairs: Vec<ExportedPair>) -> Result<TransferInput> {
         let mut input = TransferInput::exported(self.namespace);
-        let mut by_name: BTreeMap<Name, Vec<ExportedPair>> = BTreeMap::new();
+        let mut by_name: BTreeMap<ResourceName, Vec<ExportedPair>> = BTreeMap::new();
         let mut unselected = 0;
         for pair in pairs {
             match self.name(&pair.key) {
@@ -271,7 +271,7 @@ impl ExportedPair {
     }
 }
 
-fn add(input: &mut TransferInput, name: Name, pair: ExportedPair) {
+fn add(input: &mut TransferInput, name: ResourceName, pair: ExportedPair) {
     let source = pair.source();
     let Some(content) = pair.value else {
         input.invalid.push(format!("{source}: the value is not Base64-encoded UTF-8 text"));
@@ -284,12 +284,12 @@ fn add(input: &mut TransferInput, name: Name, pair: ExportedPair) {
              {MAX_DESCRIPTION_UNITS} characters"
         ));
     }
-    let about = About { description, ..About::default() };
+    let about = FileMetadata { description, ..FileMetadata::default() };
     input.configs.insert(name, InputConfig { content, about, source });
 }
 
 /// Describes several entries that map to one configuration.
-fn conflict(name: &Name, pairs: &[ExportedPair]) -> String {
+fn conflict(name: &ResourceName, pairs: &[ExportedPair]) -> String {
     const MAX_LISTED: usize = 10;
     let mut sources: Vec<_> = pairs.iter().take(MAX_LISTED).map(ExportedPair::source).collect();
     if pairs.len() > MAX_LISTED {
@@ -311,11 +311,11 @@ fn apollo_file_namespace(file_name: &str) -> Option<&str> {
     matches!(extension, "json" | "txt" | "xml" | "yaml" | "yml").then_some(name)
 }
 
-/// Decodes Base64. Unlike [`base64::decoded`], rejects text with leftover bits, such as a plain word.
+/// Decodes Base64. Unlike [`base64::decode`], rejects text with leftover bits, such as a plain word.
 fn base64_text(encoded: &str) -> Option<String> {
-    let bytes = base64::decoded(encoded)?;
+    let bytes = base64::decode(encoded)?;
     let is_canonical =
-        base64::encoded(&bytes).trim_end_matches('=') == encoded.trim().trim_end_matches('=');
+        base64::encode(&bytes).trim_end_matches('=') == encoded.trim().trim_end_matches('=');
     String::from_utf8(bytes).ok().filter(|_| is_canonical)
 }
 
@@ -389,11 +389,11 @@ pub(super) fn read_archive(bytes: &[u8], namespace: &str) -> Result<TransferInpu
         }
     }
     for item in archive.items {
-        let name = Name::new(namespace, &item.group, &item.data_id);
+        let name = ResourceName::new(namespace, &item.group, &item.data_id);
         let source = format!("{}/{}", item.group, item.data_id);
         // The reader has checked that the content is UTF-8.
         let content = String::from_utf8_lossy(&item.content).into_owned();
-        let mut about = About::from_archive(item);
+        let mut about = FileMetadata::from_archive(item);
         // A type that is only inferred from the extension must not replace the stored one.
         about.content_type.take_if(|_| !archive.declares_types);
         input.configs.insert(name, InputConfig { content, about, source });

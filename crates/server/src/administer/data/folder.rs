@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Error, Result, bail, ensure};
 use quorate_core::content::MAX_CONTENT_UNITS;
 
-use super::about::{ABOUT_FILE, About, AboutFile, type_of};
-use super::name::Name;
+use super::about::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
+use super::name::ResourceName;
 use super::transfer::input::{InputConfig, Layout, TransferInput, too_large};
-use super::{PUBLIC, saved};
+use super::{DEFAULT_NAMESPACE, saved};
 
 /// A larger file cannot fit in a configuration: UTF-8 needs at most three bytes per UTF-16 code
 /// unit, and three for a byte order mark.
@@ -70,7 +70,7 @@ impl FolderListing {
             } else if parts.len() < TREE_DEPTH && path.is_dir() {
                 self.scan(&path, &parts)?;
                 self.top_directories.extend(parents.is_empty().then_some(name));
-            } else if parts != [ABOUT_FILE] {
+            } else if parts != [METADATA_FILE] {
                 self.entries.push(FolderEntry { parts, path });
             }
         }
@@ -94,7 +94,7 @@ impl Folder<'_> {
     pub(super) fn read(&self) -> Result<TransferInput> {
         let mut listing = FolderListing::default();
         listing.scan(self.path, &[])?;
-        let mut about = AboutFile::read(self.path)?;
+        let mut about = MetadataFile::read(self.path)?;
         let mut input = if listing.is_flat() {
             self.read_flat(&listing, &mut about)
         } else {
@@ -106,7 +106,7 @@ impl Folder<'_> {
                 |(selected, (namespace, _))| input.layout == Layout::Tree && namespace != selected,
             );
             if !is_other_namespace {
-                input.invalid.push(format!("{ABOUT_FILE}: the section {key:?} matches no file"));
+                input.invalid.push(format!("{METADATA_FILE}: the section {key:?} matches no file"));
             }
         }
         Ok(input)
@@ -120,15 +120,15 @@ impl Folder<'_> {
         let entry = FolderEntry { parts: vec![file_name(self.path)?], path: self.path.to_owned() };
         let name = self.default_name(&entry.source());
         let mut input = TransferInput { layout: Layout::File, ..TransferInput::default() };
-        self.add(&mut input, name, &entry, About::default());
+        self.add(&mut input, name, &entry, FileMetadata::default());
         Ok(input)
     }
 
-    fn default_name(&self, data_id: &str) -> Name {
-        Name::new(self.namespace.unwrap_or(PUBLIC), self.group, data_id)
+    fn default_name(&self, data_id: &str) -> ResourceName {
+        ResourceName::new(self.namespace.unwrap_or(DEFAULT_NAMESPACE), self.group, data_id)
     }
 
-    fn read_flat(&self, listing: &FolderListing, about: &mut AboutFile) -> TransferInput {
+    fn read_flat(&self, listing: &FolderListing, about: &mut MetadataFile) -> TransferInput {
         let mut input = TransferInput { layout: Layout::Flat, ..TransferInput::default() };
         for entry in &listing.entries {
             match &*entry.parts {
@@ -142,7 +142,11 @@ impl Folder<'_> {
         input
     }
 
-    fn read_tree(&self, listing: &FolderListing, about: &mut AboutFile) -> Result<TransferInput> {
+    fn read_tree(
+        &self,
+        listing: &FolderListing,
+        about: &mut MetadataFile,
+    ) -> Result<TransferInput> {
         // A directory that holds only other files, such as docs/index.md, is not a namespace. If it
         // were, --prune would empty the namespace with that name.
         let mut namespaces = listing.top_directories.clone();
@@ -158,12 +162,12 @@ impl Folder<'_> {
             match &*entry.parts {
                 [top, _, ..] if self.namespace.is_some_and(|selected| selected != top) => {}
                 [namespace, group, data_id] => {
-                    let name = Name::new(namespace, group, data_id);
+                    let name = ResourceName::new(namespace, group, data_id);
                     self.add(&mut input, name, entry, about.take(&entry.source()));
                 }
                 [top, file]
                     if !is_project_file(file)
-                        && (namespaces.contains(top) || type_of(file) != "text") =>
+                        && (namespaces.contains(top) || content_type_for(file) != "text") =>
                 {
                     let source = entry.source();
                     input.invalid.push(format!("{source}: misplaced file, {EXPECTED_LAYOUT}"));
@@ -190,7 +194,13 @@ impl Folder<'_> {
         Ok(input)
     }
 
-    fn add(&self, input: &mut TransferInput, name: Name, entry: &FolderEntry, about: About) {
+    fn add(
+        &self,
+        input: &mut TransferInput,
+        name: ResourceName,
+        entry: &FolderEntry,
+        about: FileMetadata,
+    ) {
         input.namespaces.insert(name.namespace.clone());
         match self.content(&entry.path) {
             Ok(content) => {
@@ -244,7 +254,7 @@ pub(super) fn is_project_file(name: &str) -> bool {
 }
 
 /// Returns whether a tree can hold a configuration with this name.
-pub(super) fn can_be_file(Name { namespace, group, name }: &Name) -> bool {
-    namespace != ABOUT_FILE
+pub(super) fn can_be_file(ResourceName { namespace, group, name }: &ResourceName) -> bool {
+    namespace != METADATA_FILE
         && ![namespace, group, name].iter().any(|part| is_hidden(part) || part.contains('/'))
 }

@@ -12,16 +12,16 @@ use quorate_core::kind::gray::{BETA, TAG_PREFIX};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::about::{About, type_of};
-use super::config::{Saved, is_same, publish};
-use super::difference::difference;
-use super::name::Name;
-use super::past::{self, Operation};
+use super::about::{FileMetadata, content_type_for};
+use super::config::{ContentSource, is_up_to_date, publish};
+use super::difference::unified_diff;
+use super::name::ResourceName;
+use super::past::{self, HistoryOperation};
 use super::publishing::warn_if_invalid;
-use super::{Desk, check_content, more, namespace_check, saved};
+use super::{CommandContext, check_content, namespace_check, saved, truncation_note};
 use crate::administer::client::{FORM, OutgoingRequest};
-use crate::administer::good;
-use crate::administer::show::{complain, row, table, text};
+use crate::administer::parse_response;
+use crate::administer::show::{print_error, row, table, text};
 use crate::text::pairs::encoded;
 
 const CONFIG: &str = "/v3/console/cs/config";
@@ -37,7 +37,7 @@ pub(crate) struct GrayTask {
 /// A `gray` subcommand. Without a `tag`, it applies to the beta release.
 #[derive(Debug, Clone)]
 pub(crate) enum GrayAction {
-    Start { name: String, source: Saved, rule: GrayRule },
+    Start { name: String, source: ContentSource, rule: GrayTarget },
     List { name: Option<String>, group: Option<String>, limit: usize },
     Get { name: String, tag: Option<String> },
     Promote { name: String, tag: Option<String>, is_dry_run: bool },
@@ -47,12 +47,12 @@ pub(crate) enum GrayAction {
 /// The clients that receive a gray release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum GrayRule {
+pub(crate) enum GrayTarget {
     Ips(Vec<String>),
     Tag(String),
 }
 
-impl GrayRule {
+impl GrayTarget {
     fn release_name(&self) -> String {
         match self {
             Self::Ips(_) => BETA.to_owned(),
@@ -70,7 +70,7 @@ impl GrayRule {
 
 #[derive(Debug, PartialEq, Eq)]
 struct Release {
-    rule: GrayRule,
+    rule: GrayTarget,
     /// `None` for a tag release whose content cannot be told apart from the beta release's.
     content: Option<String>,
     /// `None` for a tag release, because the client read returns it in a header.
@@ -86,19 +86,19 @@ struct ReleaseRow {
     data_id: String,
     release: String,
     #[serde(flatten)]
-    rule: GrayRule,
+    rule: GrayTarget,
     md5: Option<String>,
 }
 
 impl ReleaseRow {
-    fn new(name: &Name, release: &Release) -> Self {
+    fn new(name: &ResourceName, release: &Release) -> Self {
         Self {
             namespace: name.namespace.clone(),
             group: name.group.clone(),
             data_id: name.name.clone(),
             release: release.rule.release_name(),
             rule: release.rule.clone(),
-            md5: release.content.as_ref().map(|it| Md5::of(it.as_bytes()).to_string()),
+            md5: release.content.as_ref().map(|it| Md5::compute(it.as_bytes()).to_string()),
         }
     }
 }
@@ -113,12 +113,12 @@ struct BetaResponse {
 struct BetaRelease {
     content: String,
     encrypted_data_key: Option<String>,
-    /// A [`StoredRule`] as a JSON string.
+    /// A [`RuleExpression`] as a JSON string.
     gray_rule: String,
 }
 
 #[derive(Deserialize)]
-struct StoredRule {
+struct RuleExpression {
     expr: String,
 }
 
@@ -132,12 +132,12 @@ struct ConfigRow {
 }
 
 impl GrayTask {
-    pub(super) async fn perform(self, desk: &Desk) -> Result<String> {
-        let releases = Releases { desk, context_path: &self.context_path };
-        let parse = |name: &str| desk.name(name).map_err(Error::msg);
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        let releases = Releases { ctx, context_path: &self.context_path };
+        let parse = |name: &str| ctx.name(name).map_err(Error::msg);
         match self.action {
             GrayAction::Start { name, source, rule } => {
-                start(desk, &parse(&name)?, &source, rule).await.map_err(Error::msg)
+                start(ctx, &parse(&name)?, &source, rule).await.map_err(Error::msg)
             }
             GrayAction::List { name, group, limit } => {
                 let name = name.as_deref().map(parse).transpose()?;
@@ -148,7 +148,7 @@ impl GrayTask {
                 let release = releases.existing(&name, tag.as_deref()).await?;
                 let content = readable_content(&name, &release)?;
                 let result = json!({"release": release.rule.release_name(), "content": content});
-                Ok(desk.told(&result, content.to_owned()))
+                Ok(ctx.format_result(&result, content.to_owned()))
             }
             GrayAction::Promote { name, tag, is_dry_run } => {
                 releases.promote(&parse(&name)?, tag.as_deref(), is_dry_run).await
@@ -156,22 +156,27 @@ impl GrayTask {
             GrayAction::Stop { name, tag } => {
                 let name = parse(&name)?;
                 let release = releases.existing(&name, tag.as_deref()).await?;
-                stop(desk, &name, &release.rule).await?;
+                stop(ctx, &name, &release.rule).await?;
                 let stopped = ReleaseRow::new(&name, &release);
                 let sentence = format!("stopped gray release {} of {name}\n", stopped.release);
-                Ok(desk.told(&json!(stopped), sentence))
+                Ok(ctx.format_result(&json!(stopped), sentence))
             }
         }
     }
 }
 
-async fn start(desk: &Desk, name: &Name, source: &Saved, rule: GrayRule) -> Result<String, String> {
+async fn start(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    source: &ContentSource,
+    rule: GrayTarget,
+) -> Result<String, String> {
     let content = saved::read_content(&source.file, source.encoding.as_deref())?;
     check_content(name, &content)?;
-    let live = desk.live(name).await?;
-    let content = saved::with_line_ends(&content, live.content());
-    let content_type = live.text("type").unwrap_or_else(|| type_of(&name.name));
-    warn_if_invalid(desk, name, content_type, &content).await?;
+    let live = ctx.fetch_current(name).await?;
+    let content = saved::match_line_endings(&content, live.content());
+    let content_type = live.text("type").unwrap_or_else(|| content_type_for(&name.name));
+    warn_if_invalid(ctx, name, content_type, &content).await?;
     let mut form = format!(
         "{}&type={}&encryptedDataKey={}&content={}",
         name.v3_query("dataId"),
@@ -182,32 +187,32 @@ async fn start(desk: &Desk, name: &Name, source: &Saved, rule: GrayRule) -> Resu
     let clients = rule.clients();
     let mut headers = Vec::new();
     match &rule {
-        GrayRule::Ips(_) => headers.push(("betaips", clients.as_str())),
-        GrayRule::Tag(tag) => form.push_str(&format!("&tag={}", encoded(tag))),
+        GrayTarget::Ips(_) => headers.push(("betaips", clients.as_str())),
+        GrayTarget::Tag(tag) => form.push_str(&format!("&tag={}", encoded(tag))),
     }
     let body = form.into();
     let request =
         OutgoingRequest { method: Method::POST, path: CONFIG, form: FORM, body, headers: &headers };
-    good(&desk.server.send(&request).await?)?;
+    parse_response(&ctx.server.send(&request).await?)?;
     namespace_check::note(&name.namespace);
     if live.content().is_none() {
-        complain(&format!(
+        print_error(&format!(
             "warning: {name} has no regular version, so other clients will not find it"
         ));
     }
     let release = Release { rule, content: Some(content), encrypted_data_key: None };
     let started = ReleaseRow::new(name, &release);
     let sentence = format!("started gray release {} of {name} for {clients}\n", started.release);
-    Ok(desk.told(&json!(started), sentence))
+    Ok(ctx.format_result(&json!(started), sentence))
 }
 
-async fn stop(desk: &Desk, name: &Name, rule: &GrayRule) -> Result<()> {
+async fn stop(ctx: &CommandContext, name: &ResourceName, rule: &GrayTarget) -> Result<()> {
     let (query, release) = (name.v3_query("dataId"), rule.release_name());
     let path = match rule {
-        GrayRule::Ips(_) => format!("{CONFIG}/beta?{query}"),
-        GrayRule::Tag(_) => format!("{CONFIG}?{query}&tag={}", encoded(&release)),
+        GrayTarget::Ips(_) => format!("{CONFIG}/beta?{query}"),
+        GrayTarget::Tag(_) => format!("{CONFIG}?{query}&tag={}", encoded(&release)),
     };
-    let response = desk.server.delete(&path).await.and_then(|response| good(&response));
+    let response = ctx.server.delete(&path).await.and_then(|response| parse_response(&response));
     // The beta route reports a failed write with status 200.
     ensure!(
         response.map_err(Error::msg)?["data"] == true,
@@ -217,7 +222,7 @@ async fn stop(desk: &Desk, name: &Name, rule: &GrayRule) -> Result<()> {
     Ok(())
 }
 
-fn readable_content<'a>(name: &Name, release: &'a Release) -> Result<&'a str> {
+fn readable_content<'a>(name: &ResourceName, release: &'a Release) -> Result<&'a str> {
     release.content.as_deref().with_context(|| {
         format!(
             "cannot read gray release {} of {name}: the beta release selects this host or has the \
@@ -229,20 +234,20 @@ fn readable_content<'a>(name: &Name, release: &'a Release) -> Result<&'a str> {
 
 /// Reads the gray releases of configurations.
 struct Releases<'a> {
-    desk: &'a Desk,
+    ctx: &'a CommandContext,
     context_path: &'a str,
 }
 
 impl Releases<'_> {
-    async fn beta(&self, name: &Name) -> Result<Option<Release>> {
+    async fn beta(&self, name: &ResourceName) -> Result<Option<Release>> {
         let path = format!("{CONFIG}/beta?{}", name.v3_query("dataId"));
-        let Some(beta) = self.desk.fetch::<BetaResponse>(&path).await?.data else {
+        let Some(beta) = self.ctx.fetch::<BetaResponse>(&path).await?.data else {
             return Ok(None);
         };
-        let rule: StoredRule = serde_json::from_str(&beta.gray_rule)
+        let rule: RuleExpression = serde_json::from_str(&beta.gray_rule)
             .with_context(|| format!("cannot read the rule of the beta release of {name}"))?;
         Ok(Some(Release {
-            rule: GrayRule::Ips(rule.expr.split(',').map(str::to_owned).collect()),
+            rule: GrayTarget::Ips(rule.expr.split(',').map(str::to_owned).collect()),
             content: Some(beta.content),
             encrypted_data_key: Some(beta.encrypted_data_key.unwrap_or_default()),
         }))
@@ -252,7 +257,7 @@ impl Releases<'_> {
     /// a read, so content that equals the content of `beta` is reported as unknown.
     async fn tagged(
         &self,
-        name: &Name,
+        name: &ResourceName,
         tag: &str,
         beta: Option<&Release>,
     ) -> Result<Option<Release>> {
@@ -262,7 +267,7 @@ impl Releases<'_> {
             "{}/v1/cs/configs?tenant={namespace}&group={group}&dataId={data_id}&tag={encoded_tag}",
             self.context_path
         );
-        let response = self.desk.server.get(&path).await.map_err(Error::msg)?;
+        let response = self.ctx.server.get(&path).await.map_err(Error::msg)?;
         let content = match response.status {
             200 => String::from_utf8_lossy(&response.body).into_owned(),
             // Nacos's text for a missing configuration.
@@ -270,28 +275,34 @@ impl Releases<'_> {
             404 => bail!(
                 "cannot read the tag releases of {name}: route not found. Check --context-path"
             ),
-            _ => bail!(good(&response).err().unwrap_or_default()),
+            _ => bail!(parse_response(&response).err().unwrap_or_default()),
         };
         let content =
             Some(content).filter(|it| beta.is_none_or(|beta| beta.content.as_ref() != Some(it)));
-        Ok(Some(Release { rule: GrayRule::Tag(tag.to_owned()), content, encrypted_data_key: None }))
+        Ok(Some(Release {
+            rule: GrayTarget::Tag(tag.to_owned()),
+            content,
+            encrypted_data_key: None,
+        }))
     }
 
     /// Returns the tags whose latest history entry is not a removal.
-    async fn tags(&self, name: &Name) -> Result<BTreeSet<String>> {
+    async fn tags(&self, name: &ResourceName) -> Result<BTreeSet<String>> {
         let mut tags = BTreeSet::new();
-        for entry in past::all_entries(self.desk, name).await.map_err(Error::msg)?.iter().rev() {
+        for entry in past::all_entries(self.ctx, name).await.map_err(Error::msg)?.iter().rev() {
             let tag = entry.gray_name.as_deref().and_then(|it| it.strip_prefix(TAG_PREFIX));
             match (tag, entry.operation) {
-                (Some(tag), Operation::Remove) => tags.remove(tag),
-                (Some(tag), Operation::Create | Operation::Update) => tags.insert(tag.to_owned()),
+                (Some(tag), HistoryOperation::Remove) => tags.remove(tag),
+                (Some(tag), HistoryOperation::Create | HistoryOperation::Update) => {
+                    tags.insert(tag.to_owned())
+                }
                 (None, _) => continue,
             };
         }
         Ok(tags)
     }
 
-    async fn find(&self, name: &Name, tag: Option<&str>) -> Result<Option<Release>> {
+    async fn find(&self, name: &ResourceName, tag: Option<&str>) -> Result<Option<Release>> {
         let beta = self.beta(name).await?;
         let Some(tag) = tag else { return Ok(beta) };
         let release = self.tagged(name, tag, beta.as_ref()).await?;
@@ -300,7 +311,7 @@ impl Releases<'_> {
         if is_uncertain && !self.tags(name).await?.contains(tag) { Ok(None) } else { Ok(release) }
     }
 
-    async fn existing(&self, name: &Name, tag: Option<&str>) -> Result<Release> {
+    async fn existing(&self, name: &ResourceName, tag: Option<&str>) -> Result<Release> {
         self.find(name, tag).await?.with_context(|| {
             namespace_check::note(&name.namespace);
             match tag {
@@ -310,7 +321,7 @@ impl Releases<'_> {
         })
     }
 
-    async fn all(&self, name: &Name) -> Result<Vec<Release>> {
+    async fn all(&self, name: &ResourceName) -> Result<Vec<Release>> {
         let (beta, mut tagged) = (self.beta(name).await?, Vec::new());
         for tag in self.tags(name).await? {
             tagged.extend(self.tagged(name, &tag, beta.as_ref()).await?);
@@ -318,24 +329,32 @@ impl Releases<'_> {
         Ok(beta.into_iter().chain(tagged).collect())
     }
 
-    async fn list(&self, name: Option<Name>, group: Option<&str>, limit: usize) -> Result<String> {
+    async fn list(
+        &self,
+        name: Option<ResourceName>,
+        group: Option<&str>,
+        limit: usize,
+    ) -> Result<String> {
         let query = match &name {
             Some(name) => name.query("dataId"),
-            None => format!("{}group={}", self.desk.bounds(), encoded(group.unwrap_or_default())),
+            None => format!(
+                "{}group={}",
+                self.ctx.namespace_query(),
+                encoded(group.unwrap_or_default())
+            ),
         };
         let path = format!("/quorate/v1/configs?{query}&");
-        let (configs, _) =
-            self.desk.rows(&path, "configs", usize::MAX).await.map_err(Error::msg)?;
+        let (configs, _) = self.ctx.rows(&path, "configs", usize::MAX).await.map_err(Error::msg)?;
         let configs: Vec<ConfigRow> =
             serde_json::from_value(configs.into()).context("cannot read the configuration list")?;
         let flagged = configs.iter().filter(|it| it.has_gray);
         let flagged: BTreeSet<_> =
-            flagged.map(|it| Name::new(&it.namespace, &it.group, &it.data_id)).collect();
+            flagged.map(|it| ResourceName::new(&it.namespace, &it.group, &it.data_id)).collect();
         let mut rows = Vec::new();
         for name in flagged.iter().chain(name.iter().filter(|name| !flagged.contains(name))) {
             let releases = self.all(name).await?;
             if releases.is_empty() && flagged.contains(name) {
-                complain(&format!(
+                print_error(&format!(
                     "warning: {name} has a tag release that is no longer in the history"
                 ));
             }
@@ -344,26 +363,31 @@ impl Releases<'_> {
                 break;
             }
         }
-        let note = more(rows.len() > limit);
+        let note = truncation_note(rows.len() > limit);
         rows.truncate(limit);
-        if self.desk.is_json && !note.is_empty() {
-            complain(note.trim_end());
+        if self.ctx.is_json && !note.is_empty() {
+            print_error(note.trim_end());
         }
         let mut lines = vec![row(["NAME", "RELEASE", "CLIENTS"])];
         lines.extend(rows.iter().map(|it| {
-            let name = Name::new(&it.namespace, &it.group, &it.data_id);
+            let name = ResourceName::new(&it.namespace, &it.group, &it.data_id);
             row([name.to_string(), it.release.clone(), it.rule.clients()])
         }));
-        Ok(self.desk.told(&json!(rows), table(&lines) + note))
+        Ok(self.ctx.format_result(&json!(rows), table(&lines) + note))
     }
 
     /// Publishes before it stops the release, so that the release's clients never see the old content.
-    async fn promote(&self, name: &Name, tag: Option<&str>, is_dry_run: bool) -> Result<String> {
-        let desk = self.desk;
+    async fn promote(
+        &self,
+        name: &ResourceName,
+        tag: Option<&str>,
+        is_dry_run: bool,
+    ) -> Result<String> {
+        let ctx = self.ctx;
         let release = self.existing(name, tag).await?;
         let (content, release_name) =
             (readable_content(name, &release)?, release.rule.release_name());
-        let live = desk.live(name).await.map_err(Error::msg)?;
+        let live = ctx.fetch_current(name).await.map_err(Error::msg)?;
         let is_encrypted = name.name.starts_with("cipher-")
             || live.text("encryptedDataKey").is_some_and(|key| !key.is_empty());
         ensure!(
@@ -373,24 +397,26 @@ impl Releases<'_> {
         );
         if is_dry_run {
             let before = (&*name.to_string(), live.content().unwrap_or_default());
-            let diff = difference(before, (&release_name, content));
+            let diff = unified_diff(before, (&release_name, content));
             let sentence =
                 format!("{diff}dry run: gray release {release_name} would be promoted\n");
-            return Ok(desk.told(&json!({"difference": diff}), sentence));
+            return Ok(ctx.format_result(&json!({"difference": diff}), sentence));
         }
-        let about =
-            About { encrypted_data_key: release.encrypted_data_key.clone(), ..About::default() };
-        let result = if is_same(content, &about, &live) {
+        let about = FileMetadata {
+            encrypted_data_key: release.encrypted_data_key.clone(),
+            ..FileMetadata::default()
+        };
+        let result = if is_up_to_date(content, &about, &live) {
             json!({"revision": null, "changes": 0})
         } else {
-            desk.change(&[publish(name, content, &about, &live)], false)
+            ctx.commit_changes(&[publish(name, content, &about, &live)], false)
                 .await
                 .map_err(Error::msg)?
         };
         let stopped = async {
             let now = self.find(name, tag).await?;
             ensure!(now.is_none_or(|now| now == release), "it changed during the promotion");
-            stop(desk, name, &release.rule).await
+            stop(ctx, name, &release.rule).await
         };
         stopped.await.with_context(|| {
             format!(
@@ -403,6 +429,9 @@ impl Releases<'_> {
             }
             revision => format!(" at revision {}", text(revision)),
         };
-        Ok(desk.told(&result, format!("promoted gray release {release_name} of {name}{at}\n")))
+        Ok(ctx.format_result(
+            &result,
+            format!("promoted gray release {release_name} of {name}{at}\n"),
+        ))
     }
 }

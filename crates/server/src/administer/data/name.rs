@@ -6,17 +6,17 @@ use std::fmt;
 use crate::text::pairs::encoded;
 
 /// The default group.
-pub(super) const GROUP: &str = "DEFAULT_GROUP";
+pub(super) const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
 
 /// The full name of a configuration or a service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::administer) struct Name {
+pub(in crate::administer) struct ResourceName {
     pub(in crate::administer) namespace: String,
     pub(in crate::administer) group: String,
     pub(in crate::administer) name: String,
 }
 
-impl Name {
+impl ResourceName {
     pub(in crate::administer) fn new(namespace: &str, group: &str, name: &str) -> Self {
         let [namespace, group, name] = [namespace, group, name].map(str::to_owned);
         Self { namespace, group, name }
@@ -26,26 +26,29 @@ impl Name {
     ///
     /// # Errors
     /// The text has too many parts, or a blank one.
-    pub(in crate::administer) fn read(text: &str, namespace: &str) -> Result<Self, String> {
-        let read = match text.split('/').collect::<Vec<_>>()[..] {
-            [name] => Self::new(namespace, GROUP, name),
+    pub(in crate::administer) fn parse(text: &str, namespace: &str) -> Result<Self, String> {
+        let parsed = match text.split('/').collect::<Vec<_>>()[..] {
+            [name] => Self::new(namespace, DEFAULT_GROUP, name),
             [group, name] => Self::new(namespace, group, name),
             [namespace, group, name] => Self::new(namespace, group, name),
             _ => return Err(format!("invalid name {text:?}: expected [[NAMESPACE/]GROUP/]NAME")),
         };
-        if [&read.namespace, &read.group, &read.name].iter().any(|part| part.trim().is_empty()) {
+        if [&parsed.namespace, &parsed.group, &parsed.name]
+            .iter()
+            .any(|part| part.trim().is_empty())
+        {
             return Err(format!(
                 "invalid name {text:?}: the namespace, group and name cannot be blank"
             ));
         }
-        Ok(read)
+        Ok(parsed)
     }
 
     /// Parses the name of a service. In the three-part form, the last part can contain slashes.
-    pub(super) fn read_service(text: &str, namespace: &str) -> Result<Self, String> {
+    pub(super) fn parse_service(text: &str, namespace: &str) -> Result<Self, String> {
         match text.splitn(3, '/').collect::<Vec<_>>()[..] {
             [namespace, group, name] if name.contains('/') => Ok(Self::new(namespace, group, name)),
-            _ => Self::read(text, namespace),
+            _ => Self::parse(text, namespace),
         }
     }
 
@@ -70,7 +73,7 @@ impl Name {
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for ResourceName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}/{}", self.namespace, self.group, self.name)
     }
@@ -80,7 +83,10 @@ impl fmt::Display for Name {
 ///
 /// # Errors
 /// The content is blank.
-pub(in crate::administer) fn check_content(name: &Name, content: &str) -> Result<(), String> {
+pub(in crate::administer) fn check_content(
+    name: &ResourceName,
+    content: &str,
+) -> Result<(), String> {
     if content.trim().is_empty() {
         return Err(format!("{name} is empty: a configuration must have content"));
     }
@@ -93,19 +99,19 @@ mod tests {
 
     #[test]
     fn name_uses_defaults_for_omitted_parts() {
-        for (text, want) in [
+        for (text, expected) in [
             ("app.yaml", "dev/DEFAULT_GROUP/app.yaml"),
             ("orders/app.yaml", "dev/orders/app.yaml"),
             ("prod/orders/app.yaml", "prod/orders/app.yaml"),
         ] {
-            assert_eq!(Name::read(text, "dev").unwrap().to_string(), want);
+            assert_eq!(ResourceName::parse(text, "dev").unwrap().to_string(), expected);
         }
-        for wrong in ["", "/a", "a/", "a//b", "a/b/c/d", " "] {
-            assert!(Name::read(wrong, "dev").is_err(), "{wrong:?}");
+        for invalid in ["", "/a", "a/", "a//b", "a/b/c/d", " "] {
+            assert!(ResourceName::parse(invalid, "dev").is_err(), "{invalid:?}");
         }
-        let service = Name::read_service("dev/G/a/b", "").unwrap();
+        let service = ResourceName::parse_service("dev/G/a/b", "").unwrap();
         assert_eq!((&*service.group, &*service.name), ("G", "a/b"));
-        let name = Name::new("public", "a&b", "测");
+        let name = ResourceName::new("public", "a&b", "测");
         assert_eq!(name.query("dataId"), "namespace=public&group=a%26b&dataId=%E6%B5%8B");
     }
 }

@@ -9,28 +9,28 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use super::{Desk, PUBLIC};
-use crate::administer::show::complain;
+use super::{CommandContext, DEFAULT_NAMESPACE};
+use crate::administer::show::print_error;
 use crate::parameters;
-use crate::text::pairs::{Form, Pairs, encoded};
+use crate::text::pairs::{Form, FormParams, encoded};
 
 #[derive(Default)]
-struct Noted {
+struct SeenNamespaces {
     seen: BTreeSet<String>,
     unchecked: Vec<String>,
 }
 
 tokio::task_local! {
-    static NOTED: RefCell<Noted>;
+    static SEEN_NAMESPACES: RefCell<SeenNamespaces>;
 }
 
 #[derive(Deserialize)]
-struct Envelope<T> {
+struct DataEnvelope<T> {
     data: T,
 }
 
 #[derive(Deserialize)]
-struct Namespace {
+struct NamespaceRow {
     #[serde(rename = "namespace")]
     id: String,
     #[serde(rename = "namespaceShowName")]
@@ -38,32 +38,32 @@ struct Namespace {
 }
 
 /// Runs `command`, then warns about the namespaces that it noted.
-pub(super) async fn scope<T>(desk: &Desk, command: impl Future<Output = T>) -> T {
+pub(super) async fn scope<T>(ctx: &CommandContext, command: impl Future<Output = T>) -> T {
     let checked = async {
         // Display names often contain spaces or Chinese characters, which most routes reject outright.
-        desk.namespace.iter().filter(|id| !is_valid(id)).for_each(|id| note(id));
+        ctx.namespace.iter().filter(|id| !is_valid(id)).for_each(|id| note(id));
         let result = command.await;
-        warn(desk).await;
+        warn(ctx).await;
         result
     };
-    NOTED.scope(RefCell::default(), checked).await
+    SEEN_NAMESPACES.scope(RefCell::default(), checked).await
 }
 
 /// Records a namespace to check. Each namespace is checked once per command.
 pub(super) fn note(id: &str) {
-    let record = |noted: &RefCell<Noted>| {
+    let record = |noted: &RefCell<SeenNamespaces>| {
         let mut noted = noted.borrow_mut();
-        if id != PUBLIC && !id.trim().is_empty() && noted.seen.insert(id.to_owned()) {
+        if id != DEFAULT_NAMESPACE && !id.trim().is_empty() && noted.seen.insert(id.to_owned()) {
             noted.unchecked.push(id.to_owned());
         }
     };
-    NOTED.try_with(record).unwrap_or_default();
+    SEEN_NAMESPACES.try_with(record).unwrap_or_default();
 }
 
 /// Records the namespace in the `namespace` parameter of a request path, if there is one.
 pub(super) fn note_query(path: &str) {
     let query = path.split_once('?').map_or("", |(_, query)| query);
-    if let Ok(pairs) = Pairs::parse(query, Form::None)
+    if let Ok(pairs) = FormParams::parse(query, Form::None)
         && let Ok(Some(id)) = pairs.first("namespace")
     {
         note(&id);
@@ -75,14 +75,16 @@ fn is_valid(id: &str) -> bool {
 }
 
 /// Checks the namespaces noted so far. Commands that wait for the user or for events call this early.
-pub(super) async fn warn(desk: &Desk) {
-    let unchecked = NOTED.try_with(|noted| std::mem::take(&mut noted.borrow_mut().unchecked));
+pub(super) async fn warn(ctx: &CommandContext) {
+    let unchecked =
+        SEEN_NAMESPACES.try_with(|noted| std::mem::take(&mut noted.borrow_mut().unchecked));
     for id in unchecked.unwrap_or_default() {
         let (problem, create) = if is_valid(&id) {
             let path =
                 format!("/v3/console/core/namespace/exist?customNamespaceId={}", encoded(&id));
             // The warning is advisory: a failed or denied check must not affect the command.
-            let Ok(Envelope { data: false }) = desk.fetch::<Envelope<bool>>(&path).await else {
+            let Ok(DataEnvelope { data: false }) = ctx.fetch::<DataEnvelope<bool>>(&path).await
+            else {
                 continue;
             };
             let create = format!(", or run `quorate namespace create {id}`");
@@ -90,20 +92,21 @@ pub(super) async fn warn(desk: &Desk) {
         } else {
             ("is not a valid namespace ID", String::new())
         };
-        let advice = suggestion(desk, &id).await;
+        let advice = suggestion(ctx, &id).await;
         let advice = advice
             .unwrap_or_else(|| format!("Check the ID with `quorate namespace list`{create}."));
-        complain(&format!("warning: namespace {id:?} {problem}. {advice}"));
+        print_error(&format!("warning: namespace {id:?} {problem}. {advice}"));
     }
 }
 
 /// Names the ID that the user probably meant, if `id` is a display name or differs only in case.
-pub(super) async fn suggestion(desk: &Desk, id: &str) -> Option<String> {
-    let all: Envelope<Vec<Namespace>> = desk.fetch("/v3/console/core/namespace/list").await.ok()?;
-    let wanted = id.to_lowercase();
-    let named = all.data.iter().filter(|it| it.display_name.to_lowercase() == wanted);
+pub(super) async fn suggestion(ctx: &CommandContext, id: &str) -> Option<String> {
+    let all: DataEnvelope<Vec<NamespaceRow>> =
+        ctx.fetch("/v3/console/core/namespace/list").await.ok()?;
+    let lowercase_id = id.to_lowercase();
+    let named = all.data.iter().filter(|it| it.display_name.to_lowercase() == lowercase_id);
     let named: Vec<_> = named.map(|it| format!("{:?}", it.id)).collect();
-    match all.data.iter().find(|it| it.id.to_lowercase() == wanted) {
+    match all.data.iter().find(|it| it.id.to_lowercase() == lowercase_id) {
         Some(namespace) => Some(format!("IDs are case-sensitive: use the ID {:?}.", namespace.id)),
         None if named.is_empty() => None,
         None => Some(format!("{id:?} is a display name: use the ID {}.", named.join(" or "))),

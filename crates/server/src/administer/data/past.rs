@@ -6,10 +6,10 @@
 use serde::Deserialize;
 use serde_json::json;
 
-use super::config::{Other, Saved, name_of};
-use super::difference::difference;
-use super::name::Name;
-use super::{Desk, Printout, more, saved, time};
+use super::config::{ContentSource, DiffTarget, name_of};
+use super::difference::unified_diff;
+use super::name::ResourceName;
+use super::{CommandContext, CommandOutput, format_time, saved, truncation_note};
 use crate::administer::show::{row, table, text};
 
 /// A row of `GET /quorate/v1/history`.
@@ -18,7 +18,7 @@ use crate::administer::show::{row, table, text};
 pub(super) struct HistoryEntry {
     pub(super) id: u64,
     pub(super) revision: u64,
-    pub(super) operation: Operation,
+    pub(super) operation: HistoryOperation,
     namespace: String,
     group: String,
     data_id: String,
@@ -30,7 +30,7 @@ pub(super) struct HistoryEntry {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Operation {
+pub(super) enum HistoryOperation {
     Create,
     Update,
     Remove,
@@ -50,22 +50,25 @@ pub(super) struct StoredVersion {
 }
 
 impl HistoryEntry {
-    pub(super) fn name(&self) -> Name {
-        Name::new(&self.namespace, &self.group, &self.data_id)
+    pub(super) fn name(&self) -> ResourceName {
+        ResourceName::new(&self.namespace, &self.group, &self.data_id)
     }
 
-    pub(super) async fn stored(&self, desk: &Desk) -> Result<StoredVersion, String> {
+    pub(super) async fn stored(&self, ctx: &CommandContext) -> Result<StoredVersion, String> {
         let (name, id) = (self.name(), self.id);
         let path = format!("/v3/console/cs/history?{}&nid={id}", name.v3_query("dataId"));
-        serde_json::from_value(desk.get(&path).await?["data"].take())
+        serde_json::from_value(ctx.get(&path).await?["data"].take())
             .map_err(|error| format!("cannot read history entry {id} of {name}: {error}"))
     }
 }
 
 /// Returns the history of a configuration and its gray releases, newest first.
-pub(super) async fn all_entries(desk: &Desk, name: &Name) -> Result<Vec<HistoryEntry>, String> {
+pub(super) async fn all_entries(
+    ctx: &CommandContext,
+    name: &ResourceName,
+) -> Result<Vec<HistoryEntry>, String> {
     let path = format!("/quorate/v1/history?{}&", name.query("dataId"));
-    let (rows, _) = desk.rows(&path, "records", usize::MAX).await?;
+    let (rows, _) = ctx.rows(&path, "records", usize::MAX).await?;
     let mut entries: Vec<HistoryEntry> = serde_json::from_value(rows.into())
         .map_err(|error| format!("cannot read the history of {name}: {error}"))?;
     // The server treats `*` in a name as a wildcard.
@@ -77,8 +80,11 @@ pub(super) async fn all_entries(desk: &Desk, name: &Name) -> Result<Vec<HistoryE
 ///
 /// # Errors
 /// There is no such history.
-pub(super) async fn entries(desk: &Desk, name: &Name) -> Result<Vec<HistoryEntry>, String> {
-    let mut entries = all_entries(desk, name).await?;
+pub(super) async fn entries(
+    ctx: &CommandContext,
+    name: &ResourceName,
+) -> Result<Vec<HistoryEntry>, String> {
+    let mut entries = all_entries(ctx, name).await?;
     entries.retain(|entry| entry.gray_name.is_none());
     if entries.is_empty() { Err(name.not_found("history of configuration")) } else { Ok(entries) }
 }
@@ -88,21 +94,21 @@ pub(super) async fn entries(desk: &Desk, name: &Name) -> Result<Vec<HistoryEntry
 /// # Errors
 /// The configuration did not exist at `revision`, or that part of its history has expired.
 pub(super) async fn entry_at(
-    desk: &Desk,
-    name: &Name,
+    ctx: &CommandContext,
+    name: &ResourceName,
     revision: u64,
 ) -> Result<Option<HistoryEntry>, String> {
-    let latest = desk.server.get("/quorate/v1/events").await?.revision;
+    let latest = ctx.server.get("/quorate/v1/events").await?.revision;
     if let Some(latest) = latest.filter(|latest| revision > *latest) {
         return Err(format!("revision {revision} does not exist: the latest revision is {latest}"));
     }
-    let all = entries(desk, name).await?;
+    let all = entries(ctx, name).await?;
     let next = all.iter().rfind(|entry| entry.revision > revision);
     let previous = all.iter().find(|entry| entry.revision <= revision);
     let absent = || format!("{name} did not exist at revision {revision}");
     match (next, previous) {
-        (_, Some(previous)) if previous.operation == Operation::Remove => Err(absent()),
-        (Some(next), _) if next.operation == Operation::Create => Err(absent()),
+        (_, Some(previous)) if previous.operation == HistoryOperation::Remove => Err(absent()),
+        (Some(next), _) if next.operation == HistoryOperation::Create => Err(absent()),
         (Some(next), None) => Err(format!(
             "cannot read {name} at revision {revision}: its retained history starts at revision {}",
             next.revision
@@ -115,68 +121,83 @@ pub(super) async fn entry_at(
 ///
 /// # Errors
 /// As [`entry_at`].
-pub(super) async fn content_at(desk: &Desk, name: &Name, revision: u64) -> Result<String, String> {
-    match entry_at(desk, name, revision).await? {
-        Some(entry) => Ok(entry.stored(desk).await?.content),
-        None => Ok(desk.existing(name).await?.content().unwrap_or_default().to_owned()),
+pub(super) async fn content_at(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    revision: u64,
+) -> Result<String, String> {
+    match entry_at(ctx, name, revision).await? {
+        Some(entry) => Ok(entry.stored(ctx).await?.content),
+        None => Ok(ctx.fetch_existing(name).await?.content().unwrap_or_default().to_owned()),
     }
 }
 
 /// Runs `config diff`. The result is unhealthy (exit code 1) if there are differences.
-pub(super) async fn diff(desk: &Desk, name: &Name, other: Other) -> Result<Printout, String> {
-    let live = desk.live(name).await?;
+pub(super) async fn diff(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    other: DiffTarget,
+) -> Result<CommandOutput, String> {
+    let live = ctx.fetch_current(name).await?;
     let content = live.content().unwrap_or_default();
     let title = name.to_string();
     let text = match other {
-        Other::Last => {
-            let entries = entries(desk, name).await?;
+        DiffTarget::Last => {
+            let entries = entries(ctx, name).await?;
             let Some(last) = entries.first() else { return Ok(String::new().into()) };
             let old = match last.operation {
-                Operation::Create => String::new(),
-                Operation::Update | Operation::Remove => last.stored(desk).await?.content,
+                HistoryOperation::Create => String::new(),
+                HistoryOperation::Update | HistoryOperation::Remove => {
+                    last.stored(ctx).await?.content
+                }
             };
             let before = format!("{title} before revision {}", last.revision);
-            difference((&before, &old), (&title, content))
+            unified_diff((&before, &old), (&title, content))
         }
-        Other::Revision(revision) => {
-            let old = content_at(desk, name, revision).await?;
-            difference((&format!("{title} at revision {revision}"), &old), (&title, content))
+        DiffTarget::Revision(revision) => {
+            let old = content_at(ctx, name, revision).await?;
+            unified_diff((&format!("{title} at revision {revision}"), &old), (&title, content))
         }
-        Other::Config(_) | Other::File(_) if live.content().is_none() => {
+        DiffTarget::Config(_) | DiffTarget::File(_) if live.content().is_none() => {
             return Err(name.not_found("configuration"));
         }
-        Other::Config(other) => {
+        DiffTarget::Config(other) => {
             let hint = "to compare with a file, use --file";
-            let other = desk.name(&other)?;
+            let other = ctx.name(&other)?;
             if other == *name {
                 return Err(format!("cannot compare {name} with itself; {hint}"));
             }
-            let new = desk.existing(&other).await.map_err(|error| format!("{error}; {hint}"))?;
-            difference((&title, content), (&other.to_string(), new.content().unwrap_or_default()))
+            let new =
+                ctx.fetch_existing(&other).await.map_err(|error| format!("{error}; {hint}"))?;
+            unified_diff((&title, content), (&other.to_string(), new.content().unwrap_or_default()))
         }
-        Other::File(Saved { file, encoding }) => {
+        DiffTarget::File(ContentSource { file, encoding }) => {
             let new = saved::read_content(&file, encoding.as_deref())?;
-            let new = saved::with_line_ends(&new, Some(content));
-            difference((&title, content), (&file.to_string_lossy(), &new))
+            let new = saved::match_line_endings(&new, Some(content));
+            unified_diff((&title, content), (&file.to_string_lossy(), &new))
         }
     };
     let healthy = text.is_empty();
     let report = json!({"equal": healthy, "difference": text});
-    Ok(Printout { healthy, text: desk.told(&report, text) })
+    Ok(CommandOutput { is_success: healthy, text: ctx.format_result(&report, text) })
 }
 
 /// Runs `config history`. Each parameter in `query` ends in `&`.
-pub(super) async fn history(desk: &Desk, query: &str, limit: usize) -> Result<String, String> {
+pub(super) async fn history(
+    ctx: &CommandContext,
+    query: &str,
+    limit: usize,
+) -> Result<String, String> {
     let path = format!("/quorate/v1/history?{query}");
-    let (rows, is_truncated) = desk.rows(&path, "records", limit).await?;
-    Ok(desk.shown(&rows, |rows| {
+    let (rows, is_truncated) = ctx.rows(&path, "records", limit).await?;
+    Ok(ctx.format_rows(&rows, |rows| {
         let mut lines = vec![row(["ID", "REVISION", "TIME", "BY", "CHANGE", "NAME"])];
         lines.extend(rows.iter().map(|it| {
             let gray = it["grayName"].as_str().map(|name| format!(" ({name})")).unwrap_or_default();
             let [id, revision, user, change] =
                 ["id", "revision", "user", "operation"].map(|key| text(&it[key]));
-            row([id, revision, time(&it["time"]), user, change, name_of(it) + &gray])
+            row([id, revision, format_time(&it["time"]), user, change, name_of(it) + &gray])
         }));
-        format!("{}{}", table(&lines), more(is_truncated))
+        format!("{}{}", table(&lines), truncation_note(is_truncated))
     }))
 }

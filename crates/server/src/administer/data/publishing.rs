@@ -2,104 +2,121 @@
 
 use serde_json::{Value, json};
 
-use super::about::About;
-use super::config::{Saved, is_same, publish};
-use super::difference::difference;
+use super::about::FileMetadata;
+use super::config::{ContentSource, is_up_to_date, publish};
+use super::difference::unified_diff;
 use super::edit::edit;
-use super::name::Name;
-use super::{Desk, Printout, check_content, counted, namespace_check, saved};
-use crate::administer::show::{complain, text};
+use super::name::ResourceName;
+use super::{CommandContext, CommandOutput, check_content, namespace_check, pluralize, saved};
+use crate::administer::show::{print_error, text};
 
 /// The arguments of `config publish` and `config create`.
 #[derive(Debug, Clone)]
 pub(crate) struct PublishTask {
     /// `None` if the user gave no name and the source has no file name.
     pub(crate) name: Option<String>,
-    pub(crate) source: Saved,
-    pub(crate) about: About,
+    pub(crate) source: ContentSource,
+    pub(crate) metadata: FileMetadata,
     pub(crate) must_be_new: bool,
     /// Wait for listeners to receive the content.
-    pub(crate) waits: bool,
+    pub(crate) wait_for_listeners: bool,
     pub(crate) is_dry_run: bool,
 }
 
 impl PublishTask {
-    pub(super) async fn perform(self, desk: &Desk) -> Result<Printout, String> {
-        let Self { name, source, about, must_be_new, waits, is_dry_run } = self;
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput, String> {
+        let Self { name, source, metadata, must_be_new, wait_for_listeners, is_dry_run } = self;
         let name = name.ok_or("cannot take the data ID from the file name: pass NAME")?;
-        let name = desk.name(&name)?;
+        let name = ctx.name(&name)?;
         let content = saved::read_content(&source.file, source.encoding.as_deref())?;
         check_content(&name, &content)?;
-        let live = desk.live(&name).await?;
-        if must_be_new && live.content().is_some() {
+        let current = ctx.fetch_current(&name).await?;
+        if must_be_new && current.content().is_some() {
             return Err(format!(
                 "{name} already exists: use `quorate config publish` to replace it"
             ));
         }
-        let content = saved::with_line_ends(&content, live.content());
-        if is_same(&content, &about, &live) {
+        let content = saved::match_line_endings(&content, current.content());
+        if is_up_to_date(&content, &metadata, &current) {
             namespace_check::note(&name.namespace);
-            return Ok(unchanged(desk, &name).into());
+            return Ok(unchanged(ctx, &name).into());
         }
-        let change = publish(&name, &content, &about, &live);
-        warn_if_invalid(desk, &name, &text(&change["publish"]["type"]), &content).await?;
+        let change = publish(&name, &content, &metadata, &current);
+        warn_if_invalid(ctx, &name, &text(&change["publish"]["type"]), &content).await?;
         if !is_dry_run {
-            let verb = if live.content().is_none() { "created" } else { "updated" };
-            return Ok(published(desk, verb, &name, &desk.change(&[change], waits).await?).into());
+            let verb = if current.content().is_none() { "created" } else { "updated" };
+            return Ok(published(
+                ctx,
+                verb,
+                &name,
+                &ctx.commit_changes(&[change], wait_for_listeners).await?,
+            )
+            .into());
         }
         namespace_check::note(&name.namespace);
-        let before = (&*name.to_string(), live.content().unwrap_or_default());
-        let diff = difference(before, (&source.file.to_string_lossy(), &content));
-        let clients = desk.listeners(&name).await?["total"].take();
-        let refusal = desk.refusal(&change).await?;
-        let report = json!({"difference": diff, "clients": clients, "refusal": refusal});
-        let clients = counted(clients.as_u64().unwrap_or_default(), "client");
-        let (healthy, summary) = match refusal {
+        let before = (&*name.to_string(), current.content().unwrap_or_default());
+        let diff = unified_diff(before, (&source.file.to_string_lossy(), &content));
+        let clients = ctx.listeners(&name).await?["total"].take();
+        let rejection = ctx.rejection_reason(&change).await?;
+        let report = json!({"difference": diff, "clients": clients, "refusal": rejection});
+        let clients = pluralize(clients.as_u64().unwrap_or_default(), "client");
+        let (healthy, summary) = match rejection {
             None => (true, format!("dry run: {clients} would be notified")),
             Some(reason) => (false, format!("dry run: the publish would be rejected: {reason}")),
         };
-        Ok(Printout { healthy, text: desk.told(&report, format!("{diff}{summary}\n")) })
+        Ok(CommandOutput {
+            is_success: healthy,
+            text: ctx.format_result(&report, format!("{diff}{summary}\n")),
+        })
     }
 }
 
 /// Runs `config edit`.
 pub(super) async fn edit_and_publish(
-    desk: &Desk,
-    name: &Name,
+    ctx: &CommandContext,
+    name: &ResourceName,
     is_confirmed: bool,
 ) -> Result<String, String> {
-    let live = desk.live(name).await?;
-    namespace_check::warn(desk).await;
-    let Some(draft) = edit(desk, name, &live, is_confirmed).await? else {
-        return Ok(unchanged(desk, name));
+    let current = ctx.fetch_current(name).await?;
+    namespace_check::warn(ctx).await;
+    let Some(draft) = edit(ctx, name, &current, is_confirmed).await? else {
+        return Ok(unchanged(ctx, name));
     };
     // A concurrent change to the content is a conflict. A concurrent change to the metadata is kept.
-    let now = desk.live(name).await.map_err(|error| draft.kept(&error))?;
-    let base = if now.text("md5") == live.text("md5") { &now } else { &live };
-    let change = publish(name, draft.content(), &About::default(), base);
-    let result = desk.change(&[change], false).await.map_err(|error| draft.kept(&error))?;
+    let latest = ctx.fetch_current(name).await.map_err(|error| draft.with_saved_path(&error))?;
+    let base = if latest.text("md5") == current.text("md5") { &latest } else { &current };
+    let change = publish(name, draft.content(), &FileMetadata::default(), base);
+    let result = ctx
+        .commit_changes(&[change], false)
+        .await
+        .map_err(|error| draft.with_saved_path(&error))?;
     draft.remove();
-    Ok(published(desk, if live.content().is_none() { "created" } else { "updated" }, name, &result))
+    Ok(published(
+        ctx,
+        if current.content().is_none() { "created" } else { "updated" },
+        name,
+        &result,
+    ))
 }
 
 /// Prints a warning if `content` has a syntax error. Only validation rules reject such content.
 pub(super) async fn warn_if_invalid(
-    desk: &Desk,
-    name: &Name,
+    ctx: &CommandContext,
+    name: &ResourceName,
     content_type: &str,
     content: &str,
 ) -> Result<(), String> {
-    if let Some(error) = desk.mistake(content_type, content).await? {
-        complain(&format!("warning: invalid {content_type} in {name}: {error}"));
+    if let Some(error) = ctx.check_syntax(content_type, content).await? {
+        print_error(&format!("warning: invalid {content_type} in {name}: {error}"));
     }
     Ok(())
 }
 
-fn unchanged(desk: &Desk, name: &Name) -> String {
-    desk.told(&json!({"revision": null, "changes": 0}), format!("{name} is unchanged\n"))
+fn unchanged(ctx: &CommandContext, name: &ResourceName) -> String {
+    ctx.format_result(&json!({"revision": null, "changes": 0}), format!("{name} is unchanged\n"))
 }
 
-fn published(desk: &Desk, verb: &str, name: &Name, result: &Value) -> String {
+fn published(ctx: &CommandContext, verb: &str, name: &ResourceName, result: &Value) -> String {
     let listeners = &result["listeners"];
     let [reached, total] = ["reached", "total"].map(|key| text(&listeners[key]));
     let reached = if listeners.is_null() {
@@ -107,5 +124,8 @@ fn published(desk: &Desk, verb: &str, name: &Name, result: &Value) -> String {
     } else {
         format!("; received by {reached} of {total} clients")
     };
-    desk.told(result, format!("{verb} {name} at revision {}{reached}\n", text(&result["revision"])))
+    ctx.format_result(
+        result,
+        format!("{verb} {name} at revision {}{reached}\n", text(&result["revision"])),
+    )
 }

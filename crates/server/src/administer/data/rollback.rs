@@ -8,16 +8,16 @@ use anyhow::{Context as _, Error, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use self::plan::{Action, Plan, Step};
-use super::difference::difference;
-use super::edit::ask;
-use super::{Desk, counted, namespace_check};
-use crate::administer::good;
-use crate::administer::show::{complain, harmless, row, table, text};
+use self::plan::{RollbackAction, RollbackPlan, RollbackStep};
+use super::difference::unified_diff;
+use super::edit::prompt_choice;
+use super::{CommandContext, namespace_check, pluralize};
+use crate::administer::parse_response;
+use crate::administer::show::{escape_control_chars, print_error, row, table, text};
 
 /// The change to revert, or the version to restore.
 #[derive(Debug, Clone)]
-pub(crate) enum RollbackTarget {
+pub(crate) enum RollbackSelector {
     /// The last change to a configuration.
     LastChange(String),
     /// The version of a configuration at a revision.
@@ -31,7 +31,7 @@ pub(crate) enum RollbackTarget {
 /// The arguments of `config rollback`.
 #[derive(Debug, Clone)]
 pub(crate) struct RollbackTask {
-    pub(crate) target: RollbackTarget,
+    pub(crate) target: RollbackSelector,
     /// Limits an entry or a revision to this group.
     pub(crate) group: Option<String>,
     /// Overwrite later changes.
@@ -45,65 +45,66 @@ pub(crate) struct RollbackTask {
 const MISSING_ENTRIES: &str = "the history has expired, or you lack read permission";
 
 impl RollbackTask {
-    pub(super) async fn perform(self, desk: &Desk) -> Result<String> {
-        let asks = !self.is_confirmed && !self.is_dry_run && std::io::stdin().is_terminal();
-        let plan = Plan::build(desk, &self).await?;
-        self.check(desk, &plan, asks)?;
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        let should_prompt =
+            !self.is_confirmed && !self.is_dry_run && std::io::stdin().is_terminal();
+        let plan = RollbackPlan::build(ctx, &self).await?;
+        self.check(ctx, &plan, should_prompt)?;
         let mut result = json!({"revision": null, "changes": 0});
         let summary = if plan.steps.is_empty() && plan.is_complete {
             format!("nothing to do: the content already matches {}", plan.subject)
         } else if self.is_dry_run {
-            let count = counted(plan.steps.len(), "configuration");
-            format!("{}dry run: {count} would change", preview(desk, &plan).await?)
+            let count = pluralize(plan.steps.len(), "configuration");
+            format!("{}dry run: {count} would change", preview(ctx, &plan).await?)
         } else {
-            if asks {
-                self.confirm(desk, &plan).await?;
+            if should_prompt {
+                self.confirm(ctx, &plan).await?;
             }
-            result = self.commit(desk, &plan).await?;
+            result = self.commit(ctx, &plan).await?;
             let verb = if self.restores() { "restored" } else { "reverted" };
-            let listed = if asks { String::new() } else { listing(&plan) };
+            let listed = if should_prompt { String::new() } else { listing(&plan) };
             let revision = text(&result["revision"]);
             format!("{listed}{verb} {}; the new revision is {revision}", plan.subject)
         };
-        let step = |step: &Step| {
+        let step = |step: &RollbackStep| {
             json!({"name": step.entry.name().to_string(), "action": step.action.as_str(),
                 "overwritesLaterChange": step.is_conflict})
         };
         if let Some(result) = result.as_object_mut() {
             result.insert("plan".to_owned(), plan.steps.iter().map(step).collect());
         }
-        Ok(desk.told(&result, format!("{summary}\n")))
+        Ok(ctx.format_result(&result, format!("{summary}\n")))
     }
 
     /// Returns true if the rollback publishes the version that an entry stores, whatever the entry's
     /// change was. The server does this for a forced rollback of a single entry.
     const fn restores(&self) -> bool {
         match self.target {
-            RollbackTarget::Version { .. } => true,
-            RollbackTarget::Entry(_) => self.is_forced,
-            RollbackTarget::LastChange(_) | RollbackTarget::Revision(_) => false,
+            RollbackSelector::Version { .. } => true,
+            RollbackSelector::Entry(_) => self.is_forced,
+            RollbackSelector::LastChange(_) | RollbackSelector::Revision(_) => false,
         }
     }
 
     /// Rejects a plan that cannot be shown in full, is out of scope, or has conflicts.
-    fn check(&self, desk: &Desk, plan: &Plan, asks: bool) -> Result<()> {
+    fn check(&self, ctx: &CommandContext, plan: &RollbackPlan, should_prompt: bool) -> Result<()> {
         let subject = &plan.subject;
-        let scope = [("namespace", &desk.namespace), ("group", &self.group)];
+        let scope = [("namespace", &ctx.namespace), ("group", &self.group)];
         let scope =
             scope.iter().filter_map(|(kind, it)| Some(format!("{kind} {:?}", it.as_ref()?)));
         let scope = scope.collect::<Vec<_>>().join(", ");
         // A script with write permission only can still roll back: the server checks the rest.
-        if !plan.is_complete && (asks || self.is_dry_run || !scope.is_empty()) {
+        if !plan.is_complete && (should_prompt || self.is_dry_run || !scope.is_empty()) {
             ensure!(!plan.steps.is_empty() || !plan.skipped.is_empty(), not_found(subject));
             bail!(
                 "cannot list all changes of {subject}: {MISSING_ENTRIES}. Revert single changes with --id"
             );
         }
         if let (Some(other), true) = (plan.skipped.first(), plan.steps.is_empty()) {
-            desk.namespace.iter().for_each(|id| namespace_check::note(id));
+            ctx.namespace.iter().for_each(|id| namespace_check::note(id));
             bail!(
                 "{subject} changed nothing in {scope}. It changed {} elsewhere, such as {other}. Nothing was rolled back",
-                counted(plan.skipped.len(), "configuration")
+                pluralize(plan.skipped.len(), "configuration")
             );
         }
         let conflicts = plan.steps.iter().filter(|step| step.is_conflict);
@@ -117,9 +118,9 @@ impl RollbackTask {
 
     fn conflict(&self, subject: &str, changed: &str) -> String {
         let advice = match self.target {
-            RollbackTarget::Revision(_) => "Use --force to overwrite the later changes",
-            RollbackTarget::Entry(_) => "Use --force to restore the content stored in the entry",
-            RollbackTarget::LastChange(_) | RollbackTarget::Version { .. } => {
+            RollbackSelector::Revision(_) => "Use --force to overwrite the later changes",
+            RollbackSelector::Entry(_) => "Use --force to restore the content stored in the entry",
+            RollbackSelector::LastChange(_) | RollbackSelector::Version { .. } => {
                 "Check `quorate config history` and try again"
             }
         };
@@ -127,48 +128,48 @@ impl RollbackTask {
     }
 
     /// Shows the plan, asks for confirmation, and checks that the plan is still current.
-    async fn confirm(&self, desk: &Desk, plan: &Plan) -> Result<()> {
-        let shown = preview(desk, plan).await?;
+    async fn confirm(&self, ctx: &CommandContext, plan: &RollbackPlan) -> Result<()> {
+        let shown = preview(ctx, plan).await?;
         std::io::stderr().write_all(shown.as_bytes()).context("cannot show the rollback plan")?;
-        let question = format!("Roll back {}? [y/N]", counted(plan.steps.len(), "configuration"));
-        let reply = ask(&question, "ny").map_err(Error::msg)?;
+        let question = format!("Roll back {}? [y/N]", pluralize(plan.steps.len(), "configuration"));
+        let reply = prompt_choice(&question, "ny").map_err(Error::msg)?;
         ensure!(reply == 'y', "rollback canceled; nothing was changed");
         ensure!(
-            Plan::build(desk, self).await? == *plan,
+            RollbackPlan::build(ctx, self).await? == *plan,
             "rollback canceled: a configuration changed while waiting for confirmation. Run the \
              command again to see the new plan"
         );
         Ok(())
     }
 
-    async fn commit(&self, desk: &Desk, plan: &Plan) -> Result<Value> {
+    async fn commit(&self, ctx: &CommandContext, plan: &RollbackPlan) -> Result<Value> {
         // The rollback route reverts whole revisions, so a part of one needs an ordinary change.
         if !plan.skipped.is_empty() {
             let mut changes = Vec::with_capacity(plan.steps.len());
             for step in &plan.steps {
-                changes.push(change(desk, step).await?);
+                changes.push(change(ctx, step).await?);
             }
-            return desk.change(&changes, false).await.map_err(Error::msg);
+            return ctx.commit_changes(&changes, false).await.map_err(Error::msg);
         }
         let request = match self.target {
-            RollbackTarget::Revision(revision) => {
+            RollbackSelector::Revision(revision) => {
                 json!({"revision": revision, "force": self.is_forced})
             }
-            RollbackTarget::Entry(id) => json!({"history": id, "force": self.is_forced}),
-            RollbackTarget::LastChange(_) | RollbackTarget::Version { .. } => {
+            RollbackSelector::Entry(id) => json!({"history": id, "force": self.is_forced}),
+            RollbackSelector::LastChange(_) | RollbackSelector::Version { .. } => {
                 let id = plan.steps.first().map(|step| step.entry.id);
                 json!({"history": id, "force": self.restores()})
             }
         };
-        let response = desk.server.post("/quorate/v1/changes/rollback", &request).await;
+        let response = ctx.server.post("/quorate/v1/changes/rollback", &request).await;
         let response = response.map_err(Error::msg)?;
-        let result = match (response.status, good(&response)) {
+        let result = match (response.status, parse_response(&response)) {
             (404, _) => bail!(not_found(&plan.subject)),
             (409, _) => bail!(self.conflict(&plan.subject, "a configuration")),
             (_, result) => result.map_err(Error::msg)?,
         };
         if !plan.is_complete {
-            complain("warning: the rollback also changed configurations that you cannot read");
+            print_error("warning: the rollback also changed configurations that you cannot read");
         }
         Ok(result)
     }
@@ -182,37 +183,37 @@ fn not_found(subject: &str) -> String {
 }
 
 /// Returns the table of affected configurations.
-fn listing(plan: &Plan) -> String {
-    let line = |step: &Step| {
+fn listing(plan: &RollbackPlan) -> String {
+    let line = |step: &RollbackStep| {
         let note = if step.is_conflict { "(overwrites a later change)" } else { "" };
         row([step.action.as_str(), &step.entry.name().to_string(), note])
     };
     let mut listed = table(&plan.steps.iter().map(line).collect::<Vec<_>>());
     if !plan.skipped.is_empty() {
-        let count = counted(plan.skipped.len(), "configuration");
+        let count = pluralize(plan.skipped.len(), "configuration");
         listed.push_str(&format!("skipping {count} outside the selected namespace or group\n"));
     }
     listed
 }
 
 /// Returns the diff of a plan that affects one configuration, and "" for larger plans.
-async fn diff(desk: &Desk, plan: &Plan) -> Result<String> {
+async fn diff(ctx: &CommandContext, plan: &RollbackPlan) -> Result<String> {
     let [step] = &plan.steps[..] else { return Ok(String::new()) };
-    let live = desk.live(&step.entry.name()).await.map_err(Error::msg)?;
+    let live = ctx.fetch_current(&step.entry.name()).await.map_err(Error::msg)?;
     let after = match step.action {
-        Action::Delete => String::new(),
-        Action::Restore | Action::Recreate => {
-            step.entry.stored(desk).await.map_err(Error::msg)?.content
+        RollbackAction::Delete => String::new(),
+        RollbackAction::Restore | RollbackAction::Recreate => {
+            step.entry.stored(ctx).await.map_err(Error::msg)?.content
         }
     };
     let diff =
-        difference(("current", live.content().unwrap_or_default()), ("after rollback", &after));
-    // The diff may go to stderr, which `difference` does not check for a terminal.
-    Ok(if std::io::stdout().is_terminal() { diff } else { harmless(&diff) })
+        unified_diff(("current", live.content().unwrap_or_default()), ("after rollback", &after));
+    // The diff may go to stderr, which `unified_diff` does not check for a terminal.
+    Ok(if std::io::stdout().is_terminal() { diff } else { escape_control_chars(&diff) })
 }
 
-async fn preview(desk: &Desk, plan: &Plan) -> Result<String> {
-    Ok(format!("{}{}", listing(plan), diff(desk, plan).await?))
+async fn preview(ctx: &CommandContext, plan: &RollbackPlan) -> Result<String> {
+    Ok(format!("{}{}", listing(plan), diff(ctx, plan).await?))
 }
 
 /// The metadata in the `extInfo` field of a history entry.
@@ -227,14 +228,14 @@ struct StoredMetadata {
 }
 
 /// Builds the compare-and-set change that carries out `step`.
-async fn change(desk: &Desk, step: &Step) -> Result<Value> {
+async fn change(ctx: &CommandContext, step: &RollbackStep) -> Result<Value> {
     let name = step.entry.name();
     let md5 = step.current.as_ref().map(|current| &current.md5);
-    if step.action == Action::Delete {
+    if step.action == RollbackAction::Delete {
         return Ok(json!({"remove": {"namespace": name.namespace, "group": name.group,
             "dataId": name.name, "expectedMd5": md5}}));
     }
-    let stored = step.entry.stored(desk).await.map_err(Error::msg)?;
+    let stored = step.entry.stored(ctx).await.map_err(Error::msg)?;
     let metadata: StoredMetadata = serde_json::from_str(&stored.ext_info)
         .with_context(|| format!("cannot read history entry {} of {name}", step.entry.id))?;
     Ok(json!({"publish": {

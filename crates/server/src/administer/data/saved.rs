@@ -7,7 +7,7 @@ use std::path::Path;
 use encoding_rs::{Encoding, GBK, UTF_8, UTF_16BE, UTF_16LE};
 use quorate_core::content::MAX_CONTENT_UNITS;
 
-use crate::administer::show::complain;
+use crate::administer::show::print_error;
 
 /// The largest file that can still decode to valid content: 4 bytes per UTF-16 unit (CRLF in UTF-16,
 /// or GB 18030), plus a byte order mark. The limit on content is fixed. The server's limit on request
@@ -28,15 +28,15 @@ enum ReadError {
 }
 
 /// Returns true if `path` is `-` or another name for standard input.
-pub(super) fn is_input(path: &Path) -> bool {
+pub(super) fn is_stdin(path: &Path) -> bool {
     ["-", "/dev/stdin", "/dev/fd/0", "/proc/self/fd/0"].iter().any(|name| path == Path::new(name))
 }
 
 fn label(path: &Path) -> String {
-    if is_input(path) { "standard input".to_owned() } else { path.display().to_string() }
+    if is_stdin(path) { "standard input".to_owned() } else { path.display().to_string() }
 }
 
-/// Reads a text file, or [standard input](is_input).
+/// Reads a text file, or [standard input](is_stdin).
 ///
 /// # Errors
 /// The file is unreadable, too large, or not text in the expected encoding.
@@ -75,13 +75,13 @@ fn read_text(
             format!("{label} {error}: {limit}")
         }
     })?;
-    text(&bytes, encoding).map_err(|why| format!("{label}: {why}"))
+    text(&bytes, encoding).map_err(|reason| format!("{label}: {reason}"))
 }
 
 fn read_bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, ReadError> {
-    let source: Box<dyn Read> = if is_input(path) {
+    let source: Box<dyn Read> = if is_stdin(path) {
         if io::stdin().is_terminal() {
-            complain("reading from standard input; press Ctrl-D to finish");
+            print_error("reading from standard input; press Ctrl-D to finish");
         }
         Box::new(io::stdin().lock())
     } else {
@@ -146,26 +146,27 @@ fn text(bytes: &[u8], encoding: Option<&str>) -> Result<String, String> {
 /// Reads a configuration from a directory that may mix UTF-8 files with files in `encoding`.
 pub(super) fn read_one_of_many(path: &Path, encoding: Option<&str>) -> Result<String, String> {
     let plain = read_content(path, None);
-    let is_utf8 = plain.as_ref().is_ok_and(|text| is_surely_utf8(text));
+    let is_utf8 = plain.as_ref().is_ok_and(|text| is_likely_utf8(text));
     if encoding.is_none() || is_utf8 { plain } else { read_content(path, encoding) }
 }
 
 /// Returns true if valid UTF-8 is unlikely to be in another encoding. About one in six GBK characters
 /// is also a valid two-byte UTF-8 sequence, but four such characters or a three-byte sequence are rare.
-fn is_surely_utf8(text: &str) -> bool {
-    let others = text.chars().filter(|letter| !letter.is_ascii());
-    others.clone().count() > 3 || others.clone().any(|letter| letter.len_utf8() > 2)
+fn is_likely_utf8(text: &str) -> bool {
+    let others = text.chars().filter(|character| !character.is_ascii());
+    others.clone().count() > 3 || others.clone().any(|character| character.len_utf8() > 2)
 }
 
-/// Converts line endings to LF, or to CRLF if `live` uses only CRLF. Otherwise a file saved on another
+/// Converts line endings to LF, or to CRLF if `current` uses only CRLF. Otherwise a file saved on another
 /// operating system would change every line.
-pub(super) fn with_line_ends(text: &str, live: Option<&str>) -> String {
-    if live == Some(text) {
+pub(super) fn match_line_endings(text: &str, current: Option<&str>) -> String {
+    if current == Some(text) {
         return text.to_owned();
     }
     let plain = text.replace("\r\n", "\n").replace('\r', "\n");
-    let ends = live.map_or(0, |live| live.matches('\n').count());
-    let is_other = ends > 0 && live.is_some_and(|live| live.matches("\r\n").count() == ends);
+    let line_endings = current.map_or(0, |current| current.matches('\n').count());
+    let is_other = line_endings > 0
+        && current.is_some_and(|current| current.matches("\r\n").count() == line_endings);
     if is_other { plain.replace('\n', "\r\n") } else { plain }
 }
 
@@ -187,16 +188,16 @@ mod tests {
 
     #[test]
     fn standard_input_has_several_names() {
-        let means = |path| is_input(Path::new(path));
-        assert!(["-", "/dev/stdin", "/dev/fd/0"].into_iter().all(means));
-        assert!(!means("./-") && !means("stdin"));
+        let names_stdin = |path| is_stdin(Path::new(path));
+        assert!(["-", "/dev/stdin", "/dev/fd/0"].into_iter().all(names_stdin));
+        assert!(!names_stdin("./-") && !names_stdin("stdin"));
     }
 
     #[test]
     fn text_is_decoded_by_bom_or_given_encoding() {
-        let utf16 = |bytes: fn(u16) -> [u8; 2], mark: bool| -> Vec<u8> {
-            let mark = mark.then_some(0xfeff);
-            mark.into_iter().chain("é: 测".encode_utf16()).flat_map(bytes).collect()
+        let utf16 = |bytes: fn(u16) -> [u8; 2], bom: bool| -> Vec<u8> {
+            let bom = bom.then_some(0xfeff);
+            bom.into_iter().chain("é: 测".encode_utf16()).flat_map(bytes).collect()
         };
         for bytes in [
             "é: 测".as_bytes().to_vec(),
@@ -213,9 +214,9 @@ mod tests {
             [(b"os=64\xce\xbbLinux", "os=64位Linux"), (b"os=64\xc4\xa3Linux", "os=64模Linux")]
         {
             assert_eq!(text(requested, Some("gbk")).as_deref(), Ok(want), "it could be UTF-8, too");
-            assert!(!is_surely_utf8(std::str::from_utf8(requested).unwrap()));
+            assert!(!is_likely_utf8(std::str::from_utf8(requested).unwrap()));
         }
-        assert!(["书", "цена"].iter().all(|text| is_surely_utf8(text)));
+        assert!(["书", "цена"].iter().all(|text| is_likely_utf8(text)));
         // A byte order mark overrides --encoding.
         assert_eq!(text("\u{feff}é".as_bytes(), Some("gbk")).as_deref(), Ok("é"));
     }
@@ -229,14 +230,14 @@ mod tests {
             (b"a", Some("klingon"), "unknown encoding \"klingon\""),
             (b"\x7fELF\x02\x01\x01\0\xff\xfe\xfd", None, "not a text file"),
         ] {
-            let why = text(bytes, encoding).unwrap_err();
-            assert!(why.contains(want), "{why}");
+            let reason = text(bytes, encoding).unwrap_err();
+            assert!(reason.contains(want), "{reason}");
         }
     }
 
     #[test]
     fn line_endings_follow_the_current_content() {
-        for (saved, live, want) in [
+        for (saved, current, want) in [
             ("a\r\nb\r", None, "a\nb\n"),
             ("a\r\nb", Some("x\ny"), "a\nb"),
             ("a\nb\r\n", Some("x\r\ny\r\n"), "a\r\nb\r\n"),
@@ -244,7 +245,7 @@ mod tests {
             ("a\r\nb", Some("x"), "a\nb"),
             ("a\r\nb\n", Some("a\r\nb\n"), "a\r\nb\n"),
         ] {
-            assert_eq!(with_line_ends(saved, live), want, "{saved:?} {live:?}");
+            assert_eq!(match_line_endings(saved, current), want, "{saved:?} {current:?}");
         }
     }
 }

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use quorate_core::naming::DEFAULT_CLUSTER;
 use serde_json::{Value, json};
 
-use super::name::Name;
-use super::{Desk, PUBLIC, Printout, counted, more, namespace_check};
-use crate::administer::client::Answer;
-use crate::administer::good;
-use crate::administer::show::{complain, row, table, text};
+use super::name::ResourceName;
+use super::{
+    CommandContext, CommandOutput, DEFAULT_NAMESPACE, namespace_check, pluralize, truncation_note,
+};
+use crate::administer::client::ApiResponse;
+use crate::administer::parse_response;
+use crate::administer::show::{print_error, row, table, text};
 use crate::text::pairs::encoded;
 
 /// A `service` subcommand. Names have the form `[[NAMESPACE/]GROUP/]SERVICE`.
@@ -49,41 +51,43 @@ const NACOS_SERVICE: &str = "/v3/console/ns/service";
 const NACOS_INSTANCE: &str = "/v3/admin/ns/instance";
 
 impl ServiceTask {
-    pub(super) async fn perform(self, desk: &Desk) -> Result<Printout, String> {
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput, String> {
         let text = match self {
             Self::List { query, group, limit } => {
-                let path = format!("{PATH}?{}{query}", desk.bounds());
+                let path = format!("{PATH}?{}{query}", ctx.namespace_query());
                 let (rows, is_truncated) =
-                    desk.rows_in_group(&path, "services", limit, group.as_deref()).await?;
-                desk.shown(&rows, |rows| format!("{}{}", listed(rows), more(is_truncated)))
+                    ctx.rows_in_group(&path, "services", limit, group.as_deref()).await?;
+                ctx.format_rows(&rows, |rows| {
+                    format!("{}{}", listed(rows), truncation_note(is_truncated))
+                })
             }
-            Self::Get { name } => instances(desk, &service(desk, &name)?).await?,
-            Self::Watch { name } => return watch(desk, &service(desk, &name)?).await,
+            Self::Get { name } => instances(ctx, &service(ctx, &name)?).await?,
+            Self::Watch { name } => return watch(ctx, &service(ctx, &name)?).await,
             Self::Create { name } => {
-                let name = service(desk, &name)?;
+                let name = service(ctx, &name)?;
                 let form = name.v3_query("serviceName");
-                let result = good(&desk.server.post_form(NACOS_SERVICE, form).await?)?;
+                let result = parse_response(&ctx.server.post_form(NACOS_SERVICE, form).await?)?;
                 namespace_check::note(&name.namespace);
-                desk.told(&result, format!("created service {name}\n"))
+                ctx.format_result(&result, format!("created service {name}\n"))
             }
-            Self::Delete { name } => delete(desk, &service(desk, &name)?).await?,
+            Self::Delete { name } => delete(ctx, &service(ctx, &name)?).await?,
             Self::Register { name, instance, context_path } => {
-                register(desk, &service(desk, &name)?, &instance, &context_path).await?
+                register(ctx, &service(ctx, &name)?, &instance, &context_path).await?
             }
             Self::Deregister { name, addresses, context_path } => {
-                deregister(desk, &service(desk, &name)?, &addresses, &context_path).await?
+                deregister(ctx, &service(ctx, &name)?, &addresses, &context_path).await?
             }
             Self::Change { name, addresses, change } => {
-                update(desk, &service(desk, &name)?, &addresses, change).await?
+                update(ctx, &service(ctx, &name)?, &addresses, change).await?
             }
         };
         Ok(text.into())
     }
 }
 
-async fn watch(desk: &Desk, name: &Name) -> Result<Printout, String> {
+async fn watch(ctx: &CommandContext, name: &ResourceName) -> Result<CommandOutput, String> {
     let mut shown = String::new();
-    desk.watch(
+    ctx.watch(
         |event| {
             let is_watched = |row: &Value| {
                 row["namespace"] == name.namespace
@@ -95,8 +99,9 @@ async fn watch(desk: &Desk, name: &Name) -> Result<Printout, String> {
         "services",
         async || {
             // A service that does not exist yet may be registered later.
-            let text = instances(desk, name).await;
-            let text = text.unwrap_or_else(|error| desk.told(&json!([]), format!("{error}\n")));
+            let text = instances(ctx, name).await;
+            let text =
+                text.unwrap_or_else(|error| ctx.format_result(&json!([]), format!("{error}\n")));
             let is_new = shown != text;
             shown.clone_from(&text);
             Ok(if is_new { text + "\n" } else { String::new() })
@@ -105,16 +110,19 @@ async fn watch(desk: &Desk, name: &Name) -> Result<Printout, String> {
     .await
 }
 
-async fn delete(desk: &Desk, name: &Name) -> Result<String, String> {
-    let count = all(desk, name, "").await?.len();
+async fn delete(ctx: &CommandContext, name: &ResourceName) -> Result<String, String> {
+    let count = all(ctx, name, "").await?.len();
     if count > 0 {
         return Err(format!(
             "cannot delete service {name}: it has {}. Run `quorate service deregister` first",
-            counted(count, "instance")
+            pluralize(count, "instance")
         ));
     }
     let path = format!("{NACOS_SERVICE}?{}", name.v3_query("serviceName"));
-    Ok(desk.told(&good(&desk.server.delete(&path).await?)?, format!("deleted service {name}\n")))
+    Ok(ctx.format_result(
+        &parse_response(&ctx.server.delete(&path).await?)?,
+        format!("deleted service {name}\n"),
+    ))
 }
 
 /// Splits `HOST:PORT` or `[IPV6]:PORT`.
@@ -126,8 +134,8 @@ fn split_address(address: &str) -> Option<(&str, u16)> {
 }
 
 async fn register(
-    desk: &Desk,
-    name: &Name,
+    ctx: &CommandContext,
+    name: &ResourceName,
     instance: &Registration,
     context_path: &str,
 ) -> Result<String, String> {
@@ -141,12 +149,12 @@ async fn register(
         encoded(cluster.as_deref().unwrap_or(DEFAULT_CLUSTER)),
         encoded(&json!(metadata).to_string())
     );
-    let response = desk.server.post_form(&format!("{context_path}{NACOS_INSTANCE}"), form).await?;
+    let response = ctx.server.post_form(&format!("{context_path}{NACOS_INSTANCE}"), form).await?;
     let result = instance_result(&response)
         .map_err(|error| format!("cannot register {address} in service {name}: {error}"))?;
     namespace_check::note(&name.namespace);
     let kind = if *is_ephemeral {
-        complain(
+        print_error(
             "warning: the CLI sends no heartbeats. Unless another program does, the instance \
              becomes unhealthy and expires (by default after 15 and 30 seconds)",
         );
@@ -154,24 +162,27 @@ async fn register(
     } else {
         "persistent"
     };
-    Ok(desk.told(&result, format!("registered {kind} instance {address} in service {name}\n")))
+    Ok(ctx.format_result(
+        &result,
+        format!("registered {kind} instance {address} in service {name}\n"),
+    ))
 }
 
 /// Returns the body of a response from [`NACOS_INSTANCE`].
-fn instance_result(response: &Answer) -> Result<Value, String> {
+fn instance_result(response: &ApiResponse) -> Result<Value, String> {
     if response.status == 404 {
         return Err("route not found. Set --context-path to the server's context_path".to_owned());
     }
-    good(response)
+    parse_response(response)
 }
 
 async fn deregister(
-    desk: &Desk,
-    name: &Name,
+    ctx: &CommandContext,
+    name: &ResourceName,
     addresses: &[String],
     context_path: &str,
 ) -> Result<String, String> {
-    let instances = find(desk, name, addresses).await?;
+    let instances = find(ctx, name, addresses).await?;
     for (done, instance) in instances.iter().enumerate() {
         let [ip, port, cluster, ephemeral] =
             ["ip", "port", "cluster", "isEphemeral"].map(|key| encoded(&text(&instance[key])));
@@ -179,7 +190,7 @@ async fn deregister(
             "{context_path}{NACOS_INSTANCE}?{}&ip={ip}&port={port}&clusterName={cluster}&ephemeral={ephemeral}",
             name.v3_query("serviceName")
         );
-        let response = desk.server.delete(&path).await;
+        let response = ctx.server.delete(&path).await;
         response.and_then(|response| instance_result(&response)).map_err(|error| {
             let (address, total) = (address(instance), instances.len());
             format!(
@@ -188,23 +199,23 @@ async fn deregister(
         })?;
     }
     if instances.iter().any(|instance| instance["isEphemeral"] == true) {
-        complain(
+        print_error(
             "warning: a running client can keep its ephemeral instance or register it again. To \
              stop traffic to it, use `quorate service disable`",
         );
     }
     let count = instances.len();
-    let sentence = format!("deregistered {} from service {name}\n", counted(count, "instance"));
-    Ok(desk.told(&json!({"instances": count}), sentence))
+    let sentence = format!("deregistered {} from service {name}\n", pluralize(count, "instance"));
+    Ok(ctx.format_result(&json!({"instances": count}), sentence))
 }
 
 async fn update(
-    desk: &Desk,
-    name: &Name,
+    ctx: &CommandContext,
+    name: &ResourceName,
     addresses: &[String],
     change: InstanceChange,
 ) -> Result<String, String> {
-    let targets = find(desk, name, addresses).await?;
+    let targets = find(ctx, name, addresses).await?;
     let identity =
         |it: &Value| json!({"ip": it["ip"], "port": it["port"], "cluster": it["cluster"]});
     let mut request = json!({"namespace": name.namespace, "group": name.group,
@@ -215,21 +226,21 @@ async fn update(
         InstanceChange::Weight(weight) => ("weight", json!(weight), "set the weight of"),
     };
     request[field] = value;
-    let result = desk.post(&format!("{PATH}/instances"), &request).await?;
+    let result = ctx.post(&format!("{PATH}/instances"), &request).await?;
     namespace_check::note(&name.namespace);
     // The change is committed, so a failed check must not fail the command.
     if matches!(change, InstanceChange::Enabled(false))
-        && let Ok(instances) = all(desk, name, "").await
+        && let Ok(instances) = all(ctx, name, "").await
         && instances.iter().all(|instance| instance["isEnabled"] == false)
     {
-        complain(&format!(
+        print_error(&format!(
             "warning: service {name} has no enabled instances left, so clients cannot reach it. \
              To undo this, run `quorate service enable`"
         ));
     }
-    let count = counted(result["instances"].as_u64().unwrap_or_default(), "instance");
+    let count = pluralize(result["instances"].as_u64().unwrap_or_default(), "instance");
     let revision = text(&result["revision"]);
-    Ok(desk.told(&result, format!("{verb} {count} of {name} at revision {revision}\n")))
+    Ok(ctx.format_result(&result, format!("{verb} {count} of {name} at revision {revision}\n")))
 }
 
 fn listed(rows: &[Value]) -> String {
@@ -244,22 +255,26 @@ fn listed(rows: &[Value]) -> String {
 }
 
 /// Returns the instances of a service whose address starts with `prefix`.
-async fn all(desk: &Desk, name: &Name, prefix: &str) -> Result<Vec<Value>, String> {
+async fn all(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    prefix: &str,
+) -> Result<Vec<Value>, String> {
     let path = format!("{PATH}/instances?{}&address={}&", name.query("service"), encoded(prefix));
-    let error = match desk.rows(&path, "instances", usize::MAX).await {
+    let error = match ctx.rows(&path, "instances", usize::MAX).await {
         Ok((rows, _)) => return Ok(rows),
         Err(error) => error,
     };
     // `rows` returns only a message, so the status takes a second request.
-    if desk.server.get(&format!("{path}limit=1")).await.is_ok_and(|it| it.status == 404) {
+    if ctx.server.get(&format!("{path}limit=1")).await.is_ok_and(|it| it.status == 404) {
         namespace_check::note(&name.namespace);
         return Err(name.not_found("service"));
     }
     Err(error)
 }
 
-fn service(desk: &Desk, text: &str) -> Result<Name, String> {
-    Name::read_service(text, desk.namespace.as_deref().unwrap_or(PUBLIC))
+fn service(ctx: &CommandContext, text: &str) -> Result<ResourceName, String> {
+    ResourceName::parse_service(text, ctx.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE))
 }
 
 fn address(instance: &Value) -> String {
@@ -272,13 +287,13 @@ fn address(instance: &Value) -> String {
     }
 }
 
-async fn instances(desk: &Desk, name: &Name) -> Result<String, String> {
-    let rows = all(desk, name, "").await?;
-    Ok(desk.shown(&rows, |rows| {
+async fn instances(ctx: &CommandContext, name: &ResourceName) -> Result<String, String> {
+    let rows = all(ctx, name, "").await?;
+    Ok(ctx.format_rows(&rows, |rows| {
         let mut lines =
             vec![row(["ADDRESS", "CLUSTER", "HEALTHY", "ENABLED", "WEIGHT", "METADATA"])];
         lines.extend(rows.iter().map(|it| {
-            let yes = |key: &str| if it[key] == true { "yes" } else { "no" }.to_owned();
+            let yes_or_no = |key: &str| if it[key] == true { "yes" } else { "no" }.to_owned();
             let metadata = it["metadata"].as_object().into_iter().flatten();
             let metadata: Vec<_> =
                 metadata.map(|(key, value)| format!("{key}={}", text(value))).collect();
@@ -286,8 +301,8 @@ async fn instances(desk: &Desk, name: &Name) -> Result<String, String> {
             row([
                 address(it),
                 cluster,
-                yes("isHealthy"),
-                yes("isEnabled"),
+                yes_or_no("isHealthy"),
+                yes_or_no("isEnabled"),
                 weight,
                 metadata.join(" "),
             ])
@@ -300,13 +315,17 @@ async fn instances(desk: &Desk, name: &Name) -> Result<String, String> {
 ///
 /// # Errors
 /// The service has no instance at one of the addresses.
-async fn find(desk: &Desk, name: &Name, addresses: &[String]) -> Result<Vec<Value>, String> {
+async fn find(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    addresses: &[String],
+) -> Result<Vec<Value>, String> {
     let mut found = Vec::new();
     for wanted in addresses {
         // Query each address separately, because concurrent registrations shift the pages of a list.
         // The server lists IPv6 addresses without brackets.
         let prefix = wanted.trim_start_matches('[').split(']').next().unwrap_or_default();
-        let mut instances = all(desk, name, prefix).await?;
+        let mut instances = all(ctx, name, prefix).await?;
         instances.retain(|instance| address(instance) == *wanted);
         if instances.is_empty() {
             return Err(format!(

@@ -6,7 +6,7 @@ pub(super) mod input;
 pub(crate) use self::export::ExportTask;
 pub(crate) use super::apply::{ApplyMode, ApplyTask};
 pub(crate) use super::exports::{DefaultNames, FileFormat};
-use super::{Desk, Printout};
+use super::{CommandContext, CommandOutput};
 
 /// A command that transfers configurations between files and the server.
 #[derive(Debug, Clone)]
@@ -16,16 +16,16 @@ pub(crate) enum TransferTask {
 }
 
 impl TransferTask {
-    pub(super) async fn perform(self, desk: &Desk) -> Result<Printout, String> {
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput, String> {
         let result = match self {
-            Self::Apply(task) => task.perform(desk).await,
-            Self::Export(task) => task.perform(desk).await.map(Printout::from),
+            Self::Apply(task) => task.perform(ctx).await,
+            Self::Export(task) => task.perform(ctx).await.map(CommandOutput::from),
         };
         result.map_err(|error| format!("{error:#}"))
     }
 }
 
 /// Formats a count with its noun, such as `1 change` or `2 changes`.
-pub(super) fn counted(count: usize, noun: &str) -> String {
+pub(super) fn pluralize(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

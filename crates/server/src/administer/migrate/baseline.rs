@@ -10,27 +10,27 @@ use quorate_core::content::Md5;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::item::{Fingerprint, Key};
-use super::sides::{Pair, Side};
+use super::item::{Fingerprint, ItemKey};
+use super::sides::{PerSide, Side};
 use crate::access::rules::{MIGRATION_DATA_ID, RULES_GROUP};
-use crate::administer::data::{About, Live, Name, PUBLIC};
-use crate::administer::nacos::Nacos;
+use crate::administer::data::{CurrentConfig, DEFAULT_NAMESPACE, FileMetadata, ResourceName};
+use crate::administer::nacos::NacosClient;
 
 /// The format of the state. Earlier releases wrote no version and no baseline.
 const VERSION: u32 = 1;
 const MAX_SAVE_ATTEMPTS: usize = 10;
 
 /// Returns the name of the config that holds the state.
-pub(super) fn state_name() -> Name {
-    Name::new(PUBLIC, RULES_GROUP, MIGRATION_DATA_ID)
+pub(super) fn state_name() -> ResourceName {
+    ResourceName::new(DEFAULT_NAMESPACE, RULES_GROUP, MIGRATION_DATA_ID)
 }
 
 /// The stored state of one item.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "StoredEntry", into = "StoredEntry")]
-pub(super) struct Entry {
+pub(super) struct BaselineEntry {
     /// The state of each side at the last agreement.
-    pub(super) agreed: Pair<Option<Fingerprint>>,
+    pub(super) agreed: PerSide<Option<Fingerprint>>,
     pub(super) pending: Option<PendingWrite>,
 }
 
@@ -54,19 +54,19 @@ enum StoredEntry {
     Full { nacos: Option<Fingerprint>, quorate: Option<Fingerprint>, pending: Option<PendingWrite> },
 }
 
-impl From<StoredEntry> for Entry {
+impl From<StoredEntry> for BaselineEntry {
     fn from(stored: StoredEntry) -> Self {
         match stored {
-            StoredEntry::Equal(value) => Self { agreed: Pair::both(Some(value)), pending: None },
+            StoredEntry::Equal(value) => Self { agreed: PerSide::both(Some(value)), pending: None },
             StoredEntry::Full { nacos, quorate, pending } => {
-                Self { agreed: Pair { nacos, quorate }, pending }
+                Self { agreed: PerSide { nacos, quorate }, pending }
             }
         }
     }
 }
 
-impl From<Entry> for StoredEntry {
-    fn from(Entry { agreed: Pair { nacos, quorate }, pending }: Entry) -> Self {
+impl From<BaselineEntry> for StoredEntry {
+    fn from(BaselineEntry { agreed: PerSide { nacos, quorate }, pending }: BaselineEntry) -> Self {
         match (nacos, quorate, pending) {
             (Some(nacos), Some(quorate), None) if nacos == quorate => Self::Equal(nacos),
             (nacos, quorate, pending) => Self::Full { nacos, quorate, pending },
@@ -77,18 +77,18 @@ impl From<Entry> for StoredEntry {
 /// The JSON form of the state.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Document {
+struct BaselineDocument {
     version: Option<u32>,
     from: Option<String>,
     follower: Option<String>,
     upgraded: bool,
     unlisted_namespaces: BTreeSet<String>,
-    items: Vec<(Key, Entry)>,
+    items: Vec<(ItemKey, BaselineEntry)>,
 }
 
 /// The state without the baseline.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Header {
+pub(super) struct BaselineHeader {
     /// The `--from` value of the last `follow`.
     pub(super) from: Option<String>,
     /// The random ID of the `follow` process that owns the sync.
@@ -102,7 +102,7 @@ pub(super) struct Header {
 
 /// Why a `follow` process no longer owns the sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Ownership {
+pub(super) enum OwnershipLost {
     #[error("the migration was finished")]
     Finished,
     #[error("another `quorate migrate follow` has taken over")]
@@ -114,10 +114,10 @@ pub(super) enum Ownership {
 pub(super) struct Baseline {
     /// The MD5 of the stored state, or `None` if there is none.
     md5: Option<String>,
-    header: Header,
-    entries: BTreeMap<Key, Entry>,
+    header: BaselineHeader,
+    entries: BTreeMap<ItemKey, BaselineEntry>,
     /// The stored value of each entry that has been changed.
-    unsaved: BTreeMap<Key, Entry>,
+    unsaved: BTreeMap<ItemKey, BaselineEntry>,
     unsaved_namespaces: BTreeSet<String>,
     /// The `from` and `follower` values that the next save writes.
     claim: Option<(String, String)>,
@@ -126,7 +126,7 @@ pub(super) struct Baseline {
 }
 
 impl Baseline {
-    pub(super) async fn load(quorate: &Nacos) -> Result<Self> {
+    pub(super) async fn load(quorate: &NacosClient) -> Result<Self> {
         let mut baseline = Self::default();
         baseline.refresh(quorate).await?;
         Ok(baseline)
@@ -136,20 +136,20 @@ impl Baseline {
         self.md5.is_some()
     }
 
-    pub(super) const fn header(&self) -> &Header {
+    pub(super) const fn header(&self) -> &BaselineHeader {
         &self.header
     }
 
-    pub(super) fn entries(&self) -> impl Iterator<Item = (&Key, &Entry)> {
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&ItemKey, &BaselineEntry)> {
         self.entries.iter()
     }
 
-    pub(super) fn get(&self, key: &Key) -> Entry {
+    pub(super) fn get(&self, key: &ItemKey) -> BaselineEntry {
         self.entries.get(key).cloned().unwrap_or_default()
     }
 
-    pub(super) fn set(&mut self, key: &Key, entry: Entry) {
-        let old = if entry == Entry::default() {
+    pub(super) fn set(&mut self, key: &ItemKey, entry: BaselineEntry) {
+        let old = if entry == BaselineEntry::default() {
             self.entries.remove(key)
         } else {
             self.entries.insert(key.clone(), entry)
@@ -161,8 +161,8 @@ impl Baseline {
     }
 
     /// Records an agreement.
-    pub(super) fn agree(&mut self, key: &Key, agreed: Pair<Option<Fingerprint>>) {
-        self.set(key, Entry { agreed, pending: None });
+    pub(super) fn agree(&mut self, key: &ItemKey, agreed: PerSide<Option<Fingerprint>>) {
+        self.set(key, BaselineEntry { agreed, pending: None });
     }
 
     /// Remembers a namespace that no list returns, so that later runs include it.
@@ -173,8 +173,13 @@ impl Baseline {
     }
 
     /// Makes this process the owner of the sync. From then on, `refresh` and `save` fail with
-    /// [`Ownership`] when the migration is finished or another process claims it.
-    pub(super) async fn claim(&mut self, quorate: &Nacos, from: &str, id: String) -> Result<()> {
+    /// [`OwnershipLost`] when the migration is finished or another process claims it.
+    pub(super) async fn claim(
+        &mut self,
+        quorate: &NacosClient,
+        from: &str,
+        id: String,
+    ) -> Result<()> {
         self.claim = Some((from.to_owned(), id.clone()));
         self.save(quorate).await?;
         self.owner = Some(id);
@@ -182,7 +187,7 @@ impl Baseline {
     }
 
     /// Reads the stored state and reapplies the unsaved changes. Another writer's change to the same entry wins.
-    pub(super) async fn refresh(&mut self, quorate: &Nacos) -> Result<()> {
+    pub(super) async fn refresh(&mut self, quorate: &NacosClient) -> Result<()> {
         let live =
             quorate.config(&state_name()).await.context("cannot read the migration state")?;
         if live.md5() == self.md5 {
@@ -191,9 +196,9 @@ impl Baseline {
         let (header, entries) = live.content().map(parse).transpose()?.unwrap_or_default();
         if self.owner.is_some() && header.follower != self.owner {
             bail!(if header.follower.is_some() {
-                Ownership::Replaced
+                OwnershipLost::Replaced
             } else {
-                Ownership::Finished
+                OwnershipLost::Finished
             });
         }
         let mut ours = std::mem::replace(&mut self.entries, entries);
@@ -208,7 +213,7 @@ impl Baseline {
     }
 
     /// Stores the unsaved changes, if there are any.
-    pub(super) async fn save(&mut self, quorate: &Nacos) -> Result<()> {
+    pub(super) async fn save(&mut self, quorate: &NacosClient) -> Result<()> {
         for _ in 0..MAX_SAVE_ATTEMPTS {
             if self.unsaved.is_empty() && self.unsaved_namespaces.is_empty() && self.claim.is_none()
             {
@@ -218,12 +223,14 @@ impl Baseline {
                 (self.header.from, self.header.follower) = (Some(from), Some(id));
             }
             let text = self.serialize()?;
-            let metadata = About { content_type: Some("json".to_owned()), ..About::default() };
-            let stored =
-                Live::new(self.md5.as_ref().map_or(Value::Null, |md5| json!({"md5": md5})));
+            let metadata =
+                FileMetadata { content_type: Some("json".to_owned()), ..FileMetadata::default() };
+            let stored = CurrentConfig::new(
+                self.md5.as_ref().map_or(Value::Null, |md5| json!({"md5": md5})),
+            );
             match quorate.publish(&state_name(), &text, &metadata, &stored).await {
                 Ok(()) => {
-                    self.md5 = Some(Md5::of(text.as_bytes()).to_string());
+                    self.md5 = Some(Md5::compute(text.as_bytes()).to_string());
                     self.unsaved.clear();
                     self.unsaved_namespaces.clear();
                     self.claim = None;
@@ -240,15 +247,17 @@ impl Baseline {
     }
 
     fn serialize(&self) -> Result<String> {
-        let Header { from, follower, is_upgraded, unlisted_namespaces } = self.header.clone();
+        let BaselineHeader { from, follower, is_upgraded, unlisted_namespaces } =
+            self.header.clone();
         let items = self.entries.clone().into_iter().collect();
         let (version, upgraded) = (Some(VERSION), is_upgraded);
-        let document = Document { version, from, follower, upgraded, unlisted_namespaces, items };
+        let document =
+            BaselineDocument { version, from, follower, upgraded, unlisted_namespaces, items };
         Ok(serde_json::to_string(&document)?)
     }
 }
 
-fn parse(text: &str) -> Result<(Header, BTreeMap<Key, Entry>)> {
+fn parse(text: &str) -> Result<(BaselineHeader, BTreeMap<ItemKey, BaselineEntry>)> {
     let invalid = || {
         format!(
             "{} is not a migration state that this release can read; restore it from its history, or delete it \
@@ -256,13 +265,16 @@ fn parse(text: &str) -> Result<(Header, BTreeMap<Key, Entry>)> {
             state_name()
         )
     };
-    let Document { version, from, follower, upgraded, unlisted_namespaces, items } =
+    let BaselineDocument { version, from, follower, upgraded, unlisted_namespaces, items } =
         serde_json::from_str(text).with_context(invalid)?;
     if version.is_some_and(|version| version != VERSION) {
         bail!(invalid());
     }
     let is_upgraded = upgraded || version.is_none();
-    Ok((Header { from, follower, is_upgraded, unlisted_namespaces }, items.into_iter().collect()))
+    Ok((
+        BaselineHeader { from, follower, is_upgraded, unlisted_namespaces },
+        items.into_iter().collect(),
+    ))
 }
 
 #[cfg(test)]

@@ -9,19 +9,19 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use super::CONCURRENCY;
 use super::baseline::Baseline;
 use super::inventory::Inventory;
-use super::item::{Fingerprint, HIDDEN_DATA_KEY, Key};
+use super::item::{Fingerprint, HIDDEN_DATA_KEY, ItemKey};
 use super::progress::Progress;
 use super::report::{CopyReport, Tally};
 use super::services::{ServiceComparison, compare, copy_service};
-use super::sides::Pair;
-use crate::administer::client::Remote;
-use crate::administer::nacos::{ApiError, GrayRule, Nacos, NacosService, Namespace};
+use super::sides::PerSide;
+use crate::administer::client::ApiClient;
+use crate::administer::nacos::{GrayRule, NacosApiError, NacosClient, NacosService, Namespace};
 
 /// Copies to Quorate, or reports what a copy would do.
 pub(super) struct Copier<'a> {
-    pub(super) quorate: &'a Nacos,
+    pub(super) quorate: &'a NacosClient,
     /// The client for importing users, or `None` to skip them.
-    pub(super) admin: Option<&'a Remote>,
+    pub(super) admin: Option<&'a ApiClient>,
     pub(super) baseline: Baseline,
     /// Overwrite items that differ in Quorate.
     pub(super) replaces: bool,
@@ -52,7 +52,7 @@ impl Copier<'_> {
         self.save().await?;
         report.kinds.push(("switches", self.switches(&source.switches).await?));
         if let Some((tables, admin)) = source.access.as_ref().zip(self.admin) {
-            let imported = tables.take_over(admin, self.replaces, self.is_dry_run).await;
+            let imported = tables.import_access(admin, self.replaces, self.is_dry_run).await;
             report.access = Some(imported.map_err(anyhow::Error::msg)?);
         }
         Ok(report)
@@ -66,17 +66,17 @@ impl Copier<'_> {
     }
 
     /// Returns true if an item that Quorate lacks was copied before. Copying it again would undo a deletion.
-    fn keeps_deleted(&self, key: &Key) -> bool {
+    fn keeps_deleted(&self, key: &ItemKey) -> bool {
         !self.replaces && self.baseline.get(key).agreed.quorate.is_some()
     }
 
     /// Records that both clusters have an item.
-    fn record(&mut self, key: &Key, nacos: Fingerprint, quorate: Fingerprint) {
+    fn record(&mut self, key: &ItemKey, nacos: Fingerprint, quorate: Fingerprint) {
         let entry = self.baseline.get(key);
         // If only Quorate differs from an existing baseline, `follow` has yet to sync that change.
         let hides_change = nacos != quorate && entry.agreed.nacos.as_ref() == Some(&nacos);
         if !hides_change {
-            self.baseline.agree(key, Pair { nacos: Some(nacos), quorate: Some(quorate) });
+            self.baseline.agree(key, PerSide { nacos: Some(nacos), quorate: Some(quorate) });
         }
     }
 
@@ -84,7 +84,7 @@ impl Copier<'_> {
         let existing = self.quorate.namespaces().await?;
         let mut tally = Tally { found: source.namespaces.len(), ..Tally::default() };
         for (id, namespace) in &source.namespaces {
-            let key = Key::Namespace(id.clone());
+            let key = ItemKey::Namespace(id.clone());
             // A namespace that a dump only mentions has no name.
             let is_named = !namespace.name.is_empty();
             let stored = match existing.get(id) {
@@ -138,7 +138,7 @@ impl Copier<'_> {
                 }
                 target => target?,
             };
-            let key = Key::for_release(name, release);
+            let key = ItemKey::for_release(name, release);
             if target.as_ref().is_some_and(|target| release.matches(target)) {
                 tally.same += 1;
             } else if release.data_key.is_none() {
@@ -187,7 +187,7 @@ impl Copier<'_> {
             }
             for instance in service.persistent() {
                 if target.as_ref().is_some_and(|target| target.contains(instance)) {
-                    let key = Key::Instance(service.name.clone(), instance.address());
+                    let key = ItemKey::Instance(service.name.clone(), instance.address());
                     let fingerprint = Fingerprint::for_instance(instance);
                     self.record(&key, fingerprint.clone(), fingerprint);
                 }
@@ -200,7 +200,7 @@ impl Copier<'_> {
     async fn service(
         &self,
         source: &NacosService,
-    ) -> Result<(ServiceOutcome, Option<NacosService>), ApiError> {
+    ) -> Result<(ServiceOutcome, Option<NacosService>), NacosApiError> {
         let target = match self.quorate.service(&source.name).await {
             Err(error) if error.is_invalid_request() => {
                 return Ok((ServiceOutcome::Copied(Err(error)), None));
@@ -208,7 +208,7 @@ impl Copier<'_> {
             target => target?,
         };
         let mut keys =
-            source.persistent().map(|it| Key::Instance(source.name.clone(), it.address()));
+            source.persistent().map(|it| ItemKey::Instance(source.name.clone(), it.address()));
         let outcome = match compare(source, target.as_ref()) {
             ServiceComparison::Same => ServiceOutcome::Same,
             ServiceComparison::Different if !self.replaces => ServiceOutcome::Different,
@@ -231,5 +231,5 @@ impl Copier<'_> {
 enum ServiceOutcome {
     Same,
     Different,
-    Copied(Result<(), ApiError>),
+    Copied(Result<(), NacosApiError>),
 }

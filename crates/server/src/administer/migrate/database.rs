@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::inventory::{Inventory, Selection, SourceConfig};
+use super::inventory::{Inventory, MigrationScope, SourceConfig};
 use super::item::canonical_type;
 use super::{is_reserved, reserved_note};
-use crate::administer::data::{About, Name, PUBLIC};
+use crate::administer::data::{DEFAULT_NAMESPACE, FileMetadata, ResourceName};
 use crate::administer::import::AccessTables;
 use crate::administer::nacos::{ColumnValues, GrayRelease, GrayRule, Namespace};
 
 type Tables = BTreeMap<String, Vec<ColumnValues>>;
 
 impl Inventory {
-    pub(super) fn from_tables(mut tables: Tables, selection: &Selection) -> Self {
+    pub(super) fn from_tables(mut tables: Tables, selection: &MigrationScope) -> Self {
         let mut all = Self::default();
         let mut rows = |table: &str| {
             let mut rows = tables.remove(table).unwrap_or_default();
@@ -68,7 +68,7 @@ impl Inventory {
             // The files may not include `tenant_info`.
             all.namespaces.entry(name.namespace.clone()).or_default();
         }
-        all.namespaces.retain(|id, _| !id.is_empty() && id != PUBLIC);
+        all.namespaces.retain(|id, _| !id.is_empty() && id != DEFAULT_NAMESPACE);
         let names = all.configs.keys().chain(all.releases.iter().map(|(name, _)| name));
         all.notes.extend(names.filter_map(reserved_note));
         all.configs.retain(|name, _| !is_reserved(name));
@@ -104,16 +104,20 @@ fn text(row: &ColumnValues, column: &str) -> String {
     row.get(column).cloned().unwrap_or_default()
 }
 
-fn config_name(row: &ColumnValues) -> Name {
+fn config_name(row: &ColumnValues) -> ResourceName {
     let [namespace, group, data_id] =
         ["tenant_id", "group_id", "data_id"].map(|column| text(row, column));
-    Name::new(if namespace.is_empty() { PUBLIC } else { &namespace }, &group, &data_id)
+    ResourceName::new(
+        if namespace.is_empty() { DEFAULT_NAMESPACE } else { &namespace },
+        &group,
+        &data_id,
+    )
 }
 
 fn source_config(mut row: ColumnValues) -> SourceConfig {
     let content = row.remove("content").unwrap_or_default();
     let mut field = |column: &str| row.remove(column).filter(|text| !text.is_empty());
-    let metadata = About {
+    let metadata = FileMetadata {
         content_type: field("type").map(|stored| canonical_type(&stored).to_owned()),
         description: field("c_desc"),
         tags: None,
@@ -176,9 +180,11 @@ mod tests {
                 &[&["a", "", "10", "2"], &["a", "", "9", "1"], &["a", "", "8", "0"]],
             ),
         ]);
-        let all =
-            Inventory::from_tables(tables.clone(), &Selection { versions: 2, namespaces: vec![] });
-        let config = &all.configs[&Name::new("public", "G", "a")];
+        let all = Inventory::from_tables(
+            tables.clone(),
+            &MigrationScope { versions: 2, namespaces: vec![] },
+        );
+        let config = &all.configs[&ResourceName::new("public", "G", "a")];
         assert_eq!(config.content, "3");
         assert_eq!(config.versions, ["1", "2"]);
         assert_eq!(config.metadata.tags.as_deref(), Some("eu,db"));
@@ -186,8 +192,11 @@ mod tests {
         assert!(all.notes.len() == 1 && all.notes[0].contains("tagv2"), "{:?}", all.notes);
         assert_eq!((all.configs.len(), all.namespaces.len()), (2, 1));
 
-        let selection = Selection { namespaces: vec!["dev".to_owned()], versions: 0 };
+        let selection = MigrationScope { namespaces: vec!["dev".to_owned()], versions: 0 };
         let all = Inventory::from_tables(tables, &selection);
-        assert_eq!(all.configs.keys().map(Name::to_string).collect::<Vec<_>>(), ["dev/G/b"]);
+        assert_eq!(
+            all.configs.keys().map(ResourceName::to_string).collect::<Vec<_>>(),
+            ["dev/G/b"]
+        );
     }
 }

@@ -2,14 +2,14 @@
 //!
 //! It compares each side with the baseline, the state at the last agreement. It never uses a timestamp.
 
-use super::sides::{Pair, Side};
+use super::sides::{PerSide, Side};
 
 /// A side that lost more items than this, and more than a tenth of them, may have been reset.
 const MAX_TRUSTED_LOSSES: usize = 10;
 
 /// What to do with an item that changed on both sides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ConflictPolicy {
+pub(crate) enum SyncConflictPolicy {
     Nacos,
     Quorate,
     Skip,
@@ -17,7 +17,7 @@ pub(crate) enum ConflictPolicy {
 
 /// The action for one item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Decision {
+pub(super) enum SyncDecision {
     /// The sides agree. Their state becomes the baseline.
     InSync,
     /// Only this side changed. Its state, which may be a deletion, is applied to the other side.
@@ -31,28 +31,28 @@ pub(super) enum Decision {
 /// The baseline has a value per side, because a side may not store exactly what it was sent. An item
 /// without a baseline has `None` for both sides. A missing item is then unchanged, so nothing is deleted.
 pub(super) fn decide<T: PartialEq>(
-    current: &Pair<Option<T>>,
-    baseline: &Pair<Option<T>>,
-    policy: ConflictPolicy,
-) -> Decision {
+    current: &PerSide<Option<T>>,
+    baseline: &PerSide<Option<T>>,
+    policy: SyncConflictPolicy,
+) -> SyncDecision {
     if current.nacos == current.quorate {
-        return Decision::InSync;
+        return SyncDecision::InSync;
     }
     let changed = |side: Side| current[side] != baseline[side];
     // Nacos applies writes to instances asynchronously, so one may appear after it was recorded.
     let caught_up = |side: Side| current[side] == baseline[side.other()];
     match (changed(Side::Nacos), changed(Side::Quorate)) {
-        (false, false) => Decision::InSync,
-        (true, false) => Decision::Propagate(Side::Nacos),
-        (false, true) => Decision::Propagate(Side::Quorate),
+        (false, false) => SyncDecision::InSync,
+        (true, false) => SyncDecision::Propagate(Side::Nacos),
+        (false, true) => SyncDecision::Propagate(Side::Quorate),
         (true, true) if caught_up(Side::Nacos) && !caught_up(Side::Quorate) => {
-            Decision::Propagate(Side::Quorate)
+            SyncDecision::Propagate(Side::Quorate)
         }
-        (true, true) => Decision::Conflict {
+        (true, true) => SyncDecision::Conflict {
             winner: match policy {
-                ConflictPolicy::Nacos => Some(Side::Nacos),
-                ConflictPolicy::Quorate => Some(Side::Quorate),
-                ConflictPolicy::Skip => None,
+                SyncConflictPolicy::Nacos => Some(Side::Nacos),
+                SyncConflictPolicy::Quorate => Some(Side::Quorate),
+                SyncConflictPolicy::Skip => None,
             },
         },
     }
@@ -68,21 +68,21 @@ mod tests {
     use super::*;
 
     /// Reads the Nacos and the Quorate value from two characters; `-` is absent.
-    fn pair(text: &str) -> Pair<Option<char>> {
+    fn pair(text: &str) -> PerSide<Option<char>> {
         let mut values = text.chars().map(|value| (value != '-').then_some(value));
-        Pair { nacos: values.next().unwrap(), quorate: values.next().unwrap() }
+        PerSide { nacos: values.next().unwrap(), quorate: values.next().unwrap() }
     }
 
     #[test]
     fn decide_propagates_the_changed_side() {
         let (nacos, quorate) =
-            (Decision::Propagate(Side::Nacos), Decision::Propagate(Side::Quorate));
-        let conflict = Decision::Conflict { winner: None };
+            (SyncDecision::Propagate(Side::Nacos), SyncDecision::Propagate(Side::Quorate));
+        let conflict = SyncDecision::Conflict { winner: None };
         for (baseline, current, expected) in [
-            ("aa", "aa", Decision::InSync),
-            ("aa", "bb", Decision::InSync),
-            ("aa", "--", Decision::InSync),
-            ("ab", "ab", Decision::InSync),
+            ("aa", "aa", SyncDecision::InSync),
+            ("aa", "bb", SyncDecision::InSync),
+            ("aa", "--", SyncDecision::InSync),
+            ("ab", "ab", SyncDecision::InSync),
             ("aa", "ba", nacos),
             ("aa", "-a", nacos),
             ("--", "a-", nacos),
@@ -96,18 +96,23 @@ mod tests {
             ("aa", "-b", conflict),
             ("--", "ab", conflict),
         ] {
-            let decision = decide(&pair(current), &pair(baseline), ConflictPolicy::Skip);
+            let decision = decide(&pair(current), &pair(baseline), SyncConflictPolicy::Skip);
             assert_eq!(decision, expected, "{baseline} to {current}");
         }
     }
 
     #[test]
     fn decide_never_deletes_without_baseline() {
-        for policy in [ConflictPolicy::Nacos, ConflictPolicy::Quorate, ConflictPolicy::Skip] {
-            assert_eq!(decide(&pair("a-"), &pair("--"), policy), Decision::Propagate(Side::Nacos));
+        for policy in
+            [SyncConflictPolicy::Nacos, SyncConflictPolicy::Quorate, SyncConflictPolicy::Skip]
+        {
+            assert_eq!(
+                decide(&pair("a-"), &pair("--"), policy),
+                SyncDecision::Propagate(Side::Nacos)
+            );
             assert_eq!(
                 decide(&pair("-a"), &pair("--"), policy),
-                Decision::Propagate(Side::Quorate)
+                SyncDecision::Propagate(Side::Quorate)
             );
         }
     }

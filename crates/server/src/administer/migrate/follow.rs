@@ -8,16 +8,16 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::baseline::{Baseline, Ownership};
-use super::inventory::Selection;
-use super::log::{self, Event};
+use super::baseline::{Baseline, OwnershipLost};
+use super::inventory::MigrationScope;
+use super::log::{self, SyncEvent};
 use super::mirror::Mirror;
-use super::pass::Follower;
-use super::sides::Pair;
+use super::pass::MigrationSync;
+use super::sides::PerSide;
 use super::sync::{SyncOptions, Syncer};
-use crate::access::tokens::random_text;
-use crate::administer::Printout;
-use crate::administer::nacos::{ApiError, Nacos};
+use crate::access::tokens::random_string;
+use crate::administer::CommandOutput;
+use crate::administer::nacos::{NacosApiError, NacosClient};
 
 /// Retries per request. They are few, because the next pass tries again.
 pub(super) const MAX_RETRIES: u32 = 4;
@@ -39,23 +39,23 @@ pub(crate) struct FollowOptions {
 }
 
 pub(super) async fn follow(
-    servers: Pair<&Nacos>,
+    servers: PerSide<&NacosClient>,
     url: &str,
-    selection: &Selection,
+    selection: &MigrationScope,
     options: FollowOptions,
-) -> Result<Printout> {
+) -> Result<CommandOutput> {
     let listen = |kind| signal(kind).context("cannot install a signal handler");
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
 
     let mut baseline = Baseline::load(servers.quorate).await?;
     log_start(&baseline, url, options.sync);
-    let id = random_text(16).map_err(anyhow::Error::msg)?;
+    let id = random_string(16).map_err(anyhow::Error::msg)?;
     baseline.claim(servers.quorate, url, id).await?;
 
-    let mirrors = Pair { nacos: Mirror::new(url), quorate: Mirror::new("quorate") };
+    let mirrors = PerSide { nacos: Mirror::new(url), quorate: Mirror::new("quorate") };
     let syncer = Syncer::new(servers, baseline, options.sync, &log::print);
-    let mut follower = Follower::new(syncer, selection, &mirrors);
+    let mut follower = MigrationSync::new(syncer, selection, &mirrors);
     let stop = CancellationToken::new();
     let result = {
         let mut passes = pin!(run_passes(&mut follower, options, &stop));
@@ -78,32 +78,35 @@ pub(super) async fn follow(
     // After a takeover or a failure, the mirrored instances are left for the next process.
     let message = match result {
         Ok(()) => "sync stopped by a signal",
-        Err(error) if error.downcast_ref() == Some(&Ownership::Finished) => "migration finished",
+        Err(error) if error.downcast_ref() == Some(&OwnershipLost::Finished) => {
+            "migration finished"
+        }
         Err(error) => return Err(error),
     };
     mirrors.nacos.withdraw(servers.quorate).await;
     mirrors.quorate.withdraw(servers.nacos).await;
-    log::print(&Event::info(message));
+    log::print(&SyncEvent::info(message));
     Ok(String::new().into())
 }
 
 fn log_start(baseline: &Baseline, url: &str, options: SyncOptions) {
     let items = baseline.entries().count();
-    let started = Event::info("sync started; run `quorate migrate finish` to end it");
+    let started = SyncEvent::info("sync started; run `quorate migrate finish` to end it");
     log::print(&started.with("nacos", url).with("baseline_items", items));
     let header = baseline.header();
     if let Some(previous) = header.from.as_ref().filter(|previous| *previous != url) {
-        let event =
-            Event::warn("--from changed; assuming the same Nacos cluster and keeping the baseline");
+        let event = SyncEvent::warn(
+            "--from changed; assuming the same Nacos cluster and keeping the baseline",
+        );
         log::print(&event.with("previous", previous));
     }
     if header.is_upgraded && options.on_conflict.is_none() {
-        log::print(&Event::warn(
+        log::print(&SyncEvent::warn(
             "an earlier release started this migration without a baseline; items that already differ are \
              skipped unless you pass --on-conflict",
         ));
     } else if items == 0 {
-        log::print(&Event::warn(
+        log::print(&SyncEvent::warn(
             "no baseline; items that exist in only one cluster are copied to the other, and none is deleted",
         ));
     }
@@ -112,9 +115,9 @@ fn log_start(baseline: &Baseline, url: &str, options: SyncOptions) {
 /// Runs passes until `stop` is cancelled.
 ///
 /// # Errors
-/// [`Ownership`], or the last error after passes have failed for too long.
+/// [`OwnershipLost`], or the last error after passes have failed for too long.
 async fn run_passes(
-    follower: &mut Follower<'_>,
+    follower: &mut MigrationSync<'_>,
     options: FollowOptions,
     stop: &CancellationToken,
 ) -> Result<()> {
@@ -124,14 +127,14 @@ async fn run_passes(
         match follower.pass().await {
             Ok(()) => {
                 if failing_since.take().is_some() {
-                    log::print(&Event::info("sync recovered"));
+                    log::print(&SyncEvent::info("sync recovered"));
                 }
                 (rejected_since, last_error, pause) = (None, String::new(), options.interval);
             }
-            Err(error) if error.is::<Ownership>() => return Err(error),
+            Err(error) if error.is::<OwnershipLost>() => return Err(error),
             Err(error) => {
                 let failing = failing_since.get_or_insert_with(Instant::now).elapsed();
-                let is_rejected = matches!(error.downcast_ref(), Some(ApiError::Login { .. }));
+                let is_rejected = matches!(error.downcast_ref(), Some(NacosApiError::Login { .. }));
                 rejected_since = is_rejected.then(|| rejected_since.unwrap_or_else(Instant::now));
                 if failing >= options.fail_after
                     || rejected_since.is_some_and(|since| since.elapsed() >= MAX_LOGIN_FAILURE)
@@ -144,7 +147,9 @@ async fn run_passes(
                 }
                 let text = format!("{error:#}");
                 if text != last_error {
-                    log::print(&Event::error("sync pass failed; will retry").with("error", &text));
+                    log::print(
+                        &SyncEvent::error("sync pass failed; will retry").with("error", &text),
+                    );
                     last_error = text;
                 }
                 pause = (pause * 2).min(MAX_FAILURE_PAUSE).max(options.interval);

@@ -8,13 +8,13 @@ use quorate_core::content::Md5;
 use serde_json::Value;
 
 use super::baseline::Baseline;
-use super::item::{DECRYPTED_CONFIG, Fingerprint, Key, canonical_type};
+use super::item::{DECRYPTED_CONFIG, Fingerprint, ItemKey, canonical_type};
 use super::progress::Progress;
 use super::services::read_source_services;
 use super::{CONCURRENCY, is_reserved, reserved_note};
-use crate::administer::data::{About, Live, Name, PUBLIC};
+use crate::administer::data::{CurrentConfig, DEFAULT_NAMESPACE, FileMetadata, ResourceName};
 use crate::administer::import::AccessTables;
-use crate::administer::nacos::{ApiError, GrayRelease, Nacos, NacosService, Namespace};
+use crate::administer::nacos::{GrayRelease, NacosApiError, NacosClient, NacosService, Namespace};
 
 /// What no Nacos API can show.
 pub(super) const API_LIMITS: &str = "Nacos has no API that lists gray releases without a base configuration, or \
@@ -25,7 +25,7 @@ pub(super) const API_LIMITS: &str = "Nacos has no API that lists gray releases w
 #[derive(Debug, Default)]
 pub(super) struct SourceConfig {
     pub(super) content: String,
-    pub(super) metadata: About,
+    pub(super) metadata: FileMetadata,
     /// Earlier contents, oldest first.
     pub(super) versions: Vec<String>,
 }
@@ -41,8 +41,8 @@ impl SourceConfig {
     }
 
     pub(super) fn fingerprint(&self) -> Fingerprint {
-        let About { content_type, description, tags, app, .. } = &self.metadata;
-        let md5 = Md5::of(self.content.as_bytes()).to_string();
+        let FileMetadata { content_type, description, tags, app, .. } = &self.metadata;
+        let md5 = Md5::compute(self.content.as_bytes()).to_string();
         Fingerprint::from_metadata(
             &md5,
             [content_type, description, tags, app].map(Option::as_deref),
@@ -57,11 +57,11 @@ pub(super) struct Inventory {
     pub(super) namespaces: BTreeMap<String, Namespace>,
     /// Namespaces that hold data but were never created in Nacos.
     pub(super) unlisted_namespaces: BTreeSet<String>,
-    pub(super) configs: BTreeMap<Name, SourceConfig>,
+    pub(super) configs: BTreeMap<ResourceName, SourceConfig>,
     /// Configs that exist but whose stored content the API does not return.
-    pub(super) unreadable: BTreeSet<Name>,
+    pub(super) unreadable: BTreeSet<ResourceName>,
     /// Gray releases. Their configs need not exist.
-    pub(super) releases: Vec<(Name, GrayRelease)>,
+    pub(super) releases: Vec<(ResourceName, GrayRelease)>,
     pub(super) services: Vec<NacosService>,
     /// Null if the source has no naming switches.
     pub(super) switches: Value,
@@ -73,14 +73,14 @@ pub(super) struct Inventory {
 
 /// The part of the data that a command covers.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Selection {
+pub(crate) struct MigrationScope {
     /// Namespace IDs. Empty means all.
     pub(crate) namespaces: Vec<String>,
     /// The number of earlier versions of each config.
     pub(crate) versions: usize,
 }
 
-impl Selection {
+impl MigrationScope {
     pub(super) fn includes(&self, namespace: &str) -> bool {
         self.namespaces.is_empty() || self.namespaces.iter().any(|it| it == namespace)
     }
@@ -88,16 +88,17 @@ impl Selection {
 
 /// Returns the IDs of the selected namespaces of a cluster, including those that were never created.
 pub(super) async fn namespace_ids(
-    server: &Nacos,
+    server: &NacosClient,
     listed: &BTreeMap<String, Namespace>,
-    selection: &Selection,
+    selection: &MigrationScope,
     baseline: &Baseline,
     warnings: &mut Vec<String>,
 ) -> BTreeSet<String> {
     if !selection.namespaces.is_empty() {
         return selection.namespaces.iter().cloned().collect();
     }
-    let mut ids: BTreeSet<_> = listed.keys().cloned().chain([PUBLIC.to_owned()]).collect();
+    let mut ids: BTreeSet<_> =
+        listed.keys().cloned().chain([DEFAULT_NAMESPACE.to_owned()]).collect();
     ids.extend(baseline.header().unlisted_namespaces.iter().cloned());
     ids.extend(baseline.entries().map(|(key, _)| key.namespace().to_owned()));
     let searches = [
@@ -117,11 +118,11 @@ pub(super) async fn namespace_ids(
 }
 
 /// Returns the names whose beta release the baseline knows. Their configs may have been deleted.
-pub(super) fn known_betas(baseline: &Baseline, selection: &Selection) -> Vec<Name> {
+pub(super) fn known_betas(baseline: &Baseline, selection: &MigrationScope) -> Vec<ResourceName> {
     let keys = baseline.entries().map(|(key, _)| key);
     let betas =
-        keys.filter(|key| matches!(key, Key::Beta(_)) && selection.includes(key.namespace()));
-    betas.filter_map(Key::config_name).cloned().collect()
+        keys.filter(|key| matches!(key, ItemKey::Beta(_)) && selection.includes(key.namespace()));
+    betas.filter_map(ItemKey::config_name).cloned().collect()
 }
 
 /// The gray releases of one config.
@@ -133,7 +134,10 @@ pub(super) struct GrayReleases {
 }
 
 impl GrayReleases {
-    pub(super) async fn read(nacos: &Nacos, name: &Name) -> Result<Self, ApiError> {
+    pub(super) async fn read(
+        nacos: &NacosClient,
+        name: &ResourceName,
+    ) -> Result<Self, NacosApiError> {
         let mut releases = Self { beta: nacos.beta(name).await?, tags: Vec::new(), warning: None };
         let tags = match nacos.tags_in_history(name).await {
             Err(error) if !error.is_outage() => {
@@ -160,19 +164,19 @@ impl GrayReleases {
 }
 
 /// Returns the metadata of a config without its empty fields.
-pub(super) fn metadata_of(live: &Live, name: &Name) -> About {
+pub(super) fn metadata_of(live: &CurrentConfig, name: &ResourceName) -> FileMetadata {
     let stored_type = live.text("type").filter(|it| !it.is_empty());
-    About {
+    FileMetadata {
         content_type: stored_type.map(|it| canonical_type(it).to_owned()),
-        ..About::of(live, name)
+        ..FileMetadata::from_current(live, name)
     }
 }
 
 impl Inventory {
     /// Reads everything through the Nacos API.
     pub(super) async fn from_server(
-        nacos: &Nacos,
-        selection: &Selection,
+        nacos: &NacosClient,
+        selection: &MigrationScope,
         baseline: &Baseline,
     ) -> Result<Self> {
         let mut all = Self { namespaces: nacos.namespaces().await?, ..Self::default() };
@@ -184,7 +188,9 @@ impl Inventory {
             names.extend(nacos.configs(id).await?.into_keys());
         }
         all.services = read_source_services(nacos, &ids).await?;
-        for id in ids.iter().filter(|id| *id != PUBLIC && !all.namespaces.contains_key(*id)) {
+        for id in
+            ids.iter().filter(|id| *id != DEFAULT_NAMESPACE && !all.namespaces.contains_key(*id))
+        {
             let services = all.services.iter().map(|service| &service.name);
             if names.iter().chain(services).any(|name| name.namespace == *id) {
                 all.unlisted_namespaces.insert(id.clone());
@@ -213,7 +219,7 @@ impl Inventory {
                 Ok(switches) => all.switches = switches,
                 Err(error) => all.notes.push(format!("naming switches: {error}")),
             }
-            match AccessTables::of(nacos).await {
+            match AccessTables::from_nacos(nacos).await {
                 Ok(tables) => all.access = Some(tables),
                 Err(error) => all.notes.push(format!("users and roles: {error}")),
             }
@@ -227,8 +233,8 @@ impl Inventory {
 
     async fn read_configs(
         &mut self,
-        nacos: &Nacos,
-        names: &BTreeSet<Name>,
+        nacos: &NacosClient,
+        names: &BTreeSet<ResourceName>,
         limit: usize,
     ) -> Result<()> {
         let progress = Progress::new("reading configurations", names.len());
@@ -242,7 +248,10 @@ impl Inventory {
             let records =
                 if limit > 0 && live.content().is_some() { limit.saturating_add(1) } else { 0 };
             let versions = nacos.versions(name, records).await?;
-            Ok::<_, ApiError>((name, Ok((live, versions, GrayReleases::read(nacos, name).await?))))
+            Ok::<_, NacosApiError>((
+                name,
+                Ok((live, versions, GrayReleases::read(nacos, name).await?)),
+            ))
         });
         let mut reads = stream::iter(reads).buffered(CONCURRENCY);
         let mut warnings = BTreeSet::new();
@@ -276,15 +285,18 @@ impl Inventory {
     }
 
     /// Returns the keys of all items that `follow` syncs.
-    pub(super) fn keys(&self) -> BTreeSet<Key> {
-        let mut keys: BTreeSet<_> = self.namespaces.keys().cloned().map(Key::Namespace).collect();
-        keys.extend(self.configs.keys().cloned().map(Key::Config));
+    pub(super) fn keys(&self) -> BTreeSet<ItemKey> {
+        let mut keys: BTreeSet<_> =
+            self.namespaces.keys().cloned().map(ItemKey::Namespace).collect();
+        keys.extend(self.configs.keys().cloned().map(ItemKey::Config));
         keys.extend(
-            self.releases.iter().filter_map(|(name, release)| Key::for_release(name, release)),
+            self.releases.iter().filter_map(|(name, release)| ItemKey::for_release(name, release)),
         );
         for service in &self.services {
             keys.extend(
-                service.persistent().map(|it| Key::Instance(service.name.clone(), it.address())),
+                service
+                    .persistent()
+                    .map(|it| ItemKey::Instance(service.name.clone(), it.address())),
             );
         }
         keys

@@ -9,9 +9,9 @@ use quorate_core::content::{ContentType, Md5};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::administer::data::{About, Live, Name};
+use crate::administer::data::{CurrentConfig, FileMetadata, ResourceName};
 use crate::administer::nacos::{
-    Address, ApiError, GrayRelease, GrayRule, Instance, Nacos, Namespace,
+    Address, GrayRelease, GrayRule, Instance, NacosApiError, NacosClient, Namespace,
 };
 
 /// Why a config cannot be copied through the API.
@@ -27,16 +27,16 @@ const ATTRIBUTE_DIGITS: usize = 12;
 /// Identifies an item. The order of the variants is the order of the sync.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "Vec<String>", into = "Vec<String>")]
-pub(super) enum Key {
+pub(super) enum ItemKey {
     Namespace(String),
-    Config(Name),
-    Beta(Name),
-    Instance(Name, Address),
+    Config(ResourceName),
+    Beta(ResourceName),
+    Instance(ResourceName, Address),
 }
 
-impl Key {
+impl ItemKey {
     /// Returns the key of a beta release. Tag releases are not synced.
-    pub(super) fn for_release(name: &Name, release: &GrayRelease) -> Option<Self> {
+    pub(super) fn for_release(name: &ResourceName, release: &GrayRelease) -> Option<Self> {
         matches!(release.rule, GrayRule::Beta(_)).then(|| Self::Beta(name.clone()))
     }
 
@@ -48,33 +48,33 @@ impl Key {
     }
 
     /// Returns the config that a config or beta key refers to.
-    pub(super) const fn config_name(&self) -> Option<&Name> {
+    pub(super) const fn config_name(&self) -> Option<&ResourceName> {
         match self {
             Self::Config(name) | Self::Beta(name) => Some(name),
             Self::Namespace(_) | Self::Instance(..) => None,
         }
     }
 
-    pub(super) const fn kind(&self) -> Kind {
+    pub(super) const fn kind(&self) -> ItemKind {
         match self {
-            Self::Namespace(_) => Kind::Namespace,
-            Self::Config(_) => Kind::Config,
-            Self::Beta(_) => Kind::Beta,
-            Self::Instance(..) => Kind::Instance,
+            Self::Namespace(_) => ItemKind::Namespace,
+            Self::Config(_) => ItemKind::Config,
+            Self::Beta(_) => ItemKind::Beta,
+            Self::Instance(..) => ItemKind::Instance,
         }
     }
 }
 
 /// The kind of an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ItemKind {
     Namespace,
     Config,
     Beta,
     Instance,
 }
 
-impl Kind {
+impl ItemKind {
     pub(super) const fn plural(self) -> &'static str {
         match self {
             Self::Namespace => "namespaces",
@@ -85,7 +85,7 @@ impl Kind {
     }
 }
 
-impl fmt::Display for Key {
+impl fmt::Display for ItemKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Namespace(id) => write!(f, "namespace {id}"),
@@ -98,34 +98,38 @@ impl fmt::Display for Key {
     }
 }
 
-impl From<Key> for Vec<String> {
-    fn from(key: Key) -> Self {
-        let named = |kind: &str, Name { namespace, group, name }| {
+impl From<ItemKey> for Vec<String> {
+    fn from(key: ItemKey) -> Self {
+        let named = |kind: &str, ResourceName { namespace, group, name }| {
             vec![kind.to_owned(), namespace, group, name]
         };
         match key {
-            Key::Namespace(id) => vec!["namespace".to_owned(), id],
-            Key::Config(name) => named("config", name),
-            Key::Beta(name) => named("beta", name),
-            Key::Instance(name, Address { ip, port, cluster }) => {
+            ItemKey::Namespace(id) => vec!["namespace".to_owned(), id],
+            ItemKey::Config(name) => named("config", name),
+            ItemKey::Beta(name) => named("beta", name),
+            ItemKey::Instance(name, Address { ip, port, cluster }) => {
                 [named("instance", name), vec![ip, port.to_string(), cluster]].concat()
             }
         }
     }
 }
 
-impl TryFrom<Vec<String>> for Key {
+impl TryFrom<Vec<String>> for ItemKey {
     type Error = anyhow::Error;
 
     fn try_from(parts: Vec<String>) -> Result<Self> {
         Ok(match parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
             ["namespace", id] => Self::Namespace(id.to_owned()),
-            ["config", namespace, group, name] => Self::Config(Name::new(namespace, group, name)),
-            ["beta", namespace, group, name] => Self::Beta(Name::new(namespace, group, name)),
+            ["config", namespace, group, name] => {
+                Self::Config(ResourceName::new(namespace, group, name))
+            }
+            ["beta", namespace, group, name] => {
+                Self::Beta(ResourceName::new(namespace, group, name))
+            }
             ["instance", namespace, group, name, ip, port, cluster] => {
                 let (ip, cluster) = (ip.to_owned(), cluster.to_owned());
                 let address = Address { ip, port: port.parse()?, cluster };
-                Self::Instance(Name::new(namespace, group, name), address)
+                Self::Instance(ResourceName::new(namespace, group, name), address)
             }
             _ => bail!("invalid key {parts:?}"),
         })
@@ -140,7 +144,7 @@ pub(super) struct Fingerprint(String);
 
 impl Fingerprint {
     fn new(content_md5: &str, attributes: &Value) -> Self {
-        let hash = Md5::of(attributes.to_string().as_bytes()).to_string();
+        let hash = Md5::compute(attributes.to_string().as_bytes()).to_string();
         Self(format!("{content_md5}:{}", hash.get(..ATTRIBUTE_DIGITS).unwrap_or_default()))
     }
 
@@ -159,7 +163,7 @@ impl Fingerprint {
         Self::new(md5, &json!([comparable_type(content_type), description, tag_set(tags), app]))
     }
 
-    pub(super) fn for_config(live: &Live) -> Self {
+    pub(super) fn for_config(live: &CurrentConfig) -> Self {
         let metadata = ["type", "desc", "configTags", "appName"].map(|key| live.text(key));
         Self::from_metadata(&live.md5().unwrap_or_default(), metadata)
     }
@@ -170,7 +174,7 @@ impl Fingerprint {
 
     pub(super) fn for_beta(GrayRelease { rule, content, .. }: &GrayRelease) -> Self {
         let (GrayRule::Beta(clients) | GrayRule::Tag(clients)) = rule;
-        Self::new(&Md5::of(content.as_bytes()).to_string(), &json!(clients))
+        Self::new(&Md5::compute(content.as_bytes()).to_string(), &json!(clients))
     }
 
     /// Health is left out, because each cluster checks it independently.
@@ -201,14 +205,14 @@ pub(super) fn tag_set(tags: &str) -> BTreeSet<&str> {
 }
 
 /// The state of an item on one side.
-pub(super) enum Item {
+pub(super) enum MigrationItem {
     Namespace(Namespace),
-    Config(Live),
+    Config(CurrentConfig),
     Beta(GrayRelease),
     Instance(Instance),
 }
 
-impl Item {
+impl MigrationItem {
     pub(super) fn fingerprint(&self) -> Fingerprint {
         match self {
             Self::Namespace(namespace) => Fingerprint::for_namespace(namespace),
@@ -230,15 +234,18 @@ impl Item {
     }
 
     /// Reads one item. Returns `None` only if the server confirms that it does not exist.
-    pub(super) async fn read(server: &Nacos, key: &Key) -> Result<Option<Self>, ApiError> {
+    pub(super) async fn read(
+        server: &NacosClient,
+        key: &ItemKey,
+    ) -> Result<Option<Self>, NacosApiError> {
         Ok(match key {
-            Key::Namespace(id) => server.namespaces().await?.remove(id).map(Self::Namespace),
-            Key::Config(name) => {
+            ItemKey::Namespace(id) => server.namespaces().await?.remove(id).map(Self::Namespace),
+            ItemKey::Config(name) => {
                 let live = server.config(name).await?;
                 live.content().is_some().then_some(Self::Config(live))
             }
-            Key::Beta(name) => server.beta(name).await?.map(Self::Beta),
-            Key::Instance(name, address) => {
+            ItemKey::Beta(name) => server.beta(name).await?.map(Self::Beta),
+            ItemKey::Instance(name, address) => {
                 let service = server.service(name).await?;
                 let mut instances = service.into_iter().flat_map(|service| service.instances);
                 instances
@@ -250,47 +257,47 @@ impl Item {
 
     /// Replaces `old` with `new` on `server`. `None` means that the item does not exist.
     pub(super) async fn write(
-        server: &Nacos,
-        key: &Key,
+        server: &NacosClient,
+        key: &ItemKey,
         old: Option<&Self>,
         new: Option<&Self>,
     ) -> Result<()> {
         match (key, old, new) {
-            (Key::Namespace(id), _, Some(Self::Namespace(namespace))) => {
+            (ItemKey::Namespace(id), _, Some(Self::Namespace(namespace))) => {
                 server.put_namespace(id, namespace, old.is_some()).await?;
             }
-            (Key::Namespace(id), _, None) => server.delete_namespace(id).await?,
-            (Key::Config(name), _, Some(Self::Config(source))) => {
+            (ItemKey::Namespace(id), _, None) => server.delete_namespace(id).await?,
+            (ItemKey::Config(name), _, Some(Self::Config(source))) => {
                 if source.is_decrypted() {
                     bail!(DECRYPTED_CONFIG);
                 }
-                let absent = Live::new(Value::Null);
+                let absent = CurrentConfig::new(Value::Null);
                 let target = if let Some(Self::Config(target)) = old { target } else { &absent };
                 let content = source.content().context("the configuration has no content")?;
                 server.publish(name, content, &metadata_to_write(source, target), target).await?;
             }
-            (Key::Config(name), Some(Self::Config(target)), None) => {
+            (ItemKey::Config(name), Some(Self::Config(target)), None) => {
                 server.delete_config(name, target.md5().as_deref()).await?;
             }
-            (Key::Beta(name), _, Some(Self::Beta(release))) => {
+            (ItemKey::Beta(name), _, Some(Self::Beta(release))) => {
                 if release.data_key.is_none() {
                     bail!(HIDDEN_DATA_KEY);
                 }
                 server.publish_gray(name, release).await?;
             }
-            (Key::Beta(name), _, None) => server.stop_beta(name).await?,
+            (ItemKey::Beta(name), _, None) => server.stop_beta(name).await?,
             (
-                Key::Instance(name, _),
+                ItemKey::Instance(name, _),
                 Some(Self::Instance(target)),
                 Some(Self::Instance(source)),
             ) => {
                 let instance = Instance { is_healthy: target.is_healthy, ..source.clone() };
                 server.send_instance(Method::PUT, name, &instance).await?;
             }
-            (Key::Instance(name, _), None, Some(Self::Instance(source))) => {
+            (ItemKey::Instance(name, _), None, Some(Self::Instance(source))) => {
                 server.send_instance(Method::POST, name, source).await?;
             }
-            (Key::Instance(name, _), Some(Self::Instance(target)), None) => {
+            (ItemKey::Instance(name, _), Some(Self::Instance(target)), None) => {
                 server.send_instance(Method::DELETE, name, target).await?;
             }
             _ => bail!("internal error: {key} has a value of another kind"),
@@ -301,14 +308,14 @@ impl Item {
 
 /// Returns the metadata for publishing `source` over `target`. Empty fields are sent too, so that they are
 /// cleared. The fields that some API versions omit keep the target's value.
-fn metadata_to_write(source: &Live, target: &Live) -> About {
+fn metadata_to_write(source: &CurrentConfig, target: &CurrentConfig) -> FileMetadata {
     let field = |key| Some(source.text(key).unwrap_or_default().to_owned());
     let optional = |key| source.text(key).or(target.text(key)).map(str::to_owned);
     let content_type = match (source.text("type").map(canonical_type), target.text("type")) {
         (Some("text"), Some("toml")) => Some("toml"),
         (source_type, _) => source_type,
     };
-    About {
+    FileMetadata {
         content_type: content_type.map(str::to_owned),
         description: field("desc"),
         tags: field("configTags"),
@@ -326,10 +333,11 @@ mod tests {
 
     #[test]
     fn metadata_keeps_fields_that_the_source_omits() {
-        let source = Live::new(json!({"type": "yml", "desc": null, "configTags": "a"}));
-        let target =
-            Live::new(json!({"type": "text", "desc": "old", "use": "u", "configTags": "b"}));
-        let About { content_type, description, tags, r#use, .. } =
+        let source = CurrentConfig::new(json!({"type": "yml", "desc": null, "configTags": "a"}));
+        let target = CurrentConfig::new(
+            json!({"type": "text", "desc": "old", "use": "u", "configTags": "b"}),
+        );
+        let FileMetadata { content_type, description, tags, r#use, .. } =
             metadata_to_write(&source, &target);
         let expected = ["yaml", "", "a", "u"].map(|it| Some(it.to_owned()));
         assert_eq!([content_type, description, tags, r#use], expected);
@@ -339,7 +347,7 @@ mod tests {
     fn fingerprint_ignores_tag_order_and_toml_stored_as_text() {
         let [text, toml, yaml] =
             [("text", "a,b"), ("toml", "b, a"), ("yaml", "a,b")].map(|(kind, tags)| {
-                Live::new(json!({"content": "x", "type": kind, "configTags": tags}))
+                CurrentConfig::new(json!({"content": "x", "type": kind, "configTags": tags}))
             });
         assert_eq!(Fingerprint::for_config(&text), Fingerprint::for_config(&toml));
         assert_ne!(Fingerprint::for_config(&text), Fingerprint::for_config(&yaml));

@@ -3,12 +3,12 @@
 use std::fmt::Display;
 use std::io::Write as _;
 
-use crate::administer::show::harmless;
+use crate::administer::show::escape_control_chars;
 use crate::clock::unix_ms;
 use crate::text::date::iso8601;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Level {
+pub(super) enum SyncLogLevel {
     Info,
     Warn,
     Error,
@@ -16,22 +16,22 @@ pub(super) enum Level {
 
 /// A log line without its timestamp.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Event {
-    pub(super) level: Level,
+pub(super) struct SyncEvent {
+    pub(super) level: SyncLogLevel,
     pub(super) text: String,
 }
 
-impl Event {
+impl SyncEvent {
     pub(super) fn info(message: impl Into<String>) -> Self {
-        Self { level: Level::Info, text: message.into() }
+        Self { level: SyncLogLevel::Info, text: message.into() }
     }
 
     pub(super) fn warn(message: impl Into<String>) -> Self {
-        Self { level: Level::Warn, text: message.into() }
+        Self { level: SyncLogLevel::Warn, text: message.into() }
     }
 
     pub(super) fn error(message: impl Into<String>) -> Self {
-        Self { level: Level::Error, text: message.into() }
+        Self { level: SyncLogLevel::Error, text: message.into() }
     }
 
     /// Appends a field.
@@ -44,12 +44,13 @@ impl Event {
 }
 
 /// Prints errors to standard error and other events to standard output.
-pub(super) fn print(event: &Event) {
-    let line = |level| format!("{} {level} {}\n", iso8601(unix_ms()), harmless(&event.text));
+pub(super) fn print(event: &SyncEvent) {
+    let line =
+        |level| format!("{} {level} {}\n", iso8601(unix_ms()), escape_control_chars(&event.text));
     // A closed pipe must not stop the sync.
     drop(match event.level {
-        Level::Info => std::io::stdout().write_all(line("INFO").as_bytes()),
-        Level::Warn => std::io::stdout().write_all(line("WARN").as_bytes()),
-        Level::Error => std::io::stderr().write_all(line("ERROR").as_bytes()),
+        SyncLogLevel::Info => std::io::stdout().write_all(line("INFO").as_bytes()),
+        SyncLogLevel::Warn => std::io::stdout().write_all(line("WARN").as_bytes()),
+        SyncLogLevel::Error => std::io::stderr().write_all(line("ERROR").as_bytes()),
     });
 }

@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::CONCURRENCY;
-use super::log::{self, Event};
+use super::log::{self, SyncEvent};
 use super::services::read_services;
-use crate::administer::data::Name;
-use crate::administer::nacos::{Address, ApiError, Instance, Nacos};
+use crate::administer::data::ResourceName;
+use crate::administer::nacos::{Address, Instance, NacosApiError, NacosClient};
 
 /// The metadata key that marks a mirrored instance. Its value names the source cluster.
 pub(super) const MIRROR_KEY: &str = "migration.from";
@@ -26,7 +26,7 @@ const TIMEOUTS: [(&str, &str); 2] =
     [("preserved.heart.beat.timeout", "20000"), ("preserved.ip.delete.timeout", "40000")];
 
 /// A service and an address in it.
-type InstanceKey = (Name, Address);
+type InstanceKey = (ResourceName, Address);
 type Instances = BTreeMap<InstanceKey, Instance>;
 
 /// The instances of one cluster.
@@ -41,9 +41,9 @@ pub(super) struct ClusterInstances {
 
 impl ClusterInstances {
     pub(super) async fn read(
-        server: &Nacos,
+        server: &NacosClient,
         namespaces: &BTreeSet<String>,
-    ) -> Result<Self, ApiError> {
+    ) -> Result<Self, NacosApiError> {
         let mut all = Self::default();
         for service in read_services(server, namespaces).await? {
             for instance in service.instances {
@@ -81,7 +81,7 @@ impl Mirror {
     }
 
     /// Keeps the mirrored instances alive, also while their source cluster is unreachable.
-    pub(super) async fn send_heartbeats(&self, target: &Nacos) -> Infallible {
+    pub(super) async fn send_heartbeats(&self, target: &NacosClient) -> Infallible {
         let mut is_failing = false;
         loop {
             tokio::time::sleep(HEARTBEAT_INTERVAL).await;
@@ -92,7 +92,7 @@ impl Mirror {
             let error = results.iter().find_map(|result| result.as_ref().err());
             let error = error.filter(|_| results.iter().all(Result::is_err));
             if let Some(error) = error.filter(|_| !is_failing) {
-                let event = Event::error("cannot send heartbeats for mirrored instances");
+                let event = SyncEvent::error("cannot send heartbeats for mirrored instances");
                 log::print(&event.with("error", error));
             }
             is_failing = error.is_some();
@@ -104,7 +104,7 @@ impl Mirror {
         &self,
         source: &ClusterInstances,
         target: &ClusterInstances,
-        server: &Nacos,
+        server: &NacosClient,
     ) -> Result<()> {
         let expected = source.native.iter().filter(|(key, instance)| {
             instance.is_healthy && instance.is_enabled && !target.native.contains_key(key)
@@ -138,11 +138,12 @@ impl Mirror {
     }
 
     /// Deregisters all mirrored instances.
-    pub(super) async fn withdraw(&self, target: &Nacos) {
+    pub(super) async fn withdraw(&self, target: &NacosClient) {
         let registered = std::mem::take(&mut *self.registered.lock());
         for ((name, _), instance) in registered {
             if let Err(error) = target.send_instance(Method::DELETE, &name, &instance).await {
-                let event = Event::error("cannot deregister a mirrored instance; it will expire");
+                let event =
+                    SyncEvent::error("cannot deregister a mirrored instance; it will expire");
                 log::print(&event.with("service", name).with("error", &error));
                 if error.is_outage() {
                     return;

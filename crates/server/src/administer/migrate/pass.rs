@@ -10,15 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 
 use super::decision::is_mass_deletion;
-use super::inventory::Selection;
-use super::item::{Fingerprint, Key, Kind};
-use super::log::Event;
+use super::inventory::MigrationScope;
+use super::item::{Fingerprint, ItemKey, ItemKind};
+use super::log::SyncEvent;
 use super::mirror::{ClusterInstances, Mirror};
-use super::sides::{Pair, Side};
+use super::sides::{PerSide, Side};
 use super::sync::{Candidates, Syncer};
 use super::{is_reserved, reserved_note};
-use crate::administer::data::{Name, PUBLIC};
-use crate::administer::nacos::{ApiError, Nacos};
+use crate::administer::data::{DEFAULT_NAMESPACE, ResourceName};
+use crate::administer::nacos::{NacosApiError, NacosClient};
 
 /// Lists omit metadata and beta releases, so each pass reads those of this many configs, in rotation.
 const ROTATION_CONFIGS: usize = 100;
@@ -27,16 +27,16 @@ const DISCOVERY_PASSES: u64 = 20;
 
 /// The items of one kind that a cluster lists. The digest is the MD5 for a config and the whole
 /// fingerprint for other kinds.
-type Listed = BTreeMap<Key, String>;
+type ItemDigests = BTreeMap<ItemKey, String>;
 
 /// The state that `follow` keeps between passes.
-pub(super) struct Follower<'a> {
+pub(super) struct MigrationSync<'a> {
     pub(super) syncer: Syncer<'a>,
-    selection: &'a Selection,
+    selection: &'a MigrationScope,
     /// The mirror of each side's ephemeral instances.
-    mirrors: &'a Pair<Mirror>,
+    mirrors: &'a PerSide<Mirror>,
     /// The last config of the previous rotation.
-    cursor: Option<Name>,
+    cursor: Option<ResourceName>,
     /// Namespaces that hold data, whether or not they were created.
     discovered: BTreeSet<String>,
     /// The conditions that were logged in the previous pass and in this one.
@@ -44,24 +44,28 @@ pub(super) struct Follower<'a> {
     conditions: BTreeSet<String>,
 }
 
-fn digest(kind: Kind, fingerprint: &Fingerprint) -> String {
-    if kind == Kind::Config { fingerprint.content_md5() } else { fingerprint.as_str() }.to_owned()
+fn digest(kind: ItemKind, fingerprint: &Fingerprint) -> String {
+    if kind == ItemKind::Config { fingerprint.content_md5() } else { fingerprint.as_str() }
+        .to_owned()
 }
 
-async fn list_configs(server: &Nacos, namespaces: &BTreeSet<String>) -> Result<Listed, ApiError> {
-    let mut listed = Listed::new();
+async fn list_configs(
+    server: &NacosClient,
+    namespaces: &BTreeSet<String>,
+) -> Result<ItemDigests, NacosApiError> {
+    let mut listed = ItemDigests::new();
     for namespace in namespaces {
         let configs = server.configs(namespace).await?;
-        listed.extend(configs.into_iter().map(|(name, md5)| (Key::Config(name), md5)));
+        listed.extend(configs.into_iter().map(|(name, md5)| (ItemKey::Config(name), md5)));
     }
     Ok(listed)
 }
 
-impl<'a> Follower<'a> {
+impl<'a> MigrationSync<'a> {
     pub(super) fn new(
         syncer: Syncer<'a>,
-        selection: &'a Selection,
-        mirrors: &'a Pair<Mirror>,
+        selection: &'a MigrationScope,
+        mirrors: &'a PerSide<Mirror>,
     ) -> Self {
         let (discovered, previous_conditions, conditions) = Default::default();
         Self {
@@ -87,11 +91,11 @@ impl<'a> Follower<'a> {
             self.discover().await;
         }
         self.syncer.pass += 1;
-        let namespaces: Pair<Listed> = namespaces.map(|all| {
+        let namespaces: PerSide<ItemDigests> = namespaces.map(|all| {
             let selected = all.iter().filter(|(id, _)| self.selection.includes(id));
             let listed = selected.map(|(id, namespace)| {
                 (
-                    Key::Namespace(id.clone()),
+                    ItemKey::Namespace(id.clone()),
                     Fingerprint::for_namespace(namespace).as_str().to_owned(),
                 )
             });
@@ -108,9 +112,9 @@ impl<'a> Follower<'a> {
         self.skip_reserved(&mut configs);
 
         // A cluster that has lost its configs has probably lost everything else too.
-        if self.trusts(Kind::Config, &configs) {
-            if self.trusts(Kind::Namespace, &namespaces) {
-                self.syncer.sync(&self.candidates(Kind::Namespace, &namespaces)).await?;
+        if self.trusts(ItemKind::Config, &configs) {
+            if self.trusts(ItemKind::Namespace, &namespaces) {
+                self.syncer.sync(&self.candidates(ItemKind::Namespace, &namespaces)).await?;
             }
             self.sync_configs(&configs).await?;
             if let Ok(instances) = &instances {
@@ -133,7 +137,7 @@ impl<'a> Follower<'a> {
             match server.namespaces_with_configs().await {
                 Ok(ids) => self.discovered.extend(ids),
                 Err(error) if is_first => (self.syncer.log)(
-                    &Event::warn("cannot search for namespaces that were never created")
+                    &SyncEvent::warn("cannot search for namespaces that were never created")
                         .with("error", error)
                         .with("action", "if there are any, list all namespaces in --namespaces"),
                 ),
@@ -147,20 +151,21 @@ impl<'a> Follower<'a> {
     }
 
     /// Returns the IDs of the namespaces to sync.
-    fn scope(&mut self, namespaces: &Pair<Listed>) -> BTreeSet<String> {
+    fn scope(&mut self, namespaces: &PerSide<ItemDigests>) -> BTreeSet<String> {
         let listed = namespaces.nacos.keys().chain(namespaces.quorate.keys());
         // A deleted namespace keeps its contents, so it stays in scope.
         self.discovered.extend(listed.map(|key| key.namespace().to_owned()));
         let baseline = &self.syncer.baseline;
         let named =
             [&self.discovered, &baseline.header().unlisted_namespaces].into_iter().flatten();
-        let ids = named.chain(&self.selection.namespaces).map(String::as_str).chain([PUBLIC]);
+        let ids =
+            named.chain(&self.selection.namespaces).map(String::as_str).chain([DEFAULT_NAMESPACE]);
         let ids: BTreeSet<_> =
             ids.chain(baseline.entries().map(|(key, _)| key.namespace())).collect();
         ids.into_iter().filter(|id| self.selection.includes(id)).map(str::to_owned).collect()
     }
 
-    async fn mirror(&mut self, instances: &Pair<ClusterInstances>) {
+    async fn mirror(&mut self, instances: &PerSide<ClusterInstances>) {
         for source in Side::BOTH {
             let target = source.other();
             let server = self.syncer.servers[target];
@@ -168,39 +173,41 @@ impl<'a> Follower<'a> {
                 self.mirrors[source].update(&instances[source], &instances[target], server);
             if let Err(error) = updated.await {
                 let message = format!("cannot mirror an instance to {target}; will retry");
-                self.report(&Event::error(message).with("error", error));
+                self.report(&SyncEvent::error(message).with("error", error));
             }
         }
     }
 
-    fn skip_reserved(&mut self, configs: &mut Pair<Listed>) {
+    fn skip_reserved(&mut self, configs: &mut PerSide<ItemDigests>) {
         for side in Side::BOTH {
             configs[side].retain(|key, _| {
-                let Key::Config(name) = key else { return true };
+                let ItemKey::Config(name) = key else { return true };
                 if let Some(note) = reserved_note(name).filter(|_| side == Side::Nacos) {
-                    self.report(&Event::warn("skipped").with("reason", note));
+                    self.report(&SyncEvent::warn("skipped").with("reason", note));
                 }
                 !is_reserved(name)
             });
         }
     }
 
-    async fn sync_configs(&mut self, configs: &Pair<Listed>) -> Result<()> {
-        let mut candidates = self.candidates(Kind::Config, configs);
+    async fn sync_configs(&mut self, configs: &PerSide<ItemDigests>) -> Result<()> {
+        let mut candidates = self.candidates(ItemKind::Config, configs);
         let baseline_keys = self.syncer.baseline.entries().map(|(key, _)| key);
         let keys = configs.nacos.keys().chain(configs.quorate.keys()).chain(baseline_keys);
         let names: BTreeSet<_> = keys
             .filter(|key| self.selection.includes(key.namespace()))
-            .filter_map(Key::config_name)
+            .filter_map(ItemKey::config_name)
             .collect();
         let due = names.into_iter().filter(|name| Some(*name) > self.cursor.as_ref());
-        let due: Vec<Name> = due.take(ROTATION_CONFIGS).cloned().collect();
+        let due: Vec<ResourceName> = due.take(ROTATION_CONFIGS).cloned().collect();
         self.cursor = due.last().filter(|_| due.len() == ROTATION_CONFIGS).cloned();
 
-        let mut betas = self.unsettled(Kind::Beta, &Pair::default());
-        let changed = candidates.keys().filter_map(Key::config_name).cloned();
-        betas.extend(changed.chain(due.clone()).map(|name| (Key::Beta(name), Pair::default())));
-        for key in due.into_iter().map(Key::Config) {
+        let mut betas = self.unsettled(ItemKind::Beta, &PerSide::default());
+        let changed = candidates.keys().filter_map(ItemKey::config_name).cloned();
+        betas.extend(
+            changed.chain(due.clone()).map(|name| (ItemKey::Beta(name), PerSide::default())),
+        );
+        for key in due.into_iter().map(ItemKey::Config) {
             let listed = configs.map(|all| all.get(&key).cloned());
             candidates.insert(key, listed);
         }
@@ -208,26 +215,26 @@ impl<'a> Follower<'a> {
         self.syncer.sync(&betas).await
     }
 
-    async fn sync_instances(&mut self, instances: &Pair<ClusterInstances>) -> Result<()> {
-        let listed: Pair<Listed> = instances.map(|all| {
+    async fn sync_instances(&mut self, instances: &PerSide<ClusterInstances>) -> Result<()> {
+        let listed: PerSide<ItemDigests> = instances.map(|all| {
             let listed = all.persistent.iter().map(|((name, address), instance)| {
-                let key = Key::Instance(name.clone(), address.clone());
+                let key = ItemKey::Instance(name.clone(), address.clone());
                 (key, Fingerprint::for_instance(instance).as_str().to_owned())
             });
             listed.collect()
         });
-        if self.trusts(Kind::Instance, &listed) {
-            self.syncer.sync(&self.candidates(Kind::Instance, &listed)).await?;
+        if self.trusts(ItemKind::Instance, &listed) {
+            self.syncer.sync(&self.candidates(ItemKind::Instance, &listed)).await?;
         }
         Ok(())
     }
 
-    fn is_selected(&self, kind: Kind, key: &Key) -> bool {
+    fn is_selected(&self, kind: ItemKind, key: &ItemKey) -> bool {
         key.kind() == kind && self.selection.includes(key.namespace())
     }
 
     /// Returns the items with a pending write or a scheduled retry.
-    fn unsettled(&self, kind: Kind, listed: &Pair<Listed>) -> Candidates {
+    fn unsettled(&self, kind: ItemKind, listed: &PerSide<ItemDigests>) -> Candidates {
         let pending = self.syncer.baseline.entries().filter(|(_, entry)| entry.pending.is_some());
         let keys = pending.map(|(key, _)| key).chain(self.syncer.deferred_keys());
         let keys = keys.filter(|key| self.is_selected(kind, key));
@@ -235,7 +242,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Returns the items that are unsettled or whose listed state differs from the baseline.
-    fn candidates(&self, kind: Kind, listed: &Pair<Listed>) -> Candidates {
+    fn candidates(&self, kind: ItemKind, listed: &PerSide<ItemDigests>) -> Candidates {
         let baseline = &self.syncer.baseline;
         let mut candidates = self.unsettled(kind, listed);
         let known =
@@ -251,7 +258,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Returns false if a side has lost so many items that it may have been reset.
-    fn trusts(&mut self, kind: Kind, listed: &Pair<Listed>) -> bool {
+    fn trusts(&mut self, kind: ItemKind, listed: &PerSide<ItemDigests>) -> bool {
         let options = self.syncer.options;
         for side in Side::BOTH {
             let entries = self.syncer.baseline.entries();
@@ -259,7 +266,7 @@ impl<'a> Follower<'a> {
                 .filter(|(key, entry)| self.is_selected(kind, key) && entry.agreed[side].is_some())
                 .map(|(key, _)| key)
                 .collect();
-            let is_lost = |key: &&&Key| {
+            let is_lost = |key: &&&ItemKey| {
                 !listed[side].contains_key(**key) && listed[side.other()].contains_key(**key)
             };
             let lost = known.iter().filter(is_lost).count();
@@ -273,7 +280,7 @@ impl<'a> Follower<'a> {
                     "restore them, or restart with --trust-losses to delete them in {} too",
                     side.other()
                 );
-                self.report(&Event::error(message).with("action", action));
+                self.report(&SyncEvent::error(message).with("action", action));
                 return false;
             }
         }
@@ -281,7 +288,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Logs a condition once for as long as it lasts.
-    fn report(&mut self, event: &Event) {
+    fn report(&mut self, event: &SyncEvent) {
         if self.conditions.insert(event.text.clone())
             && !self.previous_conditions.contains(&event.text)
         {

@@ -4,7 +4,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::administer::import::{self, AccessReport};
-use crate::administer::show::{harmless, row, table};
+use crate::administer::show::{escape_control_chars, row, table};
 
 /// The outcome for all items of one kind.
 #[derive(Debug, Default, Serialize)]
@@ -96,6 +96,6 @@ impl CopyReport {
 pub(super) fn push_section(text: &mut String, title: &str, lines: &[String]) {
     if !lines.is_empty() {
         text.push_str(&format!("{title}\n"));
-        lines.iter().for_each(|line| text.push_str(&format!("  {}\n", harmless(line))));
+        lines.iter().for_each(|line| text.push_str(&format!("  {}\n", escape_control_chars(line))));
     }
 }

@@ -9,7 +9,7 @@ use hyper::Method;
 use super::CONCURRENCY;
 use super::item::Fingerprint;
 use crate::administer::nacos::{
-    ApiError, Instance, Nacos, NacosCluster, NacosService, has_entries,
+    Instance, NacosApiError, NacosClient, NacosCluster, NacosService, has_entries,
 };
 
 /// The result of comparing a Nacos service with the one in Quorate.
@@ -49,9 +49,9 @@ impl NacosService {
 
 /// Reads all services of `namespaces` with their instances.
 pub(super) async fn read_services(
-    server: &Nacos,
+    server: &NacosClient,
     namespaces: &BTreeSet<String>,
-) -> Result<Vec<NacosService>, ApiError> {
+) -> Result<Vec<NacosService>, NacosApiError> {
     let mut names = Vec::new();
     for namespace in namespaces {
         names.extend(server.services(namespace).await?);
@@ -63,9 +63,9 @@ pub(super) async fn read_services(
 
 /// Reads the services to copy or verify. Unlike [`read_services`], it looks up the kind of empty services.
 pub(super) async fn read_source_services(
-    nacos: &Nacos,
+    nacos: &NacosClient,
     namespaces: &BTreeSet<String>,
-) -> Result<Vec<NacosService>, ApiError> {
+) -> Result<Vec<NacosService>, NacosApiError> {
     let mut services = read_services(nacos, namespaces).await?;
     for service in &mut services {
         if service.instances.is_empty() && service.is_ephemeral.is_none() {
@@ -93,10 +93,10 @@ pub(super) fn compare(source: &NacosService, target: Option<&NacosService>) -> S
 
 /// Creates or updates a service in Quorate and registers its persistent instances.
 pub(super) async fn copy_service(
-    quorate: &Nacos,
+    quorate: &NacosClient,
     source: &NacosService,
     target: Option<&NacosService>,
-) -> Result<(), ApiError> {
+) -> Result<(), NacosApiError> {
     let has_ephemeral = source.instances.iter().any(|it| it.is_ephemeral);
     let is_ephemeral = has_ephemeral || source.is_ephemeral == Some(true);
     quorate.put_service(source, target.is_some(), is_ephemeral).await?;

@@ -37,12 +37,12 @@ impl fmt::Display for Side {
 
 /// One value for each cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Pair<T> {
+pub(super) struct PerSide<T> {
     pub(super) nacos: T,
     pub(super) quorate: T,
 }
 
-impl<T> Pair<T> {
+impl<T> PerSide<T> {
     pub(super) fn both(value: T) -> Self
     where
         T: Clone,
@@ -50,20 +50,20 @@ impl<T> Pair<T> {
         Self { nacos: value.clone(), quorate: value }
     }
 
-    pub(super) fn map<'a, U>(&'a self, mut convert: impl FnMut(&'a T) -> U) -> Pair<U> {
-        Pair { nacos: convert(&self.nacos), quorate: convert(&self.quorate) }
+    pub(super) fn map<'a, U>(&'a self, mut convert: impl FnMut(&'a T) -> U) -> PerSide<U> {
+        PerSide { nacos: convert(&self.nacos), quorate: convert(&self.quorate) }
     }
 
     /// Calls `read` for Nacos and then for Quorate.
     pub(super) async fn try_map<'a, U, E, F: Future<Output = Result<U, E>>>(
         &'a self,
         read: impl Fn(&'a T) -> F,
-    ) -> Result<Pair<U>, E> {
-        Ok(Pair { nacos: read(&self.nacos).await?, quorate: read(&self.quorate).await? })
+    ) -> Result<PerSide<U>, E> {
+        Ok(PerSide { nacos: read(&self.nacos).await?, quorate: read(&self.quorate).await? })
     }
 }
 
-impl<T> Index<Side> for Pair<T> {
+impl<T> Index<Side> for PerSide<T> {
     type Output = T;
 
     fn index(&self, side: Side) -> &T {
@@ -74,7 +74,7 @@ impl<T> Index<Side> for Pair<T> {
     }
 }
 
-impl<T> IndexMut<Side> for Pair<T> {
+impl<T> IndexMut<Side> for PerSide<T> {
     fn index_mut(&mut self, side: Side) -> &mut T {
         match side {
             Side::Nacos => &mut self.nacos,

@@ -11,13 +11,13 @@ use anyhow::Result;
 use futures_util::{StreamExt, stream};
 
 use super::CONCURRENCY;
-use super::baseline::{Baseline, Entry, PendingWrite};
-use super::decision::{ConflictPolicy, Decision, decide};
-use super::item::{Fingerprint, Item, Key, Kind};
-use super::log::Event;
-use super::sides::{Pair, Side};
-use crate::administer::data::Name;
-use crate::administer::nacos::{ApiError, Nacos};
+use super::baseline::{Baseline, BaselineEntry, PendingWrite};
+use super::decision::{SyncConflictPolicy, SyncDecision, decide};
+use super::item::{Fingerprint, ItemKey, ItemKind, MigrationItem};
+use super::log::SyncEvent;
+use super::sides::{PerSide, Side};
+use crate::administer::data::ResourceName;
+use crate::administer::nacos::{NacosApiError, NacosClient};
 
 /// Items per batch. A batch with writes saves the state twice.
 const BATCH_ITEMS: usize = 100;
@@ -28,16 +28,16 @@ const READ_BACK_PAUSE: Duration = Duration::from_millis(100);
 const MAX_READ_BACKS: usize = 30;
 const HISTORY_ATTEMPTS: usize = 2;
 
-type Fingerprints = Pair<Option<Fingerprint>>;
+type Fingerprints = PerSide<Option<Fingerprint>>;
 
 /// An item that may need syncing, with the digests that the lists show for it.
-pub(super) type Candidates = BTreeMap<Key, Pair<Option<String>>>;
+pub(super) type Candidates = BTreeMap<ItemKey, PerSide<Option<String>>>;
 
 /// How `follow` treats differences.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct SyncOptions {
     /// `None` if `--on-conflict` was not given.
-    pub(crate) on_conflict: Option<ConflictPolicy>,
+    pub(crate) on_conflict: Option<SyncConflictPolicy>,
     /// Never write configs, beta releases or namespaces to Nacos.
     pub(crate) is_one_way: bool,
     /// Disables the guard against mass deletion.
@@ -46,51 +46,51 @@ pub(crate) struct SyncOptions {
 
 impl SyncOptions {
     /// Instances are always synced both ways, because consumers on Nacos must find providers on Quorate.
-    pub(super) fn may_write(self, target: Side, kind: Kind) -> bool {
-        !self.is_one_way || target == Side::Quorate || kind == Kind::Instance
+    pub(super) fn may_write(self, target: Side, kind: ItemKind) -> bool {
+        !self.is_one_way || target == Side::Quorate || kind == ItemKind::Instance
     }
 }
 
 /// An item that could not be synced or is deliberately left different.
 struct Deferred {
     /// The item is retried at once when the lists show something else.
-    listed: Pair<Option<String>>,
+    listed: PerSide<Option<String>>,
     delay: u64,
     retry_at_pass: u64,
     /// The last event, which is not logged again.
-    event: Event,
+    event: SyncEvent,
 }
 
 /// A write that was decided.
-struct Write {
+struct SyncWrite {
     /// The baseline of the item, with the write recorded as pending.
-    entry: Entry,
+    entry: BaselineEntry,
     source: Side,
-    items: Pair<Option<Item>>,
+    items: PerSide<Option<MigrationItem>>,
     is_conflict: bool,
 }
 
 /// The decision for one item.
-enum Step {
+enum SyncStep {
     Agree(Fingerprints),
     /// The sides stay different, and the baseline is this one.
-    Hold(Fingerprints, Event),
-    Write(Box<Write>),
+    Hold(Fingerprints, SyncEvent),
+    Write(Box<SyncWrite>),
 }
 
 /// Syncs items between the two clusters.
 pub(super) struct Syncer<'a> {
-    pub(super) servers: Pair<&'a Nacos>,
+    pub(super) servers: PerSide<&'a NacosClient>,
     pub(super) baseline: Baseline,
     pub(super) options: SyncOptions,
-    pub(super) log: &'a dyn Fn(&Event),
+    pub(super) log: &'a dyn Fn(&SyncEvent),
     /// The number of the current pass.
     pub(super) pass: u64,
-    deferred: BTreeMap<Key, Deferred>,
+    deferred: BTreeMap<ItemKey, Deferred>,
 }
 
-fn fingerprint(item: Option<&Item>) -> Option<Fingerprint> {
-    item.map(Item::fingerprint)
+fn fingerprint(item: Option<&MigrationItem>) -> Option<Fingerprint> {
+    item.map(MigrationItem::fingerprint)
 }
 
 fn content_md5(value: Option<&Fingerprint>) -> Option<&str> {
@@ -98,15 +98,15 @@ fn content_md5(value: Option<&Fingerprint>) -> Option<&str> {
 }
 
 fn is_outage(error: &anyhow::Error) -> bool {
-    error.downcast_ref().is_some_and(ApiError::is_outage)
+    error.downcast_ref().is_some_and(NacosApiError::is_outage)
 }
 
 impl<'a> Syncer<'a> {
     pub(super) fn new(
-        servers: Pair<&'a Nacos>,
+        servers: PerSide<&'a NacosClient>,
         baseline: Baseline,
         options: SyncOptions,
-        log: &'a dyn Fn(&Event),
+        log: &'a dyn Fn(&SyncEvent),
     ) -> Self {
         Self { servers, baseline, options, log, pass: 0, deferred: BTreeMap::new() }
     }
@@ -116,7 +116,7 @@ impl<'a> Syncer<'a> {
     /// # Errors
     /// A cluster is unreachable, or the state cannot be saved.
     pub(super) async fn sync(&mut self, candidates: &Candidates) -> Result<()> {
-        let is_due = |(key, listed): &(&Key, &Pair<Option<String>>)| {
+        let is_due = |(key, listed): &(&ItemKey, &PerSide<Option<String>>)| {
             let deferred = self.deferred.get(*key);
             deferred.is_none_or(|it| it.retry_at_pass <= self.pass || it.listed != **listed)
         };
@@ -133,9 +133,9 @@ impl<'a> Syncer<'a> {
 
     async fn decide_batch<'k>(
         &mut self,
-        batch: &[&'k Key],
+        batch: &[&'k ItemKey],
         candidates: &Candidates,
-    ) -> Result<Vec<(&'k Key, Box<Write>)>> {
+    ) -> Result<Vec<(&'k ItemKey, Box<SyncWrite>)>> {
         let mut steps = Vec::new();
         let this = &*self;
         let reads = batch.iter().map(|key| async move { (*key, this.next_step(key).await) });
@@ -150,15 +150,15 @@ impl<'a> Syncer<'a> {
         let mut writes = Vec::new();
         for (key, step) in steps {
             match step {
-                Ok(Step::Agree(agreed)) => {
+                Ok(SyncStep::Agree(agreed)) => {
                     self.deferred.remove(key);
                     self.baseline.agree(key, agreed);
                 }
-                Ok(Step::Hold(agreed, event)) => {
+                Ok(SyncStep::Hold(agreed, event)) => {
                     self.baseline.agree(key, agreed);
                     self.defer(key, candidates, event);
                 }
-                Ok(Step::Write(write)) => {
+                Ok(SyncStep::Write(write)) => {
                     self.baseline.set(key, write.entry.clone());
                     writes.push((key, write));
                 }
@@ -170,7 +170,7 @@ impl<'a> Syncer<'a> {
 
     async fn write_batch(
         &mut self,
-        mut writes: Vec<(&Key, Box<Write>)>,
+        mut writes: Vec<(&ItemKey, Box<SyncWrite>)>,
         candidates: &Candidates,
     ) -> Result<()> {
         // If `copy` changed an entry in the meantime, the write was not recorded and must be decided again.
@@ -202,28 +202,28 @@ impl<'a> Syncer<'a> {
     }
 
     /// Reads both sides of an item and decides what to do.
-    async fn next_step(&self, key: &Key) -> Result<Step, ApiError> {
-        let items = self.servers.try_map(|server| Item::read(server, key)).await?;
+    async fn next_step(&self, key: &ItemKey) -> Result<SyncStep, NacosApiError> {
+        let items = self.servers.try_map(|server| MigrationItem::read(server, key)).await?;
         let current = items.map(|item| fingerprint(item.as_ref()));
-        let Entry { mut agreed, pending } = self.baseline.get(key);
+        let BaselineEntry { mut agreed, pending } = self.baseline.get(key);
         if let Some(pending) = pending
             && current.nacos != current.quorate
             && self.was_applied(key, &pending, current[pending.target].as_ref()).await?
         {
-            agreed = Pair::both(pending.value);
+            agreed = PerSide::both(pending.value);
         }
-        let is_unknown = self.baseline.header().is_upgraded && agreed == Pair::default();
-        let default = if is_unknown { ConflictPolicy::Skip } else { ConflictPolicy::Nacos };
+        let is_unknown = self.baseline.header().is_upgraded && agreed == PerSide::default();
+        let default = if is_unknown { SyncConflictPolicy::Skip } else { SyncConflictPolicy::Nacos };
         let policy = self.options.on_conflict.unwrap_or(default);
         let (source, is_conflict) = match decide(&current, &agreed, policy) {
-            Decision::InSync => return Ok(Step::Agree(current)),
-            Decision::Propagate(source) => (source, false),
-            Decision::Conflict { winner: Some(source) } => (source, true),
-            Decision::Conflict { winner: None } => {
+            SyncDecision::InSync => return Ok(SyncStep::Agree(current)),
+            SyncDecision::Propagate(source) => (source, false),
+            SyncDecision::Conflict { winner: Some(source) } => (source, true),
+            SyncDecision::Conflict { winner: None } => {
                 let action =
                     "make both sides equal, or restart with --on-conflict nacos or quorate";
                 let event = conflict(key).with("resolution", "skipped").with("action", action);
-                return Ok(Step::Hold(agreed, event));
+                return Ok(SyncStep::Hold(agreed, event));
             }
         };
         let target = source.other();
@@ -231,35 +231,36 @@ impl<'a> Syncer<'a> {
             let event = if is_conflict {
                 conflict(key).with("resolution", "kept both versions because of --one-way")
             } else {
-                Event::info("changed in Quorate; not written to Nacos because of --one-way")
+                SyncEvent::info("changed in Quorate; not written to Nacos because of --one-way")
                     .with("item", key)
             };
-            return Ok(Step::Hold(agreed, event));
+            return Ok(SyncStep::Hold(agreed, event));
         }
         let value = current[source].clone();
         let changes_content = content_md5(value.as_ref()) != content_md5(current[target].as_ref());
-        let last_record_id = if let Key::Config(name) = key
+        let last_record_id = if let ItemKey::Config(name) = key
             && changes_content
         {
             last_record_id(self.servers[target], name).await?
         } else {
             None
         };
-        let entry = Entry { agreed, pending: Some(PendingWrite { target, value, last_record_id }) };
-        Ok(Step::Write(Box::new(Write { entry, source, items, is_conflict })))
+        let entry =
+            BaselineEntry { agreed, pending: Some(PendingWrite { target, value, last_record_id }) };
+        Ok(SyncStep::Write(Box::new(SyncWrite { entry, source, items, is_conflict })))
     }
 
     /// Returns true if there is evidence that a pending write reached its target, which now has `current`.
     async fn was_applied(
         &self,
-        key: &Key,
+        key: &ItemKey,
         pending: &PendingWrite,
         current: Option<&Fingerprint>,
-    ) -> Result<bool, ApiError> {
+    ) -> Result<bool, NacosApiError> {
         if current == pending.value.as_ref() {
             return Ok(true);
         }
-        let (Key::Config(name), Some(after)) = (key, pending.last_record_id) else {
+        let (ItemKey::Config(name), Some(after)) = (key, pending.last_record_id) else {
             return Ok(false);
         };
         let md5 = content_md5(pending.value.as_ref());
@@ -267,7 +268,7 @@ impl<'a> Syncer<'a> {
             || self.servers[pending.target].history_shows(name, after, md5).await?)
     }
 
-    fn defer(&mut self, key: &Key, candidates: &Candidates, event: Event) {
+    fn defer(&mut self, key: &ItemKey, candidates: &Candidates, event: SyncEvent) {
         let listed = candidates.get(key).cloned().unwrap_or_default();
         let previous = self.deferred.remove(key).filter(|it| it.listed == listed);
         if previous.as_ref().is_none_or(|it| it.event != event) {
@@ -279,16 +280,16 @@ impl<'a> Syncer<'a> {
     }
 
     /// Returns the items that wait for a retry.
-    pub(super) fn deferred_keys(&self) -> impl Iterator<Item = &Key> {
+    pub(super) fn deferred_keys(&self) -> impl Iterator<Item = &ItemKey> {
         self.deferred.keys()
     }
 
-    fn log_write(&self, key: &Key, write: &Write, agreed: &Fingerprints) {
+    fn log_write(&self, key: &ItemKey, write: &SyncWrite, agreed: &Fingerprints) {
         let (source, target) = (write.source, write.source.other());
         let replaced = write.items[target].as_ref();
         if write.is_conflict {
             let event = conflict(key).with("winner", source);
-            (self.log)(&match replaced.map(Item::attributes) {
+            (self.log)(&match replaced.map(MigrationItem::attributes) {
                 Some(Some(attributes)) => event.with("replaced", attributes),
                 Some(None) => event.with("replaced", format!("kept in the history of {target}")),
                 None => event.with("replaced", format!("a deletion in {target}")),
@@ -300,18 +301,21 @@ impl<'a> Syncer<'a> {
             (Some(_), Some(_)) => "updated",
         };
         (self.log)(
-            &Event::info(format!("{verb} in {target}")).with("item", key).with("from", source),
+            &SyncEvent::info(format!("{verb} in {target}")).with("item", key).with("from", source),
         );
         if agreed.nacos != agreed.quorate {
             let message = format!("{target} accepted the write but shows different attributes");
-            (self.log)(&Event::warn(message).with("item", key));
+            (self.log)(&SyncEvent::warn(message).with("item", key));
         }
     }
 }
 
 /// Returns the ID of a config's newest history record, or `None` if the server's history is unusable. The history
 /// only helps recovery after a crash, so the sync continues without it.
-async fn last_record_id(server: &Nacos, name: &Name) -> Result<Option<u64>, ApiError> {
+async fn last_record_id(
+    server: &NacosClient,
+    name: &ResourceName,
+) -> Result<Option<u64>, NacosApiError> {
     for _ in 0..HISTORY_ATTEMPTS {
         match server.last_record_id(name).await {
             Err(error) if !error.is_outage() => {}
@@ -321,30 +325,34 @@ async fn last_record_id(server: &Nacos, name: &Name) -> Result<Option<u64>, ApiE
     Ok(None)
 }
 
-fn conflict(key: &Key) -> Event {
-    Event::warn("CONFLICT: changed in both Nacos and Quorate").with("item", key)
+fn conflict(key: &ItemKey) -> SyncEvent {
+    SyncEvent::warn("CONFLICT: changed in both Nacos and Quorate").with("item", key)
 }
 
-fn failure(key: &Key, error: &anyhow::Error) -> Event {
-    Event::error("cannot sync item; will retry").with("item", key).with("error", error)
+fn failure(key: &ItemKey, error: &anyhow::Error) -> SyncEvent {
+    SyncEvent::error("cannot sync item; will retry").with("item", key).with("error", error)
 }
 
 /// Sends a write and returns the new baseline, or `None` if the item changed after the decision.
-async fn send(servers: Pair<&Nacos>, key: &Key, write: &Write) -> Result<Option<Fingerprints>> {
+async fn send(
+    servers: PerSide<&NacosClient>,
+    key: &ItemKey,
+    write: &SyncWrite,
+) -> Result<Option<Fingerprints>> {
     let (source, target) = (write.source, write.source.other());
     let (new, old) = (write.items[source].as_ref(), write.items[target].as_ref());
     let (written, replaced) = (fingerprint(new), fingerprint(old));
     let read = async |side: Side| {
-        Ok::<_, ApiError>(fingerprint(Item::read(servers[side], key).await?.as_ref()))
+        Ok::<_, NacosApiError>(fingerprint(MigrationItem::read(servers[side], key).await?.as_ref()))
     };
     // Confirm a deletion with a second read. Read the target last: most writes cannot be conditional.
     if (new.is_none() && read(source).await?.is_some()) || read(target).await? != replaced {
         return Ok(None);
     }
-    Item::write(servers[target], key, old, new).await?;
+    MigrationItem::write(servers[target], key, old, new).await?;
 
-    let is_async = key.kind() == Kind::Instance;
-    let mut agreed = Pair::both(written.clone());
+    let is_async = key.kind() == ItemKind::Instance;
+    let mut agreed = PerSide::both(written.clone());
     if written.is_none() && !is_async {
         return Ok(Some(agreed));
     }

@@ -8,17 +8,17 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::baseline::{Baseline, state_name};
-use super::inventory::{API_LIMITS, GrayReleases, Selection, known_betas, namespace_ids};
+use super::inventory::{API_LIMITS, GrayReleases, MigrationScope, known_betas, namespace_ids};
 use super::item::{comparable_type, tag_set};
 use super::mirror::MIRROR_KEY;
 use super::progress::Progress;
 use super::report::{CopyReport, push_section};
 use super::services::{self, ServiceComparison, read_services, read_source_services};
-use super::sides::Pair;
+use super::sides::PerSide;
 use super::{CONCURRENCY, is_reserved, reserved_note};
-use crate::administer::Printout;
-use crate::administer::data::{Live, Name};
-use crate::administer::nacos::{ApiError, GrayRule, Instance, Nacos, NacosService};
+use crate::administer::CommandOutput;
+use crate::administer::data::{CurrentConfig, ResourceName};
+use crate::administer::nacos::{GrayRule, Instance, NacosApiError, NacosClient, NacosService};
 use crate::administer::show::{row, table};
 
 /// Configs or services that the text output names per client.
@@ -67,8 +67,8 @@ pub(super) struct Verification {
 
 /// The comparison of one config.
 struct ConfigCheck<'a> {
-    name: &'a Name,
-    listeners: Pair<Vec<String>>,
+    name: &'a ResourceName,
+    listeners: PerSide<Vec<String>>,
     /// The parts that differ, other than the content.
     differences: Vec<String>,
     warning: Option<String>,
@@ -76,8 +76,8 @@ struct ConfigCheck<'a> {
 
 impl Verification {
     async fn run(
-        servers: Pair<&Nacos>,
-        selection: &Selection,
+        servers: PerSide<&NacosClient>,
+        selection: &MigrationScope,
         baseline: &Baseline,
     ) -> Result<Self> {
         let mut result = Self::default();
@@ -118,11 +118,11 @@ impl Verification {
 
     async fn compare_configs(
         &mut self,
-        servers: Pair<&Nacos>,
+        servers: PerSide<&NacosClient>,
         ids: &BTreeSet<String>,
-        betas: Vec<Name>,
+        betas: Vec<ResourceName>,
     ) -> Result<()> {
-        let mut md5s: Pair<BTreeMap<Name, String>> = Pair::default();
+        let mut md5s: PerSide<BTreeMap<ResourceName, String>> = PerSide::default();
         for id in ids {
             md5s.nacos.extend(servers.nacos.configs(id).await?);
             md5s.quorate.extend(servers.quorate.configs(id).await?);
@@ -161,7 +161,7 @@ impl Verification {
 
     async fn compare_services(
         &mut self,
-        servers: Pair<&Nacos>,
+        servers: PerSide<&NacosClient>,
         ids: &BTreeSet<String>,
     ) -> Result<()> {
         let by_name = |services: Vec<NacosService>| -> BTreeMap<_, _> {
@@ -174,7 +174,7 @@ impl Verification {
         self.quorate_subscribers =
             subscribers(servers.quorate, &quorate).await?.into_keys().collect();
         for name in nacos.keys().chain(quorate.keys()).collect::<BTreeSet<_>>() {
-            let service = Pair { nacos: nacos.get(name), quorate: quorate.get(name) };
+            let service = PerSide { nacos: nacos.get(name), quorate: quorate.get(name) };
             let is_copied = service.nacos.filter(|it| it.needs_copy()).is_none_or(|source| {
                 services::compare(source, service.quorate) == ServiceComparison::Same
             });
@@ -245,21 +245,21 @@ impl Verification {
     }
 
     /// Renders the result. A comparison with a database dump has no clients.
-    pub(super) fn printout(&self, is_json: bool, has_clients: bool) -> Printout {
+    pub(super) fn printout(&self, is_json: bool, has_clients: bool) -> CommandOutput {
         let text = if is_json { format!("{:#}\n", json!(self)) } else { self.to_text(has_clients) };
-        Printout { healthy: self.is_equal(), text }
+        CommandOutput { is_success: self.is_equal(), text }
     }
 }
 
 async fn check_config<'a>(
-    servers: Pair<&Nacos>,
-    name: &'a Name,
-) -> Result<ConfigCheck<'a>, ApiError> {
+    servers: PerSide<&NacosClient>,
+    name: &'a ResourceName,
+) -> Result<ConfigCheck<'a>, NacosApiError> {
     let mut differences = Vec::new();
     let configs = match servers.try_map(|server| server.config(name)).await {
         // One side rejects the name, so it cannot serve the config to clients.
         Err(error) if error.is_invalid_request() => {
-            let (listeners, warning) = (Pair::default(), Some(format!("{name}: {error}")));
+            let (listeners, warning) = (PerSide::default(), Some(format!("{name}: {error}")));
             return Ok(ConfigCheck { name, listeners, differences, warning });
         }
         configs => configs?,
@@ -290,7 +290,7 @@ async fn check_config<'a>(
 }
 
 /// Returns the metadata fields that are set in Nacos and have another value in Quorate.
-fn missing_metadata(configs: &Pair<Live>) -> Vec<&'static str> {
+fn missing_metadata(configs: &PerSide<CurrentConfig>) -> Vec<&'static str> {
     let fields = [
         ("type", "type"),
         ("desc", "description"),
@@ -299,7 +299,7 @@ fn missing_metadata(configs: &Pair<Live>) -> Vec<&'static str> {
         ("encryptedDataKey", "data key"),
     ];
     let differs = |key: &str| {
-        let Pair { nacos, quorate } = configs.map(|live| live.text(key).unwrap_or_default());
+        let PerSide { nacos, quorate } = configs.map(|live| live.text(key).unwrap_or_default());
         let is_equal = match key {
             "type" => comparable_type(nacos) == comparable_type(quorate),
             "configTags" => tag_set(nacos) == tag_set(quorate),
@@ -312,8 +312,8 @@ fn missing_metadata(configs: &Pair<Live>) -> Vec<&'static str> {
 
 /// Returns the services of each subscriber.
 async fn subscribers(
-    server: &Nacos,
-    services: &BTreeMap<Name, NacosService>,
+    server: &NacosClient,
+    services: &BTreeMap<ResourceName, NacosService>,
 ) -> Result<BTreeMap<String, BTreeSet<String>>> {
     let reads = services.keys().map(|name| server.subscribers(name));
     let lists: Vec<_> = stream::iter(reads).buffered(CONCURRENCY).try_collect().await?;
@@ -335,22 +335,22 @@ fn addresses(
 }
 
 pub(super) async fn verify(
-    servers: Pair<&Nacos>,
-    selection: &Selection,
+    servers: PerSide<&NacosClient>,
+    selection: &MigrationScope,
     baseline: &Baseline,
     is_json: bool,
-) -> Result<Printout> {
+) -> Result<CommandOutput> {
     Ok(Verification::run(servers, selection, baseline).await?.printout(is_json, true))
 }
 
 /// Deletes the migration state, which ends `follow`. Unless it is forced, it first checks that the clusters
 /// are equal and that no client uses Nacos.
 pub(super) async fn finish(
-    servers: Pair<&Nacos>,
-    selection: &Selection,
+    servers: PerSide<&NacosClient>,
+    selection: &MigrationScope,
     is_forced: bool,
     is_json: bool,
-) -> Result<Printout> {
+) -> Result<CommandOutput> {
     if !is_forced {
         let baseline = Baseline::load(servers.quorate).await?;
         let result = Verification::run(servers, selection, &baseline).await?;
@@ -361,7 +361,7 @@ pub(super) async fn finish(
                 result.to_text(true)
                     + "not finished: clients or differences remain; resolve them, or pass --force\n"
             };
-            return Ok(Printout { text, healthy: false });
+            return Ok(CommandOutput { text, is_success: false });
         }
     }
     let name = state_name();

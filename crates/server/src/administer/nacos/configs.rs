@@ -12,9 +12,11 @@ use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
 use super::session::{Body, error_message};
-use super::{ApiError, Nacos, form_body, is_not_found};
+use super::{NacosApiError, NacosClient, form_body, is_not_found};
 use crate::administer::client::{FORM, OutgoingRequest};
-use crate::administer::data::{About, Live, Name, PUBLIC, publish};
+use crate::administer::data::{
+    CurrentConfig, DEFAULT_NAMESPACE, FileMetadata, ResourceName, publish,
+};
 use crate::administer::show::text;
 use crate::text::pairs::encoded;
 
@@ -66,27 +68,27 @@ impl GrayRelease {
 
 /// Returns the `tenant` parameter of API v1, which is empty for the public namespace.
 fn tenant(namespace: &str) -> &str {
-    if namespace == PUBLIC { "" } else { namespace }
+    if namespace == DEFAULT_NAMESPACE { "" } else { namespace }
 }
 
 /// Returns the namespace of a row in a config list.
 pub(super) fn row_namespace(row: &Value) -> Option<&str> {
     let id = row["namespaceId"].as_str().or(row["tenant"].as_str())?;
-    Some(if id.is_empty() { PUBLIC } else { id })
+    Some(if id.is_empty() { DEFAULT_NAMESPACE } else { id })
 }
 
 fn md5_of(content: &str) -> String {
-    Md5::of(content.as_bytes()).to_string()
+    Md5::compute(content.as_bytes()).to_string()
 }
 
-impl Nacos {
-    pub(super) fn config_query(&self, name: &Name) -> String {
+impl NacosClient {
+    pub(super) fn config_query(&self, name: &ResourceName) -> String {
         form_body(&self.config_fields(name))
     }
 
     fn config_fields<'a>(
         &self,
-        Name { namespace, group, name }: &'a Name,
+        ResourceName { namespace, group, name }: &'a ResourceName,
     ) -> Vec<(&'static str, &'a str)> {
         if self.is_v3 {
             vec![("dataId", name), ("groupName", group), ("namespaceId", namespace)]
@@ -99,7 +101,7 @@ impl Nacos {
         self.route("/v3/admin/cs/config", "/v1/cs/configs")
     }
 
-    fn beta_path(&self, name: &Name) -> String {
+    fn beta_path(&self, name: &ResourceName) -> String {
         let path = self.route("/v3/admin/cs/config/beta?", "/v1/cs/configs?beta=true&");
         format!("{path}{}", self.config_query(name))
     }
@@ -108,7 +110,7 @@ impl Nacos {
     pub(in crate::administer) async fn configs(
         &self,
         namespace: &str,
-    ) -> Result<BTreeMap<Name, String>, ApiError> {
+    ) -> Result<BTreeMap<ResourceName, String>, NacosApiError> {
         let path = self.route(
             &format!(
                 "/v3/admin/cs/config/list?search=blur&dataId=&groupName=&namespaceId={}&",
@@ -130,27 +132,31 @@ impl Nacos {
             // API v1 lists the content instead of its MD5.
             let md5 = row["md5"].as_str().filter(|md5| !md5.is_empty()).map(str::to_owned);
             let md5 = md5.unwrap_or_else(|| md5_of(row["content"].as_str().unwrap_or_default()));
-            Ok((Name::new(namespace, group, data_id), md5))
+            Ok((ResourceName::new(namespace, group, data_id), md5))
         };
         rows.map(read).collect()
     }
 
     /// Returns a config with its metadata. It has no content if the config does not exist.
-    pub(in crate::administer) async fn config(&self, name: &Name) -> Result<Live, ApiError> {
+    pub(in crate::administer) async fn config(
+        &self,
+        name: &ResourceName,
+    ) -> Result<CurrentConfig, NacosApiError> {
         let query = self.config_query(name);
         let path = self.route("/v3/admin/cs/config?", "/v1/cs/configs?show=all&") + &query;
-        let answer = self.get(&path, Body::Json).await?;
+        let response = self.get(&path, Body::Json).await?;
         // API v1 responds with an empty body if the config does not exist.
-        if is_not_found(&answer) || (answer.status == 200 && answer.body.is_empty() && !self.is_v3)
+        if is_not_found(&response)
+            || (response.status == 200 && response.body.is_empty() && !self.is_v3)
         {
-            return Ok(Live::new(Value::Null));
+            return Ok(CurrentConfig::new(Value::Null));
         }
-        let mut detail = self.payload(&path, &answer)?;
+        let mut detail = self.payload(&path, &response)?;
         if !detail.is_null() && !detail["content"].is_string() {
             return Err(self.malformed(&path, "the config has no content"));
         }
         if detail["encryptedDataKey"].as_str().is_some_and(|key| !key.is_empty())
-            && Live::new(detail.clone()).is_decrypted()
+            && CurrentConfig::new(detail.clone()).is_decrypted()
             && !self.is_v3
         {
             // An encryption plugin decrypted the content. The list has the stored ciphertext.
@@ -161,14 +167,14 @@ impl Nacos {
                 detail["content"] = ciphertext.into();
             }
         }
-        Ok(Live::new(detail))
+        Ok(CurrentConfig::new(detail))
     }
 
     /// Returns the beta release of a config.
     pub(in crate::administer) async fn beta(
         &self,
-        name: &Name,
-    ) -> Result<Option<GrayRelease>, ApiError> {
+        name: &ResourceName,
+    ) -> Result<Option<GrayRelease>, NacosApiError> {
         let path = self.beta_path(name);
         let beta = self.find(&path).await?;
         if beta.is_null() {
@@ -196,9 +202,9 @@ impl Nacos {
     /// Returns the release of a config for one tag.
     pub(in crate::administer) async fn tag_release(
         &self,
-        name: &Name,
+        name: &ResourceName,
         tag: &str,
-    ) -> Result<Option<GrayRelease>, ApiError> {
+    ) -> Result<Option<GrayRelease>, NacosApiError> {
         let query = form_body(&[
             ("dataId", &name.name),
             ("group", &name.group),
@@ -206,14 +212,14 @@ impl Nacos {
             ("tag", tag),
         ]);
         let path = format!("{}/v1/cs/configs?{query}", self.context);
-        let answer = self.get(&path, Body::Content).await?;
-        if is_not_found(&answer) {
+        let response = self.get(&path, Body::Content).await?;
+        if is_not_found(&response) {
             return Ok(None);
         }
-        if answer.status != 200 {
-            return Err(self.session.status_error(&path, &answer));
+        if response.status != 200 {
+            return Err(self.session.status_error(&path, &response));
         }
-        let content = String::from_utf8(answer.body.to_vec());
+        let content = String::from_utf8(response.body.to_vec());
         let content = content.map_err(|_| self.malformed(&path, "the content is not UTF-8"))?;
         let data_key = (!name.name.starts_with(CIPHER_PREFIX)).then(String::new);
         Ok(Some(GrayRelease { rule: GrayRule::Tag(tag.to_owned()), content, data_key }))
@@ -223,11 +229,11 @@ impl Nacos {
     /// that Nacos cannot make the creation of a config conditional.
     pub(in crate::administer) async fn publish(
         &self,
-        name: &Name,
+        name: &ResourceName,
         content: &str,
-        metadata: &About,
-        replaced: &Live,
-    ) -> Result<(), ApiError> {
+        metadata: &FileMetadata,
+        replaced: &CurrentConfig,
+    ) -> Result<(), NacosApiError> {
         if self.is_quorate() {
             return self.apply_one(publish(name, content, metadata, replaced)).await;
         }
@@ -239,13 +245,13 @@ impl Nacos {
 
     fn publish_form<'a>(
         &self,
-        name: &'a Name,
+        name: &'a ResourceName,
         content: &'a str,
-        metadata: &'a About,
+        metadata: &'a FileMetadata,
     ) -> Vec<(&'static str, &'a str)> {
         let mut form = self.config_fields(name);
         form.push(("content", content));
-        for (value, _, key) in metadata.said() {
+        for (value, _, key) in metadata.fields() {
             let key = if key == "configTags" && !self.is_v3 { "config_tags" } else { key };
             form.extend(value.as_deref().map(|value| (key, value)));
         }
@@ -255,9 +261,9 @@ impl Nacos {
     /// Deletes a config. Quorate deletes it only if it still has `expected_md5`; Nacos has no such check.
     pub(in crate::administer) async fn delete_config(
         &self,
-        name: &Name,
+        name: &ResourceName,
         expected_md5: Option<&str>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), NacosApiError> {
         if self.is_quorate() {
             let remove = json!({"namespace": name.namespace, "group": name.group,
                 "dataId": name.name, "expectedMd5": expected_md5});
@@ -272,7 +278,7 @@ impl Nacos {
     pub(in crate::administer) async fn apply(
         &self,
         changes: &[Value],
-    ) -> Result<Option<(usize, ApiError)>, ApiError> {
+    ) -> Result<Option<(usize, NacosApiError)>, NacosApiError> {
         let request = OutgoingRequest {
             method: Method::POST,
             path: CHANGES_PATH,
@@ -280,12 +286,12 @@ impl Nacos {
             body: json!({"changes": changes}).to_string().into(),
             headers: &[],
         };
-        let answer = self.send(&request, Body::Json).await?;
-        if answer.status == 200 {
+        let response = self.send(&request, Body::Json).await?;
+        if response.status == 200 {
             return Ok(None);
         }
-        let error = self.session.status_error(CHANGES_PATH, &answer);
-        let page: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let error = self.session.status_error(CHANGES_PATH, &response);
+        let page: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         let number = page["change"].as_u64().and_then(|number| usize::try_from(number).ok());
         match number.and_then(|number| number.checked_sub(1)).filter(|at| *at < changes.len()) {
             Some(index) => Ok(Some((index, error))),
@@ -293,29 +299,29 @@ impl Nacos {
         }
     }
 
-    async fn apply_one(&self, change: Value) -> Result<(), ApiError> {
+    async fn apply_one(&self, change: Value) -> Result<(), NacosApiError> {
         self.apply(&[change]).await?.map_or(Ok(()), |(_, error)| Err(error))
     }
 
     /// Asks Quorate whether it would reject a config, and returns its reason.
     pub(in crate::administer) async fn rejection(
         &self,
-        name: &Name,
+        name: &ResourceName,
         content: &str,
-        metadata: &About,
-    ) -> Result<Option<String>, ApiError> {
+        metadata: &FileMetadata,
+    ) -> Result<Option<String>, NacosApiError> {
         let path = &format!("{}/v3/console/cs/config?dry-run=true", self.context);
         let body = form_body(&self.publish_form(name, content, metadata)).into();
         let request =
             OutgoingRequest { method: Method::POST, path, form: FORM, body, headers: &[] };
-        let answer = self.send(&request, Body::Json).await?;
-        match answer.status {
+        let response = self.send(&request, Body::Json).await?;
+        match response.status {
             // A user with read access can still see the rest of the plan.
             403 => Ok(None),
-            400 | 413 => Ok(Some(error_message(&answer.body))),
+            400 | 413 => Ok(Some(error_message(&response.body))),
             _ => {
-                let forecast = self.payload(path, &answer)?;
-                Ok((forecast["outcome"] == "refuse").then(|| text(&forecast["reason"])))
+                let dry_run = self.payload(path, &response)?;
+                Ok((dry_run["outcome"] == "refuse").then(|| text(&dry_run["reason"])))
             }
         }
     }
@@ -324,7 +330,7 @@ impl Nacos {
     pub(in crate::administer) async fn catalog(
         &self,
         namespace: &str,
-    ) -> Result<BTreeMap<Name, Value>, ApiError> {
+    ) -> Result<BTreeMap<ResourceName, Value>, NacosApiError> {
         let path =
             format!("/quorate/v1/configs?namespace={}&limit={PAGE_ROWS}", encoded(namespace));
         let (mut rows, mut after) = (BTreeMap::new(), String::new());
@@ -332,7 +338,7 @@ impl Nacos {
             let page = self.get_json(&format!("{path}{after}")).await?;
             for row in page["configs"].as_array().into_iter().flatten() {
                 let [group, data_id] = ["group", "dataId"].map(|key| text(&row[key]));
-                rows.insert(Name::new(namespace, &group, &data_id), row.clone());
+                rows.insert(ResourceName::new(namespace, &group, &data_id), row.clone());
             }
             let Some(next) = page["next"].as_str() else { return Ok(rows) };
             after = format!("&after={}", encoded(next));
@@ -341,9 +347,9 @@ impl Nacos {
 
     pub(in crate::administer) async fn publish_gray(
         &self,
-        name: &Name,
+        name: &ResourceName,
         GrayRelease { rule, content, data_key }: &GrayRelease,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), NacosApiError> {
         let mut form = self.config_fields(name);
         form.push(("content", content));
         let data_key = data_key.as_deref().filter(|key| !key.is_empty());
@@ -356,15 +362,18 @@ impl Nacos {
         self.send_form(Method::POST, &self.config_path(), &form, &headers).await
     }
 
-    pub(in crate::administer) async fn stop_beta(&self, name: &Name) -> Result<(), ApiError> {
+    pub(in crate::administer) async fn stop_beta(
+        &self,
+        name: &ResourceName,
+    ) -> Result<(), NacosApiError> {
         self.send_form(Method::DELETE, &self.beta_path(name), &[], &[]).await
     }
 
     /// Returns the addresses of the clients that listen to a config.
     pub(in crate::administer) async fn listeners(
         &self,
-        name: &Name,
-    ) -> Result<Vec<String>, ApiError> {
+        name: &ResourceName,
+    ) -> Result<Vec<String>, NacosApiError> {
         let query = self.config_query(name);
         let path = self.route(
             &format!("/v3/admin/cs/config/listener?{query}"),

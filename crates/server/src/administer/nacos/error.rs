@@ -2,7 +2,7 @@
 
 /// A failed request. `server` is "Nacos" or "Quorate".
 #[derive(Debug, Clone, thiserror::Error)]
-pub(in crate::administer) enum ApiError {
+pub(in crate::administer) enum NacosApiError {
     #[error("cannot reach {server}: {reason}")]
     Unreachable { server: &'static str, reason: String },
     #[error(
@@ -22,7 +22,7 @@ pub(in crate::administer) enum ApiError {
     Malformed { server: &'static str, path: String, reason: String },
 }
 
-impl ApiError {
+impl NacosApiError {
     /// Returns the status of an error response.
     pub(in crate::administer) const fn status(&self) -> Option<u16> {
         match self {

@@ -12,15 +12,15 @@ use std::collections::BTreeSet;
 use quorate_core::content::Md5;
 use serde_json::Value;
 
-use super::{ApiError, Nacos};
-use crate::administer::data::Name;
+use super::{NacosApiError, NacosClient};
+use crate::administer::data::ResourceName;
 use crate::administer::show::text;
 
 /// Nacos returns at most this many records per page.
 const MAX_PAGE_ROWS: usize = 500;
 
 /// A row of a config's history list.
-struct Record {
+struct NacosHistoryRow {
     id: u64,
     is_deletion: bool,
     is_gray: bool,
@@ -28,8 +28,13 @@ struct Record {
     gray_name: Option<String>,
 }
 
-impl Nacos {
-    async fn history_page(&self, name: &Name, page: usize, size: usize) -> Result<Value, ApiError> {
+impl NacosClient {
+    async fn history_page(
+        &self,
+        name: &ResourceName,
+        page: usize,
+        size: usize,
+    ) -> Result<Value, NacosApiError> {
         let query = format!("{}&pageNo={page}&pageSize={size}", self.config_query(name));
         let path = self.route(
             &format!("/v3/admin/cs/history/list?{query}"),
@@ -44,7 +49,11 @@ impl Nacos {
     }
 
     /// Returns up to `limit` records, newest first.
-    async fn records(&self, name: &Name, limit: usize) -> Result<Vec<Record>, ApiError> {
+    async fn records(
+        &self,
+        name: &ResourceName,
+        limit: usize,
+    ) -> Result<Vec<NacosHistoryRow>, NacosApiError> {
         let size = limit.min(MAX_PAGE_ROWS);
         let mut records = Vec::new();
         for number in 1..=limit.div_ceil(MAX_PAGE_ROWS) {
@@ -53,7 +62,7 @@ impl Nacos {
                 let id = text(&row["id"]).parse();
                 let id = id.map_err(|_| self.malformed("the history", "a record has no ID"))?;
                 let gray_name = row["grayName"].as_str().filter(|name| !name.is_empty());
-                records.push(Record {
+                records.push(NacosHistoryRow {
                     id,
                     is_deletion: row["opType"].as_str().is_some_and(|op| op.trim() == "D"),
                     is_gray: row["publishType"] == "gray" || gray_name.is_some(),
@@ -70,10 +79,10 @@ impl Nacos {
 
     async fn record_field(
         &self,
-        name: &Name,
+        name: &ResourceName,
         id: u64,
         key: &str,
-    ) -> Result<Option<String>, ApiError> {
+    ) -> Result<Option<String>, NacosApiError> {
         let query = format!("{}&nid={id}", self.config_query(name));
         let path = self
             .route(&format!("/v3/admin/cs/history?{query}"), &format!("/v1/cs/history?{query}"));
@@ -81,12 +90,18 @@ impl Nacos {
     }
 
     /// Returns the number of retained history records of a config.
-    pub(in crate::administer) async fn history_len(&self, name: &Name) -> Result<u64, ApiError> {
+    pub(in crate::administer) async fn history_len(
+        &self,
+        name: &ResourceName,
+    ) -> Result<u64, NacosApiError> {
         Ok(self.history_page(name, 1, 1).await?["totalCount"].as_u64().unwrap_or_default())
     }
 
     /// Returns the ID of the newest history record of a config, or 0 if it has none.
-    pub(in crate::administer) async fn last_record_id(&self, name: &Name) -> Result<u64, ApiError> {
+    pub(in crate::administer) async fn last_record_id(
+        &self,
+        name: &ResourceName,
+    ) -> Result<u64, NacosApiError> {
         Ok(self.records(name, 1).await?.first().map_or(0, |record| record.id))
     }
 
@@ -94,17 +109,18 @@ impl Nacos {
     /// for `None`, that it was deleted.
     pub(in crate::administer) async fn history_shows(
         &self,
-        name: &Name,
+        name: &ResourceName,
         after: u64,
         md5: Option<&str>,
-    ) -> Result<bool, ApiError> {
+    ) -> Result<bool, NacosApiError> {
         let records = self.records(name, MAX_PAGE_ROWS).await?;
         for record in records.iter().rev().filter(|it| it.id > after && !it.is_gray) {
             let is_match = match md5 {
                 None => record.is_deletion,
                 Some(md5) => {
                     let content = self.record_field(name, record.id, "content").await?;
-                    content.is_some_and(|content| Md5::of(content.as_bytes()).to_string() == md5)
+                    content
+                        .is_some_and(|content| Md5::compute(content.as_bytes()).to_string() == md5)
                 }
             };
             if is_match {
@@ -117,9 +133,9 @@ impl Nacos {
     /// Returns the contents in the newest `limit` history records, oldest first.
     pub(in crate::administer) async fn versions(
         &self,
-        name: &Name,
+        name: &ResourceName,
         limit: usize,
-    ) -> Result<Vec<String>, ApiError> {
+    ) -> Result<Vec<String>, NacosApiError> {
         let mut versions = Vec::new();
         for record in self.records(name, limit).await?.iter().rev().filter(|it| !it.is_gray) {
             versions.extend(self.record_field(name, record.id, "content").await?);
@@ -132,8 +148,8 @@ impl Nacos {
     /// and later record them in the history.
     pub(in crate::administer) async fn tags_in_history(
         &self,
-        name: &Name,
-    ) -> Result<BTreeSet<String>, ApiError> {
+        name: &ResourceName,
+    ) -> Result<BTreeSet<String>, NacosApiError> {
         let mut tags = BTreeSet::new();
         for record in self.records(name, MAX_PAGE_ROWS).await?.into_iter().filter(|it| it.is_gray) {
             let gray_name = match record.gray_name {

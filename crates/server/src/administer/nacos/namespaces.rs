@@ -11,8 +11,8 @@ use hyper::Method;
 use serde_json::Value;
 
 use super::configs::{PAGE_ROWS, row_namespace};
-use super::{ApiError, NAMESPACES, Nacos};
-use crate::administer::data::PUBLIC;
+use super::{NAMESPACES, NacosApiError, NacosClient};
+use crate::administer::data::DEFAULT_NAMESPACE;
 use crate::text::pairs::encoded;
 
 /// Clients whose registrations are read concurrently.
@@ -25,11 +25,11 @@ pub(in crate::administer) struct Namespace {
     pub(in crate::administer) description: String,
 }
 
-impl Nacos {
+impl NacosClient {
     /// Returns the namespaces that were created explicitly, by ID. `public` is not included.
     pub(in crate::administer) async fn namespaces(
         &self,
-    ) -> Result<BTreeMap<String, Namespace>, ApiError> {
+    ) -> Result<BTreeMap<String, Namespace>, NacosApiError> {
         let path = self.route(NAMESPACES.0, NAMESPACES.1);
         let list = self.get_json(&path).await?;
         // A complete list contains at least the public namespace.
@@ -40,13 +40,17 @@ impl Nacos {
                 .map(|key| row[key].as_str().unwrap_or_default().to_owned());
             (id, Namespace { name, description })
         };
-        Ok(rows.iter().map(read).filter(|(id, _)| !id.is_empty() && id != PUBLIC).collect())
+        Ok(rows
+            .iter()
+            .map(read)
+            .filter(|(id, _)| !id.is_empty() && id != DEFAULT_NAMESPACE)
+            .collect())
     }
 
     /// Returns the IDs of the namespaces that contain configs, including those that were never created.
     pub(in crate::administer) async fn namespaces_with_configs(
         &self,
-    ) -> Result<BTreeSet<String>, ApiError> {
+    ) -> Result<BTreeSet<String>, NacosApiError> {
         if self.is_quorate() {
             let me = self.get_json("/quorate/v1/me").await?;
             let ids = me["namespaces"].as_object().into_iter().flat_map(|all| all.keys());
@@ -68,7 +72,7 @@ impl Nacos {
     /// and sends one request per client.
     pub(in crate::administer) async fn namespaces_with_instances(
         &self,
-    ) -> Result<BTreeSet<String>, ApiError> {
+    ) -> Result<BTreeSet<String>, NacosApiError> {
         let path = self.route("/v3/admin/ns/client/list", "/v2/ns/client/list");
         let clients = self.get_json(&path).await?;
         let clients = clients.as_array().ok_or_else(|| self.malformed(&path, "expected a list"))?;
@@ -93,7 +97,7 @@ impl Nacos {
         id: &str,
         Namespace { name, description }: &Namespace,
         exists: bool,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), NacosApiError> {
         let (method, [id_key, name_key]) = match (exists, self.is_v3) {
             (true, true) => (Method::PUT, ["namespaceId", "namespaceName"]),
             (true, false) => (Method::PUT, ["namespace", "namespaceShowName"]),
@@ -109,7 +113,10 @@ impl Nacos {
     }
 
     /// Deletes a namespace. Its configs and services remain, in Nacos and in Quorate.
-    pub(in crate::administer) async fn delete_namespace(&self, id: &str) -> Result<(), ApiError> {
+    pub(in crate::administer) async fn delete_namespace(
+        &self,
+        id: &str,
+    ) -> Result<(), NacosApiError> {
         let path = self.route("/v3/admin/core/namespace", NAMESPACES.1);
         let path = format!("{path}?namespaceId={}&force=true", encoded(id));
         self.send_form(Method::DELETE, &path, &[], &[]).await

@@ -7,8 +7,8 @@
 use hyper::Method;
 use serde_json::{Map, Value, json};
 
-use super::{ApiError, Nacos, form_body};
-use crate::administer::data::Name;
+use super::{NacosApiError, NacosClient, form_body};
+use crate::administer::data::ResourceName;
 use crate::administer::show::text;
 use crate::text::pairs::encoded;
 
@@ -25,7 +25,7 @@ pub(in crate::administer) struct Address {
 /// A service with its settings and instances.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::administer) struct NacosService {
-    pub(in crate::administer) name: Name,
+    pub(in crate::administer) name: ResourceName,
     pub(in crate::administer) threshold: f64,
     pub(in crate::administer) metadata: Value,
     pub(in crate::administer) selector: Value,
@@ -90,41 +90,44 @@ impl Instance {
 }
 
 /// Returns the `group@@service` form of API v1.
-fn grouped(Name { group, name, .. }: &Name) -> String {
+fn grouped(ResourceName { group, name, .. }: &ResourceName) -> String {
     format!("{group}@@{name}")
 }
 
 /// Returns the request parameters that identify a service.
-fn service_fields(Name { namespace, group, name }: &Name) -> [(&'static str, &str); 3] {
+fn service_fields(
+    ResourceName { namespace, group, name }: &ResourceName,
+) -> [(&'static str, &str); 3] {
     [("namespaceId", namespace), ("groupName", group), ("serviceName", name)]
 }
 
-fn query(name: &Name) -> String {
+fn query(name: &ResourceName) -> String {
     form_body(&service_fields(name))
 }
 
-impl Nacos {
+impl NacosClient {
     /// Lists the services of a namespace.
     pub(in crate::administer) async fn services(
         &self,
         namespace: &str,
-    ) -> Result<Vec<Name>, ApiError> {
+    ) -> Result<Vec<ResourceName>, NacosApiError> {
         let namespace_id = encoded(namespace);
         let path = self.route(
             &format!("/v3/admin/ns/service/list?namespaceId={namespace_id}&"),
             &format!("/v1/ns/catalog/services?namespaceId={namespace_id}&"),
         );
         let rows = self.namespace_pages(&path, PAGE_ROWS).await?;
-        let name =
-            |row: &Value| Name::new(namespace, &text(&row["groupName"]), &text(&row["name"]));
+        let name = |row: &Value| {
+            ResourceName::new(namespace, &text(&row["groupName"]), &text(&row["name"]))
+        };
         Ok(rows.iter().map(name).collect())
     }
 
     /// Returns a service with all its instances, or `None` if it does not exist.
     pub(in crate::administer) async fn service(
         &self,
-        name: &Name,
-    ) -> Result<Option<NacosService>, ApiError> {
+        name: &ResourceName,
+    ) -> Result<Option<NacosService>, NacosApiError> {
         let key = query(name);
         let path = self.route(
             &format!("/v3/admin/ns/service?{key}"),
@@ -161,12 +164,19 @@ impl Nacos {
 
     /// Returns whether a service is ephemeral according to API v2, which Nacos has since 2.2. API v1 does
     /// not report it.
-    pub(in crate::administer) async fn is_ephemeral_service(&self, name: &Name) -> Option<bool> {
+    pub(in crate::administer) async fn is_ephemeral_service(
+        &self,
+        name: &ResourceName,
+    ) -> Option<bool> {
         let path = format!("{}/v2/ns/service?{}", self.context, query(name));
         self.get_json(&path).await.ok()?["ephemeral"].as_bool()
     }
 
-    async fn instances_of(&self, name: &Name, cluster: &str) -> Result<Vec<Instance>, ApiError> {
+    async fn instances_of(
+        &self,
+        name: &ResourceName,
+        cluster: &str,
+    ) -> Result<Vec<Instance>, NacosApiError> {
         let query = format!("{}&clusterName={}", query(name), encoded(cluster));
         let path = self.route(
             &format!("/v3/admin/ns/instance/list?{query}"),
@@ -179,7 +189,7 @@ impl Nacos {
             rows.ok_or_else(|| self.malformed(&path, "expected a list"))?
         } else {
             match self.pages(&path, PAGE_ROWS).await {
-                Err(ApiError::Status { message, .. }) if message.contains("is not found!") => {
+                Err(NacosApiError::Status { message, .. }) if message.contains("is not found!") => {
                     Vec::new()
                 }
                 rows => rows?,
@@ -194,7 +204,7 @@ impl Nacos {
         service: &NacosService,
         exists: bool,
         is_ephemeral: bool,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), NacosApiError> {
         let NacosService { name, threshold, metadata, selector, .. } = service;
         let metadata = if has_entries(metadata) { metadata.to_string() } else { String::new() };
         let selector = match selector["type"].as_str() {
@@ -221,9 +231,9 @@ impl Nacos {
     /// Sets the health check and the metadata of a cluster.
     pub(in crate::administer) async fn set_cluster(
         &self,
-        name: &Name,
+        name: &ResourceName,
         cluster: &NacosCluster,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), NacosApiError> {
         let NacosCluster { name: cluster_name, checker, port, metadata } = cluster;
         let port_text = port.unwrap_or(80).to_string();
         let uses_instance_port = port.is_none().to_string();
@@ -254,9 +264,9 @@ impl Nacos {
     pub(in crate::administer) async fn send_instance(
         &self,
         method: Method,
-        name: &Name,
+        name: &ResourceName,
         instance: &Instance,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), NacosApiError> {
         let Instance { ip, port, cluster, weight, is_healthy, is_enabled, is_ephemeral, metadata } =
             instance;
         let [port, weight] = [port.to_string(), weight.to_string()];
@@ -288,9 +298,9 @@ impl Nacos {
     /// Sends a heartbeat for an ephemeral instance.
     pub(in crate::administer) async fn beat(
         &self,
-        name: &Name,
+        name: &ResourceName,
         instance: &Instance,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), NacosApiError> {
         if self.is_v3 {
             let Instance { ip, port, cluster, .. } = instance;
             let port = port.to_string();
@@ -320,8 +330,8 @@ impl Nacos {
     /// Returns the addresses of the subscribers of a service.
     pub(in crate::administer) async fn subscribers(
         &self,
-        name: &Name,
-    ) -> Result<Vec<String>, ApiError> {
+        name: &ResourceName,
+    ) -> Result<Vec<String>, NacosApiError> {
         let key = query(name);
         let path = self.route(
             &format!("/v3/admin/ns/service/subscribers?{key}&"),
@@ -335,7 +345,7 @@ impl Nacos {
     }
 
     /// Returns the naming switches as a JSON object.
-    pub(in crate::administer) async fn switches(&self) -> Result<Value, ApiError> {
+    pub(in crate::administer) async fn switches(&self) -> Result<Value, NacosApiError> {
         self.get_json(&self.route("/v3/admin/ns/ops/switches", "/v1/ns/operator/switches")).await
     }
 
@@ -343,7 +353,7 @@ impl Nacos {
         &self,
         entry: &str,
         value: &str,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), NacosApiError> {
         let path = self.route("/v3/admin/ns/ops/switches", "/v1/ns/operator/switches");
         self.send_form(Method::PUT, &path, &[("entry", entry), ("value", value)], &[]).await
     }

@@ -9,9 +9,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Mutex;
 
-use super::{ApiError, form_body, without_query};
-use crate::access::NO_TOKEN;
-use crate::administer::client::{Answer, FORM, OutgoingRequest, Remote};
+use super::{NacosApiError, form_body, without_query};
+use crate::access::PLACEHOLDER_TOKEN;
+use crate::administer::client::{ApiClient, ApiResponse, FORM, OutgoingRequest};
 
 /// The pause before the first retry. It doubles with each retry.
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
@@ -26,21 +26,21 @@ const SUCCESS_CODES: [i64; 4] = [0, 200, 10200, 20404];
 const NOT_FOUND_CODES: [i64; 3] = [20004, 21003, 21008];
 
 /// The connection to a cluster. Tests replace it with an in-memory server.
-pub(in crate::administer) trait Transport {
+pub(in crate::administer) trait NacosTransport {
     fn send<'a>(
         &'a self,
         request: &'a OutgoingRequest<'a>,
-    ) -> LocalBoxFuture<'a, Result<Answer, String>>;
+    ) -> LocalBoxFuture<'a, Result<ApiResponse, String>>;
 
     /// Sends `token` with all later requests.
     fn set_token(&self, token: &str);
 }
 
-impl Transport for Remote {
+impl NacosTransport for ApiClient {
     fn send<'a>(
         &'a self,
         request: &'a OutgoingRequest<'a>,
-    ) -> LocalBoxFuture<'a, Result<Answer, String>> {
+    ) -> LocalBoxFuture<'a, Result<ApiResponse, String>> {
         Box::pin(Self::send(self, request))
     }
 
@@ -50,20 +50,20 @@ impl Transport for Remote {
 }
 
 /// The credentials of a Nacos user.
-pub(in crate::administer) struct Login {
+pub(in crate::administer) struct NacosLogin {
     pub(in crate::administer) user: String,
     pub(in crate::administer) password: String,
     /// A connection that never gets a token. Nacos checks a token in preference to the password, so
     /// a login that carries an expired token always fails.
-    pub(in crate::administer) transport: Box<dyn Transport>,
+    pub(in crate::administer) transport: Box<dyn NacosTransport>,
 }
 
 /// An authenticated connection.
-pub(super) struct Session {
+pub(super) struct NacosSession {
     /// "Nacos" or "Quorate".
     pub(super) server: &'static str,
-    transport: Box<dyn Transport>,
-    login: Option<Login>,
+    transport: Box<dyn NacosTransport>,
+    login: Option<NacosLogin>,
     /// Counts successful logins, so that concurrent requests share one renewal.
     logins: Cell<u64>,
     renewal: Mutex<()>,
@@ -88,11 +88,11 @@ pub(super) enum Body {
     Content,
 }
 
-impl Session {
+impl NacosSession {
     pub(super) fn new(
         server: &'static str,
-        transport: Box<dyn Transport>,
-        login: Option<Login>,
+        transport: Box<dyn NacosTransport>,
+        login: Option<NacosLogin>,
     ) -> Self {
         Self {
             server,
@@ -113,7 +113,7 @@ impl Session {
     pub(super) async fn send_once(
         &self,
         request: &OutgoingRequest<'_>,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiResponse, NacosApiError> {
         self.transport.send(request).await.map_err(|reason| self.unreachable(&reason))
     }
 
@@ -123,13 +123,14 @@ impl Session {
         request: &OutgoingRequest<'_>,
         body: Body,
         login_path: &str,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiResponse, NacosApiError> {
         let mut renewals = 0;
         loop {
             let logins = self.logins.get();
-            let answer = self.send_with_backoff(&*self.transport, request, body).await?;
-            if !matches!(answer.status, 401 | 403) || !self.has_login() || renewals == MAX_LOGINS {
-                return Ok(answer);
+            let response = self.send_with_backoff(&*self.transport, request, body).await?;
+            if !matches!(response.status, 401 | 403) || !self.has_login() || renewals == MAX_LOGINS
+            {
+                return Ok(response);
             }
             renewals += 1;
             let _renewal = self.renewal.lock().await;
@@ -140,28 +141,28 @@ impl Session {
     }
 
     /// Logs in, if there are credentials, and uses the new token from then on.
-    pub(super) async fn log_in(&self, path: &str) -> Result<(), ApiError> {
+    pub(super) async fn log_in(&self, path: &str) -> Result<(), NacosApiError> {
         #[derive(Default, Deserialize)]
         #[serde(rename_all = "camelCase")]
-        struct Granted {
+        struct LoginResponse {
             access_token: Option<String>,
         }
-        let Some(Login { user, password, transport }) = &self.login else { return Ok(()) };
+        let Some(NacosLogin { user, password, transport }) = &self.login else { return Ok(()) };
         let body = form_body(&[("username", user), ("password", password)]).into();
         let request =
             OutgoingRequest { method: Method::POST, path, form: FORM, body, headers: &[] };
-        let answer = self.send_with_backoff(&**transport, &request, Body::Json).await?;
-        match answer.status {
+        let response = self.send_with_backoff(&**transport, &request, Body::Json).await?;
+        match response.status {
             200 => {}
             status @ (401 | 403) => {
-                let message = error_message(&answer.body);
-                return Err(ApiError::Login { user: user.clone(), status, message });
+                let message = error_message(&response.body);
+                return Err(NacosApiError::Login { user: user.clone(), status, message });
             }
-            _ => return Err(self.status_error(path, &answer)),
+            _ => return Err(self.status_error(path, &response)),
         }
-        let granted: Granted = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let granted: LoginResponse = serde_json::from_slice(&response.body).unwrap_or_default();
         // A server with authentication disabled may issue no token.
-        if let Some(token) = granted.access_token.filter(|token| token != NO_TOKEN) {
+        if let Some(token) = granted.access_token.filter(|token| token != PLACEHOLDER_TOKEN) {
             self.transport.set_token(&token);
         }
         self.logins.set(self.logins.get() + 1);
@@ -170,22 +171,23 @@ impl Session {
 
     async fn send_with_backoff(
         &self,
-        transport: &dyn Transport,
+        transport: &dyn NacosTransport,
         request: &OutgoingRequest<'_>,
         body: Body,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiResponse, NacosApiError> {
         let mut retries = 0;
         loop {
-            let mut answer =
+            let mut response =
                 transport.send(request).await.map_err(|reason| self.unreachable(&reason))?;
-            let is_object = answer.body.trim_ascii_start().starts_with(b"{");
-            let fields: ErrorFields = if is_object && (body == Body::Json || answer.status != 200) {
-                serde_json::from_slice(&answer.body).unwrap_or_default()
+            let is_object = response.body.trim_ascii_start().starts_with(b"{");
+            let fields: ErrorFields = if is_object && (body == Body::Json || response.status != 200)
+            {
+                serde_json::from_slice(&response.body).unwrap_or_default()
             } else {
                 ErrorFields::default()
             };
-            answer.status = effective_status(answer.status, fields.code);
-            let is_transient = match answer.status {
+            response.status = effective_status(response.status, fields.code);
+            let is_transient = match response.status {
                 // A rejected change exceeds a quota; waiting does not help.
                 429 => fields.change.is_none(),
                 503 => true,
@@ -193,15 +195,15 @@ impl Session {
                 _ => false,
             };
             if !is_transient || retries >= self.max_retries {
-                return Ok(answer);
+                return Ok(response);
             }
             tokio::time::sleep(FIRST_BACKOFF * 2_u32.pow(retries)).await;
             retries += 1;
         }
     }
 
-    pub(super) fn status_error(&self, path: &str, answer: &Answer) -> ApiError {
-        let advice = match (answer.status, self.server, self.has_login()) {
+    pub(super) fn status_error(&self, path: &str, response: &ApiResponse) -> NacosApiError {
+        let advice = match (response.status, self.server, self.has_login()) {
             (401 | 403, super::NACOS, false) => {
                 "; Nacos requires authentication, so pass --user and --password-file"
             }
@@ -211,19 +213,19 @@ impl Session {
             }
             _ => "",
         };
-        ApiError::Status {
+        NacosApiError::Status {
             server: self.server,
             path: without_query(path).to_owned(),
-            status: answer.status,
-            message: error_message(&answer.body),
+            status: response.status,
+            message: error_message(&response.body),
             advice,
         }
     }
 
-    fn unreachable(&self, reason: &str) -> ApiError {
+    fn unreachable(&self, reason: &str) -> NacosApiError {
         let reason =
             if self.is_established { without_address_advice(reason) } else { reason.to_owned() };
-        ApiError::Unreachable { server: self.server, reason }
+        NacosApiError::Unreachable { server: self.server, reason }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail, ensure};
 
-use super::dump::schema::{NacosTable, Row, TABLES};
+use super::dump::schema::{NacosTable, SqlRow, TABLES};
 
 /// Returns the Nacos table whose columns the first line lists.
 pub(super) fn identify(bytes: &[u8]) -> Option<&'static NacosTable> {
@@ -14,7 +14,7 @@ pub(super) fn identify(bytes: &[u8]) -> Option<&'static NacosTable> {
 }
 
 /// Parses a table that must have the `required` columns. An empty table has no header.
-pub(super) fn parse(bytes: &[u8], required: &[&str]) -> anyhow::Result<Vec<Row>> {
+pub(super) fn parse(bytes: &[u8], required: &[&str]) -> anyhow::Result<Vec<SqlRow>> {
     let mut lines = (1..)
         .zip(bytes.split(|byte| *byte == b'\n'))
         .filter(|(_, line)| !matches!(line, [] | [b'\r']));
@@ -45,7 +45,7 @@ pub(super) fn parse(bytes: &[u8], required: &[&str]) -> anyhow::Result<Vec<Row>>
             .zip(text.split('\t'))
             .filter(|(column, value)| *value != "NULL" || **column == "content");
         let values = present.map(|(column, value)| ((*column).to_owned(), unescape(value)));
-        Ok(Row { line, values: values.collect() })
+        Ok(SqlRow { line, values: values.collect() })
     };
     lines.map(parse_row).collect()
 }

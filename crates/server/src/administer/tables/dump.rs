@@ -41,9 +41,9 @@ mod value;
 
 use std::collections::BTreeSet;
 
-use dialect::Dialect;
+use dialect::SqlDialect;
 pub(super) use error::SqlError;
-use schema::{Dump, Row};
+use schema::{Dump, SqlRow};
 
 /// Executes a script and returns the final rows of its Nacos tables.
 ///
@@ -63,8 +63,8 @@ pub(super) fn read(script: &[u8]) -> Result<Dump, SqlError> {
 /// Reads a script that does not reveal its dialect. Only syntax and MD5 values decide between two
 /// different results.
 fn read_in_both_dialects(script: &[u8]) -> Result<Dump, SqlError> {
-    let mysql = session::execute(script, Dialect::MySql);
-    let standard = session::execute(script, Dialect::Standard);
+    let mysql = session::execute(script, SqlDialect::MySql);
+    let standard = session::execute(script, SqlDialect::Standard);
     let (mysql, standard) = match (mysql, standard) {
         (Ok(mysql), Ok(standard)) => (mysql, standard),
         (Ok(dump), Err(error)) | (Err(error), Ok(dump)) => {
@@ -93,7 +93,7 @@ fn read_in_both_dialects(script: &[u8]) -> Result<Dump, SqlError> {
     }
 }
 
-fn rows(dump: &Dump) -> impl Iterator<Item = &Row> {
+fn rows(dump: &Dump) -> impl Iterator<Item = &SqlRow> {
     dump.tables.values().flat_map(|table| &table.rows)
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{bail, ensure};
 
-use super::dump::schema::{Dump, IMPORTED_COLUMNS, NacosTable, Row};
+use super::dump::schema::{Dump, IMPORTED_COLUMNS, NacosTable, SqlRow};
 
 /// The rows of all files so far.
 #[derive(Default)]
@@ -16,7 +16,7 @@ pub(super) struct Merged<'a> {
 
 #[derive(Default)]
 pub(super) struct MergedTable<'a> {
-    pub(super) rows: Vec<(&'a Path, Row)>,
+    pub(super) rows: Vec<(&'a Path, SqlRow)>,
     /// Positions in `rows` by key.
     index: BTreeMap<Vec<String>, usize>,
 }
@@ -54,7 +54,7 @@ impl<'a> Merged<'a> {
 
 impl<'a> MergedTable<'a> {
     /// Adds a row unless an equal one exists.
-    fn insert(&mut self, kind: &NacosTable, path: &'a Path, row: Row) -> anyhow::Result<()> {
+    fn insert(&mut self, kind: &NacosTable, path: &'a Path, row: SqlRow) -> anyhow::Result<()> {
         let is_required = |it: &&str| kind.key.contains(it) || kind.signature.contains(it);
         let mut required =
             ["data_id", "group_id", "content", "username"].into_iter().filter(is_required);
@@ -91,20 +91,20 @@ impl<'a> MergedTable<'a> {
 }
 
 /// Returns a value for comparison. Nacos stores the default namespace as "" or "public".
-fn value<'a>(row: &'a Row, column: &str) -> &'a str {
+fn value<'a>(row: &'a SqlRow, column: &str) -> &'a str {
     match row.get(column) {
         "" if column == "tenant_id" => "public",
         value => value,
     }
 }
 
-fn describe(kind: &NacosTable, row: &Row) -> String {
+fn describe(kind: &NacosTable, row: &SqlRow) -> String {
     let key = if kind.key.is_empty() { &["tenant_id", "group_id", "data_id"] } else { kind.key };
     let parts: Vec<_> = key.iter().filter(|it| **it != "kp").map(|it| value(row, it)).collect();
     format!("{} row {:?}", kind.name, parts.join("/"))
 }
 
-fn mismatch_cause(row: &Row) -> &'static str {
+fn mismatch_cause(row: &SqlRow) -> &'static str {
     let content = row.get("content");
     let with_lf = content.replace("\r\n", "\n");
     if row.is_digest_of(&with_lf) || row.is_digest_of(&with_lf.replace('\n', "\r\n")) {

@@ -5,44 +5,46 @@ use std::path::{Path, PathBuf};
 use clap::{Arg, ArgGroup, ArgMatches, Command, value_parser};
 
 use super::{
-    default_group, given, gray, group, limit, name_argument, noun, query, row_limit, sub, text,
-    with_group,
+    command_group, default_group, gray, group, limit, name_argument, optional_text, query,
+    row_limit, subcommand, text, with_group,
 };
 use crate::administer::data::{
-    About, ConfigTask, Other, PublishTask, RollbackTarget, RollbackTask, Saved,
+    ConfigTask, ContentSource, DiffTarget, FileMetadata, PublishTask, RollbackSelector,
+    RollbackTask,
 };
 use crate::cli::arguments::{option, switch};
 use crate::cli::transfer;
 use crate::text::pairs::encoded;
 
 pub(super) fn command() -> Command {
-    let list = sub("list", "List configurations").visible_alias("ls").args([
+    let list = subcommand("list", "List configurations").visible_alias("ls").args([
         Arg::new("text").value_name("TEXT").help("Text that the data ID or group must contain"),
         option("type", "type", "TYPES", "Content types to list, separated by commas"),
         option("sort", "sort", "BY", "Sort order: name, time or user [default: name]"),
         limit(),
     ]);
-    let get = sub("get", "Print the content of a configuration")
+    let get = subcommand("get", "Print the content of a configuration")
         .visible_alias("show")
         .alias("cat")
         .arg(config_name())
         .arg(revision("Print the content as it was at this revision"));
-    let publish = sub("publish", "Create or replace a configuration from a file or standard input")
-        .visible_aliases(["put", "set"]);
-    let create =
-        sub("create", "Create a configuration; fail if it already exists").visible_alias("add");
-    let delete = sub("delete", "Delete one or more configurations atomically")
+    let publish =
+        subcommand("publish", "Create or replace a configuration from a file or standard input")
+            .visible_aliases(["put", "set"]);
+    let create = subcommand("create", "Create a configuration; fail if it already exists")
+        .visible_alias("add");
+    let delete = subcommand("delete", "Delete one or more configurations atomically")
         .visible_aliases(["rm", "remove"])
         .alias("del")
         .arg(config_name().num_args(1..));
-    let edit = sub("edit", "Edit a configuration in $VISUAL or $EDITOR and publish it")
+    let edit = subcommand("edit", "Edit a configuration in $VISUAL or $EDITOR and publish it")
         .arg(config_name())
         .arg(switch("yes", "yes", "Publish without asking for confirmation").short('y'));
-    let history = sub("history", "List the change history, newest first")
+    let history = subcommand("history", "List the change history, newest first")
         .arg(config_name().required(false))
         .arg(switch("removed", "removed", "List only deleted configurations").alias("deleted"))
         .arg(limit());
-    let search = sub("search", "Search the content and data IDs of configurations")
+    let search = subcommand("search", "Search the content and data IDs of configurations")
         .arg(
             Arg::new("text")
                 .value_name("TEXT")
@@ -50,7 +52,7 @@ pub(super) fn command() -> Command {
                 .help("Text to find (case-insensitive)"),
         )
         .arg(limit());
-    noun("config", "Manage configurations")
+    command_group("config", "Manage configurations")
         .aliases(["configs", "configuration", "configurations"])
         .arg(default_group())
         .subcommands([
@@ -65,8 +67,9 @@ pub(super) fn command() -> Command {
             rollback(),
             gray::command(),
             search,
-            sub("listeners", "List the clients that listen to a configuration").arg(config_name()),
-            sub("watch", "Print each change to a configuration until interrupted")
+            subcommand("listeners", "List the clients that listen to a configuration")
+                .arg(config_name()),
+            subcommand("watch", "Print each change to a configuration until interrupted")
                 .arg(config_name()),
             transfer::import(),
             transfer::export(),
@@ -131,14 +134,17 @@ fn with_publish_arguments(command: Command) -> Command {
 }
 
 fn diff() -> Command {
-    sub("diff", "Show the last change, or compare with a file, revision or other configuration")
-        .after_help("Exit code: 0 if there are no differences, 1 if there are, 2 on error.")
-        .arg(config_name())
-        .arg(Arg::new("other").value_name("OTHER").help("Configuration to compare with"))
-        .arg(file_flag("Compare with this file; - is standard input"))
-        .arg(revision("Compare with the content at this revision"))
-        .group(ArgGroup::new("with").args(["other", "file", "revision"]))
-        .arg(encoding())
+    subcommand(
+        "diff",
+        "Show the last change, or compare with a file, revision or other configuration",
+    )
+    .after_help("Exit code: 0 if there are no differences, 1 if there are, 2 on error.")
+    .arg(config_name())
+    .arg(Arg::new("other").value_name("OTHER").help("Configuration to compare with"))
+    .arg(file_flag("Compare with this file; - is standard input"))
+    .arg(revision("Compare with the content at this revision"))
+    .group(ArgGroup::new("with").args(["other", "file", "revision"]))
+    .arg(encoding())
 }
 
 fn rollback() -> Command {
@@ -149,7 +155,7 @@ fn rollback() -> Command {
         "N",
         "Restore the version of NAME that `config get --revision N` prints",
     );
-    sub("rollback", "Revert a change, or restore an earlier version of a configuration")
+    subcommand("rollback", "Revert a change, or restore an earlier version of a configuration")
         .aliases(["revert", "undo"])
         .override_usage(
             "quorate config rollback [OPTIONS] NAME                  (revert the last change)\n       \
@@ -179,9 +185,12 @@ fn rollback() -> Command {
 }
 
 /// Returns the content source selected by [`source_arguments`].
-pub(super) fn source(flags: &ArgMatches) -> Saved {
+pub(super) fn source(flags: &ArgMatches) -> ContentSource {
     let file = flags.get_one::<PathBuf>("file").or_else(|| flags.get_one("path"));
-    Saved { file: file.cloned().unwrap_or_else(|| "-".into()), encoding: given(flags, "encoding") }
+    ContentSource {
+        file: file.cloned().unwrap_or_else(|| "-".into()),
+        encoding: optional_text(flags, "encoding"),
+    }
 }
 
 /// Maps a file extension that is used as a content type, such as `yml`, to the type's name.
@@ -204,19 +213,19 @@ fn implied_data_id(file: &Path) -> Option<String> {
 
 fn publish_task(verb: &str, flags: &ArgMatches) -> PublishTask {
     let source = source(flags);
-    let name = given(flags, "name").or_else(|| implied_data_id(&source.file));
+    let name = optional_text(flags, "name").or_else(|| implied_data_id(&source.file));
     PublishTask {
         name: name.map(|name| with_group(flags, &name)),
         source,
-        about: About {
-            content_type: given(flags, "type").as_deref().map(content_type),
-            description: given(flags, "description"),
-            tags: given(flags, "tags"),
-            app: given(flags, "app"),
-            ..About::default()
+        metadata: FileMetadata {
+            content_type: optional_text(flags, "type").as_deref().map(content_type),
+            description: optional_text(flags, "description"),
+            tags: optional_text(flags, "tags"),
+            app: optional_text(flags, "app"),
+            ..FileMetadata::default()
         },
         must_be_new: verb == "create",
-        waits: flags.get_flag("wait"),
+        wait_for_listeners: flags.get_flag("wait"),
         is_dry_run: flags.get_flag("dry_run"),
     }
 }
@@ -225,10 +234,10 @@ pub(super) fn rollback_task(flags: &ArgMatches) -> RollbackTask {
     let number = |key| flags.get_one::<u64>(key).copied();
     let name = name_argument(flags, "name").unwrap_or_default();
     let target = match (number("id"), number("revision"), number("to_revision")) {
-        (Some(id), ..) => RollbackTarget::Entry(id),
-        (_, Some(revision), _) => RollbackTarget::Revision(revision),
-        (.., Some(revision)) => RollbackTarget::Version { name, revision },
-        (None, None, None) => RollbackTarget::LastChange(name),
+        (Some(id), ..) => RollbackSelector::Entry(id),
+        (_, Some(revision), _) => RollbackSelector::Revision(revision),
+        (.., Some(revision)) => RollbackSelector::Version { name, revision },
+        (None, None, None) => RollbackSelector::LastChange(name),
     };
     RollbackTask {
         target,
@@ -253,14 +262,15 @@ pub(super) fn task(verb: &str, flags: &ArgMatches) -> ConfigTask {
         "diff" => {
             let file = flags.get_one::<PathBuf>("file").cloned();
             let other = match (name_argument(flags, "other"), file, revision()) {
-                (Some(name), ..) => Other::Config(name),
-                (_, Some(file), _) => {
-                    Other::File(Saved { file, encoding: given(flags, "encoding") })
-                }
-                (.., Some(revision)) => Other::Revision(revision),
-                (None, None, None) => Other::Last,
+                (Some(name), ..) => DiffTarget::Config(name),
+                (_, Some(file), _) => DiffTarget::File(ContentSource {
+                    file,
+                    encoding: optional_text(flags, "encoding"),
+                }),
+                (.., Some(revision)) => DiffTarget::Revision(revision),
+                (None, None, None) => DiffTarget::Last,
             };
-            ConfigTask::Diff { name: name(), other }
+            ConfigTask::Diff { name: name(), target: other }
         }
         "history" => ConfigTask::History {
             name: name_argument(flags, "name"),
@@ -277,7 +287,7 @@ pub(super) fn task(verb: &str, flags: &ArgMatches) -> ConfigTask {
         "watch" => ConfigTask::Watch { name: name() },
         _ => {
             let mut query = query(flags, &[("text", "name"), ("group", "group"), ("sort", "sort")]);
-            if let Some(types) = given(flags, "type") {
+            if let Some(types) = optional_text(flags, "type") {
                 let types: Vec<_> = types.split(',').map(content_type).collect();
                 query.push_str(&format!("type={}&", encoded(&types.join(","))));
             }

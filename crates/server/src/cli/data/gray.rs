@@ -5,8 +5,11 @@ use std::net::{AddrParseError, IpAddr};
 use clap::{ArgAction, ArgGroup, ArgMatches, Command};
 
 use super::config::{config_name, source, source_arguments};
-use super::{context_path, context_path_flag, given, group, limit, name_argument, row_limit, sub};
-use crate::administer::data::{GrayAction, GrayRule, GrayTask};
+use super::{
+    context_path, context_path_flag, group, limit, name_argument, optional_text, row_limit,
+    subcommand,
+};
+use crate::administer::data::{GrayAction, GrayTarget, GrayTask};
 use crate::cli::arguments::{option, switch};
 use crate::parameters;
 
@@ -19,14 +22,15 @@ pub(super) fn command() -> Command {
         .action(ArgAction::Append)
         .value_delimiter(',')
         .value_parser(parse_ip);
-    let start = sub("start", "Publish content to selected clients only, or replace that release")
-        .visible_aliases(["create", "add"])
-        .alias("publish")
-        .arg(config_name())
-        .args(source_arguments())
-        .args([ips, tag("Release to the clients that send this tag")])
-        .group(ArgGroup::new("clients").args(["ips", "tag"]).required(true));
-    let list = sub("list", "List gray releases")
+    let start =
+        subcommand("start", "Publish content to selected clients only, or replace that release")
+            .visible_aliases(["create", "add"])
+            .alias("publish")
+            .arg(config_name())
+            .args(source_arguments())
+            .args([ips, tag("Release to the clients that send this tag")])
+            .group(ArgGroup::new("clients").args(["ips", "tag"]).required(true));
+    let list = subcommand("list", "List gray releases")
         .visible_alias("ls")
         .after_help(
             "Tag releases are found through the history, so they are not listed after their \
@@ -34,18 +38,20 @@ pub(super) fn command() -> Command {
              are listed.",
         )
         .args([config_name().required(false), limit()]);
-    let get = sub("get", "Print the content of a gray release")
+    let get = subcommand("get", "Print the content of a gray release")
         .visible_alias("show")
         .args([config_name(), selected()]);
-    let promote = sub("promote", "Publish a gray release to all clients, then stop it").args([
-        config_name(),
-        selected(),
-        switch("dry_run", "dry-run", "Show the diff without promoting"),
-    ]);
-    let stop = sub("stop", "Stop a gray release and return its clients to the regular version")
-        .visible_aliases(["delete", "rm", "remove"])
-        .args([config_name(), selected()]);
-    sub("gray", "Manage gray (canary) releases")
+    let promote = subcommand("promote", "Publish a gray release to all clients, then stop it")
+        .args([
+            config_name(),
+            selected(),
+            switch("dry_run", "dry-run", "Show the diff without promoting"),
+        ]);
+    let stop =
+        subcommand("stop", "Stop a gray release and return its clients to the regular version")
+            .visible_aliases(["delete", "rm", "remove"])
+            .args([config_name(), selected()]);
+    subcommand("gray", "Manage gray (canary) releases")
         .aliases(["canary", "beta"])
         .subcommand_required(true)
         .arg_required_else_help(true)
@@ -70,11 +76,11 @@ fn parse_tag(text: &str) -> Result<String, &'static str> {
 /// Builds the task from the matches of `gray`.
 pub(super) fn task(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> GrayTask {
     let (verb, flags) = flags.subcommand().unwrap_or(("list", flags));
-    let (name, tag) = (name_argument(flags, "name"), given(flags, "tag"));
+    let (name, tag) = (name_argument(flags, "name"), optional_text(flags, "tag"));
     let action = match (verb, name) {
         ("start", Some(name)) => {
             let ips = || flags.get_many::<String>("ips").into_iter().flatten().cloned().collect();
-            let rule = tag.map_or_else(|| GrayRule::Ips(ips()), GrayRule::Tag);
+            let rule = tag.map_or_else(|| GrayTarget::Ips(ips()), GrayTarget::Tag);
             GrayAction::Start { name, source: source(flags), rule }
         }
         ("get", Some(name)) => GrayAction::Get { name, tag },

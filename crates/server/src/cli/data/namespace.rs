@@ -2,31 +2,34 @@
 
 use clap::{Arg, ArgMatches, Command};
 
-use super::{given, noun, sub, text};
+use super::{command_group, optional_text, subcommand, text};
 use crate::administer::data::NamespaceTask;
 use crate::cli::arguments::{option, switch};
 
 pub(super) fn command() -> Command {
     let id = || Arg::new("id").value_name("ID").required(true).help("Namespace ID");
-    let create = sub("create", "Create a namespace").visible_alias("add").args([
+    let create = subcommand("create", "Create a namespace").visible_alias("add").args([
         id().help("Namespace ID, which clients and -n use"),
         option("display_name", "name", "TEXT", "Display name [default: the ID]"),
         option("description", "description", "TEXT", "Description of the namespace"),
     ]);
-    let rename = sub("rename", "Change the display name of a namespace; its ID stays the same")
-        .arg(id())
-        .arg(Arg::new("display_name").value_name("TEXT").required(true).help("New display name"));
+    let rename =
+        subcommand("rename", "Change the display name of a namespace; its ID stays the same")
+            .arg(id())
+            .arg(
+                Arg::new("display_name").value_name("TEXT").required(true).help("New display name"),
+            );
     let force = switch(
         "force",
         "force",
         "Delete the namespace even if it has configurations; they remain readable",
     );
-    noun("namespace", "Manage namespaces").aliases(["namespaces", "ns"]).subcommands([
-        sub("list", "List namespaces").visible_alias("ls"),
-        sub("get", "Show a namespace").visible_alias("show").alias("describe").arg(id()),
+    command_group("namespace", "Manage namespaces").aliases(["namespaces", "ns"]).subcommands([
+        subcommand("list", "List namespaces").visible_alias("ls"),
+        subcommand("get", "Show a namespace").visible_alias("show").alias("describe").arg(id()),
         create,
         rename,
-        sub("delete", "Delete a namespace")
+        subcommand("delete", "Delete a namespace")
             .visible_aliases(["rm", "remove"])
             .alias("del")
             .args([id(), force]),
@@ -39,7 +42,7 @@ pub(super) fn task(verb: &str, flags: &ArgMatches) -> NamespaceTask {
         "get" => NamespaceTask::Get { id },
         "create" => NamespaceTask::Add {
             id,
-            name: given(flags, "display_name"),
+            name: optional_text(flags, "display_name"),
             description: text(flags, "description"),
         },
         "rename" => NamespaceTask::Rename { id, name: text(flags, "display_name") },

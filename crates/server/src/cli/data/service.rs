@@ -3,47 +3,49 @@
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
 use super::{
-    context_path, context_path_flag, default_group, given, group, limit, name_argument, noun,
-    query, row_limit, sub, text,
+    command_group, context_path, context_path_flag, default_group, group, limit, name_argument,
+    optional_text, query, row_limit, subcommand, text,
 };
 use crate::administer::data::{InstanceChange, Registration, ServiceTask};
 use crate::cli::arguments::{option, switch};
 
 pub(super) fn command() -> Command {
-    let list = sub("list", "List services").visible_alias("ls").args([
+    let list = subcommand("list", "List services").visible_alias("ls").args([
         Arg::new("text").value_name("TEXT").help("Text that the name or group must contain"),
         option("address", "address", "IP[:PORT]", "List only services with an instance there"),
         switch("unhealthy", "unhealthy-first", "List services with unhealthy instances first"),
         limit(),
     ]);
-    let get = sub("get", "List the instances of a service")
+    let get = subcommand("get", "List the instances of a service")
         .visible_alias("show")
         .aliases(["describe", "instances"]);
-    let delete = sub("delete", "Delete a service that has no instances")
+    let delete = subcommand("delete", "Delete a service that has no instances")
         .visible_aliases(["rm", "remove"])
         .alias("del");
-    let deregister = sub("deregister", "Deregister instances").alias("unregister").args([
+    let deregister = subcommand("deregister", "Deregister instances").alias("unregister").args([
         service_name(),
         addresses(),
         context_path_flag(),
     ]);
-    noun("service", "Manage services and their instances")
+    command_group("service", "Manage services and their instances")
         .aliases(["services", "svc"])
         .arg(default_group())
         .subcommands([
             list,
             get.arg(service_name()),
-            sub("watch", "List the instances of a service after each change").arg(service_name()),
-            sub("create", "Create a service without instances")
+            subcommand("watch", "List the instances of a service after each change")
+                .arg(service_name()),
+            subcommand("create", "Create a service without instances")
                 .visible_alias("add")
                 .arg(service_name()),
             delete.arg(service_name()),
             register(),
             deregister,
-            sub("enable", "Resume routing traffic to instances")
+            subcommand("enable", "Resume routing traffic to instances")
                 .args([service_name(), addresses()]),
-            sub("disable", "Stop routing traffic to instances").args([service_name(), addresses()]),
-            sub("weight", "Set the load balancing weight of instances").args([
+            subcommand("disable", "Stop routing traffic to instances")
+                .args([service_name(), addresses()]),
+            subcommand("weight", "Set the load balancing weight of instances").args([
                 service_name(),
                 weight().required(true),
                 addresses(),
@@ -56,7 +58,7 @@ fn register() -> Command {
         let pair = pair.split_once('=').filter(|(key, _)| !key.is_empty());
         pair.map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("expected KEY=VALUE")
     };
-    sub("register", "Register an instance, creating the service if needed")
+    subcommand("register", "Register an instance, creating the service if needed")
         .after_help(
             "The instance is persistent by default: the server checks its health, and it stays \
              registered until you deregister it. A service cannot have both persistent and \
@@ -120,7 +122,7 @@ pub(super) fn task(
         "register" => {
             let instance = Registration {
                 address: text(flags, "address"),
-                cluster: given(flags, "cluster"),
+                cluster: optional_text(flags, "cluster"),
                 weight: weight(),
                 metadata: flags
                     .get_many::<(String, String)>("metadata")

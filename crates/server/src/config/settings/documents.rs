@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use super::{SETTINGS, Setting, Settings};
-use crate::config::Config;
+use super::{RawSettings, SETTINGS, Setting};
+use crate::config::Settings;
 
 const REFERENCE_HEADER: &str = "\
 # Settings
@@ -143,7 +143,7 @@ fn documented_defaults_equal_the_real_defaults() {
             (use_defaults && example(setting).is_none() && !setting.key.starts_with("ldap_"))
                 .then(|| setting.default.to_owned())
         };
-        let mut config = Config::from_settings(Settings::gather(default, |_| None, None)).unwrap();
+        let mut config = Settings::from_raw(RawSettings::collect(default, |_| None, None)).unwrap();
         config.names = crate::config::SettingNames::default();
         format!("{config:?}")
     };

@@ -2,12 +2,12 @@
 
 /// Returns whether `written` differs from `key` only in letter case, word separators and one run of at most two
 /// characters.
-pub(super) fn is_near(written: &str, key: &str) -> bool {
-    let letters = |text: &str| {
-        let letters = text.chars().filter(|letter| !"-_.".contains(*letter));
-        letters.map(|letter| letter.to_ascii_lowercase()).collect::<Vec<char>>()
+pub(super) fn is_similar(written: &str, key: &str) -> bool {
+    let characters = |text: &str| {
+        let characters = text.chars().filter(|character| !"-_.".contains(*character));
+        characters.map(|character| character.to_ascii_lowercase()).collect::<Vec<char>>()
     };
-    let (written, key) = (letters(written), letters(key));
+    let (written, key) = (characters(written), characters(key));
     let (shorter, longer) = (written.len().min(key.len()), written.len().max(key.len()));
     let alike = |pair: &(&char, &char)| pair.0 == pair.1;
     let start = written.iter().zip(&key).take_while(alike).count();
@@ -17,10 +17,10 @@ pub(super) fn is_near(written: &str, key: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::is_near;
+    use super::is_similar;
 
     #[test]
-    fn a_key_is_told_by_what_is_near_it() {
+    fn is_similar_detects_misspelled_keys() {
         for (written, key, expected) in [
             ("htpp_listen", "http_listen", true),
             ("http-listen", "http_listen", true),
@@ -33,7 +33,7 @@ mod tests {
             ("cluster_secret", "cluster_secret_file", false),
             ("max_held_pools", "max_held_polls", true),
         ] {
-            assert_eq!(is_near(written, key), expected, "{written} {key}");
+            assert_eq!(is_similar(written, key), expected, "{written} {key}");
         }
     }
 }

@@ -3,19 +3,19 @@
 use super::*;
 
 #[test]
-fn certificates_are_read_as_people_save_them() {
-    let home = tempfile::tempdir().unwrap();
+fn certificates_are_accepted_in_common_file_formats() {
+    let temp_dir = tempfile::tempdir().unwrap();
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/tls");
     let fixture = |name: &str| std::fs::read_to_string(fixtures.join(name)).unwrap();
     let file = |name: &str, content: &[u8]| {
-        let path = home.path().join(name);
+        let path = temp_dir.path().join(name);
         std::fs::write(&path, content).unwrap();
         path.to_str().unwrap().to_owned()
     };
     let (certificate, key) = (fixture("server.pem"), fixture("server.key"));
     let tls = |certificate: &str, key: &str| {
         let flags = [("tls-certificate-file", certificate), ("tls-key-file", key)];
-        config(&flags).map(|config| config.tls.is_some()).map_err(|Mistakes(lines)| lines)
+        settings(&flags).map(|config| config.tls.is_some()).map_err(|SettingsErrors(lines)| lines)
     };
     let key_file = file("key", key.as_bytes());
     let utf16: Vec<u8> =
@@ -37,7 +37,7 @@ fn certificates_are_read_as_people_save_them() {
         "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
     let protected = file("protected", protected.as_bytes());
     let other = file("other", fixture("other.key").as_bytes());
-    for (flags, told) in [
+    for (flags, expected) in [
         (
             [("tls-certificate-file", &*pkcs12), ("tls", "optional")],
             "--tls-certificate-file: PKCS12 is not in PEM format",
@@ -57,8 +57,8 @@ fn certificates_are_read_as_people_save_them() {
         ),
         ([("tls-certificate-file", &right), ("tls", "yes")], "expected off, optional or required"),
     ] {
-        let Mistakes(lines) = config(&flags).map(drop).unwrap_err();
-        let told = told.replace("PKCS12", &pkcs12).replace("PROTECTED", &protected);
-        assert!(lines.iter().any(|line| line.contains(&told)), "{lines:?}");
+        let SettingsErrors(lines) = settings(&flags).map(drop).unwrap_err();
+        let expected = expected.replace("PKCS12", &pkcs12).replace("PROTECTED", &protected);
+        assert!(lines.iter().any(|line| line.contains(&expected)), "{lines:?}");
     }
 }

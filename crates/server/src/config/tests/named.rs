@@ -3,27 +3,27 @@
 use super::*;
 
 #[test]
-fn names_of_earlier_releases_go_on_working() {
+fn renamed_settings_keep_old_names() {
     let file = secret_file(b"segment_bytes = \"1MiB\"\nlog_keep_bytes = \"x\"");
     let environment = [("QUORATE_HEARTBEAT", "50ms"), ("QUORATE_ELECTION_MIN", "300ms")];
-    let mut reader = Reader::new(gather(&[], &environment, Some(file.path())));
+    let mut reader = SettingsReader::new(gather(&[], &environment, Some(file.path())));
     let raft = RaftSettings::read(&mut reader);
     assert_eq!((raft.heartbeat, raft.segment_bytes), (Duration::from_millis(50), 1 << 20));
     assert_eq!(raft.election_min, Duration::from_millis(300));
-    assert!(reader.mistakes[0].starts_with("log_keep_bytes in "), "{:?}", reader.mistakes);
+    assert!(reader.errors[0].starts_with("log_keep_bytes in "), "{:?}", reader.errors);
     // The current name takes precedence.
     let both = [("QUORATE_HEARTBEAT", "50ms"), ("QUORATE_RAFT_HEARTBEAT", "60ms")];
-    let config = Config::from_settings(gather(&[], &both, None)).unwrap();
+    let config = Settings::from_raw(gather(&[], &both, None)).unwrap();
     assert_eq!(config.raft.heartbeat, Duration::from_millis(60));
 }
 
 #[test]
-fn a_mistyped_variable_is_told_from_what_others_need() {
-    let told = |names: &[&str]| {
+fn misspelled_variable_is_distinguished_from_unrelated_ones() {
+    let unknown = |names: &[&str]| {
         let set = |name: &&str| ((*name).to_owned(), "tcp://10.0.0.1:8848".to_owned());
-        settings::mistyped(names.iter().map(set))
+        settings::unknown_variables(names.iter().map(set))
     };
-    for (name, meant) in [
+    for (name, suggestion) in [
         ("QUORATE_HTTP_LISTN", Some("QUORATE_HTTP_LISTEN")),
         ("QUORATE_HTTPLISTEN", Some("QUORATE_HTTP_LISTEN")),
         ("QUORATE_LOG_LEVEL", Some("QUORATE_LOG")),
@@ -32,7 +32,7 @@ fn a_mistyped_variable_is_told_from_what_others_need() {
         ("QUORATE_SEGMENT_BYTE", Some("QUORATE_RAFT_SEGMENT_BYTES")),
         ("QUORATE_XYZ", None),
     ] {
-        assert_eq!(told(&[name]), [(name.to_owned(), meant)]);
+        assert_eq!(unknown(&[name]), [(name.to_owned(), suggestion)]);
     }
     let fine = [
         "QUORATE_HTTP_LISTEN",
@@ -45,9 +45,9 @@ fn a_mistyped_variable_is_told_from_what_others_need() {
         "QUORATE_TOKEN",
         "PATH",
     ];
-    assert_eq!(told(&fine), []);
+    assert_eq!(unknown(&fine), []);
     let set = |name: &str| std::iter::once((name.to_owned(), "9000".to_owned()));
-    assert_eq!(settings::mistyped(set("QUORATE_PORT")).len(), 1);
-    let meant = settings::mistyped(set("QUORATE_HTTP_PORT"));
-    assert_eq!(meant, [("QUORATE_HTTP_PORT".to_owned(), Some("QUORATE_HTTP_LISTEN"))]);
+    assert_eq!(settings::unknown_variables(set("QUORATE_PORT")).len(), 1);
+    let suggestion = settings::unknown_variables(set("QUORATE_HTTP_PORT"));
+    assert_eq!(suggestion, [("QUORATE_HTTP_PORT".to_owned(), Some("QUORATE_HTTP_LISTEN"))]);
 }

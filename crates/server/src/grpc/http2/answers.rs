@@ -2,18 +2,18 @@
 
 use bytes::BytesMut;
 
-use super::frame::{self, MAX_PAYLOAD, Reason, flag, kind};
-use super::{ENDED_WELL, HEAD, Http2, MAX_OUT, Message, Status, Stream, hpack};
+use super::frame::{self, ErrorCode, MAX_PAYLOAD, flag, kind};
+use super::{Http2, MAX_OUT, Message, OK_TRAILERS, RESPONSE_HEADERS, Status, Stream, hpack};
 
 /// Minimum frame size that counts as progress and resets the count of useless frames.
-const ENOUGH: usize = 256;
+const MIN_PROGRESS_BYTES: usize = 256;
 /// The highest stream ID, which covers any stream that a client may have opened.
-const ANY_STREAM: u32 = (1 << 31) - 1;
+const MAX_STREAM_ID: u32 = (1 << 31) - 1;
 
 impl Http2 {
     /// Returns whether a stream can accept another message: it has none pending, and the output
     /// buffer has space.
-    pub(crate) fn takes_more(&self, id: u32) -> bool {
+    pub(crate) fn can_send(&self, id: u32) -> bool {
         let mut streams = self.streams.iter();
         self.out.len() < MAX_OUT
             && streams.any(|it| it.id == id && it.message.is_empty() && it.end.is_none())
@@ -35,25 +35,25 @@ impl Http2 {
     }
 
     /// Sends the response headers. Sending a message does this implicitly.
-    pub(crate) fn begin(&mut self, id: u32) {
+    pub(crate) fn send_headers(&mut self, id: u32) {
         if let Some(stream) = self.streams.iter_mut().find(|stream| stream.id == id) {
-            stream.begin(&mut self.has_less_table, &mut self.out);
+            stream.send_headers(&mut self.is_table_reduced, &mut self.out);
         }
     }
 
     /// Queues a message if the stream is still open. The stream must have no pending message.
     pub(crate) fn send(&mut self, id: u32, message: Message) {
         if let Some(stream) = self.streams.iter_mut().find(|stream| stream.id == id) {
-            self.useless = 0;
+            self.idle_frames = 0;
             // Include space for the headers and trailers.
             self.out.reserve(message.len().min(MAX_OUT) + 128);
-            stream.begin(&mut self.has_less_table, &mut self.out);
+            stream.send_headers(&mut self.is_table_reduced, &mut self.out);
             stream.message = message;
         }
     }
 
     /// Queues the only message of a response and ends the stream.
-    pub(crate) fn answer(&mut self, id: u32, message: Message) {
+    pub(crate) fn respond(&mut self, id: u32, message: Message) {
         self.send(id, message);
         self.end(id, Ok(()));
     }
@@ -71,10 +71,13 @@ impl Http2 {
         while is_moving && self.out.len() < MAX_OUT {
             is_moving = false;
             for stream in &mut self.streams {
-                let sent =
-                    stream.advance(&mut self.credit, &mut self.has_less_table, &mut self.out);
-                if sent >= ENOUGH {
-                    self.useless = 0;
+                let sent = stream.advance(
+                    &mut self.send_window,
+                    &mut self.is_table_reduced,
+                    &mut self.out,
+                );
+                if sent >= MIN_PROGRESS_BYTES {
+                    self.idle_frames = 0;
                 }
                 is_moving |= sent > 0;
                 if self.out.len() >= MAX_OUT {
@@ -90,16 +93,16 @@ impl Http2 {
     }
 
     /// Sends the first GOAWAY of a graceful shutdown. Requests that still arrive are handled.
-    pub(crate) fn part(&mut self) {
-        self.go_away(ANY_STREAM, Reason::Fine);
+    pub(crate) fn begin_shutdown(&mut self) {
+        self.go_away(MAX_STREAM_ID, ErrorCode::NoError);
     }
 
     /// Sends the final GOAWAY. Streams after the last received one were not processed.
-    pub(crate) fn leave(&mut self, reason: Reason) {
+    pub(crate) fn finish_shutdown(&mut self, reason: ErrorCode) {
         self.go_away(self.last, reason);
     }
 
-    fn go_away(&mut self, last: u32, reason: Reason) {
+    fn go_away(&mut self, last: u32, reason: ErrorCode) {
         let payload = [last.to_be_bytes(), (reason as u32).to_be_bytes()].concat();
         frame::write(&mut self.out, kind::GOAWAY, 0, 0, &payload);
     }
@@ -107,10 +110,10 @@ impl Http2 {
 
 /// Returns the dynamic table size update that must start the next header block after the client
 /// reduced the table (RFC 7541 §4.2). The size is 0, because the server never uses the table.
-const fn table_size(has_less_table: &mut bool) -> &'static [u8] {
+const fn table_size(is_table_reduced: &mut bool) -> &'static [u8] {
     const NO_TABLE: &[u8] = &[0x20];
-    if *has_less_table {
-        *has_less_table = false;
+    if *is_table_reduced {
+        *is_table_reduced = false;
         NO_TABLE
     } else {
         &[]
@@ -118,47 +121,50 @@ const fn table_size(has_less_table: &mut bool) -> &'static [u8] {
 }
 
 impl Stream {
-    fn begin(&mut self, has_less_table: &mut bool, out: &mut BytesMut) {
-        if !self.has_begun {
-            self.has_begun = true;
-            let head = [table_size(has_less_table), HEAD].concat();
-            frame::write(out, kind::HEADERS, flag::END_HEADERS, self.id, &head);
+    fn send_headers(&mut self, is_table_reduced: &mut bool, out: &mut BytesMut) {
+        if !self.has_sent_headers {
+            self.has_sent_headers = true;
+            let headers = [table_size(is_table_reduced), RESPONSE_HEADERS].concat();
+            frame::write(out, kind::HEADERS, flag::END_HEADERS, self.id, &headers);
         }
     }
 
     /// Writes the next frame and returns its payload size, or 0 if there is nothing to write.
     fn advance(
         &mut self,
-        credit: &mut i64,
-        has_less_table: &mut bool,
+        send_window: &mut i64,
+        is_table_reduced: &mut bool,
         out: &mut BytesMut,
     ) -> usize {
         if self.message.is_empty() {
-            return self.end.take().map_or(0, |end| self.write_end(end, has_less_table, out));
+            return self
+                .end
+                .take()
+                .map_or(0, |end| self.write_trailers(end, is_table_reduced, out));
         }
-        let taken = usize::try_from(self.credit.min(*credit)).unwrap_or_default();
-        let part = self.message.take(taken.min(MAX_PAYLOAD));
-        if !part.is_empty() {
-            let bytes = i64::try_from(part.len()).unwrap_or_default();
-            self.credit -= bytes;
-            *credit -= bytes;
-            frame::write(out, kind::DATA, 0, self.id, &part);
+        let window = usize::try_from(self.send_window.min(*send_window)).unwrap_or_default();
+        let chunk = self.message.take(window.min(MAX_PAYLOAD));
+        if !chunk.is_empty() {
+            let bytes = i64::try_from(chunk.len()).unwrap_or_default();
+            self.send_window -= bytes;
+            *send_window -= bytes;
+            frame::write(out, kind::DATA, 0, self.id, &chunk);
         }
-        part.len()
+        chunk.len()
     }
 
-    fn write_end(
+    fn write_trailers(
         &mut self,
         end: Result<(), Status>,
-        has_less_table: &mut bool,
+        is_table_reduced: &mut bool,
         out: &mut BytesMut,
     ) -> usize {
-        let mut fields = table_size(has_less_table).to_vec();
-        if !self.has_begun {
-            fields.extend_from_slice(HEAD);
+        let mut fields = table_size(is_table_reduced).to_vec();
+        if !self.has_sent_headers {
+            fields.extend_from_slice(RESPONSE_HEADERS);
         }
         match end {
-            Ok(()) => fields.extend_from_slice(ENDED_WELL),
+            Ok(()) => fields.extend_from_slice(OK_TRAILERS),
             Err(status) => {
                 hpack::write(&mut fields, "grpc-status", &(status.code as u8).to_string());
                 hpack::write(&mut fields, "grpc-message", &status.encoded());
@@ -170,7 +176,7 @@ impl Stream {
         frame::write(out, kind::HEADERS, flags, self.id, &fields);
         if !self.is_half_closed {
             // Tell the client to stop sending the request.
-            let reason = (Reason::Fine as u32).to_be_bytes();
+            let reason = (ErrorCode::NoError as u32).to_be_bytes();
             frame::write(out, kind::RST_STREAM, 0, self.id, &reason);
         }
         self.has_ended = true;

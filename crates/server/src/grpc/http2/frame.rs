@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 
 /// Maximum frame payload in both directions. Every HTTP/2 implementation must support this size.
 pub(super) const MAX_PAYLOAD: usize = 16 * 1024;
-const HEAD: usize = 9;
+const HEADER_BYTES: usize = 9;
 
 /// Frame types.
 pub(super) mod kind {
@@ -30,9 +30,9 @@ pub(super) mod flag {
 
 /// The error code with which a connection or stream ends (RFC 9113 §7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reason {
+pub(crate) enum ErrorCode {
     /// `NO_ERROR`.
-    Fine = 0,
+    NoError = 0,
     /// `PROTOCOL_ERROR`: the client violated the protocol.
     Protocol = 1,
     /// `FLOW_CONTROL_ERROR`: the client exceeded a window.
@@ -40,11 +40,11 @@ pub(crate) enum Reason {
     /// `FRAME_SIZE_ERROR`: a frame is too large or has the wrong size for its type.
     FrameSize = 6,
     /// `REFUSED_STREAM`: there are too many concurrent streams, and this one was not processed.
-    Refused = 7,
+    RefusedStream = 7,
     /// `COMPRESSION_ERROR`: a header block cannot be decoded.
     Compression = 9,
     /// `ENHANCE_YOUR_CALM`: the client causes excessive load.
-    Calm = 11,
+    EnhanceYourCalm = 11,
 }
 
 /// A frame received from the client.
@@ -59,15 +59,15 @@ pub(super) struct Frame<'a> {
 
 impl<'a> Frame<'a> {
     /// Takes the first frame from `input` if it is complete.
-    pub(super) fn take(input: &mut &'a [u8]) -> Result<Option<Self>, Reason> {
+    pub(super) fn take(input: &mut &'a [u8]) -> Result<Option<Self>, ErrorCode> {
         let Some((&[high, middle, low, kind, flags, a, b, c, d], rest)) =
-            input.split_first_chunk::<HEAD>()
+            input.split_first_chunk::<HEADER_BYTES>()
         else {
             return Ok(None);
         };
         let length = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
         if length > MAX_PAYLOAD {
-            return Err(Reason::FrameSize);
+            return Err(ErrorCode::FrameSize);
         }
         let Some((payload, rest)) = rest.split_at_checked(length) else { return Ok(None) };
         *input = rest;
@@ -81,18 +81,18 @@ impl<'a> Frame<'a> {
     }
 
     /// Returns the payload without its padding.
-    pub(super) fn unpadded(&self) -> Result<&'a [u8], Reason> {
+    pub(super) fn unpadded(&self) -> Result<&'a [u8], ErrorCode> {
         if !self.has(flag::PADDED) {
             return Ok(self.payload);
         }
-        let (padding, rest) = self.payload.split_first().ok_or(Reason::FrameSize)?;
-        let length = rest.len().checked_sub(usize::from(*padding)).ok_or(Reason::Protocol)?;
-        rest.get(..length).ok_or(Reason::Protocol)
+        let (padding, rest) = self.payload.split_first().ok_or(ErrorCode::FrameSize)?;
+        let length = rest.len().checked_sub(usize::from(*padding)).ok_or(ErrorCode::Protocol)?;
+        rest.get(..length).ok_or(ErrorCode::Protocol)
     }
 
     /// Returns the payload of a fixed-size frame type.
-    pub(super) fn exactly<const N: usize>(&self) -> Result<[u8; N], Reason> {
-        self.payload.try_into().map_err(|_| Reason::FrameSize)
+    pub(super) fn exactly<const N: usize>(&self) -> Result<[u8; N], ErrorCode> {
+        self.payload.try_into().map_err(|_| ErrorCode::FrameSize)
     }
 }
 

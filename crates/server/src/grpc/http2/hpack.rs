@@ -13,7 +13,7 @@ const ENTRY_BYTES: usize = 32;
 
 /// A header block cannot be decoded. Later blocks of the connection cannot be decoded either.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct MalformedHead;
+pub(super) struct MalformedHeaders;
 
 /// An entry of the dynamic table.
 #[derive(Debug)]
@@ -51,27 +51,27 @@ impl Decoder {
     /// Decodes a header block and calls `field` with each name and value.
     pub(super) fn read(
         &mut self,
-        mut head: &[u8],
+        mut block: &[u8],
         mut field: impl FnMut(&[u8], &[u8]),
-    ) -> Result<(), MalformedHead> {
-        while let Some(first) = head.first() {
+    ) -> Result<(), MalformedHeaders> {
+        while let Some(first) = block.first() {
             match first.leading_zeros() {
                 0 => {
-                    let (name, value) = self.entry(integer(&mut head, 7)?)?;
+                    let (name, value) = self.entry(integer(&mut block, 7)?)?;
                     field(name, value);
                 }
                 1 => {
-                    let entry = self.literal(&mut head, 6, &mut field)?;
-                    self.enter(entry);
+                    let entry = self.literal(&mut block, 6, &mut field)?;
+                    self.insert(entry);
                 }
                 2 => {
-                    self.limit = integer(&mut head, 5)?;
+                    self.limit = integer(&mut block, 5)?;
                     if self.limit > TABLE_BYTES {
-                        return Err(MalformedHead);
+                        return Err(MalformedHeaders);
                     }
-                    self.make_room(0);
+                    self.evict_for(0);
                 }
-                _ => drop(self.literal(&mut head, 4, &mut field)?),
+                _ => drop(self.literal(&mut block, 4, &mut field)?),
             }
         }
         Ok(())
@@ -79,29 +79,29 @@ impl Decoder {
 
     fn literal(
         &self,
-        head: &mut &[u8],
+        block: &mut &[u8],
         prefix: u32,
         field: &mut impl FnMut(&[u8], &[u8]),
-    ) -> Result<IndexedField, MalformedHead> {
-        let name = match integer(head, prefix)? {
-            0 => text(head)?,
+    ) -> Result<IndexedField, MalformedHeaders> {
+        let name = match integer(block, prefix)? {
+            0 => read_string(block)?,
             index => Cow::Borrowed(self.entry(index)?.0),
         };
-        let value = text(head)?;
+        let value = read_string(block)?;
         field(&name, &value);
         Ok(IndexedField { text: [&*name, &*value].concat().into(), name_bytes: name.len() })
     }
 
-    fn entry(&self, index: usize) -> Result<(&[u8], &[u8]), MalformedHead> {
-        let index = index.checked_sub(1).ok_or(MalformedHead)?;
+    fn entry(&self, index: usize) -> Result<(&[u8], &[u8]), MalformedHeaders> {
+        let index = index.checked_sub(1).ok_or(MalformedHeaders)?;
         if let Some((name, value)) = STATIC.get(index) {
             return Ok((name.as_bytes(), value.as_bytes()));
         }
-        self.table.get(index - STATIC.len()).map(IndexedField::parts).ok_or(MalformedHead)
+        self.table.get(index - STATIC.len()).map(IndexedField::parts).ok_or(MalformedHeaders)
     }
 
-    fn enter(&mut self, entry: IndexedField) {
-        self.make_room(entry.size());
+    fn insert(&mut self, entry: IndexedField) {
+        self.evict_for(entry.size());
         // An entry larger than the table empties it, which is not an error.
         if entry.size() <= self.limit {
             self.size += entry.size();
@@ -109,7 +109,7 @@ impl Decoder {
         }
     }
 
-    fn make_room(&mut self, bytes: usize) {
+    fn evict_for(&mut self, bytes: usize) {
         while self.size + bytes > self.limit {
             let Some(oldest) = self.table.pop_back() else { return };
             self.size -= oldest.size();
@@ -137,39 +137,39 @@ pub(super) fn write(out: &mut Vec<u8>, name: &str, value: &str) {
     }
 }
 
-fn next(head: &mut &[u8]) -> Result<u8, MalformedHead> {
-    let (first, rest) = head.split_first().ok_or(MalformedHead)?;
-    *head = rest;
+fn next(block: &mut &[u8]) -> Result<u8, MalformedHeaders> {
+    let (first, rest) = block.split_first().ok_or(MalformedHeaders)?;
+    *block = rest;
     Ok(*first)
 }
 
 /// Decodes an integer that starts in the low `prefix` bits of a byte.
-fn integer(head: &mut &[u8], prefix: u32) -> Result<usize, MalformedHead> {
+fn integer(block: &mut &[u8], prefix: u32) -> Result<usize, MalformedHeaders> {
     let mask = (1 << prefix) - 1;
-    let mut value = usize::from(next(head)?) & mask;
+    let mut value = usize::from(next(block)?) & mask;
     if value < mask {
         return Ok(value);
     }
     // No valid value here needs more than three continuation bytes.
     for shift in [0, 7, 14] {
-        let byte = usize::from(next(head)?);
+        let byte = usize::from(next(block)?);
         value += (byte & 0x7f) << shift;
         if byte & 0x80 == 0 {
             return Ok(value);
         }
     }
-    Err(MalformedHead)
+    Err(MalformedHeaders)
 }
 
-fn text<'a>(head: &mut &'a [u8]) -> Result<Cow<'a, [u8]>, MalformedHead> {
-    let is_coded = head.first().is_some_and(|first| first & 0x80 != 0);
-    let length = integer(head, 7)?;
-    let (text, rest) = head.split_at_checked(length).ok_or(MalformedHead)?;
-    *head = rest;
+fn read_string<'a>(block: &mut &'a [u8]) -> Result<Cow<'a, [u8]>, MalformedHeaders> {
+    let is_coded = block.first().is_some_and(|first| first & 0x80 != 0);
+    let length = integer(block, 7)?;
+    let (read_string, rest) = block.split_at_checked(length).ok_or(MalformedHeaders)?;
+    *block = rest;
     if is_coded {
-        huffman::decode(text).map(Cow::Owned).ok_or(MalformedHead)
+        huffman::decode(read_string).map(Cow::Owned).ok_or(MalformedHeaders)
     } else {
-        Ok(text.into())
+        Ok(read_string.into())
     }
 }
 
@@ -242,24 +242,24 @@ const STATIC: [(&str, &str); 61] = [
 mod tests {
     use super::*;
 
-    fn read(decoder: &mut Decoder, head: &str) -> Result<String, MalformedHead> {
-        let digits: Vec<u8> = head.bytes().filter(u8::is_ascii_hexdigit).collect();
+    fn read(decoder: &mut Decoder, block: &str) -> Result<String, MalformedHeaders> {
+        let digits: Vec<u8> = block.bytes().filter(u8::is_ascii_hexdigit).collect();
         let bytes = digits
             .chunks(2)
             .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap());
-        let mut text = String::new();
+        let mut read_string = String::new();
         decoder.read(&bytes.collect::<Vec<u8>>(), |name, value| {
             let text_of = |bytes| std::str::from_utf8(bytes).unwrap();
-            text += &format!("{}={} ", text_of(name), text_of(value));
+            read_string += &format!("{}={} ", text_of(name), text_of(value));
         })?;
-        Ok(text)
+        Ok(read_string)
     }
 
     #[test]
-    fn heads_of_the_standard() {
+    fn decoder_matches_rfc_examples() {
         // RFC 7541, C.4: with the dynamic table and Huffman coding.
         let mut decoder = Decoder::new();
-        for (head, fields, size) in [
+        for (block, fields, size) in [
             (
                 "8286 8441 8cf1 e3c2 e5f2 3a6b a0ab 90f4 ff",
                 ":method=GET :scheme=http :path=/ :authority=www.example.com ",
@@ -276,7 +276,7 @@ mod tests {
                 164,
             ),
         ] {
-            assert_eq!(read(&mut decoder, head).as_deref(), Ok(fields));
+            assert_eq!(read(&mut decoder, block).as_deref(), Ok(fields));
             assert_eq!(decoder.size, size, "{fields}");
         }
         // C.2.2 and C.2.3: without indexing.
@@ -293,25 +293,25 @@ mod tests {
     }
 
     #[test]
-    fn a_client_may_make_the_table_small_but_not_large() {
+    fn table_can_shrink_but_not_exceed_limit() {
         let mut decoder = Decoder::new();
-        let enter = "4001 6101 62";
-        assert_eq!(read(&mut decoder, &format!("{enter}{enter}be")).unwrap(), "a=b a=b a=b ");
+        let insert = "4001 6101 62";
+        assert_eq!(read(&mut decoder, &format!("{insert}{insert}be")).unwrap(), "a=b a=b a=b ");
         assert_eq!(decoder.size, 68);
         // 34 bytes hold one entry but not two.
         assert_eq!(read(&mut decoder, "3f03 be"), Ok("a=b ".to_owned()));
-        assert_eq!(read(&mut decoder, "bf"), Err(MalformedHead), "the entry was evicted");
+        assert_eq!(read(&mut decoder, "bf"), Err(MalformedHeaders), "the entry was evicted");
         assert_eq!(read(&mut decoder, "3fe1 1f"), Ok(String::new()), "4096");
-        assert_eq!(read(&mut decoder, "3fe2 1f"), Err(MalformedHead), "4097");
+        assert_eq!(read(&mut decoder, "3fe2 1f"), Err(MalformedHeaders), "4097");
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn literal_fields_round_trip() {
         for length in [0, 1, 126, 127, 128, 254, 255, 3000, 16_000] {
-            let (mut head, value) = (Vec::new(), "v".repeat(length));
-            write(&mut head, "name", &value);
+            let (mut block, value) = (Vec::new(), "v".repeat(length));
+            write(&mut block, "name", &value);
             let mut seen = false;
-            let read = Decoder::new().read(&head, |name, read| {
+            let read = Decoder::new().read(&block, |name, read| {
                 seen = (name, read) == (b"name", value.as_bytes());
             });
             assert!(read.is_ok() && seen, "{length}");
@@ -319,11 +319,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_head() {
-        for wrong in
+    fn decoder_rejects_malformed_blocks() {
+        for invalid in
             ["80", "be", "ff", "ffff ffff ff00", "40", "4005 61", "0481 00", "3fff ffff 7f"]
         {
-            assert_eq!(read(&mut Decoder::new(), wrong), Err(MalformedHead), "{wrong}");
+            assert_eq!(read(&mut Decoder::new(), invalid), Err(MalformedHeaders), "{invalid}");
         }
     }
 }

@@ -28,20 +28,20 @@ const SYMBOLS: [u8; 256] = [
 pub(super) fn decode(coded: &[u8]) -> Option<Vec<u8>> {
     // The shortest codes have five bits.
     let mut text = Vec::with_capacity(coded.len() * 8 / 5);
-    let mut place = CodePosition::START;
+    let mut position = CodePosition::START;
     for byte in coded {
         for at in (0..8).rev() {
-            match place.step(u32::from(byte >> at & 1))? {
+            match position.step(u32::from(byte >> at & 1))? {
                 CodeStep::Symbol(symbol) => {
                     text.push(symbol);
-                    place = CodePosition::START;
+                    position = CodePosition::START;
                 }
-                CodeStep::Within(next) => place = next,
+                CodeStep::Within(next) => position = next,
             }
         }
     }
     // The remaining bits must be padding of all ones, which is a prefix of the longest code.
-    (place.length < 8 && place.code == (1 << place.length) - 1).then_some(text)
+    (position.length < 8 && position.code == (1 << position.length) - 1).then_some(text)
 }
 
 /// The decoder's position within a code.
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_of_the_standard() {
+    fn decode_matches_rfc_examples() {
         // RFC 7541, C.4 and C.6.
         for (coded, text) in [
             (
@@ -97,10 +97,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text() {
+    fn decode_rejects_invalid_padding_and_eos() {
         // Padding of zeros, a whole byte of padding, and EOS.
-        for wrong in [&[0x18][..], &[0x64, 0x02, 0xff], &[0xff, 0xff, 0xff, 0xff]] {
-            assert_eq!(decode(wrong), None, "{wrong:x?}");
+        for invalid in [&[0x18][..], &[0x64, 0x02, 0xff], &[0xff, 0xff, 0xff, 0xff]] {
+            assert_eq!(decode(invalid), None, "{invalid:x?}");
         }
     }
 }

@@ -12,7 +12,7 @@ pub(crate) struct Message {
 
 impl Message {
     /// Builds a message from pieces.
-    pub(crate) fn of(pieces: impl IntoIterator<Item = Bytes>) -> Self {
+    pub(crate) fn from_pieces(pieces: impl IntoIterator<Item = Bytes>) -> Self {
         let mut rest: Vec<_> = pieces.into_iter().filter(|piece| !piece.is_empty()).collect();
         rest.reverse();
         Self { next: rest.pop().unwrap_or_default(), rest }
@@ -26,9 +26,9 @@ impl Message {
         self.next.is_empty()
     }
 
-    /// Removes and returns up to `most` bytes from the start.
-    pub(crate) fn take(&mut self, most: usize) -> Bytes {
-        let taken = self.next.split_to(most.min(self.next.len()));
+    /// Removes and returns up to `max` bytes from the start.
+    pub(crate) fn take(&mut self, max: usize) -> Bytes {
+        let taken = self.next.split_to(max.min(self.next.len()));
         if self.next.is_empty() {
             self.next = self.rest.pop().unwrap_or_default();
         }
@@ -36,7 +36,7 @@ impl Message {
     }
 
     /// Returns the whole message as one buffer.
-    pub(crate) fn whole(mut self) -> Bytes {
+    pub(crate) fn into_bytes(mut self) -> Bytes {
         if self.rest.is_empty() {
             return self.next;
         }
@@ -65,15 +65,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_are_one_message() {
-        let message = || Message::of(["ab", "", "cde", "f"].map(Bytes::from));
-        assert_eq!((message().len(), &*message().whole()), (6, &b"abcdef"[..]));
+    fn pieces_form_one_message() {
+        let message = || Message::from_pieces(["ab", "", "cde", "f"].map(Bytes::from));
+        assert_eq!((message().len(), &*message().into_bytes()), (6, &b"abcdef"[..]));
         let (mut message, mut taken) = (message(), Vec::new());
         assert_eq!(message.take(0), "");
         while !message.is_empty() {
             taken.push(message.take(2));
         }
         assert_eq!(taken, ["ab", "cd", "e", "f"]);
-        assert!(Message::of([]).is_empty());
+        assert!(Message::from_pieces([]).is_empty());
     }
 }

@@ -6,75 +6,75 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_core::kind::cell::CellKey;
+use quorate_core::kind::cell::KvKey;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::super::Server;
 use super::super::connection::Connection;
-use super::super::wire::{Object, push};
+use super::super::wire::{JsonObject, push};
 use crate::operations::lock::owned::is_free;
 
 /// Polling interval for awaited locks. Polling is needed because expiry produces no event.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time after which a notified client that has not retried is notified again, together with the
 /// next waiter. Clients drop notifications that arrive before the response to their request.
-const TOLD_FOR: Duration = Duration::from_millis(500);
+const RENOTIFY_AFTER: Duration = Duration::from_millis(500);
 /// Maximum number of waiters. Further clients have to poll.
-const MOST: usize = 10_000;
+const MAX_WAITERS: usize = 10_000;
 
 /// A client that waits for a lock.
 #[derive(Debug)]
 pub(super) struct Waiter {
-    pub(super) cell: CellKey,
+    pub(super) key: KvKey,
     /// The lock name, lock type and owner, as the client sent them.
     pub(super) names: [String; 3],
     pub(super) connection: Weak<Connection>,
     pub(super) until: Instant,
-    pub(super) told: Option<Instant>,
+    pub(super) notified_at: Option<Instant>,
 }
 
 impl Waiter {
-    fn is(&self, cell: &CellKey, owner: &str, connection: &Arc<Connection>) -> bool {
+    fn is(&self, key: &KvKey, owner: &str, connection: &Arc<Connection>) -> bool {
         let [_, _, own] = &self.names;
-        self.cell == *cell && own == owner && self.connection.as_ptr() == Arc::as_ptr(connection)
+        self.key == *key && own == owner && self.connection.as_ptr() == Arc::as_ptr(connection)
     }
 }
 
 /// This node's waiters, in arrival order.
 #[derive(Debug, Default)]
-pub(in crate::grpc) struct Waiting {
+pub(in crate::grpc) struct LockWaitQueue {
     all: Mutex<Vec<Waiter>>,
-    came: Notify,
+    waiter_added: Notify,
 }
 
-impl Waiting {
+impl LockWaitQueue {
     /// Adds a waiter, keeping its position if it is already queued. Returns the number of earlier
     /// waiters for the same lock, or `None` if the queue is full.
-    pub(super) fn enter(&self, waiter: Waiter) -> Option<usize> {
+    pub(super) fn enqueue(&self, waiter: Waiter) -> Option<usize> {
         let mut all = self.all.lock();
         let connection = waiter.connection.upgrade()?;
         let [_, _, owner] = &waiter.names;
-        let place = all.iter().position(|it| it.is(&waiter.cell, owner, &connection));
-        let before = |place| all.iter().take(place).filter(|it| it.cell == waiter.cell).count();
-        let position = before(place.unwrap_or(all.len()));
-        if let Some(held) = place.and_then(|place| all.get_mut(place)) {
+        let index = all.iter().position(|it| it.is(&waiter.key, owner, &connection));
+        let before = |index| all.iter().take(index).filter(|it| it.key == waiter.key).count();
+        let position = before(index.unwrap_or(all.len()));
+        if let Some(held) = index.and_then(|index| all.get_mut(index)) {
             *held = waiter;
-        } else if all.len() < MOST {
+        } else if all.len() < MAX_WAITERS {
             all.push(waiter);
         } else {
             return None;
         }
         drop(all);
-        self.came.notify_one();
+        self.waiter_added.notify_one();
         Some(position)
     }
 
     /// Removes a waiter, and returns whether it was queued.
-    pub(super) fn leave(&self, cell: &CellKey, owner: &str, connection: &Arc<Connection>) -> bool {
+    pub(super) fn remove(&self, key: &KvKey, owner: &str, connection: &Arc<Connection>) -> bool {
         let mut all = self.all.lock();
         let before = all.len();
-        all.retain(|it| !it.is(cell, owner, connection));
+        all.retain(|it| !it.is(key, owner, connection));
         all.len() < before
     }
 
@@ -83,24 +83,25 @@ impl Waiting {
     fn due(
         &self,
         now: Instant,
-        is_free: impl Fn(&CellKey) -> bool,
+        is_free: impl Fn(&KvKey) -> bool,
     ) -> Vec<(Arc<Connection>, [String; 3])> {
         let mut all = self.all.lock();
         all.retain(|it| now < it.until && it.connection.strong_count() > 0);
         // The locks for which no further waiter is notified in this pass.
-        let mut settled: BTreeSet<CellKey> = BTreeSet::new();
+        let mut settled: BTreeSet<KvKey> = BTreeSet::new();
         let mut due = Vec::new();
         for waiter in all.iter_mut() {
-            if settled.contains(&waiter.cell) {
+            if settled.contains(&waiter.key) {
                 continue;
             }
-            let is_awaited = waiter.told.is_some_and(|told| now < told + TOLD_FOR);
-            if is_awaited || !is_free(&waiter.cell) {
-                settled.insert(waiter.cell.clone());
+            let is_awaited =
+                waiter.notified_at.is_some_and(|notified_at| now < notified_at + RENOTIFY_AFTER);
+            if is_awaited || !is_free(&waiter.key) {
+                settled.insert(waiter.key.clone());
                 continue;
             }
-            if waiter.told.replace(now).is_none() {
-                settled.insert(waiter.cell.clone());
+            if waiter.notified_at.replace(now).is_none() {
+                settled.insert(waiter.key.clone());
             }
             due.extend(waiter.connection.upgrade().map(|it| (it, waiter.names.clone())));
         }
@@ -113,16 +114,16 @@ impl Waiting {
 }
 
 /// Notifies waiters until the server stops.
-pub(in crate::grpc) async fn tell(server: Server) {
+pub(in crate::grpc) async fn notify_waiters(server: Server) {
     loop {
-        if server.waiting.is_empty() {
-            server.waiting.came.notified().await;
+        if server.lock_waiters.is_empty() {
+            server.lock_waiters.waiter_added.notified().await;
         }
         let node = &server.app.node;
         for (connection, [lock, kind, owner]) in
-            server.waiting.due(Instant::now(), |it| is_free(node, it))
+            server.lock_waiters.due(Instant::now(), |it| is_free(node, it))
         {
-            let object = Object::request(Some(server.push_id()))
+            let object = JsonObject::request(Some(server.push_id()))
                 .text("lockKey", &lock)
                 .text("lockType", &kind)
                 .text("owner", &owner)
@@ -131,6 +132,6 @@ pub(in crate::grpc) async fn tell(server: Server) {
             // If the push queue is full, a later pass notifies the client.
             connection.outbox.lock().control(push("LockNotificationRequest", server.ip(), object));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -10,32 +10,32 @@ use std::collections::{BTreeSet, VecDeque};
 use tokio::time::Instant;
 
 use super::topic::{Module, Topic};
-use super::{MAX_TRIES, NOTICE_LIMIT, RETRY_STEP};
-use crate::grpc::wire::Object;
+use super::{ACK_TIMEOUT, MAX_ATTEMPTS, RETRY_STEP};
+use crate::grpc::wire::JsonObject;
 
 /// Maximum number of matching keys per pattern
 /// (`nacos.config.fuzzy.watch.max.pattern.match.config.count`).
-pub(crate) const MATCHES: usize = 500;
+pub(crate) const MAX_MATCHES: usize = 500;
 /// Maximum number of queued written keys. Beyond it, the pattern gets a full comparison.
-const MAX_WRITTEN: usize = 4 * MATCHES;
+const MAX_WRITTEN: usize = 4 * MAX_MATCHES;
 
 /// A key, and whether it was deleted.
-type KeyNotice = (Topic, bool);
+type KeyChange = (Topic, bool);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Push {
+enum FuzzyPush {
     Batch {
-        keys: Vec<KeyNotice>,
+        keys: Vec<KeyChange>,
         total: usize,
         current: usize,
     },
     /// Reports that all batches of the initial sync have been acknowledged.
     Finished,
-    Change(KeyNotice),
+    Change(KeyChange),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum MatchingStage {
+enum SyncStage {
     /// The current push is ready to send, or there is none.
     Ready,
     Sent {
@@ -50,74 +50,74 @@ enum MatchingStage {
 
 /// The sync state of one fuzzy watch.
 #[derive(Debug)]
-pub(crate) struct Matching {
+pub(crate) struct FuzzySync {
     module: Module,
     /// The keys that the client knows, because it reported or acknowledged them.
-    told: BTreeSet<Topic>,
+    known: BTreeSet<Topic>,
     is_first: bool,
-    batches: VecDeque<Push>,
-    /// Written keys that have yet to be compared with `told`.
+    batches: VecDeque<FuzzyPush>,
+    /// Written keys that have yet to be compared with `known`.
     written: BTreeSet<Topic>,
-    under_way: Option<Push>,
-    stage: MatchingStage,
-    tries: u32,
+    in_flight: Option<FuzzyPush>,
+    stage: SyncStage,
+    attempts: u32,
 }
 
-impl Matching {
-    /// Creates the state for a client that knows the keys in `told`.
-    pub(crate) const fn new(module: Module, told: BTreeSet<Topic>, is_first: bool) -> Self {
+impl FuzzySync {
+    /// Creates the state for a client that knows the keys in `known`.
+    pub(crate) const fn new(module: Module, known: BTreeSet<Topic>, is_first: bool) -> Self {
         Self {
             module,
-            told,
+            known,
             is_first,
             batches: VecDeque::new(),
             written: BTreeSet::new(),
-            under_way: None,
-            stage: MatchingStage::Ready,
-            tries: 0,
+            in_flight: None,
+            stage: SyncStage::Ready,
+            attempts: 0,
         }
     }
 
     /// Queues the difference between the client's keys and `matches` as batches.
     pub(crate) fn compare(&mut self, matches: &BTreeSet<Topic>, exists: impl Fn(&Topic) -> bool) {
         // At the limit, `matches` may be incomplete, so check whether a missing key still exists.
-        let are_all = matches.len() < MATCHES;
-        let gone = self.told.difference(matches).filter(|key| are_all || !exists(key));
-        let gone: Vec<KeyNotice> = gone.map(|key| (key.clone(), true)).collect();
-        let room = (MATCHES + gone.len()).saturating_sub(self.told.len());
-        let new = matches.difference(&self.told).take(room);
-        let mut all: Vec<KeyNotice> = new.map(|key| (key.clone(), false)).collect();
-        all.extend(gone);
+        let are_all = matches.len() < MAX_MATCHES;
+        let deleted = self.known.difference(matches).filter(|key| are_all || !exists(key));
+        let deleted: Vec<KeyChange> = deleted.map(|key| (key.clone(), true)).collect();
+        let capacity = (MAX_MATCHES + deleted.len()).saturating_sub(self.known.len());
+        let new = matches.difference(&self.known).take(capacity);
+        let mut all: Vec<KeyChange> = new.map(|key| (key.clone(), false)).collect();
+        all.extend(deleted);
         let batch = self.module.batch();
         let total = all.len().div_ceil(batch);
         let numbered = (1..).zip(all.chunks(batch));
         self.batches = numbered
-            .map(|(current, keys)| Push::Batch { keys: keys.to_vec(), total, current })
+            .map(|(current, keys)| FuzzyPush::Batch { keys: keys.to_vec(), total, current })
             .collect();
         if self.is_first {
-            self.batches.push_back(Push::Finished);
+            self.batches.push_back(FuzzyPush::Finished);
         }
     }
 
     /// Returns the keys that the client will know after all queued and in-flight pushes.
     fn expected(&self) -> BTreeSet<Topic> {
-        let mut expected = self.told.clone();
-        for push in self.under_way.iter().chain(&self.batches) {
-            note(&mut expected, push.keys());
+        let mut expected = self.known.clone();
+        for push in self.in_flight.iter().chain(&self.batches) {
+            apply_changes(&mut expected, push.keys());
         }
         expected
     }
 
     /// Returns the keys that the in-flight push adds, regardless of what the client reported as
     /// known.
-    pub(crate) fn under_way(&self) -> impl Iterator<Item = &Topic> {
-        let sent = self.under_way.as_ref().filter(|_| self.sent().is_some());
-        let keys = sent.map_or(&[][..], Push::keys);
-        keys.iter().filter(|(_, is_gone)| !is_gone).map(|(key, _)| key)
+    pub(crate) fn in_flight(&self) -> impl Iterator<Item = &Topic> {
+        let sent = self.in_flight.as_ref().filter(|_| self.sent().is_some());
+        let keys = sent.map_or(&[][..], FuzzyPush::keys);
+        keys.iter().filter(|(_, is_deleted)| !is_deleted).map(|(key, _)| key)
     }
 
     /// Queues a matching key that was written or deleted. Returns false if so many are queued that
-    /// a full comparison is needed ([`Self::written_any`]).
+    /// a full comparison is needed ([`Self::replace_written`]).
     pub(crate) fn written(&mut self, key: &Topic) -> bool {
         self.written.insert(key.clone());
         self.written.len() <= MAX_WRITTEN
@@ -125,7 +125,7 @@ impl Matching {
 
     /// Replaces the queued keys with the difference to `matches`, for when any key may have
     /// changed.
-    pub(crate) fn written_any(&mut self, matches: &BTreeSet<Topic>) {
+    pub(crate) fn replace_written(&mut self, matches: &BTreeSet<Topic>) {
         self.written = matches.symmetric_difference(&self.expected()).cloned().collect();
     }
 
@@ -136,31 +136,31 @@ impl Matching {
         now: Instant,
         exists: &dyn Fn(&Topic) -> bool,
         id: &mut dyn FnMut() -> u64,
-    ) -> Option<(u64, &'static str, Object)> {
-        if self.stage != MatchingStage::Ready {
+    ) -> Option<(u64, &'static str, JsonObject)> {
+        if self.stage != SyncStage::Ready {
             return None;
         }
-        if self.under_way.is_none() {
-            self.under_way = self.batches.pop_front().or_else(|| self.next_change(exists));
+        if self.in_flight.is_none() {
+            self.in_flight = self.batches.pop_front().or_else(|| self.next_change(exists));
         }
-        let push = self.under_way.as_ref()?;
+        let push = self.in_flight.as_ref()?;
         let id = id();
-        self.stage = MatchingStage::Sent { id, at: now };
-        let object = Object::request(Some(id));
+        self.stage = SyncStage::Sent { id, at: now };
+        let object = JsonObject::request(Some(id));
         let object = match self.module {
-            Module::Config => push.of_configs(object, pattern, self.is_first),
-            Module::Naming => push.of_services(object, pattern, self.is_first),
+            Module::Config => push.render_config(object, pattern, self.is_first),
+            Module::Naming => push.render_naming(object, pattern, self.is_first),
         };
         Some((id, push.kind(self.module), object.text("module", self.module.name())))
     }
 
-    fn next_change(&mut self, exists: &dyn Fn(&Topic) -> bool) -> Option<Push> {
+    fn next_change(&mut self, exists: &dyn Fn(&Topic) -> bool) -> Option<FuzzyPush> {
         while let Some(key) = self.written.pop_first() {
-            match (exists(&key), self.told.contains(&key)) {
-                (true, false) if self.told.len() < MATCHES => {
-                    return Some(Push::Change((key, false)));
+            match (exists(&key), self.known.contains(&key)) {
+                (true, false) if self.known.len() < MAX_MATCHES => {
+                    return Some(FuzzyPush::Change((key, false)));
                 }
-                (false, true) => return Some(Push::Change((key, true))),
+                (false, true) => return Some(FuzzyPush::Change((key, true))),
                 (true, false | true) | (false, false) => {}
             }
         }
@@ -171,56 +171,54 @@ impl Matching {
     /// can be sent.
     pub(crate) fn acknowledged(&mut self, is_success: bool, now: Instant) -> bool {
         if !is_success {
-            self.lost(now);
+            self.schedule_retry(now);
             return false;
         }
-        (self.stage, self.tries) = (MatchingStage::Ready, 0);
-        if let Some(push) = self.under_way.take() {
-            note(&mut self.told, push.keys());
+        (self.stage, self.attempts) = (SyncStage::Ready, 0);
+        if let Some(push) = self.in_flight.take() {
+            apply_changes(&mut self.known, push.keys());
         }
         true
     }
 
-    fn lost(&mut self, now: Instant) {
-        self.tries += 1;
-        self.stage = MatchingStage::Waiting { until: now + RETRY_STEP * self.tries };
+    fn schedule_retry(&mut self, now: Instant) {
+        self.attempts += 1;
+        self.stage = SyncStage::Waiting { until: now + RETRY_STEP * self.attempts };
     }
 
     /// Handles timeouts. Returns the ID of a push that timed out, and whether a retry is due.
-    pub(crate) fn look(&mut self, now: Instant) -> (Option<u64>, bool) {
+    pub(crate) fn check_timeouts(&mut self, now: Instant) -> (Option<u64>, bool) {
         match self.stage {
-            MatchingStage::Sent { id, at } if now >= at + NOTICE_LIMIT => {
-                self.lost(now);
+            SyncStage::Sent { id, at } if now >= at + ACK_TIMEOUT => {
+                self.schedule_retry(now);
                 (Some(id), false)
             }
-            MatchingStage::Waiting { until } if now >= until => {
-                self.stage = MatchingStage::Ready;
+            SyncStage::Waiting { until } if now >= until => {
+                self.stage = SyncStage::Ready;
                 (None, true)
             }
-            MatchingStage::Ready | MatchingStage::Sent { .. } | MatchingStage::Waiting { .. } => {
-                (None, false)
-            }
+            SyncStage::Ready | SyncStage::Sent { .. } | SyncStage::Waiting { .. } => (None, false),
         }
     }
 
     /// Returns whether the retries are exhausted.
-    pub(crate) const fn is_hopeless(&self) -> bool {
-        self.tries >= MAX_TRIES
+    pub(crate) const fn is_exhausted(&self) -> bool {
+        self.attempts >= MAX_ATTEMPTS
     }
 
     /// Returns the ID of the in-flight push.
     pub(crate) const fn sent(&self) -> Option<u64> {
         match self.stage {
-            MatchingStage::Sent { id, .. } => Some(id),
-            MatchingStage::Ready | MatchingStage::Waiting { .. } => None,
+            SyncStage::Sent { id, .. } => Some(id),
+            SyncStage::Ready | SyncStage::Waiting { .. } => None,
         }
     }
 }
 
 /// Applies notifications to a set of known keys.
-fn note(known: &mut BTreeSet<Topic>, told: &[KeyNotice]) {
-    for (key, is_gone) in told {
-        if *is_gone {
+fn apply_changes(known: &mut BTreeSet<Topic>, reported: &[KeyChange]) {
+    for (key, is_deleted) in reported {
+        if *is_deleted {
             known.remove(key);
         } else {
             known.insert(key.clone());
@@ -228,11 +226,11 @@ fn note(known: &mut BTreeSet<Topic>, told: &[KeyNotice]) {
     }
 }
 
-impl Push {
-    fn keys(&self) -> &[KeyNotice] {
+impl FuzzyPush {
+    fn keys(&self) -> &[KeyChange] {
         match self {
             Self::Batch { keys, .. } => keys,
-            Self::Change(told) => std::slice::from_ref(told),
+            Self::Change(known) => std::slice::from_ref(known),
             Self::Finished => &[],
         }
     }
@@ -246,7 +244,7 @@ impl Push {
         }
     }
 
-    const fn round(&self, is_first: bool) -> &'static str {
+    const fn sync_type(&self, is_first: bool) -> &'static str {
         match self {
             Self::Finished => "FINISH_FUZZY_WATCH_INIT_NOTIFY",
             Self::Batch { .. } | Self::Change(_) if is_first => "FUZZY_WATCH_INIT_NOTIFY",
@@ -254,7 +252,12 @@ impl Push {
         }
     }
 
-    fn batch(&self, object: Object, pattern: &str, one: impl Fn(&KeyNotice) -> Object) -> Object {
+    fn batch(
+        &self,
+        object: JsonObject,
+        pattern: &str,
+        one: impl Fn(&KeyChange) -> JsonObject,
+    ) -> JsonObject {
         let (contexts, total, current) = match self {
             Self::Batch { keys, total, current } => (keys.as_slice(), *total, *current),
             Self::Finished | Self::Change(_) => (&[][..], 0, 0),
@@ -267,28 +270,28 @@ impl Push {
             .number("currentBatch", number(current))
     }
 
-    fn of_configs(&self, object: Object, pattern: &str, is_first: bool) -> Object {
-        if let Self::Change((key, is_gone)) = self {
-            let change = if *is_gone { "DELETE_CONFIG" } else { "CONFIG_CHANGED" };
+    fn render_config(&self, object: JsonObject, pattern: &str, is_first: bool) -> JsonObject {
+        if let Self::Change((key, is_deleted)) = self {
+            let change = if *is_deleted { "DELETE_CONFIG" } else { "CONFIG_CHANGED" };
             return object.text("groupKey", &key.text()).text("changeType", change);
         }
-        let one = |(key, is_gone): &KeyNotice| {
-            let change = if *is_gone { "DELETE_CONFIG" } else { "ADD_CONFIG" };
-            Object::new().text("groupKey", &key.text()).text("changedType", change)
+        let one = |(key, is_deleted): &KeyChange| {
+            let change = if *is_deleted { "DELETE_CONFIG" } else { "ADD_CONFIG" };
+            JsonObject::new().text("groupKey", &key.text()).text("changedType", change)
         };
-        self.batch(object, pattern, one).text("syncType", self.round(is_first))
+        self.batch(object, pattern, one).text("syncType", self.sync_type(is_first))
     }
 
-    fn of_services(&self, object: Object, pattern: &str, is_first: bool) -> Object {
-        let one = |object: Object, (key, is_gone): &KeyNotice| {
-            let change = if *is_gone { "DELETE_SERVICE" } else { "ADD_SERVICE" };
+    fn render_naming(&self, object: JsonObject, pattern: &str, is_first: bool) -> JsonObject {
+        let one = |object: JsonObject, (key, is_deleted): &KeyChange| {
+            let change = if *is_deleted { "DELETE_SERVICE" } else { "ADD_SERVICE" };
             object.text("serviceKey", &key.text()).text("changedType", change)
         };
-        if let Self::Change(told) = self {
-            return one(object.text("syncType", "FUZZY_WATCH_RESOURCE_CHANGED"), told);
+        if let Self::Change(known) = self {
+            return one(object.text("syncType", "FUZZY_WATCH_RESOURCE_CHANGED"), known);
         }
-        let object = object.text("syncType", self.round(is_first));
-        self.batch(object, pattern, |told| one(Object::new(), told))
+        let object = object.text("syncType", self.sync_type(is_first));
+        self.batch(object, pattern, |known| one(JsonObject::new(), known))
     }
 }
 
@@ -313,21 +316,21 @@ mod tests {
     }
 
     /// Sends and acknowledges the next push, and returns its text.
-    fn told(matching: &mut Matching, there: &BTreeSet<Topic>) -> Option<String> {
+    fn next_push(sync: &mut FuzzySync, existing: &BTreeSet<Topic>) -> Option<String> {
         let now = Instant::now();
-        let (_, kind, object) = matching.next("p", now, &|key| there.contains(key), &mut || 7)?;
-        assert_eq!(matching.next("p", now, &|_| true, &mut || 8).map(|it| it.0), None);
-        assert!(matching.acknowledged(true, now));
+        let (_, kind, object) = sync.next("p", now, &|key| existing.contains(key), &mut || 7)?;
+        assert_eq!(sync.next("p", now, &|_| true, &mut || 8).map(|it| it.0), None);
+        assert!(sync.acknowledged(true, now));
         let text = String::from_utf8(object.finish().to_vec()).unwrap();
         Some(format!("{kind} {text}"))
     }
 
     #[test]
-    fn the_difference_comes_in_batches_and_then_the_changes() {
-        let mut there = keys(1..41);
-        let mut matching = Matching::new(Module::Config, keys(0..2), true);
-        matching.compare(&there, |_| false);
-        let first = told(&mut matching, &there).unwrap();
+    fn initial_diff_is_batched_before_single_changes() {
+        let mut existing = keys(1..41);
+        let mut sync = FuzzySync::new(Module::Config, keys(0..2), true);
+        sync.compare(&existing, |_| false);
+        let first = next_push(&mut sync, &existing).unwrap();
         let start = "ConfigFuzzyWatchSyncRequest {\"headers\":{},\"requestId\":\"7\",\
             \"groupKeyPattern\":\"p\",\"contexts\":[{\"groupKey\":\"d002+G+public\",\
             \"changedType\":\"ADD_CONFIG\"},";
@@ -335,120 +338,122 @@ mod tests {
         let end = "\"totalBatch\":2,\"currentBatch\":1,\
             \"syncType\":\"FUZZY_WATCH_INIT_NOTIFY\",\"module\":\"config\"}";
         assert!(first.ends_with(end), "{first}");
-        let second = told(&mut matching, &there).unwrap();
+        let second = next_push(&mut sync, &existing).unwrap();
         assert!(
             second.contains("{\"groupKey\":\"d000+G+public\",\"changedType\":\"DELETE_CONFIG\"}")
         );
-        let finish = told(&mut matching, &there).unwrap();
+        let finish = next_push(&mut sync, &existing).unwrap();
         assert!(finish.contains(
             "\"contexts\":[],\"totalBatch\":0,\"currentBatch\":0,\
             \"syncType\":\"FINISH_FUZZY_WATCH_INIT_NOTIFY\""
         ));
-        assert_eq!(told(&mut matching, &there), None);
+        assert_eq!(next_push(&mut sync, &existing), None);
         // No push is sent for a known key that still exists, or for an unknown key that does not.
-        there.remove(&key(5));
-        there.insert(key(50));
+        existing.remove(&key(5));
+        existing.insert(key(50));
         for number in [1, 5, 50, 51] {
-            assert!(matching.written(&key(number)));
+            assert!(sync.written(&key(number)));
         }
-        let left = told(&mut matching, &there).unwrap();
+        let left = next_push(&mut sync, &existing).unwrap();
         assert!(left.ends_with(
             "\"groupKey\":\"d005+G+public\",\"changeType\":\"DELETE_CONFIG\",\"module\":\"config\"}"
         ));
         assert!(
-            told(&mut matching, &there)
+            next_push(&mut sync, &existing)
                 .unwrap()
                 .contains("d050+G+public\",\"changeType\":\"CONFIG_CHANGED")
         );
-        assert_eq!(told(&mut matching, &there), None);
-        matching.written_any(&keys(1..40));
+        assert_eq!(next_push(&mut sync, &existing), None);
+        sync.replace_written(&keys(1..40));
         let mut count = 0;
-        while told(&mut matching, &keys(1..40)).is_some() {
+        while next_push(&mut sync, &keys(1..40)).is_some() {
             count += 1;
         }
         assert_eq!(count, 3, "5 was added, 40 and 50 were deleted");
     }
 
     #[test]
-    fn what_is_not_acknowledged_is_sent_again_and_too_much_is_refused() {
-        let mut matching = Matching::new(Module::Config, BTreeSet::new(), false);
-        matching.compare(&keys(0..1), |_| false);
+    fn retries_and_queued_keys_are_bounded() {
+        let mut sync = FuzzySync::new(Module::Config, BTreeSet::new(), false);
+        sync.compare(&keys(0..1), |_| false);
         let mut now = Instant::now();
         let ids = Cell::new(0);
         let mut sent = 0;
-        while !matching.is_hopeless() {
+        while !sync.is_exhausted() {
             let mut id = || ids.replace(ids.get() + 1);
-            sent += usize::from(matching.next("p", now, &|_| true, &mut id).is_some());
+            sent += usize::from(sync.next("p", now, &|_| true, &mut id).is_some());
             now += Duration::from_secs(1);
-            matching.look(now);
+            sync.check_timeouts(now);
         }
         assert_eq!(sent, 50);
-        assert!((0..MAX_WRITTEN).all(|number| matching.written(&key(number))));
-        assert!(!matching.written(&key(MAX_WRITTEN)));
+        assert!((0..MAX_WRITTEN).all(|number| sync.written(&key(number))));
+        assert!(!sync.written(&key(MAX_WRITTEN)));
     }
 
     #[test]
-    fn what_is_under_way_counts_when_all_is_compared_anew() {
-        let mut matching = Matching::new(Module::Config, BTreeSet::new(), false);
-        matching.compare(&keys(0..30), |_| false);
+    fn full_comparison_accounts_for_in_flight_push() {
+        let mut sync = FuzzySync::new(Module::Config, BTreeSet::new(), false);
+        sync.compare(&keys(0..30), |_| false);
         let now = Instant::now();
-        assert!(matching.next("p", now, &|_| true, &mut || 1).is_some());
-        assert_eq!(matching.under_way().count(), 20);
+        assert!(sync.next("p", now, &|_| true, &mut || 1).is_some());
+        assert_eq!(sync.in_flight().count(), 20);
         // All keys are deleted, and one new key is added.
-        let there = keys(40..41);
-        matching.written_any(&there);
-        assert!(matching.acknowledged(true, now));
-        let mut said = Vec::new();
-        while let Some(text) = told(&mut matching, &there) {
-            said.push(text);
+        let existing = keys(40..41);
+        sync.replace_written(&existing);
+        assert!(sync.acknowledged(true, now));
+        let mut notice = Vec::new();
+        while let Some(text) = next_push(&mut sync, &existing) {
+            notice.push(text);
         }
-        let count = |what: &str| said.iter().filter(|text| text.contains(what)).count();
+        let count = |what: &str| notice.iter().filter(|text| text.contains(what)).count();
         // The second batch, thirty deletions and one addition.
-        assert_eq!((said.len(), count("DELETE_CONFIG"), count("CONFIG_CHANGED")), (32, 30, 1));
-        assert_eq!(matching.told, there);
+        assert_eq!((notice.len(), count("DELETE_CONFIG"), count("CONFIG_CHANGED")), (32, 30, 1));
+        assert_eq!(sync.known, existing);
     }
 
     #[test]
-    fn as_many_are_told_as_may_be() {
-        let all = keys(0..MATCHES + 1);
-        let mut matching = Matching::new(Module::Config, keys(0..MATCHES), false);
-        assert!(matching.written(&key(MATCHES)));
-        assert_eq!(told(&mut matching, &all), None, "one too many");
+    fn known_keys_stay_within_match_limit() {
+        let all = keys(0..MAX_MATCHES + 1);
+        let mut sync = FuzzySync::new(Module::Config, keys(0..MAX_MATCHES), false);
+        assert!(sync.written(&key(MAX_MATCHES)));
+        assert_eq!(next_push(&mut sync, &all), None, "one too many");
         let fewer: BTreeSet<_> = all.iter().skip(1).cloned().collect();
-        assert!(matching.written(&key(0)) && matching.written(&key(MATCHES)));
-        assert!(told(&mut matching, &fewer).unwrap().contains("DELETE_CONFIG"));
-        assert!(told(&mut matching, &fewer).unwrap().contains("CONFIG_CHANGED"));
+        assert!(sync.written(&key(0)) && sync.written(&key(MAX_MATCHES)));
+        assert!(next_push(&mut sync, &fewer).unwrap().contains("DELETE_CONFIG"));
+        assert!(next_push(&mut sync, &fewer).unwrap().contains("CONFIG_CHANGED"));
         // A client that reconnects with a different subset does not exceed the limit either.
-        let mut matching = Matching::new(Module::Config, keys(1..MATCHES), false);
-        matching.compare(&keys(100..MATCHES + 100), |_| true);
-        assert_eq!(told(&mut matching, &all).unwrap().matches("ADD_CONFIG").count(), 1);
-        assert_eq!(told(&mut matching, &all), None);
+        let mut sync = FuzzySync::new(Module::Config, keys(1..MAX_MATCHES), false);
+        sync.compare(&keys(100..MAX_MATCHES + 100), |_| true);
+        assert_eq!(next_push(&mut sync, &all).unwrap().matches("ADD_CONFIG").count(), 1);
+        assert_eq!(next_push(&mut sync, &all), None);
         // Deleted keys make space for new ones.
-        let mut matching = Matching::new(Module::Config, keys(0..MATCHES), false);
-        let there = keys(10..MATCHES + 10);
-        matching.compare(&there, |key| there.contains(key));
-        let text = told(&mut matching, &there).unwrap();
+        let mut sync = FuzzySync::new(Module::Config, keys(0..MAX_MATCHES), false);
+        let existing = keys(10..MAX_MATCHES + 10);
+        sync.compare(&existing, |key| existing.contains(key));
+        let text = next_push(&mut sync, &existing).unwrap();
         let count = |what| text.matches(what).count();
         assert_eq!((count("ADD_CONFIG"), count("DELETE_CONFIG")), (10, 10));
     }
 
     #[test]
-    fn services_are_told_in_their_own_words() {
+    fn naming_pushes_use_naming_fields() {
         let service = |name| Topic::Service(ServiceKey::new("public", "G", name).unwrap());
-        let there = BTreeSet::from([service("s")]);
-        let mut matching = Matching::new(Module::Naming, BTreeSet::new(), true);
-        matching.compare(&there, |_| false);
+        let existing = BTreeSet::from([service("s")]);
+        let mut sync = FuzzySync::new(Module::Naming, BTreeSet::new(), true);
+        sync.compare(&existing, |_| false);
         assert_eq!(
-            told(&mut matching, &there).unwrap(),
+            next_push(&mut sync, &existing).unwrap(),
             "NamingFuzzyWatchSyncRequest {\"headers\":{},\"requestId\":\"7\",\
              \"syncType\":\"FUZZY_WATCH_INIT_NOTIFY\",\"groupKeyPattern\":\"p\",\
              \"contexts\":[{\"serviceKey\":\"public@@G@@s\",\"changedType\":\"ADD_SERVICE\"}],\
              \"totalBatch\":1,\"currentBatch\":1,\"module\":\"naming\"}"
         );
-        assert!(told(&mut matching, &there).unwrap().contains("FINISH_FUZZY_WATCH_INIT_NOTIFY"));
-        assert!(matching.written(&service("s")));
+        assert!(
+            next_push(&mut sync, &existing).unwrap().contains("FINISH_FUZZY_WATCH_INIT_NOTIFY")
+        );
+        assert!(sync.written(&service("s")));
         assert_eq!(
-            told(&mut matching, &BTreeSet::new()).unwrap(),
+            next_push(&mut sync, &BTreeSet::new()).unwrap(),
             "NamingFuzzyWatchChangeNotifyRequest {\"headers\":{},\"requestId\":\"7\",\
              \"syncType\":\"FUZZY_WATCH_RESOURCE_CHANGED\",\"serviceKey\":\"public@@G@@s\",\
              \"changedType\":\"DELETE_SERVICE\",\"module\":\"naming\"}"

@@ -4,7 +4,7 @@
 use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
 
-use crate::access::{Place, Resource};
+use crate::access::{Resource, ResourcePath};
 
 /// A config or a service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -21,10 +21,10 @@ pub(crate) enum Module {
 }
 
 impl Resource for Topic {
-    fn place(&self) -> Place<'_> {
+    fn resource_path(&self) -> ResourcePath<'_> {
         match self {
-            Self::Config(key) => key.place(),
-            Self::Service(key) => key.place(),
+            Self::Config(key) => key.resource_path(),
+            Self::Service(key) => key.resource_path(),
         }
     }
 }

@@ -2,20 +2,20 @@
 
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
-use quorate_raft::backup::{Backup, BackupError, MAX_PART_BYTES};
+use quorate_raft::backup::{Backup, BackupError, MAX_CHUNK_BYTES};
 use serde::Serialize;
 
 use super::super::response::{
-    PLAIN_JSON, Refused, Response, error_page, json, malformed, missing, respond,
+    EarlyResponse, PLAIN_JSON, Response, error_page, json, malformed, missing, respond,
 };
 use crate::app::App;
-use crate::text::pairs::{Form, Pairs};
+use crate::text::pairs::{Form, FormParams};
 
 static BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct BackupHead {
+struct BackupInfo {
     name: String,
     size_bytes: u64,
     index: u64,
@@ -25,7 +25,7 @@ fn failed(error: &BackupError, path: &str) -> Response {
     let status = match error {
         BackupError::Read(_) => StatusCode::SERVICE_UNAVAILABLE,
         BackupError::Io(_) => StatusCode::INTERNAL_SERVER_ERROR,
-        BackupError::Gone(_) => StatusCode::NOT_FOUND,
+        BackupError::NotFound(_) => StatusCode::NOT_FOUND,
     };
     error_page(status, &error.to_string(), path)
 }
@@ -34,7 +34,7 @@ fn failed(error: &BackupError, path: &str) -> Response {
 pub(super) async fn begin(app: &App, path: &str) -> Response {
     match app.node.begin_backup(app.deadline()).await {
         Ok(Backup { name, size_bytes, index }) => {
-            json(StatusCode::OK, &PLAIN_JSON, &BackupHead { name, size_bytes, index })
+            json(StatusCode::OK, &PLAIN_JSON, &BackupInfo { name, size_bytes, index })
         }
         Err(error) => failed(&error, path),
     }
@@ -44,7 +44,7 @@ pub(super) async fn begin(app: &App, path: &str) -> Response {
 pub(super) async fn part(app: &App, query: &str, path: &str) -> Response {
     let (name, offset, length) = match BackupRange::parse(query, path) {
         Ok(BackupRange { name, offset, length }) => (name, offset, length),
-        Err(refused) => return *refused,
+        Err(rejection) => return *rejection,
     };
     match app.node.read_backup(&name, offset, length).await {
         Ok(bytes) => respond(StatusCode::OK, &BYTES, bytes),
@@ -59,10 +59,10 @@ struct BackupRange {
 }
 
 impl BackupRange {
-    fn parse(query: &str, path: &str) -> Result<Self, Refused> {
-        let pairs = Pairs::parse(query, Form::None).map_err(malformed)?;
+    fn parse(query: &str, path: &str) -> Result<Self, EarlyResponse> {
+        let params = FormParams::parse(query, Form::None).map_err(malformed)?;
         let text = |key: &'static str| {
-            let text = pairs.first(key).map_err(malformed)?;
+            let text = params.first(key).map_err(malformed)?;
             text.map(|text| text.to_string()).ok_or_else(|| missing(key, path))
         };
         let number = |key: &'static str| {
@@ -71,7 +71,7 @@ impl BackupRange {
                 Box::new(error_page(StatusCode::BAD_REQUEST, &message, path))
             })
         };
-        let length = usize::try_from(number("length")?).unwrap_or(MAX_PART_BYTES);
+        let length = usize::try_from(number("length")?).unwrap_or(MAX_CHUNK_BYTES);
         Ok(Self { name: text("name")?, offset: number("offset")?, length })
     }
 }

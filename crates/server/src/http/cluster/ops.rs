@@ -5,16 +5,16 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use hyper::StatusCode;
-use quorate_raft::membership::Change;
+use quorate_raft::membership::MembershipChange;
 use quorate_raft::types::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::super::response::{PLAIN_JSON, Response, json};
-use super::super::subject::NotDone;
-use super::CHANGE_LIMIT;
+use super::super::subject::FailedMarker;
+use super::CHANGE_TIMEOUT;
 use crate::app::App;
-use crate::text::pairs::{Form, Pairs};
+use crate::text::pairs::{Form, FormParams};
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -32,9 +32,9 @@ impl RaftCommandForm {
             return serde_json::from_slice(body).map_err(|error| error.to_string());
         }
         let unreadable = |_| "the request body must be JSON or a URL-encoded form".to_owned();
-        let pairs = Pairs::parse("", Form::UrlEncoded(body)).map_err(unreadable)?;
+        let params = FormParams::parse("", Form::UrlEncoded(body)).map_err(unreadable)?;
         let text =
-            |name| pairs.first(name).map_err(unreadable).map(|text| text.map(Cow::into_owned));
+            |name| params.first(name).map_err(unreadable).map(|text| text.map(Cow::into_owned));
         let value = text("value")?.unwrap_or_default();
         Ok(Self { group_id: text("groupId")?, command: text("command")?, value })
     }
@@ -64,26 +64,26 @@ const GROUPS: [&str; 4] = [
 ];
 
 /// Handles v1 and v2, which always return HTTP 200 and report the result in `code`.
-pub(super) async fn answer(app: &App, body: &[u8]) -> Response {
-    let answer = |code, message| {
+pub(super) async fn handle(app: &App, body: &[u8]) -> Response {
+    let response = |code, message| {
         json(StatusCode::OK, &PLAIN_JSON, &RestResult { code, message, data: None })
     };
     match execute(app, body).await {
-        Ok(()) => answer(200, None),
-        Err(why) => NotDone::tell(answer(500, Some(why))),
+        Ok(()) => response(200, None),
+        Err(reason) => FailedMarker::mark(response(500, Some(reason))),
     }
 }
 
 /// Handles v3. Nacos reports success even on failure; Quorate instead returns the v3 envelope with
 /// the server error code.
-pub(super) async fn answer_v3(app: &App, body: &[u8]) -> Response {
+pub(super) async fn handle_v3(app: &App, body: &[u8]) -> Response {
     match execute(app, body).await {
         Ok(()) => {
             let body = Success { code: 0, message: "success", data: None };
             json(StatusCode::OK, &PLAIN_JSON, &body)
         }
-        Err(why) => {
-            let body = RestResult { code: 30000, message: Some(why), data: None };
+        Err(reason) => {
+            let body = RestResult { code: 30000, message: Some(reason), data: None };
             json(StatusCode::INTERNAL_SERVER_ERROR, &PLAIN_JSON, &body)
         }
     }
@@ -97,15 +97,15 @@ async fn execute(app: &App, body: &[u8]) -> Result<(), String> {
     let command = command.unwrap_or_default();
     match command.as_str() {
         "transferLeader" => {
-            let to = id_of(app, &value)
+            let to = member_id(app, &value)
                 .ok_or_else(|| format!("no cluster member has the peer address {value}"))?;
-            change(app, Change::Transfer { to: Some(to) }).await
+            change(app, MembershipChange::Transfer { to: Some(to) }).await
         }
         "doSnapshot" => {
-            let me = app.node.status().me.peer;
-            if value != me {
+            let local_address = app.node.status().local_member.peer;
+            if value != local_address {
                 return Err(format!(
-                    "doSnapshot applies only to the node that receives it ({me}); send the \
+                    "doSnapshot applies only to the node that receives it ({local_address}); send the \
                      request to {value}"
                 ));
             }
@@ -113,8 +113,12 @@ async fn execute(app: &App, body: &[u8]) -> Result<(), String> {
         }
         // Removing a node that is not a member succeeds.
         "removePeer" | "removePeers" => {
-            let ids: BTreeSet<_> = list(&value).filter_map(|it| id_of(app, it)).collect();
-            if ids.is_empty() { Ok(()) } else { change(app, Change::Remove { ids }).await }
+            let ids: BTreeSet<_> = list(&value).filter_map(|it| member_id(app, it)).collect();
+            if ids.is_empty() {
+                Ok(())
+            } else {
+                change(app, MembershipChange::Remove { ids }).await
+            }
         }
         // `restRaftCluster` is Nacos's spelling.
         "restRaftCluster" | "changePeers" => change_to(app, &value).await,
@@ -131,34 +135,34 @@ fn list(value: &str) -> impl Iterator<Item = &str> {
     value.split(',').map(str::trim).filter(|it| !it.is_empty())
 }
 
-fn id_of(app: &App, address: &str) -> Option<NodeId> {
+fn member_id(app: &App, address: &str) -> Option<NodeId> {
     let status = app.node.status();
     status.members.iter().find(|it| it.member.peer == address).map(|it| it.id)
 }
 
-async fn change(app: &App, change: Change) -> Result<(), String> {
-    let done = app.node.administer(change, Instant::now() + CHANGE_LIMIT).await;
-    done.map(drop).map_err(|error| error.to_string())
+async fn change(app: &App, change: MembershipChange) -> Result<(), String> {
+    let result = app.node.change_membership(change, Instant::now() + CHANGE_TIMEOUT).await;
+    result.map(drop).map_err(|error| error.to_string())
 }
 
 /// Changes the membership to the given addresses. Adds the missing nodes first, then removes the
 /// others.
 async fn change_to(app: &App, value: &str) -> Result<(), String> {
-    let wanted: BTreeSet<_> = list(value).collect();
-    if wanted.is_empty() {
+    let addresses: BTreeSet<_> = list(value).collect();
+    if addresses.is_empty() {
         return Err("value must list at least one peer address".to_owned());
     }
-    for address in &wanted {
-        if id_of(app, address).is_none() {
+    for address in &addresses {
+        if member_id(app, address).is_none() {
             let address = (*address).to_owned();
-            change(app, Change::Add { address, stays_learner: false }).await?;
+            change(app, MembershipChange::Add { address, stays_learner: false }).await?;
         }
     }
     let members = app.node.status().members;
     let ids: BTreeSet<_> = members
         .iter()
-        .filter(|it| !wanted.contains(it.member.peer.as_str()))
+        .filter(|it| !addresses.contains(it.member.peer.as_str()))
         .map(|it| it.id)
         .collect();
-    if ids.is_empty() { Ok(()) } else { change(app, Change::Remove { ids }).await }
+    if ids.is_empty() { Ok(()) } else { change(app, MembershipChange::Remove { ids }).await }
 }

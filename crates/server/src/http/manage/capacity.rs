@@ -4,29 +4,29 @@ use hyper::StatusCode;
 use quorate_core::key::{Group, PUBLIC_NAMESPACE};
 use serde_json::json;
 
-use super::super::envelope::{Dialect, Trouble, rest, success};
+use super::super::envelope::{ApiError, ApiVersion, rest, success};
 use super::super::response::{Response, malformed};
-use super::ManageRequest;
-use super::config::walk;
+use super::AdminRequest;
+use super::config::scan;
 use crate::operations::capacity::{self, CapacityChange, CapacityOwner};
 
 /// Returns the owner of the requested capacity, its response field name, and its name. As in Nacos,
 /// the namespace takes precedence over the group.
-fn holder(request: &ManageRequest) -> Result<(CapacityOwner, &'static str, String), Trouble> {
-    let pairs = request.checked()?;
-    if let Some(name) = request.filled(&pairs, request.dialect.namespace())? {
-        let id = request.namespace(&pairs, request.dialect.namespace())?;
+fn owner(request: &AdminRequest) -> Result<(CapacityOwner, &'static str, String), ApiError> {
+    let params = request.checked_params()?;
+    if let Some(name) = request.non_blank(&params, request.version.namespace())? {
+        let id = request.namespace(&params, request.version.namespace())?;
         return Ok((CapacityOwner::Namespace(id), "namespaceId", name));
     }
-    if let Some(name) = request.filled(&pairs, request.dialect.group())? {
-        let group = Group::parse(name.trim()).map_err(|_| Trouble::invalid("invalid group"))?;
+    if let Some(name) = request.non_blank(&params, request.version.group())? {
+        let group = Group::parse(name.trim()).map_err(|_| ApiError::invalid("invalid group"))?;
         return Ok((CapacityOwner::Group(group), "groupName", name));
     }
-    let is_blank = pairs.first(request.dialect.namespace()).map_err(malformed)?.is_some();
-    let text = match request.dialect {
-        Dialect::V1 if is_blank => "tenant cannot be an empty string",
-        Dialect::V1 => "The parameter group and tenant cannot be empty at the same time",
-        Dialect::V2 | Dialect::Admin | Dialect::Console => {
+    let is_blank = params.first(request.version.namespace()).map_err(malformed)?.is_some();
+    let text = match request.version {
+        ApiVersion::V1 if is_blank => "tenant cannot be an empty string",
+        ApiVersion::V1 => "The parameter group and tenant cannot be empty at the same time",
+        ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {
             "At least one of the parameters (groupName or namespaceId) must be provided"
         }
     };
@@ -34,28 +34,29 @@ fn holder(request: &ManageRequest) -> Result<(CapacityOwner, &'static str, Strin
 }
 
 /// Returns the 400 error for a request that has none of several alternative parameters.
-fn incomplete(request: &ManageRequest, text: &str) -> Trouble {
-    if request.dialect != Dialect::V1 {
-        return Trouble::missing(text);
+fn incomplete(request: &AdminRequest, text: &str) -> ApiError {
+    if request.version != ApiVersion::V1 {
+        return ApiError::missing(text);
     }
     let mut response = rest(400, Some(text), serde_json::Value::Null);
     *response.status_mut() = StatusCode::BAD_REQUEST;
-    Trouble::Written(Box::new(response))
+    ApiError::Rendered(Box::new(response))
 }
 
 /// Returns the usage and limits of a namespace or group. An unset limit is shown as Nacos's default
 /// but is not enforced.
-pub(super) async fn get(request: &ManageRequest) -> Result<Response, Trouble> {
-    let (holder, field, name) = holder(request)?;
-    let namespace = match &holder {
+pub(super) async fn get(request: &AdminRequest) -> Result<Response, ApiError> {
+    let (owner, field, name) = owner(request)?;
+    let namespace = match &owner {
         CapacityOwner::Namespace(id) => id.as_str(),
         CapacityOwner::Group(_) => PUBLIC_NAMESPACE,
     };
-    request.client.caller.may_know(namespace)?;
+    request.client.caller.authorize_namespace(namespace)?;
     // Counting the usage requires a scan.
     let caller = request.client.caller.clone();
-    let counted =
-        walk(&request.app, move |app, _| Ok(capacity::standing(&app.node, &holder, &caller)));
+    let counted = scan(&request.app, move |app, _| {
+        Ok(capacity::limits_and_usage(&app.node, &owner, &caller))
+    });
     let (set, usage) = counted.await?;
     let shown = |value: u32, default: u32| if value == 0 { default } else { value };
     let row = json!({
@@ -69,20 +70,20 @@ pub(super) async fn get(request: &ManageRequest) -> Result<Response, Trouble> {
         "gmtModified": null,
         field: name,
     });
-    Ok(if request.dialect == Dialect::V1 { rest(200, None, row) } else { success(row) })
+    Ok(if request.version == ApiVersion::V1 { rest(200, None, row) } else { success(row) })
 }
 
-pub(super) async fn set(request: ManageRequest) -> Result<Response, Trouble> {
-    let (holder, _, name) = holder(&request)?;
-    let wanted = {
-        let pairs = request.pairs()?;
+pub(super) async fn set(request: AdminRequest) -> Result<Response, ApiError> {
+    let (owner, _, name) = owner(&request)?;
+    let change = {
+        let params = request.params()?;
         let number = |name| {
-            let Some(text) = request.filled(&pairs, name)? else { return Ok(None) };
+            let Some(text) = request.non_blank(&params, name)? else { return Ok(None) };
             let number =
                 text.trim().parse().ok().filter(|number| *number <= i32::MAX.unsigned_abs());
-            let wrong =
-                || Trouble::invalid(format!("{name} must be an integer between 0 and 2147483647"));
-            number.ok_or_else(wrong).map(Some)
+            let invalid =
+                || ApiError::invalid(format!("{name} must be an integer between 0 and 2147483647"));
+            number.ok_or_else(invalid).map(Some)
         };
         CapacityChange {
             quota: number("quota")?,
@@ -91,15 +92,15 @@ pub(super) async fn set(request: ManageRequest) -> Result<Response, Trouble> {
             max_aggr_size: number("maxAggrSize")?,
         }
     };
-    if wanted == CapacityChange::default() {
+    if change == CapacityChange::default() {
         let text = "The parameters quota, maxSize, maxAggrCount, maxAggrSize cannot be empty at the same time";
         return Err(incomplete(&request, text));
     }
-    capacity::set(&request.app.node, &holder, wanted, request.app.deadline()).await?;
-    if request.dialect != Dialect::V1 {
+    capacity::set(&request.app.node, &owner, change, request.app.deadline()).await?;
+    if request.version != ApiVersion::V1 {
         return Ok(success(true));
     }
-    let kind = if matches!(holder, CapacityOwner::Group(_)) { "group" } else { "tenant" };
+    let kind = if matches!(owner, CapacityOwner::Group(_)) { "group" } else { "tenant" };
     let text =
         format!("successfully updated the capacity information configuration of {kind} to {name}");
     Ok(rest(200, Some(&text), true))

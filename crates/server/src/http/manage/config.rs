@@ -6,81 +6,83 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::CONTENT_TYPE;
-use quorate_core::command::{ChangeItem, Describe, Remove};
+use quorate_core::command::{ChangeItem, ConfigMetadata, Remove};
 use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::kind::config::ConfigDatum;
+use quorate_core::kind::config::ConfigEntry;
 use serde_json::{Value, json};
 
 use super::super::body;
 use super::super::envelope::{
-    Code, Dialect, PageRow, Trouble, bare, nothing, rest, result, success,
+    ApiError, ApiVersion, PageBody, ResultCode, bare, empty, rest, result, success,
 };
 use super::super::large::with_content;
-use super::super::options::{self, InvalidOption, Options};
-use super::super::response::{JSON, Response, hold, malformed};
+use super::super::options::{self, InvalidOption, PublishOptions};
+use super::super::response::{JSON, Response, attach_permit, malformed};
 use super::super::{caller, v1};
 use super::copy::change_all;
-use super::{ManageRequest, rows};
+use super::{AdminRequest, rows};
 use crate::access::{Caller, Denied};
 use crate::app::App;
-use crate::budget::Share;
-use crate::failure::Failure;
-use crate::operations::bulk::Policy;
+use crate::budget::BudgetPermit;
+use crate::failure::OperationError;
+use crate::operations::bulk::ConflictPolicy;
 use crate::operations::config::{self, PublishRequest};
-use crate::operations::search::{self, Filter, TextMatcher, Within};
-use crate::operations::waited::IsWaited;
+use crate::operations::search::{self, ConfigFilter, NamespaceScope, TextMatcher};
+use crate::operations::waited::Cancellation;
 use crate::operations::{Page, dry_run};
 use crate::parameters;
-use crate::text::pairs::Pairs;
+use crate::text::pairs::FormParams;
 
-pub(super) async fn detail(request: &ManageRequest) -> Result<Response, Trouble> {
-    let (key, datum) = {
-        let key = request.allowed(&request.checked()?)?;
-        let datum = config::datum(&request.app.node, &key);
-        (key, datum)
+pub(super) async fn detail(request: &AdminRequest) -> Result<Response, ApiError> {
+    let (key, entry) = {
+        let key = request.authorized_key(&request.checked_params()?)?;
+        let entry = config::entry(&request.app.node, &key);
+        (key, entry)
     };
-    let dialect = request.dialect;
-    let Some(datum) = datum else {
-        return match dialect {
-            Dialect::V1 => Ok(nothing()),
-            Dialect::Console => Ok(success(Value::Null)),
-            Dialect::V2 | Dialect::Admin => {
-                Err(Trouble::not_found("Config not exist, please publish Config first."))
+    let version = request.version;
+    let Some(entry) = entry else {
+        return match version {
+            ApiVersion::V1 => Ok(empty()),
+            ApiVersion::Console => Ok(success(Value::Null)),
+            ApiVersion::V2 | ApiVersion::Admin => {
+                Err(ApiError::not_found("Config not exist, please publish Config first."))
             }
         };
     };
-    let bytes = datum.content_bytes();
-    let write = move || match dialect {
-        Dialect::V1 => bare(rows::detail_v1(&key, &datum)),
-        Dialect::V2 | Dialect::Admin | Dialect::Console => success(rows::detail_v3(&key, &datum)),
+    let bytes = entry.content_bytes();
+    let write = move || match version {
+        ApiVersion::V1 => bare(rows::detail_v1(&key, &entry)),
+        ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {
+            success(rows::detail_v3(&key, &entry))
+        }
     };
     Ok(with_content(&request.app, bytes, write).await?)
 }
 
 /// Returns the content that this client should receive, in the v2 envelope. That envelope omits
 /// null fields.
-pub(super) async fn get(request: &ManageRequest) -> Result<Response, Trouble> {
-    let (seen, revision) = {
-        let pairs = request.checked()?;
-        let key = request.allowed(&pairs)?;
-        let tag = tag(request, &pairs, parameters::tag)?;
-        let labels = caller::labels(&request.head.headers, request.client.peer, tag.as_deref());
-        let (seen, revision) = config::get(&request.app.node, &key, || &labels, tag.is_some());
-        request.app.fetched.note(&key, || labels.ip(), revision);
-        (seen, revision)
+pub(super) async fn get(request: &AdminRequest) -> Result<Response, ApiError> {
+    let (resolved, revision) = {
+        let params = request.checked_params()?;
+        let key = request.authorized_key(&params)?;
+        let tag = tag(request, &params, parameters::tag)?;
+        let labels = caller::labels(&request.parts.headers, request.client.peer, tag.as_deref());
+        let (resolved, revision) = config::get(&request.app.node, &key, || &labels, tag.is_some());
+        request.app.read_tracker.record_read(&key, || labels.ip(), revision);
+        (resolved, revision)
     };
-    let Some(seen) = seen else {
-        let Code(code, message) = Code::NOT_FOUND;
+    let Some(resolved) = resolved else {
+        let ResultCode(code, message) = ResultCode::NOT_FOUND;
         let body = json!({"code": code, "message": message, "data": "config data not exist"});
         let body = format!("{body}\n");
         let mut response = super::super::response::respond(StatusCode::NOT_FOUND, &JSON, body);
         response.headers_mut().remove(CONTENT_TYPE);
         return Ok(response);
     };
-    let bytes = seen.content().len();
+    let bytes = resolved.content().len();
     let write = move || {
-        let mut response = v1::found(&seen, revision);
-        *response.body_mut() = success(String::from_utf8_lossy(&seen.content())).into_body();
+        let mut response = v1::found(&resolved, revision);
+        *response.body_mut() = success(String::from_utf8_lossy(&resolved.content())).into_body();
         response.headers_mut().insert(CONTENT_TYPE, JSON.clone());
         response
     };
@@ -88,104 +90,106 @@ pub(super) async fn get(request: &ManageRequest) -> Result<Response, Trouble> {
 }
 
 fn tag(
-    request: &ManageRequest,
-    pairs: &Pairs<'_>,
+    request: &AdminRequest,
+    params: &FormParams<'_>,
     check: fn(&str) -> Result<(), String>,
-) -> Result<Option<String>, Trouble> {
-    let tag = request.filled(pairs, "tag")?;
-    tag.as_deref().map_or(Ok(()), check).map_err(Trouble::invalid)?;
+) -> Result<Option<String>, ApiError> {
+    let tag = request.non_blank(params, "tag")?;
+    tag.as_deref().map_or(Ok(()), check).map_err(ApiError::invalid)?;
     Ok(tag)
 }
 
-pub(super) async fn publish(request: ManageRequest) -> Result<Response, Trouble> {
-    let large = request.whole.bytes.len() > body::LARGE_BYTES;
+pub(super) async fn publish(request: AdminRequest) -> Result<Response, ApiError> {
+    let is_large = request.body.bytes.len() > body::LARGE_BYTES;
     let app = request.app.clone();
     // A large body is parsed on a blocking thread, and is dropped together with the request.
-    let read = body::off_thread(large, move || Ok(read_publish(&request)));
-    let (wanted, options) = read.await??;
+    let read = body::off_thread(is_large, move || Ok(read_publish(&request)));
+    let (publish, options) = read.await??;
     let (node, deadline) = (&app.node, app.deadline());
     if options.is_dry_run {
-        return Ok(success(dry_run::forecast(node, wanted, deadline).await));
+        return Ok(success(dry_run::predict(node, publish, deadline).await));
     }
-    let begun = std::time::Instant::now();
-    let published = config::publish_and_wait(node, wanted, options.wait, deadline).await;
-    app.metrics.published(begun.elapsed());
-    let (_, reached) = published?;
+    let started = std::time::Instant::now();
+    let published = config::publish_and_wait(node, publish, options.wait, deadline).await;
+    app.metrics.record_publish(started.elapsed());
+    let (_, delivery) = published?;
     let mut response = success(true);
-    options::tell(response.headers_mut(), reached);
+    options::add_delivery_headers(response.headers_mut(), delivery);
     Ok(response)
 }
 
-fn read_publish(request: &ManageRequest) -> Result<(PublishRequest, Options), Trouble> {
-    let pairs = request.checked()?;
-    let key = request.allowed(&pairs)?;
-    request.required(&pairs, "content")?;
-    let content = pairs.first("content").map_err(malformed)?.unwrap_or_default();
-    parameters::content(&content).map_err(Trouble::invalid)?;
-    let tag = tag(request, &pairs, parameters::tag)?;
-    let headers = &request.head.headers;
+fn read_publish(request: &AdminRequest) -> Result<(PublishRequest, PublishOptions), ApiError> {
+    let params = request.checked_params()?;
+    let key = request.authorized_key(&params)?;
+    request.required(&params, "content")?;
+    let content = params.first("content").map_err(malformed)?.unwrap_or_default();
+    parameters::content(&content).map_err(ApiError::invalid)?;
+    let tag = tag(request, &params, parameters::tag)?;
+    let headers = &request.parts.headers;
     let (rule, expected) = options::conditions(headers, tag.as_deref());
     let content = Bytes::from(content.into_owned().into_bytes().into_boxed_slice());
-    let (content_type, describe) = options::describe(&pairs, "configTags").map_err(malformed)?;
-    let options = Options::read(&pairs).map_err(|why| match why {
-        InvalidOption::Malformed(why) => Trouble::from(malformed(why)),
-        InvalidOption::Value(why) => Trouble::invalid(why),
+    let (content_type, metadata) =
+        options::read_metadata(&params, "configTags").map_err(malformed)?;
+    let options = PublishOptions::read(&params).map_err(|reason| match reason {
+        InvalidOption::Malformed(reason) => ApiError::from(malformed(reason)),
+        InvalidOption::Value(reason) => ApiError::invalid(reason),
     })?;
-    let wanted = PublishRequest {
+    let publish = PublishRequest {
         content_type,
-        describe,
+        metadata,
         expected,
         rule,
-        ..PublishRequest::new(key, content, request.writer(&pairs)?)
+        ..PublishRequest::new(key, content, request.write_source(&params)?)
     };
-    Ok((wanted, options))
+    Ok((publish, options))
 }
 
 /// Updates the tags and description. The content is unchanged, so listeners are not notified.
-pub(super) async fn describe_anew(request: ManageRequest) -> Result<Response, Trouble> {
-    let (key, tags, description, writer) = {
-        let pairs = request.checked()?;
+pub(super) async fn update_metadata(request: AdminRequest) -> Result<Response, ApiError> {
+    let (key, tags, description, write_source) = {
+        let params = request.checked_params()?;
         let text =
-            |name| pairs.first(name).map_err(malformed).map(|text| text.map(Cow::into_owned));
-        let tags = pairs.list("configTags").map_err(malformed)?;
-        (request.allowed(&pairs)?, tags, text("desc")?, request.writer(&pairs)?)
+            |name| params.first(name).map_err(malformed).map(|text| text.map(Cow::into_owned));
+        let tags = params.list("configTags").map_err(malformed)?;
+        (request.authorized_key(&params)?, tags, text("desc")?, request.write_source(&params)?)
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
-    match config::describe_anew(node, &key, (tags, description), writer, deadline).await {
+    match config::update_metadata(node, &key, (tags, description), write_source, deadline).await {
         Ok(()) => Ok(success(true)),
-        Err(Failure::Absent { .. }) => {
-            Err(Trouble::not_found("Config not exist, please publish Config first."))
+        Err(OperationError::NotFound { .. }) => {
+            Err(ApiError::not_found("Config not exist, please publish Config first."))
         }
         Err(failure) => Err(failure.into()),
     }
 }
 
-pub(super) async fn remove(request: ManageRequest) -> Result<Response, Trouble> {
-    let (key, tag, writer) = {
-        let pairs = request.checked()?;
+pub(super) async fn remove(request: AdminRequest) -> Result<Response, ApiError> {
+    let (key, tag, write_source) = {
+        let params = request.checked_params()?;
         (
-            request.allowed(&pairs)?,
-            tag(&request, &pairs, parameters::release)?,
-            request.writer(&pairs)?,
+            request.authorized_key(&params)?,
+            tag(&request, &params, parameters::gray_name)?,
+            request.write_source(&params)?,
         )
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
     match tag {
-        None => config::remove(node, key, writer, deadline).await?,
+        None => config::remove(node, key, write_source, deadline).await?,
         Some(tag) => {
-            config::end_release(node, key, config::releases_of(tag), writer, deadline).await?
+            config::stop_gray(node, key, config::gray_names_for(tag), write_source, deadline)
+                .await?
         }
     };
     Ok(success(true))
 }
 
 /// Parses the `ids` parameter, which may be repeated and may hold comma-separated lists.
-pub(super) fn ids(pairs: &Pairs<'_>) -> Result<BTreeSet<u64>, Trouble> {
+pub(super) fn ids(params: &FormParams<'_>) -> Result<BTreeSet<u64>, ApiError> {
     let mut ids = BTreeSet::new();
-    for list in pairs.all("ids") {
+    for list in params.all("ids") {
         for id in list.map_err(malformed)?.split(',').map(str::trim).filter(|id| !id.is_empty()) {
             ids.insert(id.parse().map_err(|_| {
-                Trouble::invalid(format!("invalid config ID {id:?} in ids: expected a number"))
+                ApiError::invalid(format!("invalid config ID {id:?} in ids: expected a number"))
             })?);
         }
     }
@@ -193,104 +197,112 @@ pub(super) fn ids(pairs: &Pairs<'_>) -> Result<BTreeSet<u64>, Trouble> {
 }
 
 /// Returns the namespace to which v3 restricts a lookup by ID. `None` means all namespaces.
-pub(super) fn within(
-    request: &ManageRequest,
-    pairs: &Pairs<'_>,
-) -> Result<Option<NamespaceId>, Trouble> {
-    let name = request.dialect.namespace();
-    if !request.dialect.is_v3() || request.filled(pairs, name)?.is_none() {
+pub(super) fn namespace_scope(
+    request: &AdminRequest,
+    params: &FormParams<'_>,
+) -> Result<Option<NamespaceId>, ApiError> {
+    let name = request.version.namespace();
+    if !request.version.is_v3() || request.non_blank(params, name)?.is_none() {
         return Ok(None);
     }
-    request.namespace(pairs, name).map(Some)
+    request.namespace(params, name).map(Some)
 }
 
-pub(super) async fn remove_many(request: ManageRequest) -> Result<Response, Trouble> {
-    let (ids, within, writer) = {
-        let pairs = request.checked()?;
-        request.sent(&pairs, "ids")?;
-        (ids(&pairs)?, within(&request, &pairs)?, request.writer(&pairs)?)
+pub(super) async fn remove_many(request: AdminRequest) -> Result<Response, ApiError> {
+    let (ids, namespace_scope, write_source) = {
+        let params = request.checked_params()?;
+        request.require_present(&params, "ids")?;
+        (ids(&params)?, namespace_scope(&request, &params)?, request.write_source(&params)?)
     };
-    config::check_fields(&Describe::default(), &writer)?;
-    request.settled().await?;
+    config::check_fields(&ConfigMetadata::default(), &write_source)?;
+    request.read_barrier().await?;
     // Look up without a read check, because a caller may have write permission only. The removal is
     // authorized below.
-    let found = walk(&request.app, move |app, is_waited| {
-        Ok(search::by_ids(&app.node, &Caller::anybody(), (&ids, within.as_ref()), is_waited))
+    let found = scan(&request.app, move |app, cancellation| {
+        Ok(search::by_ids(
+            &app.node,
+            &Caller::unrestricted(),
+            (&ids, namespace_scope.as_ref()),
+            cancellation,
+        ))
     });
-    let remove = |(key, _)| ChangeItem::Remove(Remove::new(key, writer.clone()));
+    let remove = |(key, _)| ChangeItem::Remove(Remove::new(key, write_source.clone()));
     let items = found.await?.into_iter().map(remove).collect();
-    let items = request.client.caller.may_each(items).map_err(Denied::redacted)?;
-    if let Err(broken) = change_all(&request, Policy::Overwrite, items, Share::default()).await? {
-        let text = broken.text();
-        return Ok(match request.dialect {
-            Dialect::V1 => rest(500, Some(&text), false),
-            Dialect::V2 | Dialect::Admin | Dialect::Console => {
-                result(broken.failure.status(), Code::SERVER, text)
+    let items = request.client.caller.authorize_all(items).map_err(Denied::redacted)?;
+    if let Err(error) =
+        change_all(&request, ConflictPolicy::Overwrite, items, BudgetPermit::default()).await?
+    {
+        let text = error.client_message();
+        return Ok(match request.version {
+            ApiVersion::V1 => rest(500, Some(&text), false),
+            ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {
+                result(error.failure.status(), ResultCode::SERVER, text)
             }
         });
     }
-    Ok(if request.dialect == Dialect::V1 { rest(200, None, true) } else { success(true) })
+    Ok(if request.version == ApiVersion::V1 { rest(200, None, true) } else { success(true) })
 }
 
-pub(super) fn catalog(request: &ManageRequest) -> Result<Response, Trouble> {
-    let pairs = request.checked()?;
-    let key = request.allowed(&pairs)?;
-    let datum = config::datum(&request.app.node, &key);
-    Ok(rest(200, None, datum.map(|datum| rows::described(&datum, true))))
+pub(super) fn catalog(request: &AdminRequest) -> Result<Response, ApiError> {
+    let params = request.checked_params()?;
+    let key = request.authorized_key(&params)?;
+    let entry = config::entry(&request.app.node, &key);
+    Ok(rest(200, None, entry.map(|entry| rows::metadata(&entry, true))))
 }
 
 /// A search filter and the requested page.
 struct Search {
-    filter: Filter,
+    filter: ConfigFilter,
     number: usize,
     size: usize,
     is_accurate: bool,
 }
 
-fn read_search(request: &ManageRequest) -> Result<Search, Trouble> {
-    let pairs = request.pairs()?;
+fn read_search(request: &AdminRequest) -> Result<Search, ApiError> {
+    let params = request.params()?;
     // This route ignores the `search` mode and the content filter, unlike `searchDetail`.
-    let is_plain = request.head.uri.path().ends_with("/v3/console/cs/config/list");
-    let is_accurate = !is_plain && pairs.is("search", "accurate");
-    let pairs = if is_accurate { request.checked()? } else { pairs };
-    let filled = |name: &str| Ok::<_, Trouble>(request.filled(&pairs, name)?.unwrap_or_default());
-    let is_old = !request.dialect.is_v3();
-    if is_old {
+    let is_plain = request.parts.uri.path().ends_with("/v3/console/cs/config/list");
+    let is_accurate = !is_plain && params.is("search", "accurate");
+    let params = if is_accurate { request.checked_params()? } else { params };
+    let filled =
+        |name: &str| Ok::<_, ApiError>(request.non_blank(&params, name)?.unwrap_or_default());
+    let is_legacy = !request.version.is_v3();
+    if is_legacy {
         for name in ["dataId", "group", "pageNo", "pageSize"] {
-            let value = pairs.first(name).map_err(malformed)?;
-            value.ok_or_else(|| super::super::response::missing(name, request.head.uri.path()))?;
+            let value = params.first(name).map_err(malformed)?;
+            value.ok_or_else(|| super::super::response::missing(name, request.parts.uri.path()))?;
         }
     }
     let text = |text: String| {
         if is_accurate { TextMatcher::exact(&text) } else { TextMatcher::like(&text) }
     };
     // v2 search uses the v1 parameter names.
-    let (namespace, tags, content) = if is_old {
+    let (namespace, tags, content) = if is_legacy {
         ("tenant", "config_tags", "config_detail")
     } else {
         ("namespaceId", "configTags", "configDetail")
     };
     let pattern = filled(namespace)?;
-    let within = if is_old && !is_accurate && pattern.contains('*') {
-        Within::Matching(TextMatcher::like(&pattern))
+    let namespace_scope = if is_legacy && !is_accurate && pattern.contains('*') {
+        NamespaceScope::Matching(TextMatcher::like(&pattern))
     } else {
-        Within::One(request.namespace(&pairs, namespace)?)
+        NamespaceScope::One(request.namespace(&params, namespace)?)
     };
-    let listed = |name| -> Result<Vec<String>, Trouble> {
-        let text = pairs.list(name).map_err(malformed)?.unwrap_or_default();
+    let listed = |name| -> Result<Vec<String>, ApiError> {
+        let text = params.list(name).map_err(malformed)?.unwrap_or_default();
         let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
         Ok(parts.map(str::to_owned).collect())
     };
-    let (number, size) = request.page(&pairs, 100, usize::MAX)?;
+    let (number, size) = request.page(&params, 100, usize::MAX)?;
     Ok(Search {
-        filter: Filter {
-            within,
+        filter: ConfigFilter {
+            scope: namespace_scope,
             data_id: text(filled("dataId")?),
-            group: text(filled(if is_old { "group" } else { "groupName" })?),
+            group: text(filled(if is_legacy { "group" } else { "groupName" })?),
             app: TextMatcher::exact(&filled("appName")?),
             content: TextMatcher::like(&if is_plain { String::new() } else { filled(content)? }),
             tags: listed(tags)?.into_iter().map(text).collect(),
-            types: listed(if is_old { "types" } else { "type" })?,
+            types: listed(if is_legacy { "types" } else { "type" })?,
         },
         number,
         size,
@@ -299,55 +311,55 @@ fn read_search(request: &ManageRequest) -> Result<Search, Trouble> {
 }
 
 /// Runs a scan over all configs on a blocking thread.
-pub(super) async fn walk<T: Send + 'static>(
+pub(super) async fn scan<T: Send + 'static>(
     app: &App,
-    look: impl FnOnce(&App, &IsWaited) -> Result<T, Trouble> + Send + 'static,
-) -> Result<T, Trouble> {
-    app.walk(&app.searches, look).await?
+    work: impl FnOnce(&App, &Cancellation) -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    app.scan_blocking(&app.searches, work).await?
 }
 
-pub(super) async fn search(request: ManageRequest) -> Result<Response, Trouble> {
+pub(super) async fn search(request: AdminRequest) -> Result<Response, ApiError> {
     let Search { filter, number, size, is_accurate } = read_search(&request)?;
-    let (dialect, caller) = (request.dialect, request.client.caller.clone());
+    let (version, caller) = (request.version, request.client.caller.clone());
     // The page size is unlimited, so the response is also built on the blocking thread.
-    let listed = walk(&request.app, move |app, is_waited| {
-        let found = search::search(&app.node, &caller, &filter, (number, size), is_waited);
-        list(app, dialect, found, !is_accurate)
+    let listed = scan(&request.app, move |app, cancellation| {
+        let found = search::search(&app.node, &caller, &filter, (number, size), cancellation);
+        list(app, version, found, !is_accurate)
     });
     listed.await
 }
 
 /// Estimated size of a result row in bytes, excluding the content.
-pub(super) const ROW: usize = 512;
+pub(super) const ROW_BYTES: usize = 512;
 
 /// Builds a response of about `bytes` bytes, if the memory budget can hold it until it is sent.
-pub(super) fn large(
+pub(super) fn respond_within_budget(
     app: &App,
     bytes: usize,
     make: impl FnOnce() -> Response,
-) -> Result<Response, Trouble> {
-    let mut share = Share::default();
-    if !app.answers.take(&mut share, bytes) {
-        return Err(Failure::AnswersInFlight.into());
+) -> Result<Response, ApiError> {
+    let mut permit = BudgetPermit::default();
+    if !app.responses.try_reserve(&mut permit, bytes) {
+        return Err(OperationError::ResponsesInFlight.into());
     }
-    Ok(hold(make(), share))
+    Ok(attach_permit(make(), permit))
 }
 
 fn list(
     app: &App,
-    dialect: Dialect,
-    found: Page<(GroupKey, ConfigDatum)>,
+    version: ApiVersion,
+    found: Page<(GroupKey, ConfigEntry)>,
     with_key: bool,
-) -> Result<Response, Trouble> {
+) -> Result<Response, ApiError> {
     // v1 and v2 rows include the content.
-    let content = |datum: &ConfigDatum| if dialect.is_v3() { 0 } else { datum.content_bytes() };
-    let bytes = found.items.iter().map(|(_, datum)| ROW + content(datum)).sum();
-    large(app, bytes, || match dialect {
-        Dialect::V1 | Dialect::V2 => {
-            bare(PageRow::of(found, |(key, datum)| rows::listed_v1(&key, &datum, with_key)))
+    let content = |entry: &ConfigEntry| if version.is_v3() { 0 } else { entry.content_bytes() };
+    let bytes = found.items.iter().map(|(_, entry)| ROW_BYTES + content(entry)).sum();
+    respond_within_budget(app, bytes, || match version {
+        ApiVersion::V1 | ApiVersion::V2 => {
+            bare(PageBody::new(found, |(key, entry)| rows::listed_v1(&key, &entry, with_key)))
         }
-        Dialect::Admin | Dialect::Console => {
-            success(PageRow::of(found, |(key, datum)| rows::listed_v3(&key, &datum)))
+        ApiVersion::Admin | ApiVersion::Console => {
+            success(PageBody::new(found, |(key, entry)| rows::listed_v3(&key, &entry)))
         }
     })
 }

@@ -8,70 +8,71 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
-use super::super::envelope::{Code, Dialect, Trouble, bare, result, success};
+use super::super::envelope::{ApiError, ApiVersion, ResultCode, bare, result, success};
 use super::super::response::{Response, TEXT, respond};
-use super::{ConfigOperation, ManageRequest};
-use crate::ask::{Load, Question, ask_all};
+use super::{AdminRequest, ConfigOperation};
+use crate::ask::{Load, PeerQuery, query_all};
 use crate::parameters;
 
 /// Timeout for a client metrics query: one second for the clients, plus the round trip between
 /// nodes.
-const PATIENCE: Duration = Duration::from_secs(3);
+const METRICS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for other nodes to report their load.
-const LOADS_WITHIN: Duration = Duration::from_secs(1);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(1);
 
-async fn asked<T: DeserializeOwned>(
-    request: &ManageRequest,
-    question: Question,
-    others_within: Option<Duration>,
+async fn query_nodes<T: DeserializeOwned>(
+    request: &AdminRequest,
+    query: PeerQuery,
+    peer_timeout: Option<Duration>,
 ) -> Vec<T> {
-    ask_all(&request.app.node, question, others_within.map(|limit| Instant::now() + limit)).await
+    query_all(&request.app.node, query, peer_timeout.map(|limit| Instant::now() + limit)).await
 }
 
-pub(super) async fn metrics(request: ManageRequest) -> Result<Response, Trouble> {
+pub(super) async fn metrics(request: AdminRequest) -> Result<Response, ApiError> {
     let (ip, key) = {
-        let pairs = request.checked()?;
-        let ip = request.required(&pairs, "ip")?;
-        let data_id = request.filled(&pairs, "dataId")?.unwrap_or_default();
-        let group = request.filled(&pairs, request.dialect.group())?.unwrap_or_default();
+        let params = request.checked_params()?;
+        let ip = request.required(&params, "ip")?;
+        let data_id = request.non_blank(&params, "dataId")?.unwrap_or_default();
+        let group = request.non_blank(&params, request.version.group())?.unwrap_or_default();
         // In v1, a request without a key queries all configs that the client listens to.
-        let is_all = !request.dialect.is_v3() && (data_id.is_empty() || group.is_empty());
+        let is_all = !request.version.is_v3() && (data_id.is_empty() || group.is_empty());
         let key = if is_all {
             None
         } else {
-            parameters::key("", &data_id, &group).map_err(Trouble::invalid)?;
-            Some(request.key(&pairs)?.to_string())
+            parameters::key("", &data_id, &group).map_err(ApiError::invalid)?;
+            Some(request.key(&params)?.to_string())
         };
         (ip.trim().to_owned(), key)
     };
-    let others = (request.operation == ConfigOperation::ClientMetrics).then_some(PATIENCE);
-    let question = Question::ClientMetrics { ip, key };
-    let answers: Vec<Map<String, Value>> = asked(&request, question, others).await;
-    let merged: Map<String, Value> = answers.into_iter().flatten().collect();
-    Ok(if request.dialect == Dialect::V1 { bare(merged) } else { success(merged) })
+    let others = (request.operation == ConfigOperation::ClientMetrics).then_some(METRICS_TIMEOUT);
+    let query = PeerQuery::ClientMetrics { ip, key };
+    let responses: Vec<Map<String, Value>> = query_nodes(&request, query, others).await;
+    let merged: Map<String, Value> = responses.into_iter().flatten().collect();
+    Ok(if request.version == ApiVersion::V1 { bare(merged) } else { success(merged) })
 }
 
-pub(super) async fn current(request: &ManageRequest) -> Result<Response, Trouble> {
-    let mut rows: Vec<Map<String, Value>> = asked(request, Question::Connections, None).await;
+pub(super) async fn current(request: &AdminRequest) -> Result<Response, ApiError> {
+    let mut rows: Vec<Map<String, Value>> =
+        query_nodes(request, PeerQuery::Connections, None).await;
     let rows = rows.pop().unwrap_or_default();
-    Ok(if request.dialect == Dialect::V2 { bare(rows) } else { success(rows) })
+    Ok(if request.version == ApiVersion::V2 { bare(rows) } else { success(rows) })
 }
 
 /// Returns the load of each reachable node, and the total number of members.
-async fn loads(request: &ManageRequest) -> (Vec<Load>, usize) {
-    let mut loads: Vec<Load> = asked(request, Question::Load, Some(LOADS_WITHIN)).await;
+async fn loads(request: &AdminRequest) -> (Vec<Load>, usize) {
+    let mut loads: Vec<Load> = query_nodes(request, PeerQuery::Load, Some(LOAD_TIMEOUT)).await;
     loads.sort_by(|one, other| one.address.cmp(&other.address));
     (loads, request.app.node.status().members.len())
 }
 
-pub(super) async fn cluster(request: &ManageRequest) -> Result<Response, Trouble> {
+pub(super) async fn cluster(request: &AdminRequest) -> Result<Response, ApiError> {
     let (loads, members) = loads(request).await;
-    let is_old = request.dialect == Dialect::V2;
+    let is_old = request.version == ApiVersion::V2;
     let detail: Vec<Value> = loads.iter().map(|load| row(load, is_old)).collect();
     let counts: Vec<usize> = loads.iter().map(|load| load.connections).collect();
     let total: usize = counts.iter().sum();
     let average = total.checked_div(counts.len()).unwrap_or_default();
-    let answer = json!({
+    let response = json!({
         "detail": detail,
         "memberCount": members,
         "metricsCount": loads.len(),
@@ -79,14 +80,14 @@ pub(super) async fn cluster(request: &ManageRequest) -> Result<Response, Trouble
         "max": counts.iter().max(),
         "min": counts.iter().min(),
         "avg": average,
-        "threshold": tenth_more(average),
+        "threshold": format_threshold(average),
         "total": total,
     });
-    Ok(if is_old { bare(answer) } else { success(answer) })
+    Ok(if is_old { bare(response) } else { success(response) })
 }
 
 /// Returns `number * 1.1`, formatted like a Java float.
-fn tenth_more(number: usize) -> String {
+fn format_threshold(number: usize) -> String {
     let tenths = number * 11;
     format!("{}.{}", tenths / 10, tenths % 10)
 }
@@ -103,47 +104,47 @@ fn row(load: &Load, is_old: bool) -> Value {
         "load": load, "cpu": cpu})
 }
 
-fn done(dialect: Dialect, text: &'static str) -> Response {
-    if dialect == Dialect::V2 {
+fn done(version: ApiVersion, text: &'static str) -> Response {
+    if version == ApiVersion::V2 {
         return respond(StatusCode::OK, &TEXT, text);
     }
     success(Value::Null)
 }
 
-pub(super) async fn reload(request: ManageRequest) -> Result<Response, Trouble> {
+pub(super) async fn reload(request: AdminRequest) -> Result<Response, ApiError> {
     let (count, redirect) = {
-        let pairs = request.pairs()?;
-        let text = request.required(&pairs, "count")?;
+        let params = request.params()?;
+        let text = request.required(&params, "count")?;
         let count = text.trim().parse();
         let count = count.map_err(|_| {
-            Trouble::invalid(format!("invalid count {text:?}: expected a non-negative integer"))
+            ApiError::invalid(format!("invalid count {text:?}: expected a non-negative integer"))
         })?;
-        (count, request.filled(&pairs, "redirectAddress")?)
+        (count, request.non_blank(&params, "redirectAddress")?)
     };
     let node = request.app.node.status().id;
-    let question = Question::ReloadTo { node, count, redirect };
-    let _told: Vec<()> = asked(&request, question, None).await;
-    Ok(done(request.dialect, "success"))
+    let query = PeerQuery::ReloadTo { node, count, redirect };
+    let _responses: Vec<()> = query_nodes(&request, query, None).await;
+    Ok(done(request.version, "success"))
 }
 
-pub(super) async fn reload_client(request: ManageRequest) -> Result<Response, Trouble> {
-    let question = {
-        let pairs = request.pairs()?;
-        let id = request.required(&pairs, "connectionId")?;
-        Question::Reset { id, redirect: request.filled(&pairs, "redirectAddress")? }
+pub(super) async fn reload_client(request: AdminRequest) -> Result<Response, ApiError> {
+    let query = {
+        let params = request.params()?;
+        let id = request.required(&params, "connectionId")?;
+        PeerQuery::Reset { id, redirect: request.non_blank(&params, "redirectAddress")? }
     };
-    let _told: Vec<bool> = asked(&request, question, None).await;
-    Ok(done(request.dialect, "success"))
+    let _responses: Vec<bool> = query_nodes(&request, query, None).await;
+    Ok(done(request.version, "success"))
 }
 
-pub(super) async fn reload_smart(request: ManageRequest) -> Result<Response, Trouble> {
+pub(super) async fn reload_smart(request: AdminRequest) -> Result<Response, ApiError> {
     let factor = {
-        let pairs = request.pairs()?;
-        let text = request.filled(&pairs, "loaderFactor")?.unwrap_or_else(|| "0.1".to_owned());
+        let params = request.params()?;
+        let text = request.non_blank(&params, "loaderFactor")?.unwrap_or_else(|| "0.1".to_owned());
         let number = text.trim().trim_end_matches(['f', 'F']).parse::<f64>().ok();
         let allowed = number.filter(|number| (0.0..=10.0).contains(number));
         allowed.ok_or_else(|| {
-            Trouble::invalid(format!(
+            ApiError::invalid(format!(
                 "invalid loaderFactor {text:?}: expected a number between 0 and 10"
             ))
         })?
@@ -151,26 +152,26 @@ pub(super) async fn reload_smart(request: ManageRequest) -> Result<Response, Tro
     let (loads, members) = loads(&request).await;
     if loads.len() < members {
         let text = "Smart reload failed, please try again later.";
-        return Ok(match request.dialect {
-            Dialect::V2 => respond(StatusCode::OK, &TEXT, "Fail"),
-            Dialect::V1 | Dialect::Admin | Dialect::Console => {
-                result(StatusCode::OK, Code::SERVER, text)
+        return Ok(match request.version {
+            ApiVersion::V2 => respond(StatusCode::OK, &TEXT, "Fail"),
+            ApiVersion::V1 | ApiVersion::Admin | ApiVersion::Console => {
+                result(StatusCode::OK, ResultCode::SERVER, text)
             }
         });
     }
     let total: usize = loads.iter().map(|load| load.connections).sum();
     let average = total.div_ceil(members.max(1));
     for load in &loads {
-        if is_over(load.connections, average, factor) {
-            let question = Question::ReloadTo { node: load.node, count: average, redirect: None };
-            let _told: Vec<()> = asked(&request, question, Some(LOADS_WITHIN)).await;
+        if exceeds(load.connections, average, factor) {
+            let query = PeerQuery::ReloadTo { node: load.node, count: average, redirect: None };
+            let _responses: Vec<()> = query_nodes(&request, query, Some(LOAD_TIMEOUT)).await;
         }
     }
-    Ok(done(request.dialect, "Ok"))
+    Ok(done(request.version, "Ok"))
 }
 
 /// Returns whether `number` exceeds `other` by more than the fraction `factor`.
-fn is_over(number: usize, other: usize, factor: f64) -> bool {
+fn exceeds(number: usize, other: usize, factor: f64) -> bool {
     let float = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
     float(number) > float(other) * (1.0 + factor)
 }
@@ -180,11 +181,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares() {
+    fn threshold_is_ten_percent_above_average() {
         assert_eq!(
-            (tenth_more(0), tenth_more(1), tenth_more(10)),
+            (format_threshold(0), format_threshold(1), format_threshold(10)),
             ("0.0".into(), "1.1".into(), "11.0".into())
         );
-        assert!(is_over(12, 10, 0.1) && !is_over(11, 10, 0.1) && !is_over(0, 0, 0.0));
+        assert!(exceeds(12, 10, 0.1) && !exceeds(11, 10, 0.1) && !exceeds(0, 0, 0.0));
     }
 }

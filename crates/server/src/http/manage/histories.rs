@@ -4,128 +4,133 @@ use std::sync::Arc;
 
 use hyper::StatusCode;
 use quorate_core::key::GroupKey;
-use quorate_core::store::Stub;
+use quorate_core::store::HistoryEntry;
 
-use super::super::envelope::{Code, Dialect, PageRow, Trouble, bare, nothing, success};
+use super::super::envelope::{ApiError, ApiVersion, PageBody, ResultCode, bare, empty, success};
 use super::super::response::Response;
-use super::config::{ROW, large, walk};
-use super::{ManageRequest, rows};
+use super::config::{ROW_BYTES, respond_within_budget, scan};
+use super::{AdminRequest, rows};
 use crate::access::{Allowed, Read};
-use crate::failure::Failure;
+use crate::failure::OperationError;
 use crate::operations::search::SearchHit;
 use crate::operations::{Page, history, search};
-use crate::text::pairs::Pairs;
+use crate::text::pairs::FormParams;
 
 /// Maximum number of history entries per page.
-const LARGEST_PAGE: usize = 500;
+const MAX_PAGE_SIZE: usize = 500;
 
 /// Runs a handler that reads history from disk on a blocking thread.
 pub(super) async fn read(
-    request: ManageRequest,
-    answer: fn(&ManageRequest) -> Result<Response, Trouble>,
-) -> Result<Response, Trouble> {
-    let answered = tokio::task::spawn_blocking(move || answer(&request)).await;
-    answered.unwrap_or_else(|_| Err(Failure::History.into()))
+    request: AdminRequest,
+    handler: fn(&AdminRequest) -> Result<Response, ApiError>,
+) -> Result<Response, ApiError> {
+    let response = tokio::task::spawn_blocking(move || handler(&request)).await;
+    response.unwrap_or_else(|_| Err(OperationError::History.into()))
 }
 
-pub(super) fn list(request: &ManageRequest) -> Result<Response, Trouble> {
-    let pairs = request.checked()?;
-    let (number, size) = request.page(&pairs, 100, LARGEST_PAGE)?;
-    let is_blank = |name| pairs.first(name).ok().flatten().is_some_and(|it| it.trim().is_empty());
-    let found = if !request.dialect.is_v3() && ["dataId", "group"].into_iter().any(is_blank) {
+pub(super) fn list(request: &AdminRequest) -> Result<Response, ApiError> {
+    let params = request.checked_params()?;
+    let (number, size) = request.page(&params, 100, MAX_PAGE_SIZE)?;
+    let is_blank = |name| params.first(name).ok().flatten().is_some_and(|it| it.trim().is_empty());
+    let found = if !request.version.is_v3() && ["dataId", "group"].into_iter().any(is_blank) {
         // No config has a blank data ID or group.
-        request.sent(&pairs, "dataId")?;
-        request.sent(&pairs, "group")?;
+        request.require_present(&params, "dataId")?;
+        request.require_present(&params, "group")?;
         Page { total: 0, number, size, items: Vec::new() }
     } else {
-        history::list(&request.app.node, &request.allowed(&pairs)?, number, size)
+        history::list(&request.app.node, &request.authorized_key(&params)?, number, size)
     };
     let Page { total, number, size, items } = found;
     // Read the entries one at a time, because the contents of a whole page may be large.
-    let items = items.iter().map(|stub| {
-        let record = history::read(stub)?;
-        Ok(match request.dialect {
-            Dialect::V1 | Dialect::V2 => rows::history_v1(&record, false),
-            Dialect::Admin | Dialect::Console => rows::history_v3(&record, false),
+    let items = items.iter().map(|entry| {
+        let record = history::read(entry)?;
+        Ok(match request.version {
+            ApiVersion::V1 | ApiVersion::V2 => rows::history_v1(&record, false),
+            ApiVersion::Admin | ApiVersion::Console => rows::history_v3(&record, false),
         })
     });
-    let items = items.collect::<Result<Vec<_>, Failure>>()?;
-    let page = PageRow::of(Page { total, number, size, items }, |row| row);
-    Ok(if request.dialect == Dialect::V1 { bare(page) } else { success(page) })
+    let items = items.collect::<Result<Vec<_>, OperationError>>()?;
+    let page = PageBody::new(Page { total, number, size, items }, |row| row);
+    Ok(if request.version == ApiVersion::V1 { bare(page) } else { success(page) })
 }
 
 /// Returns the requested history entry, if it exists. Fails if it belongs to another config.
-fn asked(
-    request: &ManageRequest,
-    pairs: &Pairs<'_>,
+fn requested_entry(
+    request: &AdminRequest,
+    params: &FormParams<'_>,
     key: &Allowed<Read, GroupKey>,
-) -> Result<Option<Arc<Stub>>, Trouble> {
-    let text = request.required(pairs, "nid")?;
+) -> Result<Option<Arc<HistoryEntry>>, ApiError> {
+    let text = request.required(params, "nid")?;
     let id = text
         .trim()
         .parse()
-        .map_err(|_| Trouble::invalid(format!("For input string: \"{text}\"")))?;
+        .map_err(|_| ApiError::invalid(format!("For input string: \"{text}\"")))?;
     let record = history::record(&request.app.node, &request.client.caller, id);
     let Some(record) = record else { return Ok(None) };
     if record.key == **key {
         return Ok(Some(record));
     }
     let text = "Please check dataId, group or namespaceId.";
-    Err(Trouble::Known(StatusCode::FORBIDDEN, Code::DENIED, text.to_owned()))
+    Err(ApiError::Status(StatusCode::FORBIDDEN, ResultCode::DENIED, text.to_owned()))
 }
 
-fn shown(request: &ManageRequest, record: Option<&Arc<Stub>>) -> Result<Response, Trouble> {
-    let record = record.map(|stub| history::read(stub)).transpose()?;
-    match (request.dialect, record.as_deref()) {
-        (Dialect::V1, Some(record)) => Ok(bare(rows::history_v1(record, true))),
-        (Dialect::V1, None) => Ok(nothing()),
-        (Dialect::V2, record) => Ok(success(record.map(|it| rows::history_v1(it, true)))),
+fn render(
+    request: &AdminRequest,
+    record: Option<&Arc<HistoryEntry>>,
+) -> Result<Response, ApiError> {
+    let record = record.map(|entry| history::read(entry)).transpose()?;
+    match (request.version, record.as_deref()) {
+        (ApiVersion::V1, Some(record)) => Ok(bare(rows::history_v1(record, true))),
+        (ApiVersion::V1, None) => Ok(empty()),
+        (ApiVersion::V2, record) => Ok(success(record.map(|it| rows::history_v1(it, true)))),
         (_, Some(record)) => Ok(success(rows::history_v3(record, true))),
-        (_, None) => Err(Trouble::invalid("Source must not be null")),
+        (_, None) => Err(ApiError::invalid("Source must not be null")),
     }
 }
 
-pub(super) fn record(request: &ManageRequest) -> Result<Response, Trouble> {
-    let pairs = request.checked()?;
-    if request.dialect == Dialect::V1 && pairs.is("search", "accurate") {
+pub(super) fn record(request: &AdminRequest) -> Result<Response, ApiError> {
+    let params = request.checked_params()?;
+    if request.version == ApiVersion::V1 && params.is("search", "accurate") {
         return list(request);
     }
-    let key = request.allowed(&pairs)?;
-    shown(request, asked(request, &pairs, &key)?.as_ref())
+    let key = request.authorized_key(&params)?;
+    render(request, requested_entry(request, &params, &key)?.as_ref())
 }
 
-pub(super) fn detail(request: &ManageRequest) -> Result<Response, Trouble> {
-    let pairs = request.checked()?;
-    let key = request.allowed(&pairs)?;
-    let Some(stub) = asked(request, &pairs, &key)? else { return Ok(success(None::<()>)) };
-    let made = history::made(&request.app.node, &stub)?;
-    Ok(success(rows::history_beside(&*history::read(&stub)?, made.as_ref())))
+pub(super) fn detail(request: &AdminRequest) -> Result<Response, ApiError> {
+    let params = request.checked_params()?;
+    let key = request.authorized_key(&params)?;
+    let Some(entry) = requested_entry(request, &params, &key)? else {
+        return Ok(success(None::<()>));
+    };
+    let next_version = history::content_after(&request.app.node, &entry)?;
+    Ok(success(rows::history_with_versions(&*history::read(&entry)?, next_version.as_ref())))
 }
 
-pub(super) fn previous(request: &ManageRequest) -> Result<Response, Trouble> {
-    let pairs = request.checked()?;
-    let key = request.allowed(&pairs)?;
-    let id = request.required(&pairs, "id")?;
-    let is_of_key = id.trim().parse() == Ok(search::id_of(&key));
-    let record = history::previous(&request.app.node, &key).filter(|_| is_of_key);
-    shown(request, record.as_ref())
+pub(super) fn previous(request: &AdminRequest) -> Result<Response, ApiError> {
+    let params = request.checked_params()?;
+    let key = request.authorized_key(&params)?;
+    let id = request.required(&params, "id")?;
+    let matches_key = id.trim().parse() == Ok(search::config_id(&key));
+    let record = history::previous(&request.app.node, &key).filter(|_| matches_key);
+    render(request, record.as_ref())
 }
 
 /// Lists all configs of a namespace, without their content.
-pub(super) async fn configs(request: ManageRequest) -> Result<Response, Trouble> {
-    let dialect = request.dialect;
+pub(super) async fn configs(request: AdminRequest) -> Result<Response, ApiError> {
+    let version = request.version;
     let namespace = {
-        let pairs = request.checked()?;
-        request.sent(&pairs, dialect.namespace())?;
-        request.namespace(&pairs, dialect.namespace())?
+        let params = request.checked_params()?;
+        request.require_present(&params, version.namespace())?;
+        request.namespace(&params, version.namespace())?
     };
     let caller = request.client.caller.clone();
-    let listed = walk(&request.app, move |app, is_waited| {
-        let all = search::of_namespace(&app.node, &caller, &namespace, is_waited);
-        large(app, ROW * all.len(), || {
-            let row = |(key, datum): &SearchHit| rows::named_only(key, datum, dialect.is_v3());
+    let listed = scan(&request.app, move |app, cancellation| {
+        let all = search::in_namespace(&app.node, &caller, &namespace, cancellation);
+        respond_within_budget(app, ROW_BYTES * all.len(), || {
+            let row = |(key, entry): &SearchHit| rows::named_only(key, entry, version.is_v3());
             let all: Vec<_> = all.iter().map(row).collect();
-            if dialect == Dialect::V1 { bare(all) } else { success(all) }
+            if version == ApiVersion::V1 { bare(all) } else { success(all) }
         })
     });
     listed.await

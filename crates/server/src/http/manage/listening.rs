@@ -2,72 +2,72 @@
 
 use serde_json::json;
 
-use super::super::envelope::{Dialect, Trouble, bare, success};
+use super::super::envelope::{ApiError, ApiVersion, bare, success};
 use super::super::response::{Response, malformed};
-use super::{ManageRequest, check};
+use super::{AdminRequest, check};
 use crate::operations::listeners::{self, ClientHashes};
-use crate::text::pairs::Pairs;
+use crate::text::pairs::FormParams;
 use quorate_core::key::{GroupKey, PUBLIC_NAMESPACE};
 
 /// Renders listeners in the format of the API version. The misspelled field name is Nacos's.
-fn answer(dialect: Dialect, asked: &str, claims: &ClientHashes) -> Response {
-    match dialect {
-        Dialect::V1 | Dialect::V2 => {
-            bare(json!({"collectStatus": 200, "lisentersGroupkeyStatus": claims}))
+fn respond(version: ApiVersion, query_type: &str, md5s: &ClientHashes) -> Response {
+    match version {
+        ApiVersion::V1 | ApiVersion::V2 => {
+            bare(json!({"collectStatus": 200, "lisentersGroupkeyStatus": md5s}))
         }
-        Dialect::Admin | Dialect::Console => {
-            success(json!({"queryType": asked, "listenersStatus": claims}))
+        ApiVersion::Admin | ApiVersion::Console => {
+            success(json!({"queryType": query_type, "listenersStatus": md5s}))
         }
     }
 }
 
 /// Returns whether to include the listeners of other nodes.
-fn is_everywhere(request: &ManageRequest, pairs: &Pairs<'_>) -> Result<bool, Trouble> {
-    request.flag(pairs, "aggregation", true)
+fn is_aggregated(request: &AdminRequest, params: &FormParams<'_>) -> Result<bool, ApiError> {
+    request.flag(params, "aggregation", true)
 }
 
-pub(super) async fn of_key(request: ManageRequest) -> Result<Response, Trouble> {
-    let (key, is_everywhere) = {
-        let pairs = request.checked()?;
-        let key = if request.dialect == Dialect::V1 {
-            let data_id = request.required(&pairs, "dataId")?;
-            let group = request.required(&pairs, "group")?;
+pub(super) async fn by_key(request: AdminRequest) -> Result<Response, ApiError> {
+    let (key, is_aggregated) = {
+        let params = request.checked_params()?;
+        let key = if request.version == ApiVersion::V1 {
+            let data_id = request.required(&params, "dataId")?;
+            let group = request.required(&params, "group")?;
             let group = if group.trim().is_empty() { "DEFAULT_GROUP" } else { &group };
-            let namespace = pairs.first("tenant").map_err(malformed)?.unwrap_or_default();
+            let namespace = params.first("tenant").map_err(malformed)?.unwrap_or_default();
             check::key(&namespace, &data_id, group)?
         } else {
-            request.key(&pairs)?
+            request.key(&params)?
         };
-        (request.client.caller.may(key)?, is_everywhere(&request, &pairs)?)
+        (request.client.caller.authorize(key)?, is_aggregated(&request, &params)?)
     };
-    let claims = listeners::of_key(&request.app.node, &key, is_everywhere).await;
-    Ok(answer(request.dialect, "config", &claims))
+    let md5s = listeners::by_key(&request.app.node, &key, is_aggregated).await;
+    Ok(respond(request.version, "config", &md5s))
 }
 
-pub(super) async fn of_ip(request: ManageRequest) -> Result<Response, Trouble> {
-    let dialect = request.dialect;
-    let (ip, namespace, is_everywhere) = {
-        let pairs = request.checked()?;
-        let ip = request.required(&pairs, "ip")?;
-        let is_all = request.flag(&pairs, "all", false)?;
-        let namespace = request.namespace(&pairs, dialect.namespace())?;
-        (ip, (!is_all).then_some(namespace), is_everywhere(&request, &pairs)?)
+pub(super) async fn by_ip(request: AdminRequest) -> Result<Response, ApiError> {
+    let version = request.version;
+    let (ip, namespace, is_aggregated) = {
+        let params = request.checked_params()?;
+        let ip = request.required(&params, "ip")?;
+        let is_all = request.flag(&params, "all", false)?;
+        let namespace = request.namespace(&params, version.namespace())?;
+        (ip, (!is_all).then_some(namespace), is_aggregated(&request, &params)?)
     };
     let (node, caller) = (&request.app.node, &request.client.caller);
-    let found = listeners::of_ip(node, caller, ip.trim(), is_everywhere).await;
-    let mut claims = ClientHashes::new();
+    let found = listeners::by_ip(node, caller, ip.trim(), is_aggregated).await;
+    let mut md5s = ClientHashes::new();
     for (key, md5) in found {
-        if namespace.as_ref().is_none_or(|wanted| wanted.as_str() == key.namespace()) {
-            claims.insert(written(&key, dialect), md5);
+        if namespace.as_ref().is_none_or(|requested| requested.as_str() == key.namespace()) {
+            md5s.insert(format_key(&key, version), md5);
         }
     }
-    Ok(answer(dialect, "ip", &claims))
+    Ok(respond(version, "ip", &md5s))
 }
 
 /// Formats a group key for a response. v1 omits the `public` namespace.
-fn written(key: &GroupKey, dialect: Dialect) -> String {
+fn format_key(key: &GroupKey, version: ApiVersion) -> String {
     let mut text = key.to_string();
-    if dialect == Dialect::V1 && key.namespace() == PUBLIC_NAMESPACE {
+    if version == ApiVersion::V1 && key.namespace() == PUBLIC_NAMESPACE {
         text.truncate(text.len() - PUBLIC_NAMESPACE.len() - "+".len());
     }
     text

@@ -5,9 +5,9 @@ use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::super::envelope::{Code, Dialect, Trouble, rest, result, success};
+use super::super::envelope::{ApiError, ApiVersion, ResultCode, rest, result, success};
 use super::super::response::{JSON, Response, TEXT, respond};
-use super::{ConfigOperation, ManageRequest};
+use super::{AdminRequest, ConfigOperation};
 use crate::telemetry;
 
 #[derive(Deserialize)]
@@ -18,19 +18,19 @@ struct LogLevelForm {
 }
 
 /// Sets a log level from parameters, or from the JSON body that the v2 and v3 core routes use.
-pub(super) fn set_log(request: &ManageRequest) -> Result<Response, Trouble> {
-    let LogLevelForm { log_name, log_level } = match serde_json::from_slice(&request.whole.bytes) {
+pub(super) fn set_log(request: &AdminRequest) -> Result<Response, ApiError> {
+    let LogLevelForm { log_name, log_level } = match serde_json::from_slice(&request.body.bytes) {
         Ok(level) => level,
         Err(_) => {
-            let pairs = request.pairs()?;
-            let log_name = request.required(&pairs, "logName")?;
-            LogLevelForm { log_name, log_level: request.required(&pairs, "logLevel")? }
+            let params = request.params()?;
+            let log_name = request.required(&params, "logName")?;
+            LogLevelForm { log_name, log_level: request.required(&params, "logLevel")? }
         }
     };
-    telemetry::set_level(&log_name, &log_level).map_err(Trouble::invalid)?;
-    Ok(match (request.dialect, request.operation) {
-        (Dialect::V1, _) => respond(StatusCode::OK, &TEXT, "200"),
-        (Dialect::V2, _) => rest(200, None, serde_json::Value::Null),
+    telemetry::set_level(&log_name, &log_level).map_err(ApiError::invalid)?;
+    Ok(match (request.version, request.operation) {
+        (ApiVersion::V1, _) => respond(StatusCode::OK, &TEXT, "200"),
+        (ApiVersion::V2, _) => rest(200, None, serde_json::Value::Null),
         (_, ConfigOperation::SetCoreLog) => success(serde_json::Value::Null),
         _ => success(format!(
             "Log level updated successfully! Module: {log_name}, Log Level: {log_level}"
@@ -40,11 +40,11 @@ pub(super) fn set_log(request: &ManageRequest) -> Result<Response, Trouble> {
 
 /// Returns an empty list of ID generators. A config's ID is derived from its key, and a history
 /// entry's from its revision.
-pub(super) fn ids(request: &ManageRequest) -> Response {
-    match request.dialect {
-        Dialect::V1 => rest(200, None, json!({})),
-        Dialect::V2 => rest(200, None, json!([])),
-        Dialect::Admin | Dialect::Console => success(json!([])),
+pub(super) fn ids(request: &AdminRequest) -> Response {
+    match request.version {
+        ApiVersion::V1 => rest(200, None, json!({})),
+        ApiVersion::V2 => rest(200, None, json!([])),
+        ApiVersion::Admin | ApiVersion::Console => success(json!([])),
     }
 }
 
@@ -54,26 +54,26 @@ pub(super) fn health() -> Response {
 
 /// Reports success without doing anything, because a node serves its state directly and has no
 /// cache to refresh.
-pub(super) fn local_cache(request: &ManageRequest) -> Response {
-    if request.dialect == Dialect::V1 {
+pub(super) fn local_cache(request: &AdminRequest) -> Response {
+    if request.version == ApiVersion::V1 {
         return respond(StatusCode::OK, &JSON, "200");
     }
     success("Local cache updated from store successfully!")
 }
 
 /// Reports that the storage is not Derby.
-pub(super) fn derby(request: &ManageRequest) -> Result<Response, Trouble> {
-    let is_query = request.head.method == Method::GET;
+pub(super) fn derby(request: &AdminRequest) -> Result<Response, ApiError> {
+    let is_query = request.parts.method == Method::GET;
     if is_query {
-        request.sent(&request.pairs()?, "sql")?;
+        request.require_present(&request.params()?, "sql")?;
     }
     let text = if is_query {
         "The current storage mode is not Derby"
     } else {
         "Limited to embedded storage mode"
     };
-    if request.dialect == Dialect::V1 {
+    if request.version == ApiVersion::V1 {
         return Ok(rest(500, Some(text), serde_json::Value::Null));
     }
-    Ok(result(StatusCode::OK, Code(30000, text), serde_json::Value::Null))
+    Ok(result(StatusCode::OK, ResultCode(30000, text), serde_json::Value::Null))
 }

@@ -1,7 +1,7 @@
 //! The config administration operations and their API versions. Paths and permissions are in
 //! [`table`](super::super::table).
 
-use super::super::envelope::Dialect;
+use super::super::envelope::ApiVersion;
 
 /// A config administration operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub(crate) enum ConfigOperation {
     /// Gets a config's metadata.
     Catalog,
     /// Updates a config's tags and description.
-    Describe,
+    UpdateMetadata,
     Search,
     Clone,
     Beta,
@@ -55,7 +55,7 @@ pub(crate) enum ConfigOperation {
     /// Queries the metrics of the clients at an address, on all nodes.
     ClientMetrics,
     /// Queries the metrics of the clients at an address, on this node only.
-    ClientMetricsHere,
+    LocalClientMetrics,
     /// Lists this node's gRPC connections.
     Loader,
     /// Reports the number of connections of each node.
@@ -70,7 +70,7 @@ pub(crate) enum ConfigOperation {
 
 impl ConfigOperation {
     /// Returns whether the operation changes the server's own behavior.
-    const fn is_of_server(self) -> bool {
+    const fn affects_server(self) -> bool {
         matches!(
             self,
             Self::SetCapacity
@@ -86,7 +86,7 @@ impl ConfigOperation {
 /// An operation and its API version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ConfigRoute {
-    pub(crate) dialect: Dialect,
+    pub(crate) version: ApiVersion,
     pub(crate) operation: ConfigOperation,
     /// Whether the route changes anything, derived from its required permission.
     pub(crate) writes: bool,
@@ -98,6 +98,6 @@ impl ConfigRoute {
     pub(super) const fn is_for_operators(self) -> bool {
         // Refreshing the local cache has no effect.
         let writes = self.writes && !matches!(self.operation, ConfigOperation::LocalCache);
-        self.operation.is_of_server() || (writes && self.dialect.is_v3())
+        self.operation.affects_server() || (writes && self.version.is_v3())
     }
 }

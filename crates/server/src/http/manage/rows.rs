@@ -1,17 +1,17 @@
 //! JSON representations of configs, history entries and namespaces, with fields in Nacos's order.
 
 use quorate_core::key::GroupKey;
-use quorate_core::kind::config::ConfigDatum;
-use quorate_core::kind::gray::{Gray, Rule};
-use quorate_core::kind::history::{History, Kept};
+use quorate_core::kind::config::ConfigEntry;
+use quorate_core::kind::gray::{GrayRelease, GrayRule};
+use quorate_core::kind::history::{HistoryPayload, HistoryRecord};
 use serde_json::{Map, Value, json};
 
 use crate::operations::namespace::ListedNamespace;
-use crate::operations::search::id_of;
+use crate::operations::search::config_id;
 use crate::text::date::iso8601;
 
 /// Returns the string, or `null` if it is empty.
-fn filled(text: &str) -> Value {
+fn null_if_empty(text: &str) -> Value {
     if text.is_empty() { Value::Null } else { Value::from(text) }
 }
 
@@ -20,25 +20,25 @@ fn text(content: &[u8]) -> String {
 }
 
 /// Renders a config for a v1 list.
-pub(super) fn listed_v1(key: &GroupKey, datum: &ConfigDatum, with_key: bool) -> Value {
-    let detail = datum.detail();
+pub(super) fn listed_v1(key: &GroupKey, entry: &ConfigEntry, with_key: bool) -> Value {
+    let detail = entry.detail();
     json!({
-        "id": id_of(key).to_string(),
+        "id": config_id(key).to_string(),
         "dataId": key.data_id(),
         "group": key.group(),
-        "content": text(&datum.content()),
-        "md5": datum.md5().to_string(),
+        "content": text(&entry.content()),
+        "md5": entry.md5().to_string(),
         "encryptedDataKey": if with_key { Value::from(detail.encrypted_data_key) } else { Value::Null },
         "tenant": key.namespace(),
         "appName": detail.app,
-        "type": datum.content_type().as_str(),
+        "type": entry.content_type().as_str(),
     })
 }
 
 /// Renders a config for the v1 detail response.
-pub(super) fn detail_v1(key: &GroupKey, datum: &ConfigDatum) -> Value {
-    let mut row = listed_v1(key, datum, true);
-    if let (Some(row), Value::Object(more)) = (row.as_object_mut(), described(datum, false)) {
+pub(super) fn detail_v1(key: &GroupKey, entry: &ConfigEntry) -> Value {
+    let mut row = listed_v1(key, entry, true);
+    if let (Some(row), Value::Object(more)) = (row.as_object_mut(), metadata(entry, false)) {
         row.extend(more);
     }
     row
@@ -46,22 +46,22 @@ pub(super) fn detail_v1(key: &GroupKey, datum: &ConfigDatum) -> Value {
 
 /// Renders a config's metadata. `with_type` adds the type, for responses that contain only
 /// metadata.
-pub(super) fn described(datum: &ConfigDatum, with_type: bool) -> Value {
-    let detail = datum.detail();
+pub(super) fn metadata(entry: &ConfigEntry, with_type: bool) -> Value {
+    let detail = entry.detail();
     let mut row = Map::new();
     let mut put = |name: &str, value: Value| drop(row.insert(name.to_owned(), value));
-    put("createTime", datum.modified().0.into());
-    put("modifyTime", datum.modified().0.into());
-    put("createUser", filled(&detail.writer.user));
-    put("createIp", filled(&detail.writer.ip));
-    put("desc", filled(&detail.description));
-    put("use", filled(&detail.used_for));
-    put("effect", filled(&detail.effect));
+    put("createTime", entry.modified().0.into());
+    put("modifyTime", entry.modified().0.into());
+    put("createUser", null_if_empty(&detail.source.user));
+    put("createIp", null_if_empty(&detail.source.ip));
+    put("desc", null_if_empty(&detail.description));
+    put("use", null_if_empty(&detail.used_for));
+    put("effect", null_if_empty(&detail.effect));
     if with_type {
-        put("type", datum.content_type().as_str().into());
+        put("type", entry.content_type().as_str().into());
     }
-    put("schema", filled(&detail.schema));
-    put("configTags", filled(&detail.tags));
+    put("schema", null_if_empty(&detail.schema));
+    put("configTags", null_if_empty(&detail.tags));
     Value::Object(row)
 }
 
@@ -87,8 +87,8 @@ fn basic(
 }
 
 /// Returns the MD5 and type of the formal content.
-fn content_of(datum: &ConfigDatum) -> (Option<String>, Option<&'static str>) {
-    (Some(datum.md5().to_string()), Some(datum.content_type().as_str()))
+fn md5_and_type(entry: &ConfigEntry) -> (Option<String>, Option<&'static str>) {
+    (Some(entry.md5().to_string()), Some(entry.content_type().as_str()))
 }
 
 fn with(mut row: Value, more: Value) -> Value {
@@ -99,36 +99,36 @@ fn with(mut row: Value, more: Value) -> Value {
 }
 
 /// Renders a config for a v3 list.
-pub(super) fn listed_v3(key: &GroupKey, datum: &ConfigDatum) -> Value {
-    let detail = datum.detail();
-    let row = basic(key, &id_of(key).to_string(), content_of(datum), &detail.app, (0, 0));
+pub(super) fn listed_v3(key: &GroupKey, entry: &ConfigEntry) -> Value {
+    let detail = entry.detail();
+    let row = basic(key, &config_id(key).to_string(), md5_and_type(entry), &detail.app, (0, 0));
     let mut fields = Map::new();
     for (name, value) in row.as_object().into_iter().flatten() {
         fields.insert(name.clone(), value.clone());
         // Nacos 3.2 adds these two fields. Insert them here so that the last field stays last.
         if name == "md5" {
-            fields.insert("desc".to_owned(), filled(&detail.description));
-            fields.insert("configTags".to_owned(), filled(&detail.tags));
+            fields.insert("desc".to_owned(), null_if_empty(&detail.description));
+            fields.insert("configTags".to_owned(), null_if_empty(&detail.tags));
         }
     }
     Value::Object(fields)
 }
 
 /// Renders a config for the v3 detail response.
-pub(super) fn detail_v3(key: &GroupKey, datum: &ConfigDatum) -> Value {
-    let detail = datum.detail();
-    let modified = datum.modified().0;
-    let id = id_of(key).to_string();
-    let row = basic(key, &id, content_of(datum), &detail.app, (modified, modified));
+pub(super) fn detail_v3(key: &GroupKey, entry: &ConfigEntry) -> Value {
+    let detail = entry.detail();
+    let modified = entry.modified().0;
+    let id = config_id(key).to_string();
+    let row = basic(key, &id, md5_and_type(entry), &detail.app, (modified, modified));
     let row = with(
         row,
         json!({
-        "content": text(&datum.content()),
-        "desc": filled(&detail.description),
+        "content": text(&entry.content()),
+        "desc": null_if_empty(&detail.description),
         "encryptedDataKey": detail.encrypted_data_key,
-        "createUser": filled(&detail.writer.user),
-        "createIp": filled(&detail.writer.ip),
-        "configTags": filled(&detail.tags),
+        "createUser": null_if_empty(&detail.source.user),
+        "createIp": null_if_empty(&detail.source.ip),
+        "configTags": null_if_empty(&detail.tags),
         }),
     );
     // Nacos omits these fields. A publish without them clears them, so editors need their values.
@@ -138,11 +138,11 @@ pub(super) fn detail_v3(key: &GroupKey, datum: &ConfigDatum) -> Value {
 }
 
 /// Renders a config for a namespace's list, without content or MD5.
-pub(super) fn named_only(key: &GroupKey, datum: &ConfigDatum, is_v3: bool) -> Value {
-    let app = datum.detail().app;
-    let kind = datum.content_type().as_str();
+pub(super) fn named_only(key: &GroupKey, entry: &ConfigEntry, is_v3: bool) -> Value {
+    let app = entry.detail().app;
+    let kind = entry.content_type().as_str();
     if is_v3 {
-        return basic(key, "0", (None, Some(kind)), &app, (0, datum.modified().0));
+        return basic(key, "0", (None, Some(kind)), &app, (0, entry.modified().0));
     }
     json!({
         "id": "0",
@@ -154,12 +154,12 @@ pub(super) fn named_only(key: &GroupKey, datum: &ConfigDatum, is_v3: bool) -> Va
         "tenant": key.namespace(),
         "appName": app,
         "type": kind,
-        "lastModified": datum.modified().0,
+        "lastModified": entry.modified().0,
     })
 }
 
 /// Renders a gray release rule as Nacos stores it.
-fn rule_text(gray: &Gray) -> String {
+fn rule_text(gray: &GrayRelease) -> String {
     json!({
         "type": gray.rule.kind(),
         "version": "1.0.0",
@@ -169,15 +169,15 @@ fn rule_text(gray: &Gray) -> String {
     .to_string()
 }
 
-fn addresses(gray: &Gray) -> &str {
+fn addresses(gray: &GrayRelease) -> &str {
     match &gray.rule {
-        Rule::Beta(addresses) => addresses,
-        Rule::Tag(_) => "",
+        GrayRule::Beta(addresses) => addresses,
+        GrayRule::Tag(_) => "",
     }
 }
 
 /// Renders a beta release for v1.
-pub(super) fn beta_v1(key: &GroupKey, gray: &Gray) -> Value {
+pub(super) fn beta_v1(key: &GroupKey, gray: &GrayRelease) -> Value {
     json!({
         "id": gray.create_revision.0.to_string(),
         "dataId": key.data_id(),
@@ -193,7 +193,7 @@ pub(super) fn beta_v1(key: &GroupKey, gray: &Gray) -> Value {
 }
 
 /// Renders a gray release for v3. The console API adds the type of the formal content.
-pub(super) fn gray_v3(key: &GroupKey, gray: &Gray, kind: Option<&str>) -> Value {
+pub(super) fn gray_v3(key: &GroupKey, gray: &GrayRelease, kind: Option<&str>) -> Value {
     let id = gray.create_revision.0.to_string();
     let content = (Some(gray.md5.to_string()), kind);
     with(
@@ -202,8 +202,8 @@ pub(super) fn gray_v3(key: &GroupKey, gray: &Gray, kind: Option<&str>) -> Value 
             "content": text(&gray.content),
             "desc": null,
             "encryptedDataKey": gray.encrypted_data_key,
-            "createUser": filled(&gray.writer.user),
-            "createIp": filled(&gray.writer.ip),
+            "createUser": null_if_empty(&gray.source.user),
+            "createIp": null_if_empty(&gray.source.ip),
             "configTags": null,
             "grayName": gray.name,
             "grayRule": rule_text(gray),
@@ -213,27 +213,27 @@ pub(super) fn gray_v3(key: &GroupKey, gray: &Gray, kind: Option<&str>) -> Value 
 
 /// Renders `extInfo`: the fields of a history entry that have no column in Nacos's table, and the
 /// cause of the change.
-fn extra(kept: &Kept, record: Option<&History>) -> String {
+fn ext_info(payload: &HistoryPayload, record: Option<&HistoryRecord>) -> String {
     let mut row = Map::new();
     let mut put = |name: &str, value: &str| {
         if !value.is_empty() {
             row.insert(name.to_owned(), value.into());
         }
     };
-    match kept {
-        Kept::Formal(datum) => {
-            let detail = datum.detail();
-            put("src_user", &detail.writer.user);
-            put("type", datum.content_type().as_str());
+    match payload {
+        HistoryPayload::Formal(entry) => {
+            let detail = entry.detail();
+            put("src_user", &detail.source.user);
+            put("type", entry.content_type().as_str());
             put("config_tags", &detail.tags);
             put("c_desc", &detail.description);
             put("c_use", &detail.used_for);
             put("effect", &detail.effect);
             put("c_schema", &detail.schema);
         }
-        Kept::Gray(gray) => {
+        HistoryPayload::Gray(gray) => {
             put("gray_name", &gray.name);
-            put("src_user", &gray.writer.user);
+            put("src_user", &gray.source.user);
             put("gray_rule", &rule_text(gray));
         }
     }
@@ -243,7 +243,7 @@ fn extra(kept: &Kept, record: Option<&History>) -> String {
             Cause::Publish => {}
             Cause::Import => put("cause", "import"),
             Cause::Clone => put("cause", "clone"),
-            Cause::Rollback { of } => {
+            Cause::Rollback { history_id: of } => {
                 put("cause", "rollback");
                 put("rollback_of", &of.to_string());
             }
@@ -253,13 +253,15 @@ fn extra(kept: &Kept, record: Option<&History>) -> String {
     Value::Object(row).to_string()
 }
 
-fn of_kept(kept: &Kept) -> (String, String, &'static str) {
-    match kept {
-        Kept::Formal(datum) => {
-            let detail = datum.detail();
+fn payload_fields(payload: &HistoryPayload) -> (String, String, &'static str) {
+    match payload {
+        HistoryPayload::Formal(entry) => {
+            let detail = entry.detail();
             (detail.app, detail.encrypted_data_key, "formal")
         }
-        Kept::Gray(gray) => (gray.app.to_string(), gray.encrypted_data_key.to_string(), "gray"),
+        HistoryPayload::Gray(gray) => {
+            (gray.app.to_string(), gray.encrypted_data_key.to_string(), "gray")
+        }
     }
 }
 
@@ -267,9 +269,9 @@ fn of_kept(kept: &Kept) -> (String, String, &'static str) {
 const CREATED: &str = "2010-05-05T00:00:00.000+00:00";
 
 /// Renders a history entry for v1 and v2, either complete or as a list row.
-pub(super) fn history_v1(record: &History, is_whole: bool) -> Value {
-    let (app, encrypted_data_key, publish_type) = of_kept(&record.kept);
-    let whole = |value: String| if is_whole { Value::from(value) } else { Value::Null };
+pub(super) fn history_v1(record: &HistoryRecord, is_detail: bool) -> Value {
+    let (app, encrypted_data_key, publish_type) = payload_fields(&record.payload);
+    let detail_only = |value: String| if is_detail { Value::from(value) } else { Value::Null };
     json!({
         "id": record.id.to_string(),
         "lastId": -1,
@@ -277,69 +279,72 @@ pub(super) fn history_v1(record: &History, is_whole: bool) -> Value {
         "group": record.key.group(),
         "tenant": record.key.namespace(),
         "appName": app,
-        "md5": whole(record.kept.md5().to_string()),
-        "content": is_whole.then(|| text(&record.kept.content())),
-        "srcIp": record.writer.ip,
-        "srcUser": filled(&record.writer.user),
-        "opType": format!("{:<10}", record.operation.letter()),
+        "md5": detail_only(record.payload.md5().to_string()),
+        "content": is_detail.then(|| text(&record.payload.content())),
+        "srcIp": record.source.ip,
+        "srcUser": null_if_empty(&record.source.user),
+        "opType": format!("{:<10}", record.operation.op_type()),
         "publishType": publish_type,
-        "grayName": record.kept.gray_name().unwrap_or_default(),
-        "extInfo": extra(&record.kept, Some(record)),
+        "grayName": record.payload.gray_name().unwrap_or_default(),
+        "extInfo": ext_info(&record.payload, Some(record)),
         "createdTime": CREATED,
         "lastModifiedTime": iso8601(record.time.0),
-        "encryptedDataKey": whole(encrypted_data_key),
+        "encryptedDataKey": detail_only(encrypted_data_key),
     })
 }
 
 /// Renders a history entry for v3, either complete or as a list row.
-pub(super) fn history_v3(record: &History, is_whole: bool) -> Value {
-    let (app, encrypted_data_key, publish_type) = of_kept(&record.kept);
+pub(super) fn history_v3(record: &HistoryRecord, is_detail: bool) -> Value {
+    let (app, encrypted_data_key, publish_type) = payload_fields(&record.payload);
     let id = record.id.to_string();
-    let content = match &record.kept {
-        _ if !is_whole => (None, None),
-        Kept::Formal(datum) => content_of(datum),
-        Kept::Gray(gray) => (Some(gray.md5.to_string()), None),
+    let content = match &record.payload {
+        _ if !is_detail => (None, None),
+        HistoryPayload::Formal(entry) => md5_and_type(entry),
+        HistoryPayload::Gray(gray) => (Some(gray.md5.to_string()), None),
     };
     let row = with(
         basic(&record.key, &id, content, &app, (record.time.0, record.time.0)),
         json!({
-            "srcIp": record.writer.ip,
-            "srcUser": filled(&record.writer.user),
-            "opType": record.operation.letter(),
+            "srcIp": record.source.ip,
+            "srcUser": null_if_empty(&record.source.user),
+            "opType": record.operation.op_type(),
             "publishType": publish_type,
         }),
     );
-    if !is_whole {
+    if !is_detail {
         return row;
     }
     with(
         row,
         json!({
-            "content": text(&record.kept.content()),
+            "content": text(&record.payload.content()),
             "encryptedDataKey": encrypted_data_key,
-            "grayName": record.kept.gray_name().unwrap_or_default(),
-            "extInfo": extra(&record.kept, Some(record)),
+            "grayName": record.payload.gray_name().unwrap_or_default(),
+            "extInfo": ext_info(&record.payload, Some(record)),
         }),
     )
 }
 
 /// Renders a history entry with the versions before and after the change.
-pub(super) fn history_beside(record: &History, made: Option<&Kept>) -> Value {
+pub(super) fn history_with_versions(
+    record: &HistoryRecord,
+    next: Option<&HistoryPayload>,
+) -> Value {
     use quorate_core::kind::history::Operation;
-    let (app, _, publish_type) = of_kept(&record.kept);
-    let show = |kept: Option<&Kept>, absent: Value| match kept {
+    let (app, _, publish_type) = payload_fields(&record.payload);
+    let show = |payload: Option<&HistoryPayload>, absent: Value| match payload {
         None => [absent.clone(), absent.clone(), absent.clone(), absent],
-        Some(kept) => [
-            kept.md5().to_string().into(),
-            text(&kept.content()).into(),
-            of_kept(kept).1.into(),
-            extra(kept, None).into(),
+        Some(payload) => [
+            payload.md5().to_string().into(),
+            text(&payload.content()).into(),
+            payload_fields(payload).1.into(),
+            ext_info(payload, None).into(),
         ],
     };
     let (original, updated) = match record.operation {
-        Operation::Insert => (show(None, "".into()), show(Some(&record.kept), Value::Null)),
-        Operation::Update => (show(Some(&record.kept), Value::Null), show(made, Value::Null)),
-        Operation::Delete => (show(Some(&record.kept), Value::Null), show(None, Value::Null)),
+        Operation::Insert => (show(None, "".into()), show(Some(&record.payload), Value::Null)),
+        Operation::Update => (show(Some(&record.payload), Value::Null), show(next, Value::Null)),
+        Operation::Delete => (show(Some(&record.payload), Value::Null), show(None, Value::Null)),
     };
     let [original_md5, original_content, original_key, original_extra] = original;
     let [updated_md5, updated_content, updated_key, updated_extra] = updated;
@@ -349,12 +354,12 @@ pub(super) fn history_beside(record: &History, made: Option<&Kept>) -> Value {
         "dataId": record.key.data_id(),
         "group": record.key.group(),
         "tenant": record.key.namespace(),
-        "opType": record.operation.letter(),
+        "opType": record.operation.op_type(),
         "publishType": publish_type,
-        "grayName": record.kept.gray_name().unwrap_or_default(),
+        "grayName": record.payload.gray_name().unwrap_or_default(),
         "appName": app,
-        "srcIp": record.writer.ip,
-        "srcUser": filled(&record.writer.user),
+        "srcIp": record.source.ip,
+        "srcUser": null_if_empty(&record.source.user),
         "originalMd5": original_md5,
         "originalContent": original_content,
         "originalEncryptedDataKey": original_key,

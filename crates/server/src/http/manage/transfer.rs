@@ -5,29 +5,29 @@ use std::fmt::Display;
 
 use hyper::StatusCode;
 use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
-use quorate_core::command::{Cause, Writer};
+use quorate_core::command::{Cause, WriteSource};
 use quorate_core::key::NamespaceId;
 use quorate_raft::node::Node;
 use serde_json::{Map, Value, json};
 
 use super::super::body;
 use super::super::check;
-use super::super::envelope::{Code, Dialect, Trouble};
+use super::super::envelope::{ApiError, ApiVersion, ResultCode};
 use super::super::options::{NO_DRY_RUN, is_dry_run};
-use super::super::response::{Response, hold, malformed, respond};
+use super::super::response::{Response, attach_permit, malformed, respond};
 use super::copy::{CopyOutcome, publish_all, read_policy, target};
-use super::{ConfigOperation, ManageRequest, config};
+use super::{AdminRequest, ConfigOperation, config};
 use crate::access::Caller;
 use crate::app::App;
-use crate::archive::{self, Archive, ArchiveError, Format, Item, Unrecognized};
-use crate::budget::Share;
+use crate::archive::{self, Archive, ArchiveError, ArchiveItem, Format, Unrecognized};
+use crate::budget::BudgetPermit;
 use crate::clock;
-use crate::failure::Failure;
-use crate::operations::bulk::Policy;
-use crate::operations::config::{PublishRequest, archived, check_fields, unarchived};
+use crate::failure::OperationError;
+use crate::operations::bulk::ConflictPolicy;
+use crate::operations::config::{PublishRequest, check_fields, from_archive_item, to_archive_item};
 use crate::operations::import::metadata::keep_stored_metadata;
-use crate::operations::search::{self, Filter, SearchHit, TextMatcher, Within};
-use crate::operations::waited::IsWaited;
+use crate::operations::search::{self, ConfigFilter, NamespaceScope, SearchHit, TextMatcher};
+use crate::operations::waited::Cancellation;
 use crate::parameters;
 use crate::text::date::{compact, zip_time};
 use crate::text::pairs::Form;
@@ -40,52 +40,52 @@ const MAX_LISTED: usize = 100;
 const FORM_OVERHEAD: usize = 4096;
 
 /// Responds with an archive of the configurations that `ids` or the filter selects.
-pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> {
+pub(super) async fn export(request: AdminRequest) -> Result<Response, ApiError> {
     let selection = read_selection(&request)?;
     // Nacos cannot import an archive that has tags, so the v3 API includes them only on request.
-    let with_tags = request.dialect == Dialect::V1 || request.pairs()?.is("withTags", "true");
-    let is_old = request.operation == ConfigOperation::Export;
-    let format = if is_old { Format::Old } else { Format::New { with_tags } };
+    let with_tags = request.version == ApiVersion::V1 || request.params()?.is("withTags", "true");
+    let is_v1_format = request.operation == ConfigOperation::Export;
+    let format = if is_v1_format { Format::Old } else { Format::New { with_tags } };
     let now = clock::unix_ms();
     let caller = request.client.caller.clone();
-    let packed = config::walk(&request.app, move |app, is_waited| {
-        let found = selection.find(&app.node, &caller, is_waited);
+    let zip_bytes = config::scan(&request.app, move |app, cancellation| {
+        let found = selection.find(&app.node, &caller, cancellation);
         let bytes: usize = found.iter().map(|(_, datum)| datum.content_bytes()).sum();
-        let mut share = Share::default();
+        let mut permit = BudgetPermit::default();
         if found.len() > MAX_EXPORTED {
             let text = format!(
                 "cannot export more than {MAX_EXPORTED} configurations; use a narrower filter"
             );
-            return Err(Trouble::invalid(text));
+            return Err(ApiError::invalid(text));
         }
         if bytes > app.imports.large_capacity() {
             return Err(exceeds_import_memory(app));
         }
-        if !app.answers.take(&mut share, bytes) {
-            return Err(Failure::AnswersInFlight.into());
+        if !app.responses.try_reserve(&mut permit, bytes) {
+            return Err(OperationError::ResponsesInFlight.into());
         }
-        let items = found.iter().map(|(key, datum)| archived(key, datum));
+        let items = found.iter().map(|(key, datum)| to_archive_item(key, datum));
         // Compression takes longer than the search, so it also stops if the client disconnects.
-        let items = is_waited.during(items);
-        let packed = archive::write(items, format, zip_time(now)).map_err(|error| {
+        let items = cancellation.until_canceled(items);
+        let zip_bytes = archive::write(items, format, zip_time(now)).map_err(|error| {
             if matches!(error, ArchiveError::Twice(_)) {
-                return Trouble::invalid(error.to_string());
+                return ApiError::invalid(error.to_string());
             }
             let status = StatusCode::INTERNAL_SERVER_ERROR;
-            Trouble::Known(status, Code::SERVER, error.to_string())
+            ApiError::Status(status, ResultCode::SERVER, error.to_string())
         });
-        let packed = packed?;
+        let zip_bytes = zip_bytes?;
         // An empty selection is a valid export, although import has no use for it.
         if !found.is_empty() {
-            check_importable(app, &packed)?;
+            check_importable(app, &zip_bytes)?;
         }
         // Only the archive stays in memory until the response is sent.
-        share.keep(packed.len());
-        Ok((packed, share))
+        permit.shrink_to(zip_bytes.len());
+        Ok((zip_bytes, permit))
     });
-    let (packed, share) = packed.await?;
-    let octets = HeaderValue::from_static("application/octet-stream");
-    let mut response = hold(respond(StatusCode::OK, &octets, packed), share);
+    let (zip_bytes, permit) = zip_bytes.await?;
+    let content_type = HeaderValue::from_static("application/octet-stream");
+    let mut response = attach_permit(respond(StatusCode::OK, &content_type, zip_bytes), permit);
     let name = format!("attachment;filename=nacos_config_export_{}.zip", compact(now));
     if let Ok(name) = HeaderValue::try_from(name) {
         response.headers_mut().insert(CONTENT_DISPOSITION, name);
@@ -94,17 +94,17 @@ pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> 
 }
 
 /// Rejects an archive that this node would refuse to import, by reading it as an import does.
-fn check_importable(app: &App, packed: &[u8]) -> Result<(), Trouble> {
-    let mut needed = packed.len() + FORM_OVERHEAD;
+fn check_importable(app: &App, zip_bytes: &[u8]) -> Result<(), ApiError> {
+    let mut needed = zip_bytes.len() + FORM_OVERHEAD;
     let limit = app.limits.body_bytes;
     if needed > limit {
         return Err(not_importable(format_args!(
             "the archive has {} bytes, and an upload is limited to {limit} bytes (form_body_max_bytes)",
-            packed.len()
+            zip_bytes.len()
         )));
     }
     let capacity = app.imports.large_capacity();
-    let read = archive::read(packed, &mut |bytes| {
+    let read = archive::read(zip_bytes, &mut |bytes| {
         needed += bytes;
         needed <= capacity
     });
@@ -115,7 +115,7 @@ fn check_importable(app: &App, packed: &[u8]) -> Result<(), Trouble> {
     }
 }
 
-fn exceeds_import_memory(app: &App) -> Trouble {
+fn exceeds_import_memory(app: &App) -> ApiError {
     not_importable(format_args!(
         "an import is limited to {} bytes, compressed and uncompressed together \
          (raise body_in_flight_max_bytes to increase the limit)",
@@ -123,45 +123,46 @@ fn exceeds_import_memory(app: &App) -> Trouble {
     ))
 }
 
-fn not_importable(reason: impl Display) -> Trouble {
-    Trouble::invalid(format!(
+fn not_importable(reason: impl Display) -> ApiError {
+    ApiError::invalid(format!(
         "the export is too large to be imported again: {reason}. Export fewer configurations at a \
          time, or use `quorate config export`."
     ))
 }
 
 /// The configurations to export. IDs override every filter except, in the v3 API, the namespace.
-enum Selection {
+enum ExportSelection {
     Ids(BTreeSet<u64>, Option<NamespaceId>),
-    Matching(Filter),
+    Matching(ConfigFilter),
 }
 
-impl Selection {
-    fn find(&self, node: &Node, caller: &Caller, is_waited: &IsWaited) -> Vec<SearchHit> {
+impl ExportSelection {
+    fn find(&self, node: &Node, caller: &Caller, cancellation: &Cancellation) -> Vec<SearchHit> {
         match self {
-            Self::Ids(ids, within) => {
-                search::by_ids(node, caller, (ids, within.as_ref()), is_waited)
+            Self::Ids(ids, scope) => {
+                search::by_ids(node, caller, (ids, scope.as_ref()), cancellation)
             }
             Self::Matching(filter) => {
-                search::search(node, caller, filter, (1, MAX_EXPORTED + 1), is_waited).items
+                search::search(node, caller, filter, (1, MAX_EXPORTED + 1), cancellation).items
             }
         }
     }
 }
 
-fn read_selection(request: &ManageRequest) -> Result<Selection, Trouble> {
-    let pairs = request.pairs()?;
-    check::namespace(&pairs)?;
-    let ids = config::ids(&pairs)?;
+fn read_selection(request: &AdminRequest) -> Result<ExportSelection, ApiError> {
+    let params = request.params()?;
+    check::namespace(&params)?;
+    let ids = config::ids(&params)?;
     if !ids.is_empty() {
-        return Ok(Selection::Ids(ids, config::within(request, &pairs)?));
+        return Ok(ExportSelection::Ids(ids, config::namespace_scope(request, &params)?));
     }
-    let filled = |name: &str| Ok::<_, Trouble>(request.filled(&pairs, name)?.unwrap_or_default());
-    Ok(Selection::Matching(Filter {
-        within: Within::One(request.namespace(&pairs, request.dialect.namespace())?),
-        data_id: TextMatcher::like(&filled("dataId")?),
-        group: TextMatcher::exact(&filled(request.dialect.group())?),
-        app: TextMatcher::exact(&filled("appName")?),
+    let non_blank =
+        |name: &str| Ok::<_, ApiError>(request.non_blank(&params, name)?.unwrap_or_default());
+    Ok(ExportSelection::Matching(ConfigFilter {
+        scope: NamespaceScope::One(request.namespace(&params, request.version.namespace())?),
+        data_id: TextMatcher::like(&non_blank("dataId")?),
+        group: TextMatcher::exact(&non_blank(request.version.group())?),
+        app: TextMatcher::exact(&non_blank("appName")?),
         content: TextMatcher::Any,
         tags: Vec::new(),
         types: Vec::new(),
@@ -169,84 +170,87 @@ fn read_selection(request: &ManageRequest) -> Result<Selection, Trouble> {
 }
 
 /// Publishes the configurations in an archive. Validates all of them before publishing any.
-pub(super) async fn import(request: ManageRequest) -> Result<Response, Trouble> {
-    request.settled().await?;
-    let ArchiveUpload { request, policy, copies, unrecognized, share } =
+pub(super) async fn import(request: AdminRequest) -> Result<Response, ApiError> {
+    request.read_barrier().await?;
+    let ArchiveUpload { request, policy, copies, unrecognized, permit } =
         body::off_thread(true, move || Ok(read_import(request))).await??;
-    let mut counts = publish_all(&request, policy, copies, share).await?;
-    add_unrecognized(&mut counts, request.dialect, unrecognized);
-    Ok(CopyOutcome::IMPORTED.answer(request.dialect, counts))
+    let mut counts = publish_all(&request, policy, copies, permit).await?;
+    add_unrecognized(&mut counts, request.version, unrecognized);
+    Ok(CopyOutcome::IMPORTED.respond(request.version, counts))
 }
 
 /// A parsed and validated upload.
 struct ArchiveUpload {
-    request: ManageRequest,
-    policy: Policy,
+    request: AdminRequest,
+    policy: ConflictPolicy,
     copies: Vec<PublishRequest>,
     unrecognized: Vec<Unrecognized>,
     /// The memory reservation for `copies`.
-    share: Share,
+    permit: BudgetPermit,
 }
 
 /// The error for a request without a multipart file.
-const AS_A_FILE: &str =
+const MULTIPART_REQUIRED: &str =
     "upload the archive as multipart form data, for example with curl --form file=@archive.zip";
 
-fn read_import(request: ManageRequest) -> Result<ArchiveUpload, Trouble> {
-    let form = body::form(&request.head.headers, &request.whole.bytes);
-    if !matches!(form, Form::Multipart { .. }) && request.whole.bytes.starts_with(b"PK") {
-        return Err(Trouble::invalid(AS_A_FILE));
+fn read_import(request: AdminRequest) -> Result<ArchiveUpload, ApiError> {
+    let form = body::form(&request.parts.headers, &request.body.bytes);
+    if !matches!(form, Form::Multipart { .. }) && request.body.bytes.starts_with(b"PK") {
+        return Err(ApiError::invalid(MULTIPART_REQUIRED));
     }
-    let pairs = request.checked()?;
-    if is_dry_run(&pairs).map_err(malformed)? {
-        return Err(Trouble::invalid(NO_DRY_RUN));
+    let params = request.checked_params()?;
+    if is_dry_run(&params).map_err(malformed)? {
+        return Err(ApiError::invalid(NO_DRY_RUN));
     }
-    let dialect = request.dialect;
-    let Some(file) = pairs.file() else {
-        return Err(CopyOutcome::NO_DATA.refuse_because(dialect, AS_A_FILE));
+    let api_version = request.version;
+    let Some(file) = params.file() else {
+        return Err(CopyOutcome::NO_DATA.reject_with_reason(api_version, MULTIPART_REQUIRED));
     };
-    let name = if dialect == Dialect::V1 { "namespace" } else { "namespaceId" };
-    let namespace = target(&request, &pairs, name)?;
-    let policy = read_policy(&request, &pairs)?;
-    let writer = request.writer(&pairs)?;
-    let mut share = Share::default();
-    let read = archive::read(file, &mut |bytes| request.app.imports.take(&mut share, bytes));
+    let name = if api_version == ApiVersion::V1 { "namespace" } else { "namespaceId" };
+    let namespace = target(&request, &params, name)?;
+    let policy = read_policy(&request, &params)?;
+    let writer = request.write_source(&params)?;
+    let mut permit = BudgetPermit::default();
+    let read =
+        archive::read(file, &mut |bytes| request.app.imports.try_reserve(&mut permit, bytes));
     let archive = read.map_err(|error| match error {
         ArchiveError::Metadata(_) => {
-            CopyOutcome::METADATA.refuse_because(dialect, &error.to_string())
+            CopyOutcome::METADATA.reject_with_reason(api_version, &error.to_string())
         }
         ArchiveError::TooLarge(_) => {
-            Trouble::Known(StatusCode::PAYLOAD_TOO_LARGE, Code::INVALID, error.to_string())
+            ApiError::Status(StatusCode::PAYLOAD_TOO_LARGE, ResultCode::INVALID, error.to_string())
         }
         ArchiveError::Unreadable(_) | ArchiveError::Twice(_) | ArchiveError::Write(_) => {
-            CopyOutcome::UNREADABLE.refuse_because(dialect, &error.to_string())
+            CopyOutcome::UNREADABLE.reject_with_reason(api_version, &error.to_string())
         }
     })?;
     if archive.items.is_empty() {
-        return Err(CopyOutcome::NO_DATA.refuse_because(dialect, &archive.explain_empty(file)));
+        return Err(
+            CopyOutcome::NO_DATA.reject_with_reason(api_version, &archive.explain_empty(file))
+        );
     }
     let Archive { items, unrecognized, .. } = archive;
     let mut copies = publish_requests(&request.client.caller, &namespace, items, &writer, policy)?;
-    if policy == Policy::Overwrite {
+    if policy == ConflictPolicy::Overwrite {
         keep_stored_metadata(&request.app.node, &mut copies);
     }
-    drop(pairs);
-    Ok(ArchiveUpload { request, policy, copies, unrecognized, share })
+    drop(params);
+    Ok(ArchiveUpload { request, policy, copies, unrecognized, permit })
 }
 
 /// Converts archive entries to publish requests. The error lists the invalid entries.
 fn publish_requests(
     caller: &Caller,
     namespace: &NamespaceId,
-    items: Vec<Item>,
-    writer: &Writer,
-    policy: Policy,
-) -> Result<Vec<PublishRequest>, Trouble> {
+    items: Vec<ArchiveItem>,
+    writer: &WriteSource,
+    policy: ConflictPolicy,
+) -> Result<Vec<PublishRequest>, ApiError> {
     let (mut requests, mut problems, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
     for item in items {
         let name = format!("{}/{}", item.group, item.data_id);
-        let key = parameters::named(namespace.as_str(), &item.data_id, &item.group);
-        let (content, content_type, describe) = unarchived(item);
+        let key = parameters::checked_key(namespace.as_str(), &item.data_id, &item.group);
+        let (content, content_type, describe) = from_archive_item(item);
         let key = key.and_then(|key| {
             parameters::content(&String::from_utf8_lossy(&content))?;
             check_fields(&describe, writer).map_err(|failure| failure.to_string())?;
@@ -259,10 +263,10 @@ fn publish_requests(
         match key {
             Ok(key) => requests.push(PublishRequest {
                 content_type,
-                describe,
+                metadata: describe,
                 presence: policy.presence(),
                 cause: Cause::Import,
-                ..PublishRequest::new(caller.may(key)?, content, writer.clone())
+                ..PublishRequest::new(caller.authorize(key)?, content, writer.clone())
             }),
             Err(reason) => problems.push(format!("{name}: {}", reason.trim_end())),
         }
@@ -271,19 +275,19 @@ fn publish_requests(
         let more = problems.split_off(MAX_LISTED).len();
         problems.push(format!("and {more} more"));
     }
-    if problems.is_empty() { Ok(requests) } else { Err(Trouble::invalid(problems.join("; "))) }
+    if problems.is_empty() { Ok(requests) } else { Err(ApiError::invalid(problems.join("; "))) }
 }
 
 /// Adds the entries that were not imported to the response, with Nacos's texts for the API version.
 fn add_unrecognized(
     counts: &mut Map<String, Value>,
-    dialect: Dialect,
+    api_version: ApiVersion,
     unrecognized: Vec<Unrecognized>,
 ) {
     if unrecognized.is_empty() {
         return;
     }
-    let is_english = dialect == Dialect::Admin;
+    let is_english = api_version == ApiVersion::Admin;
     let rows: Vec<Value> = unrecognized
         .into_iter()
         .map(|it| {
@@ -309,19 +313,19 @@ mod tests {
     use zip::DateTime;
 
     use super::*;
-    use crate::operations::waited::Waited;
+    use crate::operations::waited::CancelGuard;
 
     #[test]
     fn export_stops_when_client_disconnects() {
-        let mut waited = Some(Waited::default());
-        let is_waited = waited.as_ref().unwrap().watch();
+        let mut cancel_guard = Some(CancelGuard::default());
+        let cancellation = cancel_guard.as_ref().unwrap().cancellation();
         // Only the disconnect ends this iterator.
         let items = (0..).map(|at| {
-            drop(waited.take_if(|_| at == 3));
-            Item { group: "G".to_owned(), data_id: at.to_string(), ..Item::default() }
+            drop(cancel_guard.take_if(|_| at == 3));
+            ArchiveItem { group: "G".to_owned(), data_id: at.to_string(), ..ArchiveItem::default() }
         });
-        let items = is_waited.during(items);
-        let packed = archive::write(items, Format::Old, DateTime::default()).unwrap();
-        assert_eq!(archive::read(&packed, &mut |_| true).unwrap().items.len(), 3);
+        let items = cancellation.until_canceled(items);
+        let zip_bytes = archive::write(items, Format::Old, DateTime::default()).unwrap();
+        assert_eq!(archive::read(&zip_bytes, &mut |_| true).unwrap().items.len(), 3);
     }
 }

@@ -8,60 +8,63 @@ use quorate_core::naming::{Instance, ServiceKey};
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
-use super::super::envelope::{Dialect, Trouble};
+use super::super::envelope::{ApiError, ApiVersion};
 use super::super::response::Response;
 use super::{NamingRequest, rows};
 use crate::access::{Allowed, Read};
-use crate::ask::{Question, ask_all};
+use crate::ask::{PeerQuery, query_all};
 use crate::naming::subscribe::Subscriber;
 use crate::operations::naming::clients::{self, Publisher};
-use crate::operations::waited::IsWaited;
+use crate::operations::waited::Cancellation;
 
 /// Timeout for other nodes to report their connections.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
+const PEER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Returns all subscriptions on this node.
 fn subscriptions(request: &NamingRequest) -> Vec<(ServiceKey, Subscriber)> {
     let subscriptions = &request.app.naming.subscriptions;
     let all = subscriptions.services().into_iter();
     all.flat_map(|key| {
-        let of = subscriptions.of(&key);
-        of.into_iter().map(move |subscriber| (key.clone(), subscriber))
+        let subscribers = subscriptions.subscribers_of(&key);
+        subscribers.into_iter().map(move |subscriber| (key.clone(), subscriber))
     })
     .collect()
 }
 
-pub(super) fn list(request: &NamingRequest, is_waited: &IsWaited) -> Result<Response, Trouble> {
-    let publishers = clients::publishers(&request.app.node, None, is_waited);
+pub(super) fn list(
+    request: &NamingRequest,
+    cancellation: &Cancellation,
+) -> Result<Response, ApiError> {
+    let publishers = clients::publishers(&request.app.node, None, cancellation);
     let mut ids: BTreeSet<String> = publishers.into_iter().map(|it| it.client).collect();
     ids.extend(subscriptions(request).into_iter().map(|(_, it)| it.client));
     Ok(request.value(ids))
 }
 
 /// The registrations and subscriptions of one client.
-struct ClientFacts {
+struct ClientSummary {
     id: String,
     published: Vec<Publisher>,
     subscribed: Vec<(ServiceKey, Subscriber)>,
 }
 
-fn find(request: &NamingRequest, is_waited: &IsWaited) -> Result<ClientFacts, Trouble> {
+fn find(request: &NamingRequest, cancellation: &Cancellation) -> Result<ClientSummary, ApiError> {
     let id = request.parameters()?.required("clientId", "String")?.into_owned();
-    let published = clients::publishers(&request.app.node, Some(&id), is_waited);
+    let published = clients::publishers(&request.app.node, Some(&id), cancellation);
     let mut subscribed = subscriptions(request);
     subscribed.retain(|(_, subscriber)| subscriber.client == id);
-    Ok(ClientFacts { id, published, subscribed })
+    Ok(ClientSummary { id, published, subscribed })
 }
 
-fn absent(id: &str) -> Trouble {
-    Trouble::not_found(format!("clientId [ {id} ] not exist"))
+fn not_found(id: &str) -> ApiError {
+    ApiError::not_found(format!("clientId [ {id} ] not exist"))
 }
 
-pub(super) async fn get(request: &Arc<NamingRequest>) -> Result<Response, Trouble> {
-    let ClientFacts { id, published, subscribed } = request.walk(find).await?;
-    let deadline = Instant::now() + PATIENCE;
+pub(super) async fn get(request: &Arc<NamingRequest>) -> Result<Response, ApiError> {
+    let ClientSummary { id, published, subscribed } = request.scan(find).await?;
+    let deadline = Instant::now() + PEER_TIMEOUT;
     let connections: Vec<Map<String, Value>> =
-        ask_all(&request.app.node, Question::Connections, Some(deadline)).await;
+        query_all(&request.app.node, PeerQuery::Connections, Some(deadline)).await;
     let connection = connections.iter().find_map(|rows| rows.get(&id));
     if let Some(connection) = connection {
         let info = |name: &str| connection.pointer(&format!("/metaInfo/{name}"));
@@ -78,12 +81,12 @@ pub(super) async fn get(request: &Arc<NamingRequest>) -> Result<Response, Troubl
         })));
     }
     if published.is_empty() && subscribed.is_empty() {
-        return Err(absent(&id));
+        return Err(not_found(&id));
     }
     let (address, kind) = id.rsplit_once('#').unwrap_or((&id, "true"));
     let (ip, port) = address.rsplit_once(':').unwrap_or((address, "0"));
     let keys = published.iter().map(|it| &it.service).chain(subscribed.iter().map(|(key, _)| key));
-    let changed = keys.map(|key| request.app.node.naming().seen(key).refreshed_ms).max();
+    let changed = keys.map(|key| request.app.node.naming().view(key).refreshed_ms).max();
     Ok(request.value(json!({
         "clientId": id,
         "ephemeral": kind == "true",
@@ -99,38 +102,41 @@ pub(super) async fn get(request: &Arc<NamingRequest>) -> Result<Response, Troubl
 
 /// Renders a service with the field names of the API version, followed by the client's fields in
 /// `more`.
-fn of_service(dialect: Dialect, key: &ServiceKey, more: [(&str, Value); 2]) -> Value {
-    let (namespace, group) =
-        if dialect == Dialect::V2 { ("namespace", "group") } else { ("namespaceId", "groupName") };
+fn service_row(version: ApiVersion, key: &ServiceKey, more: [(&str, Value); 2]) -> Value {
+    let (namespace, group) = if version == ApiVersion::V2 {
+        ("namespace", "group")
+    } else {
+        ("namespaceId", "groupName")
+    };
     let mut row = Map::new();
     row.insert(namespace.to_owned(), key.namespace().into());
     row.insert(group.to_owned(), key.group().into());
     row.insert("serviceName".to_owned(), key.name().into());
     // v2 omits the fields that v3 writes as null.
-    let more = more.into_iter().filter(|(_, value)| dialect != Dialect::V2 || !value.is_null());
+    let more = more.into_iter().filter(|(_, value)| version != ApiVersion::V2 || !value.is_null());
     row.extend(more.map(|(name, value)| (name.to_owned(), value)));
     row.into()
 }
 
 pub(super) fn published(
     request: &NamingRequest,
-    is_waited: &IsWaited,
-) -> Result<Response, Trouble> {
-    let ClientFacts { id, published, subscribed } = find(request, is_waited)?;
+    cancellation: &Cancellation,
+) -> Result<Response, ApiError> {
+    let ClientSummary { id, published, subscribed } = find(request, cancellation)?;
     if published.is_empty() && subscribed.is_empty() {
-        return Err(absent(&id));
+        return Err(not_found(&id));
     }
-    let dialect = request.asked.dialect;
+    let version = request.route.version;
     let row = |publisher: &Publisher, it: &Instance| {
-        if dialect == Dialect::V2 {
+        if version == ApiVersion::V2 {
             let info = json!({"ip": it.ip, "port": it.port, "cluster": it.cluster()});
             let more = [("registeredInstance", info), ("", Value::Null)];
-            return of_service(dialect, &publisher.service, more);
+            return service_row(version, &publisher.service, more);
         }
         let (ip, port) = (&it.ip, it.port);
         let info = json!({"clientId": null, "ip": ip, "port": port, "clusterName": it.cluster()});
         let more = [("publisherInfo", info), ("subscriberInfo", Value::Null)];
-        of_service(dialect, &publisher.service, more)
+        service_row(version, &publisher.service, more)
     };
     let all = published.iter().flat_map(|it| it.instances.iter().map(move |one| row(it, one)));
     Ok(request.value(all.collect::<Vec<_>>()))
@@ -138,22 +144,22 @@ pub(super) fn published(
 
 pub(super) fn subscribed(
     request: &NamingRequest,
-    is_waited: &IsWaited,
-) -> Result<Response, Trouble> {
-    let ClientFacts { id, published, subscribed } = find(request, is_waited)?;
+    cancellation: &Cancellation,
+) -> Result<Response, ApiError> {
+    let ClientSummary { id, published, subscribed } = find(request, cancellation)?;
     if published.is_empty() && subscribed.is_empty() {
-        return Err(absent(&id));
+        return Err(not_found(&id));
     }
-    let dialect = request.asked.dialect;
+    let version = request.route.version;
     let row = |(key, it): &(ServiceKey, Subscriber)| {
         let address = rows::address(it);
-        if dialect == Dialect::V2 {
+        if version == ApiVersion::V2 {
             let info = json!({"app": it.app, "agent": it.agent, "addr": address});
-            return of_service(dialect, key, [("subscriberInfo", info), ("", Value::Null)]);
+            return service_row(version, key, [("subscriberInfo", info), ("", Value::Null)]);
         }
         let info =
             json!({"clientId": null, "appName": it.app, "agent": it.agent, "address": address});
-        of_service(dialect, key, [("publisherInfo", Value::Null), ("subscriberInfo", info)])
+        service_row(version, key, [("publisherInfo", Value::Null), ("subscriberInfo", info)])
     };
     Ok(request.value(subscribed.iter().map(row).collect::<Vec<_>>()))
 }
@@ -166,25 +172,25 @@ struct PublisherFilter {
 }
 
 impl PublisherFilter {
-    fn read(request: &NamingRequest) -> Result<Self, Trouble> {
+    fn read(request: &NamingRequest) -> Result<Self, ApiError> {
         let parameters = request.parameters()?;
         let port = parameters.text("port")?.map(|_| parameters.number("port", 0)).transpose()?;
         let ip = parameters.text("ip")?.map(|ip| ip.into_owned());
-        Ok(Self { key: request.allowed(&parameters)?, ip, port })
+        Ok(Self { key: request.authorized_key(&parameters)?, ip, port })
     }
 
-    fn is(&self, ip: &str, port: u16) -> bool {
+    fn matches(&self, ip: &str, port: u16) -> bool {
         self.ip.as_deref().is_none_or(|it| it == ip) && self.port.is_none_or(|it| it == port)
     }
 }
 
-pub(super) fn publishers_of(request: &NamingRequest) -> Result<Response, Trouble> {
-    let wanted = PublisherFilter::read(request)?;
-    let cluster = if request.asked.dialect == Dialect::V2 { "cluster" } else { "clusterName" };
-    let publishers = clients::publishers_of(&request.app.node, &wanted.key);
+pub(super) fn list_publishers(request: &NamingRequest) -> Result<Response, ApiError> {
+    let filter = PublisherFilter::read(request)?;
+    let cluster = if request.route.version == ApiVersion::V2 { "cluster" } else { "clusterName" };
+    let publishers = clients::publishers_of(&request.app.node, &filter.key);
     let mut rows = Vec::new();
     for Publisher { client, instances, .. } in &publishers {
-        for it in instances.iter().filter(|it| wanted.is(&it.ip, it.port)) {
+        for it in instances.iter().filter(|it| filter.matches(&it.ip, it.port)) {
             rows.push(
                 json!({"clientId": client, "ip": it.ip, "port": it.port, cluster: it.cluster()}),
             );
@@ -193,11 +199,11 @@ pub(super) fn publishers_of(request: &NamingRequest) -> Result<Response, Trouble
     Ok(request.value(rows))
 }
 
-pub(super) fn subscribers_of(request: &NamingRequest) -> Result<Response, Trouble> {
-    let wanted = PublisherFilter::read(request)?;
-    let mut all = request.app.naming.subscriptions.of(&wanted.key);
-    all.retain(|it| wanted.is(&it.ip, it.port));
-    let is_v2 = request.asked.dialect == Dialect::V2;
+pub(super) fn list_subscribers(request: &NamingRequest) -> Result<Response, ApiError> {
+    let filter = PublisherFilter::read(request)?;
+    let mut all = request.app.naming.subscriptions.subscribers_of(&filter.key);
+    all.retain(|it| filter.matches(&it.ip, it.port));
+    let is_v2 = request.route.version == ApiVersion::V2;
     let row = |it: &Subscriber| {
         if is_v2 {
             return json!({"clientId": it.client, "ip": it.ip, "port": it.port});

@@ -3,35 +3,35 @@
 use std::borrow::Cow;
 
 use hyper::StatusCode;
-use quorate_core::naming::{ClientId, Instance, InstanceId, Place, ServiceKey};
+use quorate_core::naming::{ClientId, Instance, InstanceAddress, InstanceId, ServiceKey};
 use serde_json::json;
 
-use super::super::envelope::{Dialect, Trouble, result};
+use super::super::envelope::{ApiError, ApiVersion, result};
 use super::super::response::{PLAIN_JSON, Response, TEXT, check_failed, respond};
 use super::texts::{self, BeatInfo};
-use super::{NamingOperation, NamingRequest, Parameters, code};
+use super::{NamingOperation, NamingParams, NamingRequest, code};
 use crate::access::{Allowed, Write};
 use crate::operations::naming::NamingCode;
-use crate::operations::naming::agreed::Overlay;
+use crate::operations::naming::agreed::InstanceOverride;
 use crate::operations::naming::instances::{self, BeatOutcome, MetadataEdit};
 use crate::parameters::naming as check;
 
 /// The service, the instance, and whether the instance is ephemeral.
 type InstanceTarget = (Allowed<Write, ServiceKey>, Instance, bool);
 
-fn named(request: &NamingRequest) -> Result<InstanceTarget, Trouble> {
+fn parse_target(request: &NamingRequest) -> Result<InstanceTarget, ApiError> {
     let parameters = request.parameters()?;
-    let (key, instance) = (request.allowed(&parameters)?, parameters.instance()?);
+    let (key, instance) = (request.authorized_key(&parameters)?, parameters.instance()?);
     let is_ephemeral = parameters.is_ephemeral()?;
     instances::check(&instance)?;
     Ok((key, instance, is_ephemeral))
 }
 
-pub(super) async fn register(request: &NamingRequest) -> Result<Response, Trouble> {
-    let (key, instance, is_ephemeral) = named(request)?;
+pub(super) async fn register(request: &NamingRequest) -> Result<Response, ApiError> {
+    let (key, instance, is_ephemeral) = parse_target(request)?;
     let node = &request.app.node;
     if is_ephemeral {
-        let client = ClientId::of_address(&instance.ip, instance.port);
+        let client = ClientId::for_address(&instance.ip, instance.port);
         instances::register(node, &key, &client, Box::new([instance]))?;
     } else {
         instances::register_persistent(node, &key, &instance, request.app.deadline()).await?;
@@ -41,18 +41,18 @@ pub(super) async fn register(request: &NamingRequest) -> Result<Response, Troubl
 
 /// Handles a v3 registration or heartbeat. A heartbeat never registers; an unknown instance gets an
 /// error code with HTTP 200.
-pub(super) async fn register_or_beat(request: &NamingRequest) -> Result<Response, Trouble> {
-    let heard = {
+pub(super) async fn register_or_beat(request: &NamingRequest) -> Result<Response, ApiError> {
+    let outcome = {
         let parameters = request.parameters()?;
         if parameters.strict_flag("heartBeat", false)? {
-            let key = request.allowed(&parameters)?;
-            let (ip, port, _) = parameters.place()?;
+            let key = request.authorized_key(&parameters)?;
+            let (ip, port, _) = parameters.address()?;
             Some(instances::beat(&request.app.node, &key, (&ip, port), None, 0)?)
         } else {
             None
         }
     };
-    match heard {
+    match outcome {
         None => register(request).await,
         Some(BeatOutcome { is_known: true, .. }) => Ok(request.done()),
         Some(BeatOutcome { is_known: false, .. }) => {
@@ -62,30 +62,30 @@ pub(super) async fn register_or_beat(request: &NamingRequest) -> Result<Response
 }
 
 /// Deregisters an instance by IP, port and cluster. Other instance fields are ignored.
-pub(super) async fn deregister(request: &NamingRequest) -> Result<Response, Trouble> {
-    let (key, place, is_ephemeral) = {
+pub(super) async fn deregister(request: &NamingRequest) -> Result<Response, ApiError> {
+    let (key, address, is_ephemeral) = {
         let parameters = request.parameters()?;
-        let (ip, port, cluster) = parameters.place()?;
-        let place = Place { ip: ip.into(), port, cluster: cluster.into() };
-        (request.allowed(&parameters)?, place, parameters.is_ephemeral()?)
+        let (ip, port, cluster) = parameters.address()?;
+        let address = InstanceAddress { ip: ip.into(), port, cluster: cluster.into() };
+        (request.authorized_key(&parameters)?, address, parameters.is_ephemeral()?)
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
-    instances::take_back(node, &key, &place, is_ephemeral, deadline).await?;
+    instances::deregister_at(node, &key, &address, is_ephemeral, deadline).await?;
     Ok(request.done())
 }
 
 /// Replaces the whole override of an instance. The instance does not have to be registered.
-pub(super) async fn update(request: &NamingRequest) -> Result<Response, Trouble> {
-    let (key, instance, is_ephemeral) = named(request)?;
+pub(super) async fn update(request: &NamingRequest) -> Result<Response, ApiError> {
+    let (key, instance, is_ephemeral) = parse_target(request)?;
     let (node, deadline) = (&request.app.node, request.app.deadline());
-    let place = (&*instance.ip, instance.port, instance.cluster());
-    instances::catch_up(node, &key, place, deadline).await?;
+    let address = (&*instance.ip, instance.port, instance.cluster());
+    instances::catch_up(node, &key, address, deadline).await?;
     instances::update(node, &key, &instance, is_ephemeral, deadline).await?;
     Ok(request.done())
 }
 
 /// Updates the fields of the override that were sent, and keeps the rest.
-pub(super) async fn patch(request: &NamingRequest) -> Result<Response, Trouble> {
+pub(super) async fn patch(request: &NamingRequest) -> Result<Response, ApiError> {
     let (key, (ip, port, cluster), weight, enabled, metadata) = {
         let parameters = request.parameters()?;
         let metadata = match parameters.text("metadata")? {
@@ -96,21 +96,21 @@ pub(super) async fn patch(request: &NamingRequest) -> Result<Response, Trouble> 
             Some(_) => Some(parameters.flag(&["enabled"], true)?),
             None => None,
         };
-        let (ip, port, cluster) = parameters.place()?;
-        let place = (ip.into_owned(), port, cluster.into_owned());
-        (request.allowed(&parameters)?, place, parameters.weight()?, enabled, metadata)
+        let (ip, port, cluster) = parameters.address()?;
+        let address = (ip.into_owned(), port, cluster.into_owned());
+        (request.authorized_key(&parameters)?, address, parameters.weight()?, enabled, metadata)
     };
-    let (node, place) = (&request.app.node, (ip.as_str(), port, cluster.as_str()));
-    instances::catch_up(node, &key, place, request.app.deadline()).await?;
-    let unsaid = Overlay::of(&instances::find(node, &key, place)?.1);
-    let change = |before: Overlay| Overlay {
+    let (node, address) = (&request.app.node, (ip.as_str(), port, cluster.as_str()));
+    instances::catch_up(node, &key, address, request.app.deadline()).await?;
+    let default_override = InstanceOverride::neutral_for(&instances::find(node, &key, address)?.1);
+    let change = |before: InstanceOverride| InstanceOverride {
         enabled: enabled.unwrap_or(before.enabled),
         weight: weight.unwrap_or(before.weight),
         metadata: metadata.clone().unwrap_or(before.metadata),
     };
     let deadline = request.app.deadline();
-    instances::overlay(node, &key, place, (&unsaid, deadline), change).await?;
-    if request.asked.dialect == Dialect::V2 {
+    instances::update_override(node, &key, address, (&default_override, deadline), change).await?;
+    if request.route.version == ApiVersion::V2 {
         return Ok(respond(StatusCode::OK, &TEXT, "ok"));
     }
     Ok(request.done())
@@ -118,34 +118,37 @@ pub(super) async fn patch(request: &NamingRequest) -> Result<Response, Trouble> 
 
 /// Handles a heartbeat. An unknown instance is registered if the `beat` parameter describes it;
 /// otherwise the response tells the client to register.
-pub(super) fn beat(request: &NamingRequest) -> Result<Response, Trouble> {
+pub(super) fn beat(request: &NamingRequest) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
-    let key = request.allowed(&parameters)?;
+    let key = request.authorized_key(&parameters)?;
     let info = parameters.text("beat")?.unwrap_or_default();
-    let info = BeatInfo::parse(&info).map_err(Trouble::invalid)?;
+    let info = BeatInfo::parse(&info).map_err(ApiError::invalid)?;
     let switches = request.app.naming.switches();
     let (ip, port) = match &info {
         Some(BeatInfo { ip: Some(ip), port, .. }) => (Cow::Borrowed(ip.as_str()), *port),
         // Require `ip`, or the instance would be registered without an address.
         Some(BeatInfo { port, .. }) => {
-            let said = parameters.text("port")?.map(|said| check::port(&said));
-            let port = said.transpose().map_err(Trouble::invalid)?.unwrap_or(*port);
+            let sent = parameters.text("port")?.map(|sent| check::port(&sent));
+            let port = sent.transpose().map_err(ApiError::invalid)?.unwrap_or(*port);
             (parameters.required("ip", "String")?, port)
         }
         None => {
             let port = parameters.text("port")?.unwrap_or_default();
-            let port = check::port(&port).map_err(Trouble::invalid)?;
+            let port = check::port(&port).map_err(ApiError::invalid)?;
             (parameters.text("ip")?.unwrap_or_default(), port)
         }
     };
-    let unless_known = match &info {
-        Some(info) => Some(described(&parameters, info, (&ip, port), request.longest_metadata())?),
+    let fallback_instance = match &info {
+        Some(info) => {
+            Some(instance_from_beat(&parameters, info, (&ip, port), request.max_metadata())?)
+        }
         None => None,
     };
     let interval = switches.client_beat_interval;
-    let heard = instances::beat(&request.app.node, &key, (&ip, port), unless_known, interval)?;
-    let code = if heard.is_known { 10200 } else { 20404 };
-    let (interval, is_light) = (heard.interval_ms, switches.light_beat_enabled);
+    let outcome =
+        instances::beat(&request.app.node, &key, (&ip, port), fallback_instance, interval)?;
+    let code = if outcome.is_known { 10200 } else { 20404 };
+    let (interval, is_light) = (outcome.interval_ms, switches.light_beat_enabled);
     let body = format!(
         "{{\"clientBeatInterval\":{interval},\"code\":{code},\"lightBeatEnabled\":{is_light}}}"
     );
@@ -153,50 +156,54 @@ pub(super) fn beat(request: &NamingRequest) -> Result<Response, Trouble> {
 }
 
 /// Builds the instance that a heartbeat describes.
-fn described(
-    parameters: &Parameters<'_>,
+fn instance_from_beat(
+    parameters: &NamingParams<'_>,
     info: &BeatInfo,
     (ip, port): (&str, u16),
-    longest_metadata: usize,
-) -> Result<Instance, Trouble> {
+    max_metadata: usize,
+) -> Result<Instance, ApiError> {
     let cluster = match info.cluster.as_deref().filter(|name| !name.trim().is_empty()) {
-        Some(name) => Instance::kept_cluster(name),
-        None => parameters.text("clusterName")?.and_then(|name| Instance::kept_cluster(&name)),
+        Some(name) => Instance::normalize_cluster(name),
+        None => parameters.text("clusterName")?.and_then(|name| Instance::normalize_cluster(&name)),
     };
     let metadata = info.metadata.clone();
-    check::place(ip, cluster.as_deref().unwrap_or_default())
-        .and_then(|()| check::metadata(&metadata, longest_metadata))
-        .map_err(|why| Trouble::from(check_failed(&why)))?;
+    check::address(ip, cluster.as_deref().unwrap_or_default())
+        .and_then(|()| check::metadata(&metadata, max_metadata))
+        .map_err(|reason| ApiError::from(check_failed(&reason)))?;
     let id = InstanceId::Simple;
     let weight = info.weight;
     let (enabled, healthy) = (true, true);
     Ok(Instance { ip: ip.into(), port, cluster, weight, enabled, healthy, metadata, id })
 }
 
-pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, Trouble> {
-    let (key, metadata, named) = {
+pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, ApiError> {
+    let (key, metadata, addresses) = {
         let parameters = request.parameters()?;
         parameters.required("metadata", "String")?;
-        let named = parameters.text("instances")?.unwrap_or_default();
-        let named = texts::places(&named).map_err(Trouble::invalid)?;
-        (request.allowed(&parameters)?, parameters.metadata()?, named)
+        let addresses = parameters.text("instances")?.unwrap_or_default();
+        let addresses = texts::parse_addresses(&addresses).map_err(ApiError::invalid)?;
+        (request.authorized_key(&parameters)?, parameters.metadata()?, addresses)
     };
-    let edit = if request.asked.operation == NamingOperation::PutMetadata {
+    let edit = if request.route.operation == NamingOperation::PutMetadata {
         MetadataEdit::Put
     } else {
-        MetadataEdit::Take
+        MetadataEdit::Remove
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
     // Quirk "metadata resets": in v1, the first override of an instance sets its weight to 1 and
     // enables it.
-    let unsaid: fn(&Instance) -> Overlay =
-        if request.is_v1() { |_| Overlay::default() } else { Overlay::of };
+    let default_override: fn(&Instance) -> InstanceOverride = if request.is_v1() {
+        |_| InstanceOverride::default()
+    } else {
+        InstanceOverride::neutral_for
+    };
     let edit = (edit, &metadata);
-    let edited = instances::edit_metadata(node, &key, &named, edit, unsaid, deadline).await?;
-    let (places, is_ephemeral) = edited;
+    let edited =
+        instances::edit_metadata(node, &key, &addresses, edit, default_override, deadline).await?;
+    let (locations, is_ephemeral) = edited;
     let kind = if is_ephemeral { "ephemeral" } else { "persist" };
     let updated =
-        places.iter().map(|it| format!("{}:{}:unknown:{}:{kind}", it.ip, it.port, it.cluster));
-    let answer = json!({"updated": updated.collect::<Vec<_>>()});
-    Ok(request.value(answer))
+        locations.iter().map(|it| format!("{}:{}:unknown:{}:{kind}", it.ip, it.port, it.cluster));
+    let response = json!({"updated": updated.collect::<Vec<_>>()});
+    Ok(request.value(response))
 }

@@ -4,20 +4,20 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use hyper::StatusCode;
 use hyper::header::{HeaderName, USER_AGENT};
-use quorate_core::naming::listing::Filter;
+use quorate_core::naming::listing::InstanceFilter;
 use quorate_core::naming::{DEFAULT_CLUSTER, ServiceKey};
 use serde_json::json;
 
 use super::super::caller;
-use super::super::envelope::Trouble;
+use super::super::envelope::ApiError;
 use super::super::forwarded::is_forwarded;
 use super::super::response::{PLAIN_JSON, Response, malformed, respond};
-use super::{NamingOperation, NamingRequest, Parameters, bare, texts};
+use super::{NamingOperation, NamingParams, NamingRequest, bare, texts};
 use crate::access::{Allowed, Read};
-use crate::naming::info::{Host, InfoForm, Texts};
+use crate::naming::info::{Host, ListFormat, MetadataJson};
 use crate::naming::udp::UdpClient;
 use crate::operations::naming::{instances, services};
-use crate::operations::waited::IsWaited;
+use crate::operations::waited::Cancellation;
 use crate::parameters::naming as check;
 use crate::text::pairs::decode;
 
@@ -25,41 +25,41 @@ static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
 
 /// Returns a service's instance list. Identical requests share one serialized body, which v1 sends
 /// as is.
-pub(super) fn list(request: &NamingRequest) -> Result<Response, Trouble> {
+pub(super) fn list(request: &NamingRequest) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
-    let key = request.allowed(&parameters)?;
+    let key = request.authorized_key(&parameters)?;
     let is_v1 = request.is_v1();
     let clusters = parameters.text(if is_v1 { "clusters" } else { "clusterName" })?;
     let healthy_only = parameters.strict_flag("healthyOnly", false)?;
     let naming = &request.app.naming;
-    if request.asked.operation == NamingOperation::Hosts {
+    if request.route.operation == NamingOperation::Hosts {
         // Without the parameter, only the default cluster is listed. A blank value lists all
         // clusters.
         let is_named = parameters.is_sent("clusterName");
         let unnamed = if is_named { "" } else { DEFAULT_CLUSTER };
         let clusters = clusters.as_deref().unwrap_or(unnamed).into();
         // Nacos parses `healthyOnly` on this route but ignores it.
-        let filter = Filter { clusters, healthy_only: false };
-        return Ok(enveloped(&naming.info(&key, InfoForm::Hosts, &filter)));
+        let filter = InstanceFilter { clusters, healthy_only: false };
+        return Ok(enveloped(&naming.info(&key, ListFormat::Hosts, &filter)));
     }
-    let filter = Filter { clusters: clusters.unwrap_or_default().into(), healthy_only };
+    let filter = InstanceFilter { clusters: clusters.unwrap_or_default().into(), healthy_only };
     let port =
         check::port(&parameters.text(if is_v1 { "udpPort" } else { "port" })?.unwrap_or_default());
     if let Ok(port @ 1..) = port {
         subscribe_over_udp(request, &parameters, (&key, &filter), port)?;
     }
-    let form = if is_of_1x(request) { InfoForm::Old } else { InfoForm::Http };
+    let form = if is_legacy_client(request) { ListFormat::Legacy } else { ListFormat::Http };
     let body = naming.info(&key, form, &filter);
     Ok(if is_v1 { respond(StatusCode::OK, &PLAIN_JSON, body) } else { enveloped(&body) })
 }
 
 /// Returns whether the client needs fields that only Nacos 1.x had. That applies to the CoreDNS
 /// plugin and the Go SDK v1.
-fn is_of_1x(request: &NamingRequest) -> bool {
+fn is_legacy_client(request: &NamingRequest) -> bool {
     const GO: &str = "Nacos-Go-Client:v1";
-    let agent = caller::header(&request.head.headers, &USER_AGENT);
+    let agent = caller::header(&request.parts.headers, &USER_AGENT);
     let agent = agent.and_then(|agent| agent.get(..GO.len()));
-    request.head.uri.path().ends_with("/api/srvIPXT")
+    request.parts.uri.path().ends_with("/api/srvIPXT")
         || agent.is_some_and(|agent| agent.eq_ignore_ascii_case(GO))
 }
 
@@ -77,33 +77,41 @@ fn enveloped(data: &Bytes) -> Response {
 /// gets no pushes polls again when its cache expires.
 fn subscribe_over_udp(
     request: &NamingRequest,
-    parameters: &Parameters<'_>,
-    (key, filter): (&Allowed<Read, ServiceKey>, &Filter),
+    parameters: &NamingParams<'_>,
+    (key, filter): (&Allowed<Read, ServiceKey>, &InstanceFilter),
     port: u16,
-) -> Result<(), Trouble> {
+) -> Result<(), ApiError> {
     let name = if request.is_v1() { "clientIP" } else { "ip" };
     let ip = parameters.text(name)?.unwrap_or_default();
-    let headers = &request.head.headers;
+    let headers = &request.parts.headers;
     let agent = caller::header(headers, &USER_AGENT).filter(|agent| !agent.is_empty());
     let agent = agent.or_else(|| caller::header(headers, &CLIENT_VERSION)).unwrap_or_default();
     let app = parameters.text("app")?.unwrap_or_default();
-    let is_of_1x = is_of_1x(request);
+    let is_legacy_client = is_legacy_client(request);
     // A forwarded request is not local, so it may not direct pushes to another address.
-    let is_judged = request.client.caller.is_judged() || is_forwarded(headers);
+    let is_untrusted = request.client.caller.is_enforced() || is_forwarded(headers);
     let peer = request.client.peer;
-    let asker = UdpClient { peer, client_ip: &ip, port, agent, app: &app, is_of_1x, is_judged };
-    let is_told = request.app.naming.subscribe_udp(key, &asker, &filter.clusters);
-    tracing::trace!(service = %**key, %ip, port, agent, is_told, "UDP push subscription requested");
+    let udp_client = UdpClient {
+        peer,
+        client_ip: &ip,
+        port,
+        agent,
+        app: &app,
+        is_legacy: is_legacy_client,
+        is_untrusted,
+    };
+    let is_subscribed = request.app.naming.subscribe_udp(key, &udp_client, &filter.clusters);
+    tracing::trace!(service = %**key, %ip, port, agent, is_told = is_subscribed, "UDP push subscription requested");
     Ok(())
 }
 
-pub(super) fn detail(request: &NamingRequest) -> Result<Response, Trouble> {
+pub(super) fn detail(request: &NamingRequest) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
-    let key = request.allowed::<Read>(&parameters)?;
-    let (ip, port, cluster) = parameters.place()?;
+    let key = request.authorized_key::<Read>(&parameters)?;
+    let (ip, port, cluster) = parameters.address()?;
     let (service, it) = instances::find(&request.app.node, &key, (&ip, port, &cluster))?;
-    let grouped = key.grouped();
-    if request.asked.dialect.is_v3() {
+    let grouped = key.grouped_name();
+    if request.route.version.is_v3() {
         return Ok(request.value(Host::new(&it, &key, &grouped, service.is_ephemeral)));
     }
     let name = if request.is_v1() { "service" } else { "serviceName" };
@@ -115,37 +123,40 @@ pub(super) fn detail(request: &NamingRequest) -> Result<Response, Trouble> {
         "weight": it.weight,
         "healthy": it.healthy,
         "instanceId": it.instance_id(&key),
-        "metadata": Texts(&it.metadata),
+        "metadata": MetadataJson(&it.metadata),
     })))
 }
 
 /// Lists the address and health of every instance, including those that clients do not receive.
-pub(super) fn statuses(request: &NamingRequest) -> Result<Response, Trouble> {
+pub(super) fn statuses(request: &NamingRequest) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
     let named = if request.is_v1() {
         parameters.required("key", "String")?
     } else {
         // v2 takes the key from the last path segment.
-        let path = request.head.uri.path();
+        let path = request.parts.uri.path();
         let last = path.rsplit_once('/').map_or("", |(_, last)| last);
         decode(last.as_bytes()).map_err(malformed)?
     };
     let (namespace, grouped) = named.split_once("##").unwrap_or(("public", &named));
-    let (group, name) = texts::grouped(grouped).map_err(Trouble::invalid)?;
+    let (group, name) = texts::grouped(grouped).map_err(ApiError::invalid)?;
     let key = ServiceKey::new(namespace, group, name)
-        .map_err(|_| Trouble::invalid("Param 'key' is illegal"))?;
-    let service = services::look(&request.app.node, &request.client.caller.may(key)?);
+        .map_err(|_| ApiError::invalid("Param 'key' is illegal"))?;
+    let service = services::snapshot(&request.app.node, &request.client.caller.authorize(key)?);
     let ips = service.instances.iter().map(|it| format!("{}:{}_{}", it.ip, it.port, it.healthy));
     Ok(bare(json!({"ips": ips.collect::<Vec<_>>()})))
 }
 
 /// Returns one page of the service names in a group.
-pub(super) fn names(request: &NamingRequest, is_waited: &IsWaited) -> Result<Response, Trouble> {
+pub(super) fn names(
+    request: &NamingRequest,
+    cancellation: &Cancellation,
+) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
     let (page, size) = if request.is_v1() {
         let number = |name| {
             let text = parameters.required(name, "int")?;
-            Ok::<usize, Trouble>(text.parse().unwrap_or_default())
+            Ok::<usize, ApiError>(text.parse().unwrap_or_default())
         };
         (number("pageNo")?, number("pageSize")?)
     } else {
@@ -153,7 +164,7 @@ pub(super) fn names(request: &NamingRequest, is_waited: &IsWaited) -> Result<Res
     };
     let (namespace, group) = (parameters.namespace()?, parameters.group()?);
     let (node, caller) = (&request.app.node, &request.client.caller);
-    let names = services::names(node, caller, (&namespace, &group), is_waited);
+    let names = services::names(node, caller, (&namespace, &group), cancellation);
     let first = page.saturating_sub(1).saturating_mul(size);
     let shown: Vec<_> = names.iter().skip(first).take(size).collect();
     let member = if request.is_v1() { "doms" } else { "services" };

@@ -8,35 +8,42 @@ use quorate_core::naming::registry::set::SetId;
 use quorate_raft::status::Status;
 use serde_json::{Map, Value, json};
 
-use super::super::envelope::{Code, Dialect, Trouble};
+use super::super::envelope::{ApiError, ApiVersion, ResultCode};
 use super::super::members;
 use super::super::response::{Response, TEXT, respond};
 use super::{NamingRequest, bare};
-use crate::access::{Action, Area, Need};
+use crate::access::{Action, Area, RequiredAccess};
 use crate::machine;
 use crate::operations::naming::{NamingError, clients, health, services, switches};
-use crate::operations::waited::IsWaited;
+use crate::operations::waited::Cancellation;
 use crate::telemetry;
 
-pub(super) fn greeting(request: &NamingRequest, is_waited: &IsWaited) -> Result<Response, Trouble> {
-    let services = services::count(&request.app.node, is_waited);
+pub(super) fn greeting(
+    request: &NamingRequest,
+    cancellation: &Cancellation,
+) -> Result<Response, ApiError> {
+    let services = services::count(&request.app.node, cancellation);
     let status = request.app.node.status();
-    let port = status.me.http.rsplit_once(':').map_or("", |(_, port)| port);
+    let port = status.local_member.http.rsplit_once(':').map_or("", |(_, port)| port);
     let text = format!(
         "Hello! I am Nacos-Naming and healthy! total services: {services}, local port:{port}"
     );
     Ok(bare(json!({"msg": text})))
 }
 
-pub(super) async fn set_health(request: &NamingRequest) -> Result<Response, Trouble> {
+pub(super) async fn set_health(request: &NamingRequest) -> Result<Response, ApiError> {
     let (key, (ip, port, cluster), is_healthy) = {
         let parameters = request.parameters()?;
         if parameters.text("healthy")?.is_none() && parameters.text("valid")?.is_none() {
             parameters.required("healthy", "Boolean")?;
         }
         let is_healthy = parameters.flag(&["healthy", "valid"], true)?;
-        let (ip, port, cluster) = parameters.place()?;
-        (request.allowed(&parameters)?, (ip.into_owned(), port, cluster.into_owned()), is_healthy)
+        let (ip, port, cluster) = parameters.address()?;
+        (
+            request.authorized_key(&parameters)?,
+            (ip.into_owned(), port, cluster.into_owned()),
+            is_healthy,
+        )
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
     health::set_health(node, &key, (&ip, port, &cluster), is_healthy, deadline).await?;
@@ -54,7 +61,7 @@ pub(super) fn checkers(request: &NamingRequest) -> Response {
 }
 
 /// Reports this node's push counts, including config pushes.
-pub(super) fn push_state(request: &NamingRequest) -> Result<Response, Trouble> {
+pub(super) fn push_state(request: &NamingRequest) -> Result<Response, ApiError> {
     let metrics = &request.app.metrics;
     let (succeed, total) = (metrics.pushes_acknowledged.get(), metrics.pushes_sent.get());
     let mut state = Map::new();
@@ -76,8 +83,8 @@ pub(super) fn switches(request: &NamingRequest) -> Response {
 
 /// Sets a switch, on this node only if `debug=true`. v2 and v3 report an invalid value as a server
 /// error.
-pub(super) async fn set_switch(request: &NamingRequest) -> Result<Response, Trouble> {
-    let (entry, value, is_here) = {
+pub(super) async fn set_switch(request: &NamingRequest) -> Result<Response, ApiError> {
+    let (entry, value, is_local_only) = {
         let parameters = request.parameters()?;
         let entry = parameters.required("entry", "String")?.into_owned();
         // v1 accepts an empty value, which is meaningful for some switches.
@@ -87,79 +94,83 @@ pub(super) async fn set_switch(request: &NamingRequest) -> Result<Response, Trou
         };
         (entry, value, parameters.strict_flag("debug", false)?)
     };
-    let done = if is_here {
-        request.app.naming.set_switch_here(&entry, &value)
+    let result = if is_local_only {
+        request.app.naming.set_local_switch(&entry, &value)
     } else {
         switches::set(&request.app.node, &entry, &value, request.app.deadline()).await
     };
-    match done {
+    match result {
         Ok(()) => Ok(request.done()),
-        Err(NamingError::Refused { text, .. }) if !request.is_v1() => {
-            Err(Trouble::Known(StatusCode::INTERNAL_SERVER_ERROR, Code::SERVER, text))
+        Err(NamingError::Rejected { text, .. }) if !request.is_v1() => {
+            Err(ApiError::Status(StatusCode::INTERNAL_SERVER_ERROR, ResultCode::SERVER, text))
         }
-        Err(unfit) => Err(unfit.into()),
+        Err(error) => Err(error.into()),
     }
 }
 
 fn count(
     request: &NamingRequest,
-    is_waited: &IsWaited,
-) -> Result<(clients::PublicationCounts, usize), Trouble> {
+    cancellation: &Cancellation,
+) -> Result<(clients::PublicationCounts, usize), ApiError> {
     let node = &request.app.node;
-    Ok((clients::count(node, is_waited), services::count(node, is_waited)))
+    Ok((clients::count(node, cancellation), services::count(node, cancellation)))
 }
 
 /// Returns the server status, plus counts and load if `onlyStatus=false`.
-pub(super) async fn metrics(request: &Arc<NamingRequest>) -> Result<Response, Trouble> {
+pub(super) async fn metrics(request: &Arc<NamingRequest>) -> Result<Response, ApiError> {
     let switches = request.app.naming.switches();
     let status = switches.overridden_server_status.as_deref().unwrap_or("UP");
     if request.parameters()?.strict_flag("onlyStatus", true)? {
         return Ok(request.value(json!({"status": status})));
     }
-    request.client.caller.clone().admitted(Need::Area(Area::State, Action::Read))?;
-    let (counts, services) = request.walk(count).await?;
+    request
+        .client
+        .caller
+        .clone()
+        .authorize_route(RequiredAccess::Area(Area::State, Action::Read))?;
+    let (counts, services) = request.scan(count).await?;
     let naming = &request.app.naming;
     let mut row = Map::new();
-    let mut enter = |name: &str, value: Value| drop(row.insert(name.to_owned(), value));
-    let dialect = request.asked.dialect;
-    enter("status", status.into());
-    enter("serviceCount", services.into());
-    enter("instanceCount", counts.instances.into());
-    enter("subscribeCount", naming.subscriptions.count().into());
-    if dialect == Dialect::V1 {
-        enter("responsibleInstanceCount", counts.own_instances.into());
+    let mut insert = |name: &str, value: Value| drop(row.insert(name.to_owned(), value));
+    let version = request.route.version;
+    insert("status", status.into());
+    insert("serviceCount", services.into());
+    insert("instanceCount", counts.instances.into());
+    insert("subscribeCount", naming.subscriptions.count().into());
+    if version == ApiVersion::V1 {
+        insert("responsibleInstanceCount", counts.own_instances.into());
     }
-    enter("clientCount", (counts.connections + counts.addresses + counts.persistent).into());
-    enter("connectionBasedClientCount", counts.connections.into());
-    enter("ephemeralIpPortClientCount", counts.addresses.into());
-    enter("persistentIpPortClientCount", counts.persistent.into());
-    enter("responsibleClientCount", counts.own_clients.into());
-    if !dialect.is_v3() {
-        enter("cpu", naming.cpu.share().into());
-        enter("load", machine::load().into());
-        enter("mem", machine::memory().into());
+    insert("clientCount", (counts.connections + counts.addresses + counts.persistent).into());
+    insert("connectionBasedClientCount", counts.connections.into());
+    insert("ephemeralIpPortClientCount", counts.addresses.into());
+    insert("persistentIpPortClientCount", counts.persistent.into());
+    insert("responsibleClientCount", counts.own_clients.into());
+    if !version.is_v3() {
+        insert("cpu", naming.cpu.utilization().into());
+        insert("load", machine::load().into());
+        insert("mem", machine::memory().into());
     }
     Ok(request.value(row))
 }
 
 /// Returns the node that owns the instance at an address, or this node if no node does.
-pub(super) fn responsible(request: &NamingRequest, _: &IsWaited) -> Result<Response, Trouble> {
+pub(super) fn responsible(request: &NamingRequest, _: &Cancellation) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
-    let (ip, port, _) = parameters.place()?;
-    let client = ClientId::of_address(&ip, port);
+    let (ip, port, _) = parameters.address()?;
+    let client = ClientId::for_address(&ip, port);
     let published = request.app.node.naming().published(Some(client.as_str()));
-    let holder = published.first().map(|(_, SetId { node, .. }, ..)| *node);
+    let owner = published.first().map(|(_, SetId { node, .. }, ..)| *node);
     let status: Status = request.app.node.status();
-    let member = status.members.iter().find(|member| Some(member.id) == holder);
-    let address = member.map_or(&status.me.http, |member| &member.member.http);
+    let member = status.members.iter().find(|member| Some(member.id) == owner);
+    let address = member.map_or(&status.local_member.http, |member| &member.member.http);
     Ok(request.value(json!({"responsibleServer": address})))
 }
 
-pub(super) fn set_log(request: &NamingRequest) -> Result<Response, Trouble> {
+pub(super) fn set_log(request: &NamingRequest) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
     let (log, level) =
         (parameters.required("logName", "String")?, parameters.required("logLevel", "String")?);
-    telemetry::set_level(&log, &level).map_err(Trouble::invalid)?;
+    telemetry::set_level(&log, &level).map_err(ApiError::invalid)?;
     Ok(request.done())
 }
 
@@ -170,7 +181,7 @@ pub(super) fn members(request: &NamingRequest, name: &str) -> Response {
 
 /// Returns the v1 error if a switch overrides the server status or blocks the URL. Operator routes
 /// are exempt, so that the switch can be reset.
-pub(super) fn held_off(request: &NamingRequest) -> Option<Response> {
+pub(super) fn blocked_by_switch(request: &NamingRequest) -> Option<Response> {
     if !request.is_v1() {
         return None;
     }
@@ -178,20 +189,20 @@ pub(super) fn held_off(request: &NamingRequest) -> Option<Response> {
     if switches.overridden_server_status.is_none() && switches.limited_url_map.is_empty() {
         return None;
     }
-    let uri = &request.head.uri;
-    let is_of_operators = ["/operator/", "/ops/"].iter().any(|part| uri.path().contains(part));
-    if is_of_operators {
+    let uri = &request.parts.uri;
+    let is_operator_route = ["/operator/", "/ops/"].iter().any(|part| uri.path().contains(part));
+    if is_operator_route {
         return None;
     }
-    let whole = uri.path_and_query().map_or("", |it| it.as_str());
-    let limited = switches.limited_url_map.iter().find(|(url, _)| whole.starts_with(url.as_str()));
+    let target = uri.path_and_query().map_or("", |it| it.as_str());
+    let limited = switches.limited_url_map.iter().find(|(url, _)| target.starts_with(url.as_str()));
     if let Some((_, status)) = limited {
         let status = status.as_u64().and_then(|status| u16::try_from(status).ok());
         let status = status.and_then(|status| StatusCode::from_u16(status).ok());
         return Some(respond(status.unwrap_or(StatusCode::SERVICE_UNAVAILABLE), &TEXT, ""));
     }
     let status = switches.overridden_server_status.as_deref()?;
-    let is_read = request.head.method == hyper::Method::GET;
+    let is_read = request.parts.method == hyper::Method::GET;
     let is_refused = match status {
         "WRITE_ONLY" => is_read,
         "READ_ONLY" => !is_read,

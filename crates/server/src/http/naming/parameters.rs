@@ -7,33 +7,36 @@ use hyper::StatusCode;
 use quorate_core::naming::instance::weight as weight_of;
 use quorate_core::naming::{DEFAULT_CLUSTER, Instance, InstanceId, Metadata, ServiceKey};
 
-use super::super::envelope::Trouble;
+use super::super::envelope::ApiError;
 use super::super::response::{check_failed, error_page, malformed};
 use super::{NamingOperation, NamingRequest, texts};
 use crate::operations::naming::{NamingCode, NamingError};
-use crate::parameters::{explained, naming as check};
+use crate::parameters::{naming as check, with_valid_characters};
 use crate::text::flag;
-use crate::text::pairs::Pairs;
+use crate::text::pairs::FormParams;
 
 const PUBLIC: &str = "public";
 const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
 
 /// The parameters of one request.
-pub(super) struct Parameters<'a> {
+pub(super) struct NamingParams<'a> {
     request: &'a NamingRequest,
-    pairs: Pairs<'a>,
+    params: FormParams<'a>,
 }
 
 /// Returns Java's error message for a string that is not a number.
-fn no_number(text: &str) -> Trouble {
-    Trouble::invalid(format!("For input string: \"{text}\""))
+fn not_a_number(text: &str) -> ApiError {
+    ApiError::invalid(format!("For input string: \"{text}\""))
 }
 
-impl<'a> Parameters<'a> {
+impl<'a> NamingParams<'a> {
     /// Runs the parameter check. Blank values pass.
-    pub(super) fn checked(request: &'a NamingRequest, pairs: Pairs<'a>) -> Result<Self, Trouble> {
-        let parameters = Self { request, pairs };
-        let any = |names: &[&str]| parameters.pairs.first_filled(names).map_err(malformed);
+    pub(super) fn checked(
+        request: &'a NamingRequest,
+        params: FormParams<'a>,
+    ) -> Result<Self, ApiError> {
+        let parameters = Self { request, params };
+        let any = |names: &[&str]| parameters.params.first_non_blank(names).map_err(malformed);
         let (namespace, service) =
             (any(&["namespaceId"])?, any(&["serviceName", "serviceNameParam", "dom"])?);
         let (group, name) = match service.split_once("@@") {
@@ -41,32 +44,34 @@ impl<'a> Parameters<'a> {
             None => (any(&["groupName", "groupNameParam"])?, &*service),
         };
         let (clusters, mut ip) = (any(&["clusters"])?, any(&["ip"])?);
-        if request.asked.operation == NamingOperation::Deregister {
+        if request.route.operation == NamingOperation::Deregister {
             // Earlier releases stored addresses with control characters, which must stay removable.
             ip = ip.replace(char::is_control, "").into();
         }
         // On list routes `clusterName` may name several clusters and is not stored. Deregistration
         // must accept any name that was registered.
-        let is_free = request.asked.operation.names_clusters()
-            || request.asked.operation == NamingOperation::Deregister;
+        let is_free = request.route.operation.accepts_cluster_list()
+            || request.route.operation == NamingOperation::Deregister;
         let cluster = if is_free { Cow::Borrowed("") } else { any(&["clusterName", "cluster"])? };
         let port = any(&["port", "checkPort"])?;
         let fits = || {
             check::names(&namespace, &group, name.trim())?;
             check::clusters(&clusters)?;
-            check::place(&ip, &cluster)?;
+            check::address(&ip, &cluster)?;
             check::port(&port)
         };
         match fits() {
             Ok(_) => Ok(parameters),
-            Err(why) if request.asked.dialect.is_v3() => Err(check_failed(&explained(why)).into()),
-            Err(why) => Err(check_failed(&why).into()),
+            Err(reason) if request.route.version.is_v3() => {
+                Err(check_failed(&with_valid_characters(reason)).into())
+            }
+            Err(reason) => Err(check_failed(&reason).into()),
         }
     }
 
     /// Returns a trimmed parameter, or `None` if it is missing or blank.
-    pub(super) fn text(&self, name: &str) -> Result<Option<Cow<'a, str>>, Trouble> {
-        let value = self.pairs.first(name).map_err(malformed)?;
+    pub(super) fn text(&self, name: &str) -> Result<Option<Cow<'a, str>>, ApiError> {
+        let value = self.params.first(name).map_err(malformed)?;
         let trimmed = value.map(|value| match value {
             Cow::Borrowed(text) => Cow::Borrowed(text.trim()),
             Cow::Owned(text) if text.trim().len() == text.len() => Cow::Owned(text),
@@ -76,7 +81,7 @@ impl<'a> Parameters<'a> {
     }
 
     /// Returns the first of the given parameters that is present.
-    fn any_text(&self, names: &[&str]) -> Result<Option<Cow<'a, str>>, Trouble> {
+    fn any_text(&self, names: &[&str]) -> Result<Option<Cow<'a, str>>, ApiError> {
         for name in names {
             if let Some(text) = self.text(name)? {
                 return Ok(Some(text));
@@ -86,42 +91,45 @@ impl<'a> Parameters<'a> {
     }
 
     /// Returns a required parameter. `kind` is the Java type that the v2 error message names.
-    pub(super) fn required(&self, name: &str, kind: &str) -> Result<Cow<'a, str>, Trouble> {
+    pub(super) fn required(&self, name: &str, kind: &str) -> Result<Cow<'a, str>, ApiError> {
         self.text(name)?.ok_or_else(|| self.missing(name, kind))
     }
 
-    fn missing(&self, name: &str, kind: &str) -> Trouble {
-        Trouble::missing(match (self.request.is_v1(), self.request.asked.operation.is_bound()) {
-            (true, false) => format!("Param '{name}' is required."),
-            (true, true) => format!("Parameter '{name}' is missing"),
-            (false, _) => format!("Required parameter '{name}' type {kind} is not present"),
-        })
+    fn missing(&self, name: &str, kind: &str) -> ApiError {
+        ApiError::missing(
+            match (self.request.is_v1(), self.request.route.operation.uses_spring_binding()) {
+                (true, false) => format!("Param '{name}' is required."),
+                (true, true) => format!("Parameter '{name}' is missing"),
+                (false, _) => format!("Required parameter '{name}' type {kind} is not present"),
+            },
+        )
     }
 
     /// Parses a boolean. v2 and v3 reject invalid values. v1 never does, and uses one of two
     /// parsers, given as `in_v1`.
-    fn truth(&self, text: &str, in_v1: fn(&str) -> bool) -> Result<bool, Trouble> {
+    fn parse_bool(&self, text: &str, in_v1: fn(&str) -> bool) -> Result<bool, ApiError> {
         if self.request.is_v1() {
             return Ok(in_v1(text));
         }
-        flag::parse(text).ok_or_else(|| Trouble::invalid(format!("Invalid boolean value [{text}]")))
+        flag::parse(text)
+            .ok_or_else(|| ApiError::invalid(format!("Invalid boolean value [{text}]")))
     }
 
     /// Parses a boolean, using the lenient v1 parser for instance flags.
-    pub(super) fn flag(&self, names: &[&str], default: bool) -> Result<bool, Trouble> {
+    pub(super) fn flag(&self, names: &[&str], default: bool) -> Result<bool, ApiError> {
         let text = self.any_text(names)?;
-        text.map_or(Ok(default), |text| self.truth(&text, texts::is_yes))
+        text.map_or(Ok(default), |text| self.parse_bool(&text, texts::parse_v1_flag))
     }
 
     /// Parses a boolean that v1 treats as true only for `true`.
-    pub(super) fn strict_flag(&self, name: &str, default: bool) -> Result<bool, Trouble> {
-        Ok(self.choice(name)?.unwrap_or(default))
+    pub(super) fn strict_flag(&self, name: &str, default: bool) -> Result<bool, ApiError> {
+        Ok(self.optional_flag(name)?.unwrap_or(default))
     }
 
     /// Like [`Self::strict_flag`], but returns `None` if the parameter is missing.
-    pub(super) fn choice(&self, name: &str) -> Result<Option<bool>, Trouble> {
+    pub(super) fn optional_flag(&self, name: &str) -> Result<Option<bool>, ApiError> {
         let is_true = |text: &str| text.eq_ignore_ascii_case("true");
-        self.text(name)?.map(|text| self.truth(&text, is_true)).transpose()
+        self.text(name)?.map(|text| self.parse_bool(&text, is_true)).transpose()
     }
 
     /// Parses a number, or returns `default` if the parameter is missing.
@@ -129,102 +137,102 @@ impl<'a> Parameters<'a> {
         &self,
         name: &str,
         default: T,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, ApiError> {
         let Some(text) = self.text(name)? else { return Ok(default) };
-        text.parse().map_err(|_| no_number(&text))
+        text.parse().map_err(|_| not_a_number(&text))
     }
 
     /// Returns whether the parameter is present, even if empty.
     pub(super) fn is_sent(&self, name: &str) -> bool {
-        self.pairs.first(name).is_ok_and(|value| value.is_some())
+        self.params.first(name).is_ok_and(|value| value.is_some())
     }
 
     /// Returns the page number and size. v1 and v2 use the default for an invalid value.
-    pub(super) fn page(&self, default_size: usize) -> Result<(usize, usize), Trouble> {
-        const LARGEST: usize = 1000;
+    pub(super) fn page(&self, default_size: usize) -> Result<(usize, usize), ApiError> {
+        const MAX_PAGE_SIZE: usize = 1000;
         let number = |name, default| {
             let Some(text) = self.text(name)? else { return Ok(default) };
             match text.parse::<i64>() {
                 Ok(number) if number > 0 => Ok(usize::try_from(number).unwrap_or(usize::MAX)),
-                _ if !self.request.asked.dialect.is_v3() => Ok(default),
-                Ok(number) => Err(Trouble::invalid(format!(
+                _ if !self.request.route.version.is_v3() => Ok(default),
+                Ok(number) => Err(ApiError::invalid(format!(
                     "Required parameter '{name}' should be positive integer, current is {number}"
                 ))),
-                Err(_) => Err(no_number(&text)),
+                Err(_) => Err(not_a_number(&text)),
             }
         };
-        Ok((number("pageNo", 1)?, number("pageSize", default_size)?.min(LARGEST)))
+        Ok((number("pageNo", 1)?, number("pageSize", default_size)?.min(MAX_PAGE_SIZE)))
     }
 
     /// Returns the namespace. Blank means `public`.
-    pub(super) fn namespace(&self) -> Result<Cow<'a, str>, Trouble> {
+    pub(super) fn namespace(&self) -> Result<Cow<'a, str>, ApiError> {
         Ok(self.text("namespaceId")?.unwrap_or(Cow::Borrowed(PUBLIC)))
     }
 
     /// Returns the group. Blank means `DEFAULT_GROUP`.
-    pub(super) fn group(&self) -> Result<Cow<'a, str>, Trouble> {
+    pub(super) fn group(&self) -> Result<Cow<'a, str>, ApiError> {
         Ok(self.text("groupName")?.unwrap_or(Cow::Borrowed(DEFAULT_GROUP)))
     }
 
     /// Returns the service key. In all API versions, a `group@@` prefix takes precedence over the
     /// group parameter.
-    pub(super) fn key(&self) -> Result<ServiceKey, Trouble> {
+    pub(super) fn key(&self) -> Result<ServiceKey, ApiError> {
         let name = match self.text("dom")? {
             Some(name) => name,
             None => self.required("serviceName", "String")?,
         };
         let group;
-        let (group, name) = if name.contains("@@") || self.request.asked.wants_grouped() {
-            texts::grouped(&name).map_err(|why| self.misnamed(why))?
+        let (group, name) = if name.contains("@@") || self.request.route.requires_grouped_name() {
+            texts::grouped(&name).map_err(|reason| self.invalid_service_name(reason))?
         } else {
             group = self.group()?;
             (&*group, &*name)
         };
         ServiceKey::new(&self.namespace()?, group, name)
-            .map_err(|_| Trouble::invalid("Param 'serviceName' is illegal, serviceName is blank"))
+            .map_err(|_| ApiError::invalid("Param 'serviceName' is illegal, serviceName is blank"))
     }
 
     /// Returns the error for an invalid service name. In v1, Nacos detects this in a servlet
     /// filter, before the route.
-    fn misnamed(&self, why: &str) -> Trouble {
+    fn invalid_service_name(&self, reason: &str) -> ApiError {
         if !self.request.is_v1() {
-            return Trouble::invalid(why);
+            return ApiError::invalid(reason);
         }
-        let message = format!("Service name filter error,caused: {why};");
-        let path = self.request.head.uri.path();
+        let message = format!("Service name filter error,caused: {reason};");
+        let path = self.request.parts.uri.path();
         Box::new(error_page(StatusCode::BAD_REQUEST, &message, path)).into()
     }
 
     /// Parses and validates the `metadata` parameter.
-    pub(super) fn metadata(&self) -> Result<Metadata, Trouble> {
+    pub(super) fn metadata(&self) -> Result<Metadata, ApiError> {
         let text = self.text("metadata")?.unwrap_or_default();
-        let metadata =
-            texts::metadata(&text).map_err(|why| NamingError::new(NamingCode::Metadata, why))?;
-        let most = self.request.longest_metadata();
-        check::metadata(&metadata, most).map_err(|why| Trouble::from(check_failed(&why)))?;
+        let metadata = texts::metadata(&text)
+            .map_err(|reason| NamingError::new(NamingCode::Metadata, reason))?;
+        let max = self.request.max_metadata();
+        check::metadata(&metadata, max).map_err(|reason| ApiError::from(check_failed(&reason)))?;
         Ok(metadata)
     }
 
-    pub(super) fn weight(&self) -> Result<Option<f64>, Trouble> {
+    pub(super) fn weight(&self) -> Result<Option<f64>, ApiError> {
         let Some(text) = self.text("weight")? else { return Ok(None) };
-        weight_of(&text).map(Some).ok_or_else(|| no_number(&text))
+        weight_of(&text).map(Some).ok_or_else(|| not_a_number(&text))
     }
 
     /// Returns the IP, port and cluster of an instance.
-    pub(super) fn place(&self) -> Result<(Cow<'a, str>, u16, Cow<'a, str>), Trouble> {
+    pub(super) fn address(&self) -> Result<(Cow<'a, str>, u16, Cow<'a, str>), ApiError> {
         let ip = self.required("ip", "String")?;
-        let port = check::port(&self.required("port", "Integer")?).map_err(Trouble::invalid)?;
+        let port = check::port(&self.required("port", "Integer")?).map_err(ApiError::invalid)?;
         let cluster = self.any_text(&["clusterName", "cluster"])?;
         Ok((ip, port, cluster.unwrap_or(Cow::Borrowed(DEFAULT_CLUSTER))))
     }
 
     /// Builds the instance to register.
-    pub(super) fn instance(&self) -> Result<Instance, Trouble> {
-        let (ip, port, cluster) = self.place()?;
+    pub(super) fn instance(&self) -> Result<Instance, ApiError> {
+        let (ip, port, cluster) = self.address()?;
         Ok(Instance {
             ip: ip.into(),
             port,
-            cluster: Instance::kept_cluster(&cluster),
+            cluster: Instance::normalize_cluster(&cluster),
             weight: self.weight()?.unwrap_or(1.0),
             enabled: self.flag(&["enabled", "enable"], true)?,
             healthy: self.flag(&["healthy"], true)?,
@@ -234,7 +242,7 @@ impl<'a> Parameters<'a> {
     }
 
     /// Returns whether the instance is ephemeral, which means that heartbeats keep it alive.
-    pub(super) fn is_ephemeral(&self) -> Result<bool, Trouble> {
+    pub(super) fn is_ephemeral(&self) -> Result<bool, ApiError> {
         let default = self.request.app.naming.switches().default_instance_ephemeral;
         self.flag(&["ephemeral"], default)
     }

@@ -1,7 +1,7 @@
 //! The naming operations and their API versions. Paths and permissions are in
 //! [`table`](super::super::table).
 
-use super::super::envelope::Dialect;
+use super::super::envelope::ApiVersion;
 
 /// A naming operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(crate) enum NamingOperation {
     Detail,
     Beat,
     PutMetadata,
-    TakeMetadata,
+    RemoveMetadata,
     /// Lists instance addresses and their health.
     Statuses,
     /// Lists all instances of a service, including disabled and unhealthy ones.
@@ -76,33 +76,33 @@ pub(crate) enum NamingOperation {
 impl NamingOperation {
     /// Returns whether operators, rather than applications, perform this operation: manual
     /// registration, overrides and service settings.
-    pub(in crate::http) const fn is_by_operators(self, dialect: Dialect) -> bool {
+    pub(in crate::http) const fn is_operator_action(self, version: ApiVersion) -> bool {
         matches!(
             self,
             Self::Update
                 | Self::Patch
                 | Self::PutMetadata
-                | Self::TakeMetadata
+                | Self::RemoveMetadata
                 | Self::SetHealth
                 | Self::CreateService
                 | Self::RemoveService
                 | Self::UpdateService
                 | Self::SetCluster
-        ) || matches!(self, Self::Register | Self::Deregister) && dialect.is_v3()
+        ) || matches!(self, Self::Register | Self::Deregister) && version.is_v3()
     }
 
     /// Returns whether the operation changes the server's own behavior.
-    const fn is_of_server(self) -> bool {
+    const fn affects_server(self) -> bool {
         matches!(self, Self::SetSwitch | Self::SetLog)
     }
 
     /// Returns whether the parameters may name several clusters.
-    pub(super) const fn names_clusters(self) -> bool {
+    pub(super) const fn accepts_cluster_list(self) -> bool {
         matches!(self, Self::List | Self::Hosts)
     }
 
     /// Returns whether v1 reports a missing parameter with Spring's message.
-    pub(super) const fn is_bound(self) -> bool {
+    pub(super) const fn uses_spring_binding(self) -> bool {
         matches!(
             self,
             Self::Statuses
@@ -120,7 +120,7 @@ impl NamingOperation {
 /// An operation and its API version. The v3 client routes use the v2 format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct NamingRoute {
-    pub(crate) dialect: Dialect,
+    pub(crate) version: ApiVersion,
     pub(crate) operation: NamingOperation,
     /// Whether the route changes anything, derived from its required permission.
     pub(crate) writes: bool,
@@ -130,7 +130,7 @@ impl NamingRoute {
     /// Returns whether the response depends on the instances of all nodes, so that a starting node
     /// must synchronize first.
     pub(super) const fn reads_services(self) -> bool {
-        let is_of_server = matches!(
+        let affects_server = matches!(
             self.operation,
             NamingOperation::SelectorTypes
                 | NamingOperation::Greeting
@@ -142,19 +142,19 @@ impl NamingRoute {
                 | NamingOperation::MemberStatus
                 | NamingOperation::Unknown
         );
-        !self.writes && !is_of_server
+        !self.writes && !affects_server
     }
 
     /// Returns whether the route is restricted to operators even when access control is off.
     /// Operations that v1 and v2 clients can perform stay open.
     pub(super) const fn is_for_operators(self) -> bool {
-        self.operation.is_of_server() || (self.writes && self.dialect.is_v3())
+        self.operation.affects_server() || (self.writes && self.version.is_v3())
     }
 
     /// Returns whether the service name must have the form `group@@name`. These v2 routes were
     /// copied from v1.
-    pub(super) fn wants_grouped(self) -> bool {
-        self.dialect == Dialect::V2
+    pub(super) fn requires_grouped_name(self) -> bool {
+        self.version == ApiVersion::V2
             && matches!(self.operation, NamingOperation::Beat | NamingOperation::Patch)
     }
 }

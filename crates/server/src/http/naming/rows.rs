@@ -4,8 +4,8 @@ use quorate_core::naming::Instance;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::super::envelope::Dialect;
-use crate::naming::info::{Host, Texts};
+use super::super::envelope::ApiVersion;
+use crate::naming::info::{Host, MetadataJson};
 use crate::naming::subscribe::Subscriber;
 use crate::operations::Page;
 use crate::operations::naming::agreed::{Selector, Service};
@@ -13,7 +13,7 @@ use crate::operations::naming::agreed::{Selector, Service};
 /// One page of results in the v3 format.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct PageOf {
+pub(super) struct NamingPage {
     total_count: usize,
     page_number: usize,
     /// As in Nacos, this is one too high when the last page is full.
@@ -21,13 +21,13 @@ pub(super) struct PageOf {
     page_items: Vec<Value>,
 }
 
-impl PageOf {
+impl NamingPage {
     pub(super) fn new<T>(page: &Page<T>, row: impl Fn(&T) -> Value) -> Self {
-        Self::of_rows(page, page.items.iter().map(row).collect())
+        Self::from_rows(page, page.items.iter().map(row).collect())
     }
 
     /// Builds a page from rows that are already rendered.
-    pub(super) fn of_rows<T>(page: &Page<T>, page_items: Vec<Value>) -> Self {
+    pub(super) fn from_rows<T>(page: &Page<T>, page_items: Vec<Value>) -> Self {
         let Page { total, number, size, .. } = *page;
         let pages_available = if total == 0 { 0 } else { total / size.max(1) + 1 };
         Self { total_count: total, page_number: number, pages_available, page_items }
@@ -45,7 +45,7 @@ impl NamePattern {
         Self(text.split('*').filter(|part| !part.is_empty()).map(str::to_owned).collect())
     }
 
-    pub(super) fn is_in(&self, name: &str) -> bool {
+    pub(super) fn matches(&self, name: &str) -> bool {
         let mut rest = name;
         self.0.iter().all(|part| match rest.split_once(part.as_str()) {
             Some((_, after)) => {
@@ -64,7 +64,7 @@ pub(super) fn address(subscriber: &Subscriber) -> String {
 }
 
 /// Widens a ratio through its shortest decimal form. A plain cast to `f64` would add digits.
-fn share(number: f32) -> f64 {
+fn widen_ratio(number: f32) -> f64 {
     number.to_string().parse().unwrap_or_default()
 }
 
@@ -91,35 +91,35 @@ pub(super) fn hosts<'a>(
     service: &Service,
     instances: impl IntoIterator<Item = &'a Instance>,
 ) -> Vec<Value> {
-    let grouped = service.key.grouped();
+    let grouped = service.key.grouped_name();
     let host = |it| json!(Host::new(it, &service.key, &grouped, service.is_ephemeral));
     instances.into_iter().map(host).collect()
 }
 
 /// A service's settings, or their defaults.
-struct Parts {
+struct ServiceFields {
     threshold: f64,
     selector: Value,
     metadata: Value,
 }
 
-fn parts(service: &Service) -> Parts {
-    let said = service.said.clone().unwrap_or_default();
-    Parts {
-        threshold: share(said.protect_threshold),
-        selector: selector(&said.selector),
-        metadata: json!(Texts(&said.metadata)),
+fn service_fields(service: &Service) -> ServiceFields {
+    let settings = service.settings.clone().unwrap_or_default();
+    ServiceFields {
+        threshold: widen_ratio(settings.protect_threshold),
+        selector: selector(&settings.selector),
+        metadata: json!(MetadataJson(&settings.metadata)),
     }
 }
 
 /// Renders a service in the format of the API version.
-pub(super) fn service(service: &Service, dialect: Dialect) -> Value {
+pub(super) fn service(service: &Service, version: ApiVersion) -> Value {
     let (key, is_ephemeral) = (&service.key, service.is_ephemeral);
-    let Parts { threshold, selector, metadata } = parts(service);
-    if dialect == Dialect::V1 {
+    let ServiceFields { threshold, selector, metadata } = service_fields(service);
+    if version == ApiVersion::V1 {
         let clusters = service.clusters().into_keys().map(|name| {
             let cluster = service.cluster(name);
-            let (checker, metadata) = (json!(cluster.checker), Texts(&cluster.metadata));
+            let (checker, metadata) = (json!(cluster.checker), MetadataJson(&cluster.metadata));
             json!({"name": name, "healthChecker": checker, "metadata": metadata})
         });
         return json!({
@@ -135,9 +135,9 @@ pub(super) fn service(service: &Service, dialect: Dialect) -> Value {
     let clusters: Map<String, Value> = service
         .clusters()
         .into_keys()
-        .map(|name| (name.to_owned(), cluster_of(service, name, dialect, Value::Null)))
+        .map(|name| (name.to_owned(), render_cluster(service, name, version, Value::Null)))
         .collect();
-    let namespace = if dialect == Dialect::V2 { "namespace" } else { "namespaceId" };
+    let namespace = if version == ApiVersion::V2 { "namespace" } else { "namespaceId" };
     json!({
         namespace: key.namespace(),
         "serviceName": key.name(),
@@ -150,27 +150,27 @@ pub(super) fn service(service: &Service, dialect: Dialect) -> Value {
     })
 }
 
-fn cluster_of(service: &Service, name: &str, dialect: Dialect, hosts: Value) -> Value {
+fn render_cluster(service: &Service, name: &str, version: ApiVersion, hosts: Value) -> Value {
     let cluster = service.cluster(name);
     let mut row = Map::new();
     row.insert("clusterName".to_owned(), name.into());
     row.insert("healthChecker".to_owned(), json!(cluster.checker));
-    if dialect.is_v3() {
+    if version.is_v3() {
         row.insert("healthyCheckPort".to_owned(), cluster.check_port.into());
         row.insert("useInstancePortForCheck".to_owned(), cluster.uses_instance_port.into());
     }
-    row.insert("metadata".to_owned(), json!(Texts(&cluster.metadata)));
+    row.insert("metadata".to_owned(), json!(MetadataJson(&cluster.metadata)));
     row.insert("hosts".to_owned(), hosts);
     row.into()
 }
 
 /// Renders a service with its instances, grouped by cluster. v1 uses the v2 format.
-pub(super) fn with_instances(it: &Service, dialect: Dialect) -> Value {
-    let dialect = if dialect == Dialect::V1 { Dialect::V2 } else { dialect };
-    let mut row = service(it, dialect);
+pub(super) fn with_instances(it: &Service, version: ApiVersion) -> Value {
+    let version = if version == ApiVersion::V1 { ApiVersion::V2 } else { version };
+    let mut row = service(it, version);
     let clusters = it.clusters().into_iter().map(|(name, instances)| {
         let hosts = hosts(it, instances).into();
-        (name.to_owned(), cluster_of(it, name, dialect, hosts))
+        (name.to_owned(), render_cluster(it, name, version, hosts))
     });
     let clusters: Map<String, Value> = clusters.collect();
     if let Some(row) = row.as_object_mut() {
@@ -180,18 +180,18 @@ pub(super) fn with_instances(it: &Service, dialect: Dialect) -> Value {
 }
 
 /// Renders a service and its clusters for the v1 console.
-pub(super) fn of_catalog(service: &Service) -> Value {
-    let Parts { threshold, selector, metadata } = parts(service);
+pub(super) fn catalog_service(service: &Service) -> Value {
+    let ServiceFields { threshold, selector, metadata } = service_fields(service);
     let clusters = service.clusters().into_keys().map(|name| {
         let cluster = service.cluster(name);
         json!({
-            "serviceName": service.key.grouped(),
+            "serviceName": service.key.grouped_name(),
             "name": name,
             "healthChecker": json!(cluster.checker),
             "defaultPort": 80,
             "defaultCheckPort": cluster.check_port,
             "useIpPort4Check": cluster.uses_instance_port,
-            "metadata": Texts(&cluster.metadata),
+            "metadata": MetadataJson(&cluster.metadata),
         })
     });
     let clusters: Vec<_> = clusters.collect();
@@ -229,8 +229,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns() {
-        for (pattern, name, want) in [
+    fn name_pattern_matches_parts_in_order() {
+        for (pattern, name, expected) in [
             ("", "a", true),
             ("b", "abc", true),
             ("a*c", "abc", true),
@@ -240,20 +240,23 @@ mod tests {
             ("aa", "a", false),
             ("测*试", "测x试", true),
         ] {
-            assert_eq!(NamePattern::new(pattern).is_in(name), want, "{pattern} {name}");
+            assert_eq!(NamePattern::new(pattern).matches(name), expected, "{pattern} {name}");
         }
     }
 
     #[test]
-    fn pages_count_as_the_reference_does() {
-        for (total, size, want) in [(0, 10, 0), (1, 10, 1), (99, 100, 1), (100, 100, 2)] {
+    fn page_count_matches_nacos() {
+        for (total, size, expected) in [(0, 10, 0), (1, 10, 1), (99, 100, 1), (100, 100, 2)] {
             let page = Page { total, number: 1, size, items: Vec::<()>::new() };
-            assert_eq!(PageOf::new(&page, |()| Value::Null).pages_available, want);
+            assert_eq!(NamingPage::new(&page, |()| Value::Null).pages_available, expected);
         }
     }
 
     #[test]
-    fn shares_keep_their_digits() {
-        assert_eq!(json!([share(0.1), share(0.0), share(0.85)]).to_string(), "[0.1,0.0,0.85]");
+    fn ratios_keep_their_digits() {
+        assert_eq!(
+            json!([widen_ratio(0.1), widen_ratio(0.0), widen_ratio(0.85)]).to_string(),
+            "[0.1,0.0,0.85]"
+        );
     }
 }

@@ -7,71 +7,71 @@ use quorate_core::naming::{Metadata, ServiceKey};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::super::envelope::{Dialect, Trouble, rest};
+use super::super::envelope::{ApiError, ApiVersion, rest};
 use super::super::response::Response;
-use super::parameters::Parameters;
-use super::rows::{self, PageOf};
+use super::parameters::NamingParams;
+use super::rows::{self, NamingPage};
 use super::{NamingRequest, bare};
 use crate::access::{Allowed, Read};
 use crate::naming::subscribe;
 use crate::operations::Page;
 use crate::operations::naming::agreed::{Checker, Cluster, Selector, ServiceSettings};
 use crate::operations::naming::{NamingCode, NamingError, services};
-use crate::operations::waited::IsWaited;
+use crate::operations::waited::Cancellation;
 use crate::text::pairs::decode;
 
 /// Timeout for other nodes to report their subscribers.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) async fn create(request: &NamingRequest) -> Result<Response, Trouble> {
-    let (key, said) = {
+pub(super) async fn create(request: &NamingRequest) -> Result<Response, ApiError> {
+    let (key, settings) = {
         let parameters = request.parameters()?;
-        let (protect_threshold, selector, metadata) = described(request, &parameters)?;
+        let (protect_threshold, selector, metadata) = parse_settings(request, &parameters)?;
         // v1 creates only persistent services.
         let is_ephemeral = !request.is_v1() && parameters.flag(&["ephemeral"], false)?;
         let clusters = Default::default();
-        let said =
+        let settings =
             ServiceSettings { is_ephemeral, protect_threshold, selector, metadata, clusters };
-        (request.allowed(&parameters)?, said)
+        (request.authorized_key(&parameters)?, settings)
     };
-    services::create(&request.app.node, &key, said, request.app.deadline()).await?;
+    services::create(&request.app.node, &key, settings, request.app.deadline()).await?;
     Ok(request.done())
 }
 
 /// Parses a service's protection threshold, selector and metadata. Missing parameters reset the
 /// values.
-fn described(
+fn parse_settings(
     request: &NamingRequest,
-    parameters: &Parameters<'_>,
-) -> Result<(f32, Selector, Metadata), Trouble> {
+    parameters: &NamingParams<'_>,
+) -> Result<(f32, Selector, Metadata), ApiError> {
     let text = parameters.text("selector")?.unwrap_or_default();
     // v1 decodes the selector a second time.
     let text = if request.is_v1() { decode(text.as_bytes()).unwrap_or_default() } else { text };
     let selector = if text.is_empty() {
         Selector::None
     } else {
-        let asked: Value = serde_json::from_str(&text)
-            .map_err(|error| Trouble::invalid(format!("Selector parses failed: {error}")))?;
-        let part = |name| asked.get(name).and_then(Value::as_str).unwrap_or_default();
+        let parsed: Value = serde_json::from_str(&text)
+            .map_err(|error| ApiError::invalid(format!("Selector parses failed: {error}")))?;
+        let part = |name| parsed.get(name).and_then(Value::as_str).unwrap_or_default();
         Selector::parse(part("type"), part("expression"))?
     };
     Ok((parameters.number("protectThreshold", 0.0)?, selector, parameters.metadata()?))
 }
 
-pub(super) async fn update(request: &NamingRequest) -> Result<Response, Trouble> {
-    let (key, said) = {
+pub(super) async fn update(request: &NamingRequest) -> Result<Response, ApiError> {
+    let (key, settings) = {
         let parameters = request.parameters()?;
-        let key = request.allowed(&parameters)?;
+        let key = request.authorized_key(&parameters)?;
         if request.is_v1() {
             parameters.required("protectThreshold", "float")?;
         }
-        (key, described(request, &parameters)?)
+        (key, parse_settings(request, &parameters)?)
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
-    if request.asked.dialect == Dialect::Console && !services::exists(node, &key) {
+    if request.route.version == ApiVersion::Console && !services::exists(node, &key) {
         return Err(no_service(&key).into());
     }
-    services::update(node, &key, said, deadline).await?;
+    services::update(node, &key, settings, deadline).await?;
     Ok(request.done())
 }
 
@@ -85,46 +85,46 @@ fn no_service(key: &ServiceKey) -> NamingError {
     NamingError::not_found(NamingCode::NoService, text)
 }
 
-pub(super) async fn remove(request: &NamingRequest) -> Result<Response, Trouble> {
-    let key = request.allowed(&request.parameters()?)?;
+pub(super) async fn remove(request: &NamingRequest) -> Result<Response, ApiError> {
+    let key = request.authorized_key(&request.parameters()?)?;
     services::remove(&request.app.node, &key, request.app.deadline()).await?;
     Ok(request.done())
 }
 
-pub(super) fn get(request: &NamingRequest) -> Result<Response, Trouble> {
-    let key = request.allowed(&request.parameters()?)?;
+pub(super) fn get(request: &NamingRequest) -> Result<Response, ApiError> {
+    let key = request.authorized_key(&request.parameters()?)?;
     let node = &request.app.node;
-    if request.asked.dialect == Dialect::Console && !services::exists(node, &key) {
+    if request.route.version == ApiVersion::Console && !services::exists(node, &key) {
         return Err(services::not_in_catalog(&key).into());
     }
     let service = services::get(node, &key)?;
-    Ok(request.value(rows::service(&service, request.asked.dialect)))
+    Ok(request.value(rows::service(&service, request.route.version)))
 }
 
 /// Gets a service in the format of the v1 console.
-pub(super) fn of_catalog(request: &NamingRequest) -> Result<Response, Trouble> {
-    let key = request.allowed(&request.parameters()?)?;
+pub(super) fn catalog_service(request: &NamingRequest) -> Result<Response, ApiError> {
+    let key = request.authorized_key(&request.parameters()?)?;
     let node = &request.app.node;
     if !services::exists(node, &key) {
         return Err(services::not_in_catalog(&key).into());
     }
-    Ok(bare(rows::of_catalog(&services::get(node, &key)?)))
+    Ok(bare(rows::catalog_service(&services::get(node, &key)?)))
 }
 
-pub(super) async fn set_cluster(request: &NamingRequest) -> Result<Response, Trouble> {
+pub(super) async fn set_cluster(request: &NamingRequest) -> Result<Response, ApiError> {
     let (key, name, cluster) = {
         let parameters = request.parameters()?;
-        let key = request.allowed(&parameters)?;
+        let key = request.authorized_key(&parameters)?;
         let name = parameters.required("clusterName", "String")?.into_owned();
         parameters.required("checkPort", "Integer")?;
         parameters.required("useInstancePort4Check", "Boolean")?;
         let checker = parameters.required("healthChecker", "String")?;
         let checker: Checker = serde_json::from_str(&checker)
-            .map_err(|error| Trouble::invalid(format!("invalid healthChecker: {error}")))?;
+            .map_err(|error| ApiError::invalid(format!("invalid healthChecker: {error}")))?;
         // An HTTP checker sends its headers to any registered address, so it requires the
         // administer permission.
         if matches!(checker, Checker::Http { .. }) {
-            request.client.caller.administers(key.namespace())?;
+            request.client.caller.authorize_namespace_admin(key.namespace())?;
         }
         let cluster = Cluster {
             check_port: parameters.number("checkPort", 80)?,
@@ -140,17 +140,17 @@ pub(super) async fn set_cluster(request: &NamingRequest) -> Result<Response, Tro
 }
 
 /// Lists the subscribers on all nodes, or on this node if `aggregation=false`.
-pub(super) async fn subscribers(request: &NamingRequest) -> Result<Response, Trouble> {
-    let (key, is_of_all, (page, size)) = {
+pub(super) async fn subscribers(request: &NamingRequest) -> Result<Response, ApiError> {
+    let (key, is_aggregated, (page, size)) = {
         let parameters = request.parameters()?;
         let size = if request.is_v1() { 1000 } else { 100 };
-        let key: Allowed<Read, _> = request.allowed(&parameters)?;
+        let key: Allowed<Read, _> = request.authorized_key(&parameters)?;
         (key, parameters.strict_flag("aggregation", true)?, parameters.page(size)?)
     };
-    let others_until = is_of_all.then(|| Instant::now() + PATIENCE);
-    let (all, _) = subscribe::everywhere(&request.app.node, &key, others_until).await;
-    let page = Page::of(all, page, size);
-    let grouped = key.grouped();
+    let peer_deadline = is_aggregated.then(|| Instant::now() + PEER_TIMEOUT);
+    let (all, _) = subscribe::list_subscribers(&request.app.node, &key, peer_deadline).await;
+    let page = Page::select(all, page, size);
+    let grouped = key.grouped_name();
     if request.is_v1() {
         let rows = page.items.iter().map(|it| {
             json!({
@@ -167,7 +167,7 @@ pub(super) async fn subscribers(request: &NamingRequest) -> Result<Response, Tro
         let rows: Vec<_> = rows.collect();
         return Ok(bare(json!({"subscribers": rows, "count": page.total})));
     }
-    Ok(request.value(PageOf::new(&page, |it| {
+    Ok(request.value(NamingPage::new(&page, |it| {
         json!({
             "namespaceId": key.namespace(),
             "groupName": key.group(),
@@ -189,17 +189,17 @@ pub(super) fn selector_types(request: &NamingRequest) -> Response {
 /// Lists the names of matching services in one namespace or in all.
 pub(super) fn all_names(
     request: &NamingRequest,
-    is_waited: &IsWaited,
-) -> Result<Response, Trouble> {
+    cancellation: &Cancellation,
+) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
     let namespace = parameters.text("namespaceId")?;
-    let fits = rows::NamePattern::new(&parameters.text("expr")?.unwrap_or_default());
+    let pattern = rows::NamePattern::new(&parameters.text("expr")?.unwrap_or_default());
     let mut names = std::collections::BTreeMap::<_, Vec<String>>::new();
     let mut count = 0;
     let (node, caller) = (&request.app.node, &request.client.caller);
-    for key in services::all(node, caller, namespace.as_deref(), is_waited) {
-        if fits.is_in(&key.grouped()) {
-            names.entry(key.namespace().to_owned()).or_default().push(key.grouped());
+    for key in services::all(node, caller, namespace.as_deref(), cancellation) {
+        if pattern.matches(&key.grouped_name()) {
+            names.entry(key.namespace().to_owned()).or_default().push(key.grouped_name());
             count += 1;
         }
     }
@@ -210,9 +210,9 @@ pub(super) fn all_names(
 /// Lists all service names without their groups, in the format of Nacos 1.x.
 pub(super) fn all_dom_names(
     request: &NamingRequest,
-    is_waited: &IsWaited,
-) -> Result<Response, Trouble> {
-    let all = services::all(&request.app.node, &request.client.caller, None, is_waited);
+    cancellation: &Cancellation,
+) -> Result<Response, ApiError> {
+    let all = services::all(&request.app.node, &request.client.caller, None, cancellation);
     let mut names = std::collections::BTreeMap::<_, Vec<&str>>::new();
     for key in &all {
         names.entry(key.namespace()).or_default().push(key.name());
@@ -221,74 +221,81 @@ pub(super) fn all_dom_names(
 }
 
 /// Lists services with their instance counts, or with their instances.
-pub(super) fn list(request: &NamingRequest, is_waited: &IsWaited) -> Result<Response, Trouble> {
+pub(super) fn list(
+    request: &NamingRequest,
+    cancellation: &Cancellation,
+) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
     let namespace = parameters.namespace()?;
     let (page, size) = parameters.page(100)?;
     let pattern = |name| {
-        Ok::<_, Trouble>(rows::NamePattern::new(&parameters.text(name)?.unwrap_or_default()))
+        Ok::<_, ApiError>(rows::NamePattern::new(&parameters.text(name)?.unwrap_or_default()))
     };
     let (name, group) = (pattern("serviceNameParam")?, pattern("groupNameParam")?);
     let hides = if request.is_v1() { "hasIpCount" } else { "ignoreEmptyService" };
     let hides_empty = parameters.strict_flag(hides, false)?;
     let with_instances = parameters.strict_flag("withInstances", false)?;
     let node = &request.app.node;
-    let mut keys = services::all(node, &request.client.caller, Some(&namespace), is_waited);
-    keys.retain(|key| name.is_in(key.name()) && group.is_in(key.group()));
+    let mut keys = services::all(node, &request.client.caller, Some(&namespace), cancellation);
+    keys.retain(|key| name.matches(key.name()) && group.matches(key.group()));
     if hides_empty {
-        keys.retain(|key| is_waited.holds() && !services::look(node, key).instances.is_empty());
+        keys.retain(|key| {
+            cancellation.is_active() && !services::snapshot(node, key).instances.is_empty()
+        });
     }
-    let found = Page::of(keys, page, size);
+    let found = Page::select(keys, page, size);
     let row = |key: &_| {
-        let service = services::look(node, key);
+        let service = services::snapshot(node, key);
         if with_instances {
-            rows::with_instances(&service, request.asked.dialect)
+            rows::with_instances(&service, request.route.version)
         } else {
             rows::counts(&service)
         }
     };
     if !request.is_v1() {
-        return Ok(request.value(PageOf::new(&found, row)));
+        return Ok(request.value(NamingPage::new(&found, row)));
     }
     let rows: Vec<Value> = found.items.iter().map(row).collect();
-    let answer = json!({"count": found.total, "serviceList": rows});
-    Ok(bare(if with_instances { Value::Array(rows) } else { answer }))
+    let response = json!({"count": found.total, "serviceList": rows});
+    Ok(bare(if with_instances { Value::Array(rows) } else { response }))
 }
 
 /// Lists the instances of a service, including disabled and unhealthy ones.
-pub(super) fn instances(request: &NamingRequest) -> Result<Response, Trouble> {
+pub(super) fn instances(request: &NamingRequest) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
-    let key = request.allowed(&parameters)?;
-    let dialect = request.asked.dialect;
-    if matches!(dialect, Dialect::V1 | Dialect::V2) {
+    let key = request.authorized_key(&parameters)?;
+    let version = request.route.version;
+    if matches!(version, ApiVersion::V1 | ApiVersion::V2) {
         parameters.required("pageNo", "int")?;
         parameters.required("pageSize", "int")?;
     }
-    let cluster = match dialect {
-        Dialect::V1 => Some(parameters.required("clusterName", "String")?),
-        Dialect::V2 | Dialect::Admin | Dialect::Console => parameters.text("clusterName")?,
+    let cluster = match version {
+        ApiVersion::V1 => Some(parameters.required("clusterName", "String")?),
+        ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {
+            parameters.text("clusterName")?
+        }
     };
     let (page, size) = parameters.page(100)?;
-    let is_healthy = parameters.choice("healthyOnly")?;
-    let is_enabled = parameters.choice("enabledOnly")?;
-    let mut service = services::of_cluster(&request.app.node, &key, cluster.as_deref())?;
+    let is_healthy = parameters.optional_flag("healthyOnly")?;
+    let is_enabled = parameters.optional_flag("enabledOnly")?;
+    let mut service = services::get_cluster(&request.app.node, &key, cluster.as_deref())?;
     // In v3, `healthyOnly=false` returns all instances. In v2 it returns only unhealthy ones.
-    let is_healthy = is_healthy.filter(|wanted| *wanted || dialect == Dialect::V2);
+    let is_healthy = is_healthy.filter(|requested| *requested || version == ApiVersion::V2);
     service.instances.retain(|it| {
-        is_healthy.is_none_or(|wanted| wanted == it.healthy)
-            && is_enabled.is_none_or(|wanted| wanted == it.enabled)
+        is_healthy.is_none_or(|requested| requested == it.healthy)
+            && is_enabled.is_none_or(|requested| requested == it.enabled)
     });
     let all = std::mem::take(&mut service.instances);
-    if dialect == Dialect::Admin {
+    if version == ApiVersion::Admin {
         return Ok(request.value(rows::hosts(&service, &all)));
     }
-    let page = Page::of(all, page, size);
-    let member = match dialect {
-        Dialect::V1 => "list",
-        Dialect::V2 => "instances",
-        Dialect::Admin | Dialect::Console => {
+    let page = Page::select(all, page, size);
+    let member = match version {
+        ApiVersion::V1 => "list",
+        ApiVersion::V2 => "instances",
+        ApiVersion::Admin | ApiVersion::Console => {
             let rows = rows::hosts(&service, &page.items);
-            return Ok(request.value(PageOf::of_rows(&page, rows)));
+            return Ok(request.value(NamingPage::from_rows(&page, rows)));
         }
     };
     let rows = rows::hosts(&service, &page.items);

@@ -5,20 +5,23 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use quorate_core::naming::instance::weight as weight_of;
-use quorate_core::naming::{DEFAULT_CLUSTER, Metadata, Place};
+use quorate_core::naming::{DEFAULT_CLUSTER, InstanceAddress, Metadata};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::parameters::naming as check;
-use crate::text::fields::Fields;
+use crate::text::fields::JsonFields;
 
 /// Parses most v1 instance flags. Unlike in [`flag`](crate::text::flag), `1` is false.
-pub(super) fn is_yes(text: &str) -> bool {
+pub(super) fn parse_v1_flag(text: &str) -> bool {
     ["true", "y", "yes", "on", "t"].iter().any(|yes| text.eq_ignore_ascii_case(yes))
 }
 
 /// Converts a JSON object to metadata. Returns `None` if a value is an array or an object.
-fn of_map(map: &Map<String, Value>, raw: &HashMap<String, Box<RawValue>>) -> Option<Metadata> {
+fn metadata_from_map(
+    map: &Map<String, Value>,
+    raw: &HashMap<String, Box<RawValue>>,
+) -> Option<Metadata> {
     let mut texts = Vec::with_capacity(map.len());
     for (name, value) in map {
         texts.push((
@@ -48,7 +51,7 @@ fn port_in_json(text: &str) -> Result<u16, String> {
 }
 
 /// Parses the IP, port and cluster of each instance in a JSON array.
-pub(super) fn places(text: &str) -> Result<Vec<Place>, String> {
+pub(super) fn parse_addresses(text: &str) -> Result<Vec<InstanceAddress>, String> {
     if text.is_empty() {
         return Ok(Vec::new());
     }
@@ -56,17 +59,17 @@ pub(super) fn places(text: &str) -> Result<Vec<Place>, String> {
         || format!("invalid instances {text:?}: expected a JSON array of objects with ip and port");
     // The parser requires an object at the top level.
     let json = Bytes::from(format!("{{\"instances\":{text}}}"));
-    let fields = Fields::parse(&json).map_err(|_| invalid())?;
-    let place = |fields: Fields| {
+    let fields = JsonFields::parse(&json).map_err(|_| invalid())?;
+    let address = |fields: JsonFields| {
         let field = |name| fields.text(name).map_err(|_| invalid());
-        Ok(Place {
+        Ok(InstanceAddress {
             ip: field("ip")?.ok_or_else(invalid)?.into(),
             port: port_in_json(&field("port")?.ok_or_else(invalid)?)?,
             cluster: field("clusterName")?.map_or_else(|| DEFAULT_CLUSTER.into(), Into::into),
         })
     };
     let listed = fields.objects("instances").map_err(|_| invalid())?;
-    listed.into_iter().map(place).collect()
+    listed.into_iter().map(address).collect()
 }
 
 /// Parses metadata from a JSON object or from comma-separated `name=value` pairs.
@@ -77,15 +80,16 @@ pub(super) fn metadata(text: &str) -> Result<Metadata, String> {
     // Some clients send `null` for empty metadata.
     if let (Ok(map), Ok(raw)) =
         (serde_json::from_str::<Option<_>>(text), serde_json::from_str::<Option<_>>(text))
-        && let Some(metadata) = of_map(&map.unwrap_or_default(), &raw.unwrap_or_default())
+        && let Some(metadata) =
+            metadata_from_map(&map.unwrap_or_default(), &raw.unwrap_or_default())
     {
         return Ok(metadata);
     }
     // Like Java's `split`, ignore trailing empty parts.
     let parts = text.trim_end_matches(',').split(',');
-    let pairs: Option<Vec<_>> = parts.map(pair).collect();
-    let pairs = pairs.ok_or_else(|| format!("metadata format incorrect:{text}"))?;
-    Ok(pairs.into_iter().collect())
+    let params: Option<Vec<_>> = parts.map(pair).collect();
+    let params = params.ok_or_else(|| format!("metadata format incorrect:{text}"))?;
+    Ok(params.into_iter().collect())
 }
 
 /// The instance fields in a heartbeat. Unknown fields are ignored.
@@ -106,7 +110,8 @@ impl BeatInfo {
             return Ok(None);
         }
         let invalid = |_| format!("invalid beat {text:?}: expected a JSON object");
-        let fields = Fields::parse(&Bytes::copy_from_slice(text.as_bytes())).map_err(invalid)?;
+        let fields =
+            JsonFields::parse(&Bytes::copy_from_slice(text.as_bytes())).map_err(invalid)?;
         let weight = fields.text("weight").map_err(invalid)?;
         let metadata = fields.object("metadata").map_err(invalid)?.unwrap_or_default();
         let metadata: Vec<_> = metadata.texts().collect();
@@ -141,22 +146,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags() {
-        for (texts, want) in [("y yes on true t TRUE Yes", true), ("1 no off false 0", false)] {
-            assert!(texts.split(' ').all(|text| is_yes(text) == want), "{texts}");
+    fn v1_flags_accept_words_but_not_digits() {
+        for (texts, expected) in [("y yes on true t TRUE Yes", true), ("1 no off false 0", false)] {
+            assert!(texts.split(' ').all(|text| parse_v1_flag(text) == expected), "{texts}");
         }
-        assert!(!is_yes(""));
+        assert!(!parse_v1_flag(""));
     }
 
     #[test]
-    fn metadata_in_both_forms() {
+    fn metadata_parses_json_and_pairs() {
         let read = |text| {
             metadata(text).map(|metadata| {
-                let pairs: Vec<_> = metadata.iter().map(|(k, v)| format!("{k}:{v}")).collect();
-                pairs.join(" ")
+                let params: Vec<_> = metadata.iter().map(|(k, v)| format!("{k}:{v}")).collect();
+                params.join(" ")
             })
         };
-        for (text, want) in [
+        for (text, expected) in [
             ("", ""),
             ("{}", ""),
             ("null", ""),
@@ -169,7 +174,7 @@ mod tests {
                 "version:1.10 id:12345678901234567890123",
             ),
         ] {
-            assert_eq!(read(text).as_deref(), Ok(want), "{text}");
+            assert_eq!(read(text).as_deref(), Ok(expected), "{text}");
         }
         for text in ["a", "a=", "a=b=c", "{\"a\":{}}", "[1]", "{"] {
             assert_eq!(read(text), Err(format!("metadata format incorrect:{text}")));
@@ -177,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn beats() {
+    fn beat_accepts_numbers_and_strings() {
         let beat = "{\"ip\":\"1.1.1.1\",\"port\":1,\"cluster\":\"C\",\"scheduled\":true,\
                     \"metadata\":{\"a\":\"b\"},\"period\":5000,\"stopped\":false}";
         let beat = BeatInfo::parse(beat).unwrap().unwrap();
@@ -194,10 +199,12 @@ mod tests {
     }
 
     #[test]
-    fn places_with_numbers_as_texts() {
+    fn addresses_accept_ports_as_strings() {
         let read = |text| {
-            places(text).map(|places| {
-                let shown = places.iter().map(|it| format!("{}:{}:{}", it.ip, it.port, it.cluster));
+            parse_addresses(text).map(|parse_addresses| {
+                let shown = parse_addresses
+                    .iter()
+                    .map(|it| format!("{}:{}:{}", it.ip, it.port, it.cluster));
                 shown.collect::<Vec<_>>().join(" ")
             })
         };
@@ -211,19 +218,19 @@ mod tests {
     }
 
     #[test]
-    fn names_with_groups() {
+    fn grouped_name_requires_both_parts() {
         assert_eq!(grouped("a@@b@@c"), Ok(("a", "b")));
-        for (text, want) in [("s", "format as"), ("", "format as"), ("g@@", "format as")] {
-            assert!(grouped(text).unwrap_err().contains(want), "{text}");
+        for (text, expected) in [("s", "format as"), ("", "format as"), ("g@@", "format as")] {
+            assert!(grouped(text).unwrap_err().contains(expected), "{text}");
         }
         assert!(grouped("@@s").unwrap_err().contains("can't be empty"));
     }
 
     proptest! {
         #[test]
-        fn any_text_is_survived(text in any::<String>(), inner in "[\\[\\]{}:,\"a-c0-9.=e-]{0,40}") {
+        fn arbitrary_input_does_not_panic(text in any::<String>(), inner in "[\\[\\]{}:,\"a-c0-9.=e-]{0,40}") {
             for text in [text, inner] {
-                drop((metadata(&text), grouped(&text), places(&text)));
+                drop((metadata(&text), grouped(&text), parse_addresses(&text)));
                 drop(BeatInfo::parse(&text));
             }
         }

@@ -2,15 +2,15 @@
 
 use hyper::Method;
 
-use crate::access::{Action, Area, Need};
-use crate::http::envelope::Dialect;
-use crate::http::gone::{Compatibility, Switch};
-use crate::http::route::Route;
+use crate::access::{Action, Area, RequiredAccess};
+use crate::http::envelope::ApiVersion;
+use crate::http::gone::{Compatibility, Deprecation};
+use crate::http::route::HandlerId;
 use crate::metrics::Operation;
 
 /// One route, with everything that is decided before its handler runs.
 #[derive(Debug)]
-pub(in crate::http) struct Row {
+pub(in crate::http) struct RouteSpec {
     pub(super) method: Method,
     pub(super) place: PathRoot,
     /// `{name}` matches one segment, and `{*name}` the rest of the path.
@@ -18,22 +18,22 @@ pub(in crate::http) struct Row {
     /// A parameter and value that select this row instead of the plain row with the same method and
     /// path. The first matching row wins.
     pub(super) selector: Option<(&'static str, &'static str)>,
-    pub(super) generation: Generation,
+    pub(super) generation: ApiFamily,
     /// The handler.
-    pub(in crate::http) route: Route,
+    pub(in crate::http) route: HandlerId,
     /// The permission that is checked before any parameter is read.
-    pub(in crate::http) need: Need,
+    pub(in crate::http) required_access: RequiredAccess,
     /// The `operation` label of the request metrics.
     pub(in crate::http) counted: Operation,
     /// The setting that can disable the route.
-    pub(in crate::http) switch: Option<Switch>,
+    pub(in crate::http) switch: Option<Deprecation>,
 }
 
-impl Row {
+impl RouteSpec {
     /// Returns whether a large response needs a reservation in the memory budget. The result of a
     /// change is always sent.
-    pub(in crate::http) const fn needs_room(&self) -> bool {
-        !self.route.is_sent_anyway() && !self.need.changes()
+    pub(in crate::http) const fn needs_budget(&self) -> bool {
+        !self.route.bypasses_budget() && !self.required_access.is_write()
     }
 }
 
@@ -51,7 +51,7 @@ pub(super) enum PathRoot {
 
 /// The API that a route belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Generation {
+pub(super) enum ApiFamily {
     V1,
     V2,
     V3Client,
@@ -61,47 +61,47 @@ pub(super) enum Generation {
     /// Nacos routes without a version in the path.
     Bare,
     /// Quorate's own routes.
-    Own,
+    Native,
 }
 
-impl Generation {
+impl ApiFamily {
     /// Returns the API version that determines parameter names and envelopes. Evaluated at compile
     /// time.
-    pub(super) const fn dialect(self) -> Dialect {
+    pub(super) const fn api_version(self) -> ApiVersion {
         match self {
-            Self::V1 => Dialect::V1,
-            Self::V2 | Self::V3Client => Dialect::V2,
-            Self::V3Admin => Dialect::Admin,
-            Self::V3Console => Dialect::Console,
-            Self::Bare | Self::Own => panic!("an unversioned route has no API version"),
+            Self::V1 => ApiVersion::V1,
+            Self::V2 | Self::V3Client => ApiVersion::V2,
+            Self::V3Admin => ApiVersion::Admin,
+            Self::V3Console => ApiVersion::Console,
+            Self::Bare | Self::Native => panic!("an unversioned route has no API version"),
         }
     }
 }
 
-pub(super) const OPEN: Need = Need::Open;
-pub(super) const KNOWN: Need = Need::Known(Action::Read);
-pub(super) const OWN: Need = Need::Known(Action::Write);
-pub(super) const ROWS: Need = Need::Rows;
-pub(super) const READ: Need = Need::Keys(Action::Read);
-pub(super) const WRITE: Need = Need::Keys(Action::Write);
-pub(super) const ADMINISTER: Need = Need::Keys(Action::Administer);
+pub(super) const PUBLIC: RequiredAccess = RequiredAccess::Public;
+pub(super) const AUTHENTICATED: RequiredAccess = RequiredAccess::Authenticated(Action::Read);
+pub(super) const OWN_ACCOUNT: RequiredAccess = RequiredAccess::Authenticated(Action::Write);
+pub(super) const LIST: RequiredAccess = RequiredAccess::List;
+pub(super) const READ: RequiredAccess = RequiredAccess::Keys(Action::Read);
+pub(super) const WRITE: RequiredAccess = RequiredAccess::Keys(Action::Write);
+pub(super) const ADMINISTER: RequiredAccess = RequiredAccess::Keys(Action::Administer);
 
-pub(super) const fn read(area: Area) -> Need {
-    Need::Area(area, Action::Read)
+pub(super) const fn read(area: Area) -> RequiredAccess {
+    RequiredAccess::Area(area, Action::Read)
 }
 
-pub(super) const fn write(area: Area) -> Need {
-    Need::Area(area, Action::Write)
+pub(super) const fn write(area: Area) -> RequiredAccess {
+    RequiredAccess::Area(area, Action::Write)
 }
 
-/// Ties a route to `compatibility_console`. `instead` is the recommended replacement, or empty.
-pub(super) const fn console(instead: &'static str) -> Switch {
-    (Compatibility::Console, instead)
+/// Ties a route to `compatibility_console`. `replacement` is the recommended replacement, or empty.
+pub(super) const fn console(replacement: &'static str) -> Deprecation {
+    (Compatibility::Console, replacement)
 }
 
-/// Ties a route to `compatibility_admin`. `instead` is the recommended replacement, or empty.
-pub(super) const fn admin(instead: &'static str) -> Switch {
-    (Compatibility::Admin, instead)
+/// Ties a route to `compatibility_admin`. `replacement` is the recommended replacement, or empty.
+pub(super) const fn admin(replacement: &'static str) -> Deprecation {
+    (Compatibility::Admin, replacement)
 }
 
 /// Defines rows, one per line:
@@ -118,14 +118,14 @@ macro_rules! table {
         $method:ident $place:ident $path:literal $([$name:literal = $value:literal])?
         $generation:ident $route:expr, $need:expr $(, $switch:expr)? $(=> $counted:ident)?;
     )*) => {
-        &[$(Row {
+        &[$(RouteSpec {
             method: hyper::Method::$method,
             place: $crate::http::table::row::PathRoot::$place,
             path: $path,
             selector: table!(@optional $(($name, $value))?),
-            generation: $crate::http::table::row::Generation::$generation,
+            generation: $crate::http::table::row::ApiFamily::$generation,
             route: $route,
-            need: $need,
+            required_access: $need,
             counted: table!(@counted $($counted)?),
             switch: table!(@optional $($switch)?),
         }),*]

@@ -4,17 +4,17 @@ use hyper::Request;
 use hyper::header::CONTENT_TYPE;
 
 use super::*;
-use crate::access::{Action, Need};
-use crate::http::envelope::Dialect;
+use crate::access::{Action, RequiredAccess};
+use crate::http::envelope::ApiVersion;
 use crate::http::manage::{ConfigOperation, ConfigRoute};
 use crate::http::naming::{NamingOperation, NamingRoute};
-use crate::http::probe::ProbeForm;
+use crate::http::probe::ProbeFormat;
 
 const CONFIGS: &str = "/nacos/v1/cs/configs";
 const STATUSES: NamingRoute =
-    NamingRoute { dialect: Dialect::V2, operation: NamingOperation::Statuses, writes: false };
+    NamingRoute { version: ApiVersion::V2, operation: NamingOperation::Statuses, writes: false };
 
-const HEAD: &str = "\
+const PAGE_HEADER: &str = "\
 # HTTP routes
 
 This page lists every HTTP route. It is generated from the route table.
@@ -43,64 +43,75 @@ If a route has a setting and that setting is `false`, the route returns 410. The
 |---|---|---|---|---|---|
 ";
 
-fn listed() -> String {
-    let mut text = String::from(HEAD);
-    let mut all: Vec<&Row> = rows().collect();
-    all.sort_by_key(|row| row.path);
-    for Row { method, place, path, selector, generation, route: _, need, counted, switch } in all {
-        let place = match place {
+fn render_routes() -> String {
+    let mut text = String::from(PAGE_HEADER);
+    let mut all: Vec<&RouteSpec> = routes().collect();
+    all.sort_by_key(|route_spec| route_spec.path);
+    for RouteSpec {
+        method,
+        place: location,
+        path,
+        selector,
+        generation,
+        route: _,
+        required_access: required,
+        counted,
+        switch,
+    } in all
+    {
+        let location = match location {
             PathRoot::Context => "",
             PathRoot::Both => " ¹",
             PathRoot::Root => " ²",
         };
         let path = if path.is_empty() { "/" } else { path };
         let query = selector.map(|(name, value)| format!("?{name}={value}")).unwrap_or_default();
-        let (need, switch) = (shown(*need), switch.map_or("", |(by, _)| by.key()));
+        let (required, switch) = (access_label(*required), switch.map_or("", |(by, _)| by.key()));
         let (generation, _) = name_and_paths(*generation);
         text.push_str(&format!(
-            "| {method} | `{path}{query}`{place} | {need} | {switch} | {generation} | {counted:?} |\n"
+            "| {method} | `{path}{query}`{location} | {required} | {switch} | {generation} | {counted:?} |\n"
         ));
     }
     text
 }
 
-fn shown(need: Need) -> String {
+fn access_label(required: RequiredAccess) -> String {
     let action = |action| match action {
         Action::Read => "read",
         Action::Write => "write",
         Action::Administer => "administer",
     };
-    match need {
-        Need::Open => "open".to_owned(),
-        Need::Known(Action::Read) => "known".to_owned(),
-        Need::Known(_) => "own".to_owned(),
-        Need::Rows => "rows".to_owned(),
-        Need::Keys(of_key) => action(of_key).to_owned(),
-        Need::Area(area, of_area) => format!("{} {}", area.name(), action(of_area)),
+    match required {
+        RequiredAccess::Public => "open".to_owned(),
+        RequiredAccess::Authenticated(Action::Read) => "known".to_owned(),
+        RequiredAccess::Authenticated(_) => "own".to_owned(),
+        RequiredAccess::List => "rows".to_owned(),
+        RequiredAccess::Keys(of_key) => action(of_key).to_owned(),
+        RequiredAccess::Area(area, of_area) => format!("{} {}", area.name(), action(of_area)),
     }
 }
 
 /// Returns an API's name in docs/routes.md and its path prefixes.
-fn name_and_paths(generation: Generation) -> (&'static str, &'static [&'static str]) {
+fn name_and_paths(generation: ApiFamily) -> (&'static str, &'static [&'static str]) {
     match generation {
-        Generation::V1 => ("v1", &["/v1/"]),
-        Generation::V2 => ("v2", &["/v2/"]),
-        Generation::V3Client => ("v3 client", &["/v3/client/"]),
-        Generation::V3Admin => ("v3 admin", &["/v3/admin/", "/v3/auth/"]),
-        Generation::V3Console => ("v3 console", &["/v3/console/"]),
-        Generation::Bare => ("", &["/actuator/", "/index.html", "/prometheus", "/serverlist"]),
-        Generation::Own => ("Quorate", &["/quorate/", "/console", "/metrics"]),
+        ApiFamily::V1 => ("v1", &["/v1/"]),
+        ApiFamily::V2 => ("v2", &["/v2/"]),
+        ApiFamily::V3Client => ("v3 client", &["/v3/client/"]),
+        ApiFamily::V3Admin => ("v3 admin", &["/v3/admin/", "/v3/auth/"]),
+        ApiFamily::V3Console => ("v3 console", &["/v3/console/"]),
+        ApiFamily::Bare => ("", &["/actuator/", "/index.html", "/prometheus", "/serverlist"]),
+        ApiFamily::Native => ("Quorate", &["/quorate/", "/console", "/metrics"]),
     }
 }
 
 #[test]
-fn the_list_of_routes_is_that_of_the_table() {
+fn list_of_routes_is_current() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/routes.md");
-    let listed = listed();
+    let render_routes = render_routes();
     if std::env::var_os("QUORATE_WRITE_ROUTES").is_some() {
-        std::fs::write(path, &listed).unwrap();
+        std::fs::write(path, &render_routes).unwrap();
     }
-    let is_same = std::fs::read_to_string(path).is_ok_and(|written| written == listed);
+    let is_same = std::fs::read_to_string(path).is_ok_and(|written| written == render_routes);
     assert!(
         is_same,
         "docs/routes.md is outdated; run QUORATE_WRITE_ROUTES=1 cargo test -p quorate-server \
@@ -109,130 +120,148 @@ fn the_list_of_routes_is_that_of_the_table() {
 }
 
 #[test]
-fn what_pages_look_at_is_described() {
+fn console_routes_are_in_openapi() {
     let text = include_str!("../../../../../docs/openapi.json");
     let described: serde_json::Value = serde_json::from_str(text).unwrap();
-    for row in rows().filter(|row| matches!(row.route, Route::View(_) | Route::Events)) {
-        let method = row.method.as_str().to_lowercase();
-        assert!(described["paths"][row.path][&method].is_object(), "{} {}", row.method, row.path);
+    for route_spec in routes()
+        .filter(|route_spec| matches!(route_spec.route, HandlerId::View(_) | HandlerId::Events))
+    {
+        let method = route_spec.method.as_str().to_lowercase();
+        assert!(
+            described["paths"][route_spec.path][&method].is_object(),
+            "{} {}",
+            route_spec.method,
+            route_spec.path
+        );
     }
 }
 
 #[test]
-fn paths_and_methods() {
+fn find_matches_path_and_method() {
     for (method, path, route) in [
-        (Method::GET, "/nacos/v1/cs/configs", Route::Get),
-        (Method::HEAD, "/nacos/v1/cs/configs", Route::Get),
-        (Method::POST, "/nacos/v1/cs/configs/", Route::Publish),
-        (Method::DELETE, "/nacos/v1/cs/configs", Route::Remove),
-        (Method::PUT, "/nacos/v1/cs/configs", Route::WrongMethod),
-        (Method::POST, "/nacos/v1/cs/configs/listener", Route::Listen),
+        (Method::GET, "/nacos/v1/cs/configs", HandlerId::Get),
+        (Method::HEAD, "/nacos/v1/cs/configs", HandlerId::Get),
+        (Method::POST, "/nacos/v1/cs/configs/", HandlerId::Publish),
+        (Method::DELETE, "/nacos/v1/cs/configs", HandlerId::Remove),
+        (Method::PUT, "/nacos/v1/cs/configs", HandlerId::WrongMethod),
+        (Method::POST, "/nacos/v1/cs/configs/listener", HandlerId::Listen),
         (
             Method::GET,
             "/nacos/v1/cs/configs/listener",
-            Route::Manage(ConfigRoute {
-                dialect: Dialect::V1,
+            HandlerId::ConfigAdmin(ConfigRoute {
+                version: ApiVersion::V1,
                 operation: ConfigOperation::ListenersOfKey,
                 writes: false,
             }),
         ),
-        (Method::GET, "/nacos/v1/ns/raft/state", Route::RaftState),
-        (Method::GET, "/v1/ns/raft/datum", Route::RaftDatum),
-        (Method::POST, "/v1/ns/raft/datum", Route::WrongMethod),
-        (Method::GET, "/metrics", Route::Metrics),
-        (Method::GET, "/nacos/v1/console/health/readiness", Route::Readiness(ProbeForm::Text)),
-        (Method::GET, "/v3/console/health/readiness", Route::Readiness(ProbeForm::Console)),
-        (Method::POST, "/nacos/v1/auth/users/login", Route::Login),
-        (Method::GET, "/nacos/v1/auth/login", Route::WrongMethod),
-        (Method::GET, "/nacos/prometheus/namespaceId/a/service/b", Route::Targets),
-        (Method::POST, "/nacos/prometheus", Route::WrongMethod),
-        (Method::GET, "/nacos/prometheus/namespaceId", Route::Unknown),
-        (Method::GET, "/quorate/v1/locks/renew", Route::WrongMethod),
-        (Method::GET, "/console/", Route::Console),
-        (Method::GET, "/console/config/app.yaml", Route::Console),
-        (Method::POST, "/console/config", Route::WrongMethod),
-        (Method::GET, "/consoles", Route::Unknown),
-        (Method::GET, "/nacos/v2/ns/instance/statuses/a", Route::Naming(STATUSES)),
-        (Method::GET, "/nacos/v2/ns/instance/statuses", Route::Unknown),
-        (Method::GET, "/nacos/prometheus/namespaceId/a/b", Route::Unknown),
-        (Method::GET, "/nacos/metrics", Route::Unknown),
-        (Method::GET, "/nacos/v1/cs/configs//", Route::Unknown),
-        (Method::GET, "/", Route::Unknown),
+        (Method::GET, "/nacos/v1/ns/raft/state", HandlerId::RaftState),
+        (Method::GET, "/v1/ns/raft/datum", HandlerId::RaftDatum),
+        (Method::POST, "/v1/ns/raft/datum", HandlerId::WrongMethod),
+        (Method::GET, "/metrics", HandlerId::Metrics),
+        (
+            Method::GET,
+            "/nacos/v1/console/health/readiness",
+            HandlerId::Readiness(ProbeFormat::Text),
+        ),
+        (Method::GET, "/v3/console/health/readiness", HandlerId::Readiness(ProbeFormat::Console)),
+        (Method::POST, "/nacos/v1/auth/users/login", HandlerId::Login),
+        (Method::GET, "/nacos/v1/auth/login", HandlerId::WrongMethod),
+        (Method::GET, "/nacos/prometheus/namespaceId/a/service/b", HandlerId::Targets),
+        (Method::POST, "/nacos/prometheus", HandlerId::WrongMethod),
+        (Method::GET, "/nacos/prometheus/namespaceId", HandlerId::Unknown),
+        (Method::GET, "/quorate/v1/locks/renew", HandlerId::WrongMethod),
+        (Method::GET, "/console/", HandlerId::Console),
+        (Method::GET, "/console/config/app.yaml", HandlerId::Console),
+        (Method::POST, "/console/config", HandlerId::WrongMethod),
+        (Method::GET, "/consoles", HandlerId::Unknown),
+        (Method::GET, "/nacos/v2/ns/instance/statuses/a", HandlerId::Naming(STATUSES)),
+        (Method::GET, "/nacos/v2/ns/instance/statuses", HandlerId::Unknown),
+        (Method::GET, "/nacos/prometheus/namespaceId/a/b", HandlerId::Unknown),
+        (Method::GET, "/nacos/metrics", HandlerId::Unknown),
+        (Method::GET, "/nacos/v1/cs/configs//", HandlerId::Unknown),
+        (Method::GET, "/", HandlerId::Unknown),
     ] {
         assert_eq!(find(&method, path, None).route, route, "{method} {path}");
     }
 }
 
 #[test]
-fn a_path_tells_its_methods() {
-    for (path, want) in [
+fn methods_lists_allowed_methods() {
+    for (path, expected) in [
         ("/nacos/v1/cs/configs/", "GET, POST, DELETE"),
         ("/v1/ns/raft/datum", "GET"),
         ("/nacos/v1/auth/login", "POST"),
         ("/console/config", "GET"),
     ] {
-        assert_eq!(methods(path), want, "{path}");
+        assert_eq!(methods(path), expected, "{path}");
     }
 }
 
 /// No row is shadowed by another, and [`may_select`] accepts every selector.
 #[test]
-fn each_row_is_found() {
-    for row in rows() {
-        let context = if row.place == PathRoot::Root { "" } else { USUAL };
-        let query = row.selector.map(|(name, value)| format!("a=b&{name}={value}&c=d"));
-        let found = find(&row.method, &format!("{context}{}", row.path), query.as_deref());
-        assert_eq!(format!("{found:?}"), format!("{row:?}"));
+fn every_route_is_reachable() {
+    for route_spec in routes() {
+        let context = if route_spec.place == PathRoot::Root { "" } else { DEFAULT_CONTEXT_PATH };
+        let query = route_spec.selector.map(|(name, value)| format!("a=b&{name}={value}&c=d"));
+        let found =
+            find(&route_spec.method, &format!("{context}{}", route_spec.path), query.as_deref());
+        assert_eq!(format!("{found:?}"), format!("{route_spec:?}"));
     }
 }
 
 #[test]
-fn a_row_is_of_the_generation_that_its_path_says() {
-    for row in rows().filter(|row| !row.path.is_empty()) {
-        let (_, paths) = name_and_paths(row.generation);
-        assert!(paths.iter().any(|path| row.path.starts_with(path)), "{row:?}");
+fn route_family_matches_path_prefix() {
+    for route_spec in routes().filter(|route_spec| !route_spec.path.is_empty()) {
+        let (_, paths) = name_and_paths(route_spec.generation);
+        assert!(paths.iter().any(|path| route_spec.path.starts_with(path)), "{route_spec:?}");
     }
 }
 
 /// Otherwise one API version could bypass the permissions of another.
 #[test]
-fn an_operation_needs_the_same_on_each_of_its_paths() {
+fn operation_requires_same_access_on_all_paths() {
     let mut needs = HashMap::new();
-    for row in rows() {
-        let operation = if let Route::Manage(it) = row.route {
+    for route_spec in routes() {
+        let operation = if let HandlerId::ConfigAdmin(it) = route_spec.route {
             format!("config {:?}", it.operation)
-        } else if let Route::Naming(it) = row.route {
+        } else if let HandlerId::Naming(it) = route_spec.route {
             format!("naming {:?}", it.operation)
-        } else if let Route::Users(it) = row.route {
+        } else if let HandlerId::Users(it) = route_spec.route {
             format!("users {:?}", it.operation)
         } else {
-            format!("{:?}", row.route)
+            format!("{:?}", route_spec.route)
         };
-        assert_eq!(*needs.entry(operation).or_insert(row.need), row.need, "{row:?}");
+        assert_eq!(
+            *needs.entry(operation).or_insert(route_spec.required_access),
+            route_spec.required_access,
+            "{route_spec:?}"
+        );
     }
 }
 
 /// The body is read after authorization, and selects a row only for v1 publish and remove.
 #[test]
-fn what_a_body_selects_needs_what_the_plain_row_does() {
-    let selected = rows().filter(|row| row.selector.is_some() && row.method != Method::GET);
+fn body_selected_route_requires_same_access_as_default() {
+    let selected = routes()
+        .filter(|route_spec| route_spec.selector.is_some() && route_spec.method != Method::GET);
     let selected: Vec<_> = selected.collect();
     assert!(!selected.is_empty());
-    for row in selected {
-        let plain = find(&row.method, &format!("{USUAL}{}", row.path), None);
-        assert!(matches!(plain.route, Route::Publish | Route::Remove), "{row:?}");
-        assert!(matches!(row.route, Route::Manage(_)), "{row:?}");
-        assert_eq!(row.need, plain.need, "{row:?}");
+    for route_spec in selected {
+        let plain =
+            find(&route_spec.method, &format!("{DEFAULT_CONTEXT_PATH}{}", route_spec.path), None);
+        assert!(matches!(plain.route, HandlerId::Publish | HandlerId::Remove), "{route_spec:?}");
+        assert!(matches!(route_spec.route, HandlerId::ConfigAdmin(_)), "{route_spec:?}");
+        assert_eq!(route_spec.required_access, plain.required_access, "{route_spec:?}");
     }
 }
 
-fn operation(row: &Row) -> Option<ConfigOperation> {
-    if let Route::Manage(asked) = row.route { Some(asked.operation) } else { None }
+fn operation(route_spec: &RouteSpec) -> Option<ConfigOperation> {
+    if let HandlerId::ConfigAdmin(asked) = route_spec.route { Some(asked.operation) } else { None }
 }
 
 #[test]
-fn a_query_selects_a_row() {
-    for (method, query, want) in [
+fn query_selects_route() {
+    for (method, query, expected) in [
         (Method::GET, "dataId=d&group=G", None),
         (Method::GET, "search=blur&dataId=", Some(ConfigOperation::Search)),
         (Method::GET, "search=other", None),
@@ -243,29 +272,33 @@ fn a_query_selects_a_row() {
         (Method::POST, "show=all", None),
         (Method::POST, "clone=true&x=%zz", Some(ConfigOperation::Clone)),
     ] {
-        assert_eq!(operation(find(&method, CONFIGS, Some(query))), want, "{method} {query}");
+        assert_eq!(operation(find(&method, CONFIGS, Some(query))), expected, "{method} {query}");
     }
 }
 
 #[test]
-fn a_form_selects_a_row() {
+fn form_selects_route() {
     let encoded = "application/x-www-form-urlencoded";
     let part = "--b\r\nContent-Disposition: form-data; name=\"import\"\r\n\r\ntrue\r\n--b--\r\n";
-    for (method, kind, body, want) in [
+    for (method, kind, body, expected) in [
         (Method::DELETE, encoded, "delType=ids", Some(ConfigOperation::RemoveMany)),
         (Method::DELETE, "text/plain", "delType=ids", None),
         (Method::POST, encoded, "import=true", None),
         (Method::POST, "multipart/form-data; boundary=b", part, Some(ConfigOperation::Import)),
     ] {
         let request = Request::builder().method(method).uri(CONFIGS).header(CONTENT_TYPE, kind);
-        let (head, ()) = request.body(()).unwrap().into_parts();
-        assert_eq!(find_by_form(&head, body.as_bytes()).and_then(operation), want, "{kind} {body}");
+        let (parts, ()) = request.body(()).unwrap().into_parts();
+        assert_eq!(
+            find_by_form(&parts, body.as_bytes()).and_then(operation),
+            expected,
+            "{kind} {body}"
+        );
     }
 }
 
 #[test]
-fn changes_and_operators_are_answered_without_room() {
-    for (method, path, want) in [
+fn writes_and_operator_routes_bypass_response_budget() {
+    for (method, path, expected) in [
         (Method::GET, "/nacos/v3/client/cs/config", true),
         (Method::GET, "/quorate/v1/search", true),
         (Method::GET, "/quorate/v1/cluster", true),
@@ -275,6 +308,6 @@ fn changes_and_operators_are_answered_without_room() {
         (Method::POST, CONFIGS, false),
         (Method::POST, "/quorate/v1/services/instances", false),
     ] {
-        assert_eq!(find(&method, path, None).needs_room(), want, "{method} {path}");
+        assert_eq!(find(&method, path, None).needs_budget(), expected, "{method} {path}");
     }
 }

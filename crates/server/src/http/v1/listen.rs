@@ -14,23 +14,24 @@ use hyper::header::{HeaderMap, HeaderName};
 use hyper::http::request::Parts;
 use hyper::{Request, StatusCode};
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::Labels;
-use quorate_core::poll::{Poll, PollEnd, PolledKey};
-use quorate_core::watch::{Announcement, ClientMd5};
+use quorate_core::kind::gray::ClientLabels;
+use quorate_core::poll::{LongPoll, PollResult, PolledKey};
+use quorate_core::watch::{ClientMd5, Notification};
 use tokio::time::{Instant, sleep};
 
 use super::super::client::Client;
 use super::super::long_poll::{self, ListenLine, write_changed};
 use super::super::response::{
-    JSON, Refused, Response, error_page, forbid_caching, invalid, malformed, respond, stamp, value,
+    EarlyResponse, JSON, Response, error_page, forbid_caching, invalid, malformed, respond,
+    set_revision, value,
 };
 use super::super::{body, caller, check};
 use crate::access::{Allowed, Caller, Read, Resource};
 use crate::app::App;
 use crate::client_log::{self, PollLine};
-use crate::metrics::PollAnswer;
+use crate::metrics::PollOutcome;
 use crate::operations::listen::{self, RegisteredPoll};
-use crate::text::pairs::{Form, Pairs};
+use crate::text::pairs::{Form, FormParams};
 
 static TIMEOUT: HeaderName = HeaderName::from_static("long-pulling-timeout");
 static NO_HANG_UP: HeaderName = HeaderName::from_static("long-pulling-timeout-no-hangup");
@@ -47,7 +48,7 @@ const NAMED: u8 = 1;
 const MAX_HOLD: Duration = Duration::from_hours(1);
 
 /// From this client version on, a short poll returns no changed keys.
-const SILENT_VERSION: u64 = 204;
+const NO_KEYS_SINCE_VERSION: u64 = 204;
 
 /// A parsed poll request.
 #[derive(Debug, PartialEq, Eq)]
@@ -55,7 +56,7 @@ struct PollForm {
     keys: Vec<PolledKey>,
     /// The encoded response lines for invalid keys that the client sent an MD5 for. No config can
     /// have such a key, so they always count as changed.
-    impossible: String,
+    invalid_keys: String,
     /// Number of distinct keys, including invalid ones.
     count: usize,
     /// Length of the decoded list in UTF-16 code units.
@@ -68,8 +69,8 @@ struct PollForm {
 }
 
 /// The next step after parsing a poll.
-enum Next {
-    Answer(Box<Response>),
+enum PollStep {
+    Respond(Box<Response>),
     Hold(HeldPoll),
     Deny,
 }
@@ -84,47 +85,47 @@ pub(crate) fn listen<B>(
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    let (head, body) = request.into_parts();
-    let reading = Box::pin(read(app.clone(), client, head, body));
+    let (parts, body) = request.into_parts();
+    let reading = Box::pin(read(app.clone(), client, parts, body));
     async move {
         let next = reading.await;
         match next {
-            Next::Answer(response) => *response,
-            Next::Hold(held) => held.wait(&app).await,
-            Next::Deny => Box::pin(deny(app)).await,
+            PollStep::Respond(response) => *response,
+            PollStep::Hold(existing) => existing.wait(&app).await,
+            PollStep::Deny => Box::pin(deny(app)).await,
         }
     }
 }
 
-async fn read<B>(app: App, client: Client, head: Parts, body: B) -> Next
+async fn read<B>(app: App, client: Client, parts: Parts, body: B) -> PollStep
 where
     B: Body<Data = Bytes> + Unpin,
 {
     let start = Instant::now();
-    let labels = caller::labels(&head.headers, client.peer, None);
-    let labels = labels.of_app(caller::app(&head.headers).unwrap_or_default());
-    let ip = client_log::is_on().then(|| labels.ip().to_owned());
-    let whole = match body::read(&app, body, head.uri.path()).await {
-        Ok(whole) => whole,
-        Err(refused) => return Next::Answer(refused),
+    let labels = caller::labels(&parts.headers, client.peer, None);
+    let labels = labels.with_app(caller::app(&parts.headers).unwrap_or_default());
+    let ip = client_log::is_enabled().then(|| labels.ip().to_owned());
+    let buffered = match body::read(&app, body, parts.uri.path()).await {
+        Ok(buffered) => buffered,
+        Err(rejection) => return PollStep::Respond(rejection),
     };
     let limit = app.limits.keys_per_poll;
-    let large = whole.bytes.len() > body::LARGE_BYTES;
-    let asked = body::off_thread(large, move || {
-        let form = body::form(&head.headers, &whole.bytes);
-        let query = head.uri.query().unwrap_or_default();
-        parse(query, form, head.uri.path(), &head.headers, limit)
+    let large = buffered.bytes.len() > body::LARGE_BYTES;
+    let poll_form = body::off_thread(large, move || {
+        let form = body::form(&parts.headers, &buffered.bytes);
+        let query = parts.uri.query().unwrap_or_default();
+        parse(query, form, parts.uri.path(), &parts.headers, limit)
     });
-    let asked = match asked.await {
-        Ok(asked) => asked,
-        Err(refused) => return Next::Answer(refused),
+    let poll_form = match poll_form.await {
+        Ok(poll_form) => poll_form,
+        Err(rejection) => return PollStep::Respond(rejection),
     };
     let line = ip.map(|ip| {
         let number = |number| u32::try_from(number).unwrap_or(u32::MAX);
-        let (keys, length) = (number(asked.count), number(asked.length));
+        let (keys, length) = (number(poll_form.count), number(poll_form.length));
         Box::new(PollLogLine { line: PollLine { ip: ip.into_boxed_str(), keys, length }, start })
     });
-    decide(&app, &client.caller, asked, &labels, line)
+    decide(&app, &client.caller, poll_form, &labels, line)
 }
 
 fn parse(
@@ -133,18 +134,18 @@ fn parse(
     path: &str,
     headers: &HeaderMap,
     limit: usize,
-) -> Result<PollForm, Refused> {
-    let pairs = Pairs::parse(query, form).map_err(malformed)?;
-    let parameter = pairs.first("Listening-Configs").map_err(malformed)?.unwrap_or_default();
+) -> Result<PollForm, EarlyResponse> {
+    let params = FormParams::parse(query, form).map_err(malformed)?;
+    let parameter = params.first("Listening-Configs").map_err(malformed)?.unwrap_or_default();
     if parameter.trim().is_empty() {
-        return Err(invalid_probe());
+        return Err(invalid_listening_configs());
     }
-    let text = long_poll::decode_again(&parameter).map_err(|_| invalid_probe())?;
+    let text = long_poll::decode_again(&parameter).map_err(|_| invalid_listening_configs())?;
     check_lines(&text, path)?;
-    let (keys, impossible, count) = keys(&text, limit)?;
+    let (keys, invalid_keys, count) = keys(&text, limit)?;
     Ok(PollForm {
         keys,
-        impossible,
+        invalid_keys,
         count,
         length: text.encode_utf16().count(),
         timeout: headers
@@ -156,54 +157,54 @@ fn parse(
     })
 }
 
-fn invalid_probe() -> Refused {
+fn invalid_listening_configs() -> EarlyResponse {
     invalid("invalid probeModify")
 }
 
 /// Runs the parameter check. As in Nacos, it parses all lines before validating any, and reports a
 /// syntax error as an error page.
-fn check_lines(text: &str, path: &str) -> Result<(), Refused> {
+fn check_lines(text: &str, path: &str) -> Result<(), EarlyResponse> {
     if long_poll::checked_lines(text).any(|line| line.is_err()) {
         let status = StatusCode::INTERNAL_SERVER_ERROR;
         return Err(Box::new(error_page(status, "invalid probeModify", path)));
     }
     for line in long_poll::checked_lines(text).flatten() {
-        check::listened(line.data_id, line.group, line.tenant.unwrap_or_default())?;
+        check::listen_line(line.data_id, line.group, line.tenant.unwrap_or_default())?;
     }
     Ok(())
 }
 
 /// Parses at most `limit` keys. If a key appears more than once, its last line wins.
-fn keys(text: &str, limit: usize) -> Result<(Vec<PolledKey>, String, usize), Refused> {
+fn keys(text: &str, limit: usize) -> Result<(Vec<PolledKey>, String, usize), EarlyResponse> {
     let mut keys: Vec<PolledKey> = Vec::new();
-    let mut places: HashMap<GroupKey, usize> = HashMap::new();
-    let (mut impossible, mut impossible_count) = (String::new(), 0);
+    let mut indexes: HashMap<GroupKey, usize> = HashMap::new();
+    let (mut invalid_keys, mut invalid_count) = (String::new(), 0);
     for line in long_poll::lines(text) {
-        let line = line.map_err(|_| invalid_probe())?;
+        let line = line.map_err(|_| invalid_listening_configs())?;
         let md5 = ClientMd5::parse(line.md5);
         let tag = if line.tenant.trim().is_empty() { UNNAMED } else { NAMED };
         if let Some(key) = key(&line) {
             let polled = PolledKey { key, md5, tag };
-            match places.get(&polled.key).and_then(|place| keys.get_mut(*place)) {
+            match indexes.get(&polled.key).and_then(|index| keys.get_mut(*index)) {
                 Some(earlier) => *earlier = polled,
                 None => {
-                    places.insert(polled.key.clone(), keys.len());
+                    indexes.insert(polled.key.clone(), keys.len());
                     keys.push(polled);
                 }
             }
         } else {
-            impossible_count += 1;
+            invalid_count += 1;
             if md5 != ClientMd5::Empty {
                 let tenant = (tag == NAMED).then_some(line.tenant);
-                write_changed(line.data_id, line.group, tenant, &mut impossible);
+                write_changed(line.data_id, line.group, tenant, &mut invalid_keys);
             }
         }
-        if keys.len() + impossible_count > limit {
-            return Err(invalid_probe());
+        if keys.len() + invalid_count > limit {
+            return Err(invalid_listening_configs());
         }
     }
-    let count = keys.len() + impossible_count;
-    Ok((keys, impossible, count))
+    let count = keys.len() + invalid_count;
+    Ok((keys, invalid_keys, count))
 }
 
 fn key(line: &ListenLine<'_>) -> Option<GroupKey> {
@@ -227,66 +228,67 @@ struct PollLogLine {
 fn decide(
     app: &App,
     caller: &Caller,
-    asked: PollForm,
-    labels: &Labels,
-    arrived: Option<Box<PollLogLine>>,
-) -> Next {
+    poll_form: PollForm,
+    labels: &ClientLabels,
+    log_line: Option<Box<PollLogLine>>,
+) -> PollStep {
     let store = app.node.store();
-    let PollForm { keys, impossible, count: _, length: _, timeout, no_hang_up, version } = asked;
-    let keys = match caller.may_some(keys, |polled| polled.key.place()) {
+    let PollForm { keys, invalid_keys, count: _, length: _, timeout, no_hang_up, version } =
+        poll_form;
+    let keys = match caller.authorize_readable(keys, |polled| polled.key.resource_path()) {
         Ok(keys) => keys,
-        Err(denied) => return Next::Answer(denied.into()),
+        Err(denied) => return PollStep::Respond(denied.into()),
     };
     let Some(timeout) = timeout else {
-        app.metrics.polled(PollAnswer::Short);
+        app.metrics.record_poll(PollOutcome::Short);
         let changed = listen::compare(store, &keys, labels);
         let changed: Vec<_> = changed.iter().filter_map(|index| keys.get(*index)).collect();
-        return Next::Answer(Box::new(short(app, &changed, impossible, version)));
+        return PollStep::Respond(Box::new(short(app, &changed, invalid_keys, version)));
     };
     let switches = app.switches.values(store);
     if let Some(interval) = switches.fixed {
-        let fixed = Fixed { keys, impossible, labels: labels.clone() };
-        return hold_fixed(app, caller, fixed, interval, arrived);
+        let fixed = FixedPoll { keys, invalid_keys, labels: labels.clone() };
+        return hold_fixed(app, caller, fixed, interval, log_line);
     }
-    let instant = |changed: &[PolledKey], impossible: String| {
-        app.metrics.polled(PollAnswer::Instant);
-        if let Some(arrived) = &arrived {
+    let instant = |changed: &[PolledKey], invalid_keys: String| {
+        app.metrics.record_poll(PollOutcome::Instant);
+        if let Some(log_line) = &log_line {
             // Invalid keys count as changed too, and each has one line terminator.
-            let impossible = impossible.matches("%01").count();
-            arrived.line.instant(arrived.start.elapsed(), changed.len() + impossible);
+            let invalid_keys = invalid_keys.matches("%01").count();
+            log_line.line.instant(log_line.start.elapsed(), changed.len() + invalid_keys);
         }
-        Next::Answer(Box::new(changed_keys(app, changed, impossible)))
+        PollStep::Respond(Box::new(changed_keys(app, changed, invalid_keys)))
     };
-    let empty_now = |answer| {
-        app.metrics.polled(answer);
-        Next::Answer(Box::new(unchanged(app)))
+    let empty_now = |outcome| {
+        app.metrics.record_poll(outcome);
+        PollStep::Respond(Box::new(unchanged(app)))
     };
-    if !impossible.is_empty() || no_hang_up {
+    if !invalid_keys.is_empty() || no_hang_up {
         let changed = listen::compare(store, &keys, labels);
         let changed: Vec<_> =
             changed.iter().filter_map(|index| keys.get(*index)).cloned().collect();
-        if !changed.is_empty() || !impossible.is_empty() {
-            return instant(&changed, impossible);
+        if !changed.is_empty() || !invalid_keys.is_empty() {
+            return instant(&changed, invalid_keys);
         }
-        if let Some(arrived) = &arrived {
-            arrived.line.no_hang_up(arrived.start.elapsed());
+        if let Some(log_line) = &log_line {
+            log_line.line.no_hang_up(log_line.start.elapsed());
         }
-        return empty_now(PollAnswer::NoHangup);
+        return empty_now(PollOutcome::NoHangup);
     }
     match listen::register(app.node.polls(), store, keys, labels) {
-        RegisteredPoll::Differs(changed) => instant(&changed, impossible),
-        RegisteredPoll::Full => Next::Deny,
-        RegisteredPoll::Closed => empty_now(PollAnswer::Closed),
-        RegisteredPoll::Same(poll) => {
+        RegisteredPoll::Changed(changed) => instant(&changed, invalid_keys),
+        RegisteredPoll::Full => PollStep::Deny,
+        RegisteredPoll::Closed => empty_now(PollOutcome::Closed),
+        RegisteredPoll::Held(poll) => {
             // Parse the timeout as late as Nacos does: an invalid value is an error only if the
             // poll has to wait.
-            let Ok(asked_ms) = timeout.parse::<i64>() else {
-                return Next::Answer(invalid(&format!("For input string: \"{timeout}\"")));
+            let Ok(requested_ms) = timeout.parse::<i64>() else {
+                return PollStep::Respond(invalid(&format!("For input string: \"{timeout}\"")));
             };
-            let asked = Duration::from_millis(u64::try_from(asked_ms).unwrap_or_default());
-            let hold = switches.least_hold.max(asked.saturating_sub(switches.lead)).min(MAX_HOLD);
+            let poll_form = Duration::from_millis(u64::try_from(requested_ms).unwrap_or_default());
+            let hold = switches.min_hold.max(poll_form.saturating_sub(switches.lead)).min(MAX_HOLD);
             let (deadline, caller) = (Instant::now() + hold, caller.clone());
-            Next::Hold(HeldPoll { poll, deadline, fixed: None, arrived, caller })
+            PollStep::Hold(HeldPoll { poll, deadline, fixed: None, log_line, caller })
         }
     }
 }
@@ -294,62 +296,64 @@ fn decide(
 fn hold_fixed(
     app: &App,
     caller: &Caller,
-    fixed: Fixed,
+    fixed: FixedPoll,
     interval: Duration,
-    arrived: Option<Box<PollLogLine>>,
-) -> Next {
+    log_line: Option<Box<PollLogLine>>,
+) -> PollStep {
     // Register without keys, because changes are ignored until the interval ends.
-    let none = Allowed::by_server(Vec::new());
-    match listen::register(app.node.polls(), app.node.store(), none, &Labels::default()) {
-        RegisteredPoll::Same(poll) => {
+    let none = Allowed::unchecked(Vec::new());
+    match listen::register(app.node.polls(), app.node.store(), none, &ClientLabels::default()) {
+        RegisteredPoll::Held(poll) => {
             let fixed = Some(Box::new(fixed));
             let deadline = Instant::now() + interval.min(MAX_HOLD);
             let caller = caller.clone();
-            Next::Hold(HeldPoll { poll, deadline, fixed, arrived, caller })
+            PollStep::Hold(HeldPoll { poll, deadline, fixed, log_line, caller })
         }
-        RegisteredPoll::Differs(_) | RegisteredPoll::Full => Next::Deny,
+        RegisteredPoll::Changed(_) | RegisteredPoll::Full => PollStep::Deny,
         RegisteredPoll::Closed => {
-            app.metrics.polled(PollAnswer::Closed);
-            Next::Answer(Box::new(unchanged(app)))
+            app.metrics.record_poll(PollOutcome::Closed);
+            PollStep::Respond(Box::new(unchanged(app)))
         }
     }
 }
 
 /// The state to compare when a fixed polling interval ends.
-struct Fixed {
+struct FixedPoll {
     keys: Allowed<Read, Vec<PolledKey>>,
-    impossible: String,
-    labels: Labels,
+    invalid_keys: String,
+    labels: ClientLabels,
 }
 
 /// A waiting long poll.
 struct HeldPoll {
-    poll: Poll,
+    poll: LongPoll,
     deadline: Instant,
-    fixed: Option<Box<Fixed>>,
-    arrived: Option<Box<PollLogLine>>,
+    fixed: Option<Box<FixedPoll>>,
+    log_line: Option<Box<PollLogLine>>,
     caller: Caller,
 }
 
 impl HeldPoll {
     async fn wait(self, app: &App) -> Response {
-        let Self { poll, deadline, fixed, arrived, caller } = self;
+        let Self { poll, deadline, fixed, log_line, caller } = self;
         match poll.wait(deadline).await {
             // The caller has lost read permission. The next poll returns the denial.
-            PollEnd::Changed { change, .. } if !app.access.still_sees(&caller, &change.key) => {
-                app.metrics.polled(PollAnswer::InAdvance);
+            PollResult::Changed { change, .. }
+                if !app.auth.can_still_read(&caller, &change.key) =>
+            {
+                app.metrics.record_poll(PollOutcome::InAdvance);
                 unchanged(app)
             }
-            PollEnd::Changed { change, tag } => {
-                app.metrics.polled(PollAnswer::InAdvance);
-                if let Some(arrived) = arrived {
-                    arrived.line.in_advance(change.at.elapsed(), &change.key, tag == NAMED);
+            PollResult::Changed { change, tag } => {
+                app.metrics.record_poll(PollOutcome::InAdvance);
+                if let Some(log_line) = log_line {
+                    log_line.line.in_advance(change.at.elapsed(), &change.key, tag == NAMED);
                 }
                 in_advance(app, &change, tag)
             }
-            PollEnd::TimedOut => timed_out(app, &caller, fixed, arrived),
-            PollEnd::Closed => {
-                app.metrics.polled(PollAnswer::Closed);
+            PollResult::TimedOut => timed_out(app, &caller, fixed, log_line),
+            PollResult::Closed => {
+                app.metrics.record_poll(PollOutcome::Closed);
                 unchanged(app)
             }
         }
@@ -359,29 +363,29 @@ impl HeldPoll {
 fn timed_out(
     app: &App,
     caller: &Caller,
-    fixed: Option<Box<Fixed>>,
-    arrived: Option<Box<PollLogLine>>,
+    fixed: Option<Box<FixedPoll>>,
+    log_line: Option<Box<PollLogLine>>,
 ) -> Response {
     let Some(fixed) = fixed else {
-        app.metrics.polled(PollAnswer::Timeout);
-        if let Some(arrived) = arrived {
-            arrived.line.timeout(arrived.start.elapsed());
+        app.metrics.record_poll(PollOutcome::Timeout);
+        if let Some(log_line) = log_line {
+            log_line.line.timeout(log_line.start.elapsed());
         }
         return unchanged(app);
     };
-    app.metrics.polled(PollAnswer::Fixed);
-    if let Some(arrived) = arrived {
-        arrived.line.fixed(arrived.start.elapsed());
+    app.metrics.record_poll(PollOutcome::Fixed);
+    if let Some(log_line) = log_line {
+        log_line.line.fixed(log_line.start.elapsed());
     }
-    let Fixed { keys, impossible, labels } = *fixed;
+    let FixedPoll { keys, invalid_keys, labels } = *fixed;
     let changed = listen::compare(app.node.store(), &keys, &labels);
     let changed = changed.iter().filter_map(|index| keys.get(*index));
     let changed: Vec<_> =
-        changed.filter(|polled| app.access.still_sees(caller, &polled.key)).cloned().collect();
-    if changed.is_empty() && impossible.is_empty() {
+        changed.filter(|polled| app.auth.can_still_read(caller, &polled.key)).cloned().collect();
+    if changed.is_empty() && invalid_keys.is_empty() {
         return unchanged(app);
     }
-    changed_keys(app, &changed, impossible)
+    changed_keys(app, &changed, invalid_keys)
 }
 
 fn write_key(key: &GroupKey, tag: u8, into: &mut String) {
@@ -391,27 +395,27 @@ fn write_key(key: &GroupKey, tag: u8, into: &mut String) {
 
 /// Returns one changed key. The body is rendered once for all polls that wait for the key in the
 /// same form.
-fn in_advance(app: &App, change: &Announcement, tag: u8) -> Response {
+fn in_advance(app: &App, change: &Notification, tag: u8) -> Response {
     let body = change.rendered(usize::from(tag), |key| {
         let mut text = String::new();
         write_key(key, tag, &mut text);
         text.push('\n');
         Bytes::from(text)
     });
-    answer(app, body)
+    poll_response(app, body)
 }
 
 /// Returns all changed keys.
-fn changed_keys(app: &App, changed: &[PolledKey], impossible: String) -> Response {
-    let mut text = impossible;
+fn changed_keys(app: &App, changed: &[PolledKey], invalid_keys: String) -> Response {
+    let mut text = invalid_keys;
     for PolledKey { key, md5: _, tag } in changed {
         write_key(key, *tag, &mut text);
     }
     text.push('\n');
-    answer(app, text)
+    poll_response(app, text)
 }
 
-fn answer(app: &App, body: impl Into<Bytes>) -> Response {
+fn poll_response(app: &App, body: impl Into<Bytes>) -> Response {
     let mut response = unchanged(app);
     *response.body_mut() = body.into().into();
     forbid_caching(response.headers_mut());
@@ -421,16 +425,16 @@ fn answer(app: &App, body: impl Into<Bytes>) -> Response {
 /// Returns the response for "no change", which has no body and no cache headers.
 fn unchanged(app: &App) -> Response {
     let mut response = respond(StatusCode::OK, &JSON, Bytes::new());
-    stamp(response.headers_mut(), app.node.store().revision());
+    set_revision(response.headers_mut(), app.node.store().revision());
     response
 }
 
 /// Responds to a short poll. Old clients get the changed keys in headers, and newer clients get
 /// nothing.
-fn short(app: &App, changed: &[&PolledKey], impossible: String, version: u64) -> Response {
-    let mut response = answer(app, Bytes::new());
-    if version < SILENT_VERSION {
-        let (mut old, mut new) = (String::new(), impossible);
+fn short(app: &App, changed: &[&PolledKey], invalid_keys: String, version: u64) -> Response {
+    let mut response = poll_response(app, Bytes::new());
+    if version < NO_KEYS_SINCE_VERSION {
+        let (mut old, mut new) = (String::new(), invalid_keys);
         for PolledKey { key, md5: _, tag } in changed {
             old.extend([key.data_id(), ":", key.group(), ";"]);
             write_key(key, *tag, &mut new);
@@ -446,7 +450,7 @@ fn short(app: &App, changed: &[&PolledKey], impossible: String, version: u64) ->
 async fn deny(app: App) -> Response {
     let random = RandomState::new().build_hasher().finish() % 2000;
     sleep(Duration::from_millis(1000 + random)).await;
-    app.metrics.polled(PollAnswer::Refused);
+    app.metrics.record_poll(PollOutcome::Refused);
     let status = StatusCode::SERVICE_UNAVAILABLE;
     let mut response = respond(status, &JSON, "too many long polls in progress, try again later\n");
     forbid_caching(response.headers_mut());

@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 use quorate_core::command::{
-    Cause, Command, Describe, ExpectedMd5, Presence, Proposal, ProposalId, Publish,
+    Cause, Command, ConfigMetadata, ExpectedMd5, Presence, Proposal, ProposalId, Publish,
 };
 use quorate_core::content::Md5;
 use quorate_core::store::Store;
-use quorate_core::time::Stamp;
+use quorate_core::time::Timestamp;
 
-use super::super::response::tests::seen;
+use super::super::response::tests::response_parts;
 use super::*;
 use crate::access::Caller;
 
@@ -17,18 +17,18 @@ const PATH: &str = "/nacos/v1/cs/configs";
 
 fn client() -> Client {
     let peer = [127, 0, 0, 1].into();
-    Client { peer, address: peer, caller: Caller::anybody(), is_noted: false }
+    Client { peer, address: peer, caller: Caller::unrestricted(), is_audited: false }
 }
 
-fn refusal<T>(result: Result<T, Refused>) -> (u16, String) {
-    result.err().map_or((0, String::new()), |refused| {
-        let (status, _, body) = seen(*refused);
+fn error_of<T>(result: Result<T, EarlyResponse>) -> (u16, String) {
+    result.err().map_or((0, String::new()), |rejection| {
+        let (status, _, body) = response_parts(*rejection);
         (status, body)
     })
 }
 
 #[test]
-fn gets_are_read_or_refused() {
+fn get_is_parsed_or_rejected() {
     for (query, status, body) in [
         ("dataId=d&group=G", 0, ""),
         ("dataId=d&group=G&tenant=&tag=&consistency=local", 0, ""),
@@ -45,26 +45,26 @@ fn gets_are_read_or_refused() {
         ("dataId=d&group=G&min-revision=-1", 400, "caused: invalid min-revision \"-1\": expected"),
         ("dataId=%zz&group=G", 400, "caused: a parameter is not valid percent-encoded UTF-8;"),
     ] {
-        let (got, text) = refusal(read_get(query, PATH));
-        assert_eq!(got, status, "{query}: {text}");
+        let (actual, text) = error_of(read_get(query, PATH));
+        assert_eq!(actual, status, "{query}: {text}");
         assert!(text.contains(body), "{query}: {text}");
     }
 }
 
 #[test]
-fn gets_name_key_and_freshness() {
+fn get_parses_key_and_consistency() {
     let at = Revision(7);
     for (query, key, freshness) in [
-        ("dataId=d&group=G", "d+G+public", Freshness::Local),
-        ("dataId=d&group=G&tenant=dev", "d+G+dev", Freshness::Local),
-        ("tenant=dev&dataId=d&group=G&namespaceId=x", "d+G+x", Freshness::Local),
-        ("dataId=d&group=G&tenant=+", "d+G+public", Freshness::Local),
-        ("dataId=d&group=G&consistency=linearizable", "d+G+public", Freshness::Linearizable),
-        ("dataId=d&group=G&min-revision=7", "d+G+public", Freshness::AtLeast(at)),
+        ("dataId=d&group=G", "d+G+public", Consistency::Local),
+        ("dataId=d&group=G&tenant=dev", "d+G+dev", Consistency::Local),
+        ("tenant=dev&dataId=d&group=G&namespaceId=x", "d+G+x", Consistency::Local),
+        ("dataId=d&group=G&tenant=+", "d+G+public", Consistency::Local),
+        ("dataId=d&group=G&consistency=linearizable", "d+G+public", Consistency::Linearizable),
+        ("dataId=d&group=G&min-revision=7", "d+G+public", Consistency::AtLeast(at)),
         (
             "dataId=d&group=G&min-revision=7&consistency=linearizable",
             "d+G+public",
-            Freshness::LinearizableAtLeast(at),
+            Consistency::LinearizableAtLeast(at),
         ),
     ] {
         let Ok(get) = read_get(query, PATH) else { panic!("{query}") };
@@ -77,27 +77,27 @@ fn gets_name_key_and_freshness() {
 }
 
 #[test]
-fn a_found_config_has_the_headers_of_the_reference_in_order() {
+fn get_response_has_nacos_headers_in_order() {
     let store = Store::default();
     let Ok(get) = read_get("dataId=d&group=G", PATH) else { panic!("valid") };
     let content = Bytes::from_static("测试".as_bytes());
     let publish = Publish {
         key: get.named.key.clone(),
-        md5: Md5::of(&content),
+        md5: Md5::compute(&content),
         content,
         content_type: ContentType::Yaml,
-        describe: Describe::default(),
-        writer: Writer::default(),
+        metadata: ConfigMetadata::default(),
+        source: WriteSource::default(),
         expected: None,
         presence: Presence::Any,
         cause: Cause::Publish,
     };
-    let time = Stamp::at(1_700_000_000_123);
+    let time = Timestamp::at(1_700_000_000_123);
     let command = Command::Publish(publish);
     store.apply().proposal(Revision(3), &Proposal { id: ProposalId::default(), time, command });
-    let (datum, _) = store.config(&get.named.key);
-    let found_one = Seen::Formal(datum.expect("published"));
-    let (status, headers, body) = seen(found(&found_one, Revision(3)));
+    let (entry, _) = store.config(&get.named.key);
+    let found_one = ResolvedConfig::Formal(entry.expect("published"));
+    let (status, headers, body) = response_parts(found(&found_one, Revision(3)));
     assert_eq!((status, body.as_str()), (200, "测试"));
     let headers: Vec<_> =
         headers.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
@@ -119,25 +119,25 @@ fn a_found_config_has_the_headers_of_the_reference_in_order() {
 }
 
 #[test]
-fn removes_take_query_and_form_and_the_name_of_a_release() {
+fn remove_accepts_query_form_and_gray_name() {
     let read = |query, form| {
         let mut headers = HeaderMap::new();
         headers.insert("x-real-ip", HeaderValue::from_static("10.0.0.1"));
         read_remove(query, form, PATH, &headers, &client()).map(|read| {
-            let (named, release, writer) = read;
-            format!("{} {release:?} {} {}", named.key, writer.user, writer.ip)
+            let (named, release, write_source) = read;
+            format!("{} {release:?} {} {}", named.key, write_source.user, write_source.ip)
         })
     };
-    for (form, want) in [
+    for (form, expected) in [
         (&b"group=G&src_user=u"[..], "d+G+public None u 10.0.0.1"),
         (b"group=G&tag=tag_v1", "d+G+public Some(\"tag_v1\")  10.0.0.1"),
     ] {
         let Ok(text) = read("dataId=d", Form::UrlEncoded(form)) else { panic!("valid") };
-        assert_eq!(text, want);
+        assert_eq!(text, expected);
     }
     let cases = [("dataId=d&group=G&tag=a@b", 400), ("dataId=d", 400)];
     for (query, status) in cases {
-        assert_eq!(refusal(read(query, Form::None)).0, status, "{query}");
+        assert_eq!(error_of(read(query, Form::None)).0, status, "{query}");
     }
 }
 
@@ -149,7 +149,7 @@ mod publishing {
         query: &str,
         form: &str,
         headers: &[(&'static str, &str)],
-    ) -> Result<PublishForm, Refused> {
+    ) -> Result<PublishForm, EarlyResponse> {
         let mut map = HeaderMap::new();
         for (name, value) in headers {
             map.insert(*name, value.parse().expect("a header value"));
@@ -171,13 +171,16 @@ mod publishing {
             (request.content.as_ref(), request.content_type),
             (&b"a=1+1 x"[..], ContentType::Json)
         );
-        assert_eq!(request.md5, Md5::of(b"a=1+1 x"));
+        assert_eq!(request.md5, Md5::compute(b"a=1+1 x"));
         assert_eq!(request.expected, Some(ExpectedMd5::NeverEqual));
         assert_eq!(request.rule, None);
-        assert_eq!((request.writer.user.as_str(), request.writer.ip.as_str()), ("me", "10.0.0.1"));
         assert_eq!(
-            request.describe,
-            Describe {
+            (request.write_source.user.as_str(), request.write_source.ip.as_str()),
+            ("me", "10.0.0.1")
+        );
+        assert_eq!(
+            request.metadata,
+            ConfigMetadata {
                 app: Some(String::new()),
                 tags: Some(String::new()),
                 description: "why".to_owned(),
@@ -191,7 +194,7 @@ mod publishing {
     }
 
     #[test]
-    fn what_is_not_sent_is_kept_or_erased() {
+    fn omitted_fields_are_kept_or_cleared() {
         let Ok(PublishForm { request, .. }) =
             published("dataId=d&group=G&content=%E6%B5%8B&type=YAML", "", &[])
         else {
@@ -199,17 +202,20 @@ mod publishing {
         };
         assert_eq!((request.content_type, request.expected), (ContentType::Text, None));
         // An unknown type is treated as missing.
-        assert_eq!(request.describe, Describe { keeps_type: true, ..Describe::default() });
-        assert_eq!(request.writer.ip, "127.0.0.1");
+        assert_eq!(
+            request.metadata,
+            ConfigMetadata { keeps_type: true, ..ConfigMetadata::default() }
+        );
+        assert_eq!(request.write_source.ip, "127.0.0.1");
     }
 
     #[test]
-    fn gray_releases_are_told_from_formal_ones() {
+    fn tag_or_beta_ips_select_gray_release() {
         for (query, headers, release) in [
             ("", &[][..], None),
             ("&tag=", &[("betaips", " ")], None),
-            ("&tag=v1", &[], Some(Rule::Tag("v1".into()))),
-            ("", &[("betaips", "10.0.0.1")], Some(Rule::Beta("10.0.0.1".into()))),
+            ("&tag=v1", &[], Some(GrayRule::Tag("v1".into()))),
+            ("", &[("betaips", "10.0.0.1")], Some(GrayRule::Beta("10.0.0.1".into()))),
         ] {
             let query = format!("dataId=d&group=G&content=c{query}");
             let Ok(read) = published(&query, "", headers) else { panic!("valid") };
@@ -218,7 +224,7 @@ mod publishing {
     }
 
     #[test]
-    fn refusals_come_in_the_order_of_the_reference() {
+    fn publish_errors_follow_nacos_order() {
         for (form, status, body) in [
             ("dataId=d&group=G", 400, "Required parameter 'content' is not present."),
             ("content=c&group=G", 400, "Required parameter 'dataId' is not present."),
@@ -237,8 +243,8 @@ mod publishing {
                 "caused: a parameter is not valid percent-encoded UTF-8;",
             ),
         ] {
-            let (got, text) = refusal(published("", form, &[]));
-            assert_eq!(got, status, "{form}: {text}");
+            let (actual, text) = error_of(published("", form, &[]));
+            assert_eq!(actual, status, "{form}: {text}");
             assert!(text.contains(body), "{form}: {text}");
         }
     }

@@ -2,28 +2,28 @@
 
 use serde_json::{Value, json};
 
-use super::super::response::Refused;
+use super::super::response::EarlyResponse;
 use super::ViewParameters;
 use crate::access::Caller;
 use crate::app::App;
 use crate::operations::clients::{self, ListeningClient};
 
 /// Default and maximum number of clients per response.
-const CLIENTS: (usize, usize) = (1000, 10_000);
+const CLIENT_LIMITS: (usize, usize) = (1000, 10_000);
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     app: &App,
     caller: &Caller,
     parameters: &ViewParameters<'_>,
-) -> Result<Value, Refused> {
-    let key = caller.may(parameters.key()?)?;
-    let most = parameters.number("limit", CLIENTS.0, CLIENTS.1)?;
-    let (all, silent_nodes) = clients::of_key(&app.node, &key, most).await;
+) -> Result<Value, EarlyResponse> {
+    let key = caller.authorize(parameters.key()?)?;
+    let max = parameters.number("limit", CLIENT_LIMITS.0, CLIENT_LIMITS.1)?;
+    let (all, unreachable_nodes) = clients::list_all(&app.node, &key, max).await;
     let rows: Vec<Value> = all.clients.iter().map(|(node, it)| row(node, it)).collect();
     Ok(json!({
         "total": all.total,
         "current": all.current,
-        "silentNodes": silent_nodes,
+        "silentNodes": unreachable_nodes,
         "isCut": rows.len() < all.total,
         "clients": rows,
     }))

@@ -2,35 +2,39 @@
 
 use serde_json::{Value as Json, json};
 
-use super::super::response::Refused;
-use super::{SEPARATOR, ViewParameters, key_at, no_place, place_of, row, walk};
+use super::super::response::EarlyResponse;
+use super::{SEPARATOR, ViewParameters, decode_cursor, encode_cursor, invalid_cursor, row, scan};
 use crate::access::Caller;
 use crate::app::App;
-use crate::operations::catalog::{self, CatalogCursor, CatalogFilter, CatalogRow, Sort, Value};
-use crate::operations::search::{Filter, TextMatcher, Within, id_of};
+use crate::operations::catalog::{self, CatalogCursor, CatalogFilter, CatalogRow, Sort, SortValue};
+use crate::operations::search::{ConfigFilter, NamespaceScope, TextMatcher, config_id};
 
 /// Default and maximum number of rows per response.
-pub(super) const ROWS: (usize, usize) = (100, 1000);
+pub(super) const ROW_LIMITS: (usize, usize) = (100, 1000);
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     app: &App,
     caller: Caller,
     parameters: &ViewParameters<'_>,
-) -> Result<Json, Refused> {
-    let wanted = read(parameters)?;
-    let step =
-        walk(app, move |app, is_waited| catalog::step(&app.node, &caller, &wanted, is_waited))
-            .await?;
-    let rows: Vec<Json> = step.rows.iter().map(shown).collect();
-    Ok(json!({"total": step.total, "configs": rows, "next": step.next.as_ref().map(written)}))
+) -> Result<Json, EarlyResponse> {
+    let query = read(parameters)?;
+    let page = scan(app, move |app, cancellation| {
+        catalog::list_page(&app.node, &caller, &query, cancellation)
+    })
+    .await?;
+    let rows: Vec<Json> = page.rows.iter().map(render).collect();
+    Ok(
+        json!({"total": page.total, "configs": rows, "next": page.next.as_ref().map(encode_list_cursor)}),
+    )
 }
 
-fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, Refused> {
-    let like =
-        |name| Ok::<_, Refused>(TextMatcher::like(&parameters.text(name)?.unwrap_or_default()));
+fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, EarlyResponse> {
+    let like = |name| {
+        Ok::<_, EarlyResponse>(TextMatcher::like(&parameters.text(name)?.unwrap_or_default()))
+    };
     let within = parameters.namespace()?;
-    let filter = Filter {
-        within: within.map_or(Within::Matching(TextMatcher::Any), Within::One),
+    let filter = ConfigFilter {
+        scope: within.map_or(NamespaceScope::Matching(TextMatcher::Any), NamespaceScope::One),
         data_id: like("dataId")?,
         group: like("group")?,
         app: like("app")?,
@@ -38,9 +42,9 @@ fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, Refused> {
         tags: parameters.list("tags")?.iter().map(|tag| TextMatcher::like(tag)).collect(),
         types: parameters.list("type")?,
     };
-    let words =
+    let choices =
         [("name", Sort::Name), ("id", Sort::DataId), ("time", Sort::Time), ("user", Sort::User)];
-    let sort = parameters.choice("sort", words)?;
+    let sort = parameters.choice("sort", choices)?;
     let orders = [("asc", false), ("desc", true)];
     let is_descending = match sort {
         // The default is newest first.
@@ -48,7 +52,8 @@ fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, Refused> {
         Sort::Name | Sort::DataId | Sort::User => parameters.choice("order", orders)?,
     };
     let after = parameters.text("after")?;
-    let after = after.map(|text| place_at(&text, sort).ok_or_else(no_place)).transpose()?;
+    let after =
+        after.map(|text| decode_list_cursor(&text, sort).ok_or_else(invalid_cursor)).transpose()?;
     Ok(CatalogFilter {
         filter,
         name: parameters.text("name")?.unwrap_or_default().to_lowercase(),
@@ -56,49 +61,49 @@ fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, Refused> {
         is_descending,
         after,
         skip: parameters.skip()?,
-        most: parameters.number("limit", ROWS.0, ROWS.1)?,
+        limit: parameters.number("limit", ROW_LIMITS.0, ROW_LIMITS.1)?,
     })
 }
 
 /// Encodes a cursor for `next`. The sort value comes last, because an author's name may contain the
 /// separator.
-fn written(place: &CatalogCursor) -> String {
-    let key = place_of(&place.key);
-    match &place.value {
-        Value::None => key,
-        Value::Time(time) => format!("{key}{SEPARATOR}{time}"),
-        Value::Text(text) => format!("{key}{SEPARATOR}{text}"),
+fn encode_list_cursor(cursor: &CatalogCursor) -> String {
+    let key = encode_cursor(&cursor.key);
+    match &cursor.value {
+        SortValue::None => key,
+        SortValue::Time(time) => format!("{key}{SEPARATOR}{time}"),
+        SortValue::Text(text) => format!("{key}{SEPARATOR}{text}"),
     }
 }
 
-fn place_at(text: &str, sort: Sort) -> Option<CatalogCursor> {
+fn decode_list_cursor(text: &str, sort: Sort) -> Option<CatalogCursor> {
     if sort == Sort::Name {
-        return Some(CatalogCursor { value: Value::None, key: key_at(text)? });
+        return Some(CatalogCursor { value: SortValue::None, key: decode_cursor(text)? });
     }
     let (before, _) = text.match_indices(SEPARATOR).nth(2)?;
     let (key, value) = (text.get(..before)?, text.get(before + SEPARATOR.len_utf8()..)?);
     let value = match sort {
-        Sort::Name => Value::None,
-        Sort::Time => Value::Time(value.parse().ok()?),
-        Sort::DataId | Sort::User => Value::Text(value.to_owned()),
+        Sort::Name => SortValue::None,
+        Sort::Time => SortValue::Time(value.parse().ok()?),
+        Sort::DataId | Sort::User => SortValue::Text(value.to_owned()),
     };
-    Some(CatalogCursor { value, key: key_at(key)? })
+    Some(CatalogCursor { value, key: decode_cursor(key)? })
 }
 
-fn shown(of: &CatalogRow) -> Json {
-    let CatalogRow { key, datum, has_gray, may_write } = of;
-    let detail = datum.detail();
+fn render(entry: &CatalogRow) -> Json {
+    let CatalogRow { key, entry: config_entry, has_gray, may_write } = entry;
+    let detail = config_entry.detail();
     row(
         key,
         json!({
-            "type": datum.content_type().as_str(),
-            "md5": datum.md5().to_string(),
-            "bytes": datum.content_bytes(),
-            "revision": datum.modify_revision().0,
-            "number": id_of(key).to_string(),
-            "time": datum.modified().0,
-            "user": detail.writer.user,
-            "address": detail.writer.ip,
+            "type": config_entry.content_type().as_str(),
+            "md5": config_entry.md5().to_string(),
+            "bytes": config_entry.content_bytes(),
+            "revision": config_entry.modify_revision().0,
+            "number": config_id(key).to_string(),
+            "time": config_entry.modified().0,
+            "user": detail.source.user,
+            "address": detail.source.ip,
             "app": detail.app,
             "tags": detail.tags,
             "description": detail.description,
@@ -113,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_read_as_they_are_written() {
+    fn cursors_round_trip() {
         for (sort, text) in [
             (Sort::Name, "public~G~a.yaml"),
             (Sort::DataId, "public~G~a.yaml~a.yaml"),
@@ -121,8 +126,8 @@ mod tests {
             (Sort::User, "public~G~a.yaml~"),
             (Sort::User, "public~G~a.yaml~a ~ b"),
         ] {
-            let place = place_at(text, sort).expect(text);
-            assert_eq!(written(&place), text);
+            let cursor = decode_list_cursor(text, sort).expect(text);
+            assert_eq!(encode_list_cursor(&cursor), text);
         }
         for (sort, text) in [
             (Sort::Name, "public~G"),
@@ -131,7 +136,7 @@ mod tests {
             (Sort::Time, "public~G~a~x"),
             (Sort::User, "~G~a~x"),
         ] {
-            assert!(place_at(text, sort).is_none(), "{text}");
+            assert!(decode_list_cursor(text, sort).is_none(), "{text}");
         }
     }
 }

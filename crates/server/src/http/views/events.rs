@@ -7,101 +7,107 @@ use std::time::Duration;
 use hyper::StatusCode;
 use hyper::http::request::Parts;
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::Labels;
+use quorate_core::kind::gray::ClientLabels;
 use quorate_core::naming::registry::set::SetId;
-use quorate_core::poll::PollRefused;
+use quorate_core::poll::PollRejected;
 use quorate_core::time::Revision;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::super::response::{PLAIN_JSON, Refused, Response, json as answer_json, stamp};
-use super::{SEPARATOR, ViewParameters, no_place, refused, row};
+use super::super::response::{
+    EarlyResponse, PLAIN_JSON, Response, json as answer_json, set_revision,
+};
+use super::{SEPARATOR, ViewParameters, error_response, invalid_cursor, row};
 use crate::access::Caller;
 use crate::app::App;
-use crate::operations::news::{LOOK_EVERY, NewsCursor, StaleList, UnheardNews};
+use crate::operations::news::{EventBatch, EventCursor, POLL_INTERVAL, StaleList};
 
 /// Default and maximum wait, in milliseconds.
-const HELD_MS: (usize, usize) = (30_000, 60_000);
+const WAIT_LIMITS_MS: (usize, usize) = (30_000, 60_000);
 
 /// Handles an event poll. The request is parsed here, so that the returned future does not keep its
 /// headers.
-pub(crate) fn answer(
+pub(crate) fn handle(
     app: App,
     caller: Caller,
-    head: &Parts,
+    parts: &Parts,
 ) -> impl Future<Output = Response> + Send + use<> {
-    let asked = read(head);
+    let request = read(parts);
     async move {
-        let told = match asked {
-            Ok((None, _)) => Ok(UnheardNews::nothing(app.naming.news.heard())),
-            Ok((Some(heard), hold)) => wait(&app, &caller, heard, hold).await,
-            Err(refused) => Err(refused),
+        let events = match request {
+            Ok((None, _)) => Ok(EventBatch::empty(app.naming.events.cursor())),
+            Ok((Some(cursor), hold)) => wait(&app, &caller, cursor, hold).await,
+            Err(rejection) => Err(rejection),
         };
-        let mut response = match told {
-            Ok(told) => answer_json(StatusCode::OK, &PLAIN_JSON, &shown(&told)),
-            Err(refused) => *refused,
+        let mut response = match events {
+            Ok(events) => answer_json(StatusCode::OK, &PLAIN_JSON, &render(&events)),
+            Err(rejection) => *rejection,
         };
-        stamp(response.headers_mut(), app.node.store().revision());
+        set_revision(response.headers_mut(), app.node.store().revision());
         response
     }
 }
 
-fn read(head: &Parts) -> Result<(Option<NewsCursor>, Duration), Refused> {
-    let parameters = ViewParameters::read(head)?;
-    let ms = parameters.number("timeoutMs", HELD_MS.0, HELD_MS.1)?;
+fn read(parts: &Parts) -> Result<(Option<EventCursor>, Duration), EarlyResponse> {
+    let parameters = ViewParameters::read(parts)?;
+    let ms = parameters.number("timeoutMs", WAIT_LIMITS_MS.0, WAIT_LIMITS_MS.1)?;
     let after = parameters.text("after")?;
-    let heard = after.map(|text| heard_of(&text).ok_or_else(no_place)).transpose()?;
-    Ok((heard, Duration::from_millis(ms as u64)))
+    let cursor = after.map(|text| decode_cursor(&text).ok_or_else(invalid_cursor)).transpose()?;
+    Ok((cursor, Duration::from_millis(ms as u64)))
 }
 
 async fn wait(
     app: &App,
     caller: &Caller,
-    mut heard: NewsCursor,
+    mut cursor: EventCursor,
     hold: Duration,
-) -> Result<UnheardNews, Refused> {
+) -> Result<EventBatch, EarlyResponse> {
     let deadline = Instant::now() + hold;
-    let poll = match app.node.polls().open(Vec::new(), Labels::default()) {
+    let poll = match app.node.polls().open(Vec::new(), ClientLabels::default()) {
         Ok(poll) => poll,
-        Err(PollRefused::Closed) => return Ok(UnheardNews::nothing(heard)),
-        Err(full @ (PollRefused::Polls { .. } | PollRefused::Keys { .. })) => {
-            return Err(refused(StatusCode::SERVICE_UNAVAILABLE, &full.to_string()));
+        Err(PollRejected::Closed) => return Ok(EventBatch::empty(cursor)),
+        Err(full @ (PollRejected::Polls { .. } | PollRejected::Keys { .. })) => {
+            return Err(error_response(StatusCode::SERVICE_UNAVAILABLE, &full.to_string()));
         }
     };
     let mut end = pin!(poll.wait(deadline));
-    let news = &app.naming.news;
-    let mut newest = news.subscribe();
+    let feed = &app.naming.events;
+    let mut newest = feed.subscribe();
     // Limits the response rate for clients that poll again immediately.
-    sleep(LOOK_EVERY).await;
+    sleep(POLL_INTERVAL).await;
     loop {
         newest.mark_unchanged();
-        let Some(caller) = app.access.current(caller) else {
-            let mut told = UnheardNews::nothing(heard);
-            told.again.insert(StaleList::Access);
-            return Ok(told);
+        let Some(caller) = app.auth.try_reauthorize(caller) else {
+            let mut events = EventBatch::empty(cursor);
+            events.stale.insert(StaleList::Access);
+            return Ok(events);
         };
-        let told = news.since(heard, &caller);
-        if !told.is_empty() {
-            return Ok(told);
+        let events = feed.since(cursor, &caller);
+        if !events.is_empty() {
+            return Ok(events);
         }
         // Advance past the events that the caller may not see.
-        heard = told.heard;
+        cursor = events.cursor;
         tokio::select! {
-            _ = &mut end => return Ok(told),
-            changed = newest.changed() => if changed.is_err() { return Ok(told) },
+            _ = &mut end => return Ok(events),
+            changed = newest.changed() => if changed.is_err() { return Ok(events) },
         }
     }
 }
 
 /// Encodes a cursor for `next`.
-fn written(heard: &NewsCursor) -> String {
-    let NewsCursor { cluster, revision: Revision(revision), number, by: SetId { node, epoch } } =
-        heard;
+fn encode_cursor(cursor: &EventCursor) -> String {
+    let EventCursor {
+        cluster,
+        revision: Revision(revision),
+        number,
+        issued_by: SetId { node, epoch },
+    } = cursor;
     let parts = [revision, number, node, epoch, cluster];
     parts.map(|part| format!("{part:x}")).join(&SEPARATOR.to_string())
 }
 
-fn heard_of(text: &str) -> Option<NewsCursor> {
+fn decode_cursor(text: &str) -> Option<EventCursor> {
     let parts = text.split(SEPARATOR).map(|part| u64::from_str_radix(part, 16).ok());
     let parts: Vec<u64> = parts.collect::<Option<_>>()?;
     let (revision, number, node, epoch, cluster) = match parts[..] {
@@ -110,11 +116,16 @@ fn heard_of(text: &str) -> Option<NewsCursor> {
         [revision, number, node, epoch] => (revision, number, node, epoch, 0),
         _ => return None,
     };
-    Some(NewsCursor { cluster, revision: Revision(revision), number, by: SetId { node, epoch } })
+    Some(EventCursor {
+        cluster,
+        revision: Revision(revision),
+        number,
+        issued_by: SetId { node, epoch },
+    })
 }
 
-fn shown(told: &UnheardNews) -> Value {
-    let UnheardNews { heard, configs, services, again } = told;
+fn render(events: &EventBatch) -> Value {
+    let EventBatch { cursor, configs, services, stale: again } = events;
     let config =
         |(key, revision): (&GroupKey, &Revision)| row(key, json!({"revision": revision.0}));
     let service = services
@@ -128,7 +139,7 @@ fn shown(told: &UnheardNews) -> Value {
         StaleList::Access => "access",
     };
     json!({
-        "next": written(heard),
+        "next": encode_cursor(cursor),
         "configs": configs.iter().map(config).collect::<Vec<_>>(),
         "services": service.collect::<Vec<_>>(),
         "again": again.iter().map(list).collect::<Vec<_>>(),
@@ -140,13 +151,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_heard_is_read_as_it_is_written() {
+    fn event_cursor_round_trips() {
         let by = SetId { node: u64::MAX, epoch: 3 };
-        let heard = NewsCursor { cluster: 99, revision: Revision(4711), number: 17, by };
-        assert_eq!(heard_of(&written(&heard)), Some(heard));
-        assert_eq!(heard_of("1~2~3~4").map(|heard| heard.cluster), Some(0));
+        let cursor =
+            EventCursor { cluster: 99, revision: Revision(4711), number: 17, issued_by: by };
+        assert_eq!(decode_cursor(&encode_cursor(&cursor)), Some(cursor));
+        assert_eq!(decode_cursor("1~2~3~4").map(|cursor| cursor.cluster), Some(0));
         for text in ["", "1~2~3", "1~2~3~4~5~6", "1~2~3~x", "~~~"] {
-            assert_eq!(heard_of(text), None, "{text}");
+            assert_eq!(decode_cursor(text), None, "{text}");
         }
     }
 }

@@ -2,40 +2,40 @@
 
 use serde_json::{Value, json};
 
-use super::super::response::Refused;
-use super::{ViewParameters, bad, place_of, row, walk};
+use super::super::response::EarlyResponse;
+use super::{ViewParameters, bad_request, encode_cursor, row, scan};
 use crate::access::Caller;
 use crate::app::App;
 use crate::operations::lines::{self, LineMatch, LineQuery, MatchedLine, Needle};
 
-/// Default and maximum number of matches per response. `LINES` holds the same limits per config.
-const MATCHES: (usize, usize) = (100, 500);
-const LINES: (usize, usize) = (5, 100);
+/// Default and maximum number of matches per response. `LINE_LIMITS` holds the same limits per config.
+const MATCH_LIMITS: (usize, usize) = (100, 500);
+const LINE_LIMITS: (usize, usize) = (5, 100);
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     app: &App,
     caller: Caller,
     parameters: &ViewParameters<'_>,
-) -> Result<Value, Refused> {
+) -> Result<Value, EarlyResponse> {
     let text = parameters.text("text")?.unwrap_or_default();
-    let allowed = || format!("text must be a single line of 1 to {} characters", Needle::LONGEST);
-    let wanted = LineQuery {
-        needle: Needle::new(&text).ok_or_else(|| bad(&allowed()))?,
+    let allowed = || format!("text must be a single line of 1 to {} characters", Needle::MAX_CHARS);
+    let query = LineQuery {
+        needle: Needle::new(&text).ok_or_else(|| bad_request(&allowed()))?,
         within: parameters.namespace()?,
         after: parameters.after()?,
-        matches: parameters.number("limit", MATCHES.0, MATCHES.1)?,
-        lines: parameters.number("lines", LINES.0, LINES.1)?,
+        matches: parameters.number("limit", MATCH_LIMITS.0, MATCH_LIMITS.1)?,
+        lines: parameters.number("lines", LINE_LIMITS.0, LINE_LIMITS.1)?,
     };
     let found =
-        walk(app, move |app, is_waited| lines::find(&app.node, &caller, &wanted, is_waited))
+        scan(app, move |app, cancellation| lines::find(&app.node, &caller, &query, cancellation))
             .await?;
-    let rows: Vec<Value> = found.matches.iter().map(shown).collect();
-    Ok(json!({"matches": rows, "next": found.next.as_ref().map(place_of)}))
+    let rows: Vec<Value> = found.matches.iter().map(render).collect();
+    Ok(json!({"matches": rows, "next": found.next.as_ref().map(encode_cursor)}))
 }
 
-fn shown(of: &LineMatch) -> Value {
-    let LineMatch { key, content_type, line } = of;
-    let MatchedLine { number, column, before, found, after, is_cut } = line;
+fn render(line_match: &LineMatch) -> Value {
+    let LineMatch { key, content_type, line } = line_match;
+    let MatchedLine { number, column, before, found, after, is_truncated } = line;
     row(
         key,
         json!({
@@ -45,7 +45,7 @@ fn shown(of: &LineMatch) -> Value {
             "before": before,
             "match": found,
             "after": after,
-            "isCut": is_cut,
+            "isCut": is_truncated,
         }),
     )
 }

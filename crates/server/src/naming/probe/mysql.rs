@@ -5,7 +5,7 @@
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::{LIMIT, ProbeResult};
+use super::{CHECK_TIMEOUT, CheckResult};
 
 /// The login name. A rejected login also completes the handshake.
 const USER: &[u8] = b"quorate";
@@ -22,30 +22,30 @@ const ERROR: u8 = 0xff;
 /// `CLIENT_LONG_PASSWORD`, `CLIENT_PROTOCOL_41` and `CLIENT_SECURE_CONNECTION`.
 const CAPABILITIES: u32 = 1 | 0x200 | 0x8000;
 /// `CLIENT_PLUGIN_AUTH`: the client names its authentication method.
-const NAMES_METHOD: u32 = 0x8_0000;
+const PLUGIN_AUTH: u32 = 0x8_0000;
 const METHOD: &[u8] = b"mysql_native_password\0";
 /// The maximum packet size announced to the server.
-const LONGEST: u32 = 1 << 24;
+const MAX_PACKET_BYTES: u32 = 1 << 24;
 /// The `utf8_general_ci` character set.
 const UTF8: u8 = 33;
 /// `COM_QUIT`.
 const QUIT: &[u8] = &[1];
 
 /// Checks a server on a new connection.
-pub(super) async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> ProbeResult {
-    let mut head = [0; 5];
-    match timeout(LIMIT, stream.read_exact(&mut head)).await {
+pub(super) async fn check(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> CheckResult {
+    let mut header = [0; 5];
+    match timeout(CHECK_TIMEOUT, stream.read_exact(&mut header)).await {
         Ok(Ok(_)) => {}
-        Ok(Err(_)) | Err(_) => return ProbeResult::Ill,
+        Ok(Err(_)) | Err(_) => return CheckResult::SoftFailure,
     }
-    let [low, middle, high, _, first] = head;
+    let [low, middle, high, _, first] = header;
     if first == ERROR {
-        return ProbeResult::Down;
+        return CheckResult::HardFailure;
     }
     let length = u32::from_le_bytes([low, middle, high, 0]) as usize;
     // The greeting proves that the server is healthy, whatever the login's outcome.
-    drop(timeout(LIMIT, log_in(stream, length.saturating_sub(1))).await);
-    ProbeResult::Well
+    drop(timeout(CHECK_TIMEOUT, log_in(stream, length.saturating_sub(1))).await);
+    CheckResult::Healthy
 }
 
 /// Reads the rest of the greeting and logs in. Returns `None` on an unexpected response.
@@ -53,11 +53,11 @@ async fn log_in(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), rest: usize)
     let greeting = body(stream, rest).await?;
     stream.write_all(&packet(1, &response(&greeting)?)?).await.ok()?;
     for _ in 0..ROUNDS {
-        let mut head = [0; 4];
-        stream.read_exact(&mut head).await.ok()?;
-        let [low, middle, high, number] = head;
-        let said = body(stream, u32::from_le_bytes([low, middle, high, 0]) as usize).await?;
-        match *said.first()? {
+        let mut header = [0; 4];
+        stream.read_exact(&mut header).await.ok()?;
+        let [low, middle, high, number] = header;
+        let payload = body(stream, u32::from_le_bytes([low, middle, high, 0]) as usize).await?;
+        match *payload.first()? {
             ERROR => return Some(()),
             OK => return stream.write_all(&packet(0, QUIT)?).await.ok(),
             // Answer a method switch or a request for more data with an empty password.
@@ -86,14 +86,15 @@ fn response(greeting: &[u8]) -> Option<Vec<u8>> {
     let name = greeting.iter().position(|byte| *byte == 0)?;
     let (_, after) = greeting.split_at_checked(name + 1 + 4 + 8 + 1)?;
     let [low_1, low_2, _, _, _, high_1, high_2, ..] = after else { return None };
-    let can = u32::from_le_bytes([*low_1, *low_2, *high_1, *high_2]);
-    let does = CAPABILITIES | (can & NAMES_METHOD);
+    let server_flags = u32::from_le_bytes([*low_1, *low_2, *high_1, *high_2]);
+    let client_flags = CAPABILITIES | (server_flags & PLUGIN_AUTH);
     let mut response =
-        [&does.to_le_bytes()[..], &LONGEST.to_le_bytes(), &[UTF8], &[0; 23]].concat();
+        [&client_flags.to_le_bytes()[..], &MAX_PACKET_BYTES.to_le_bytes(), &[UTF8], &[0; 23]]
+            .concat();
     response.extend_from_slice(USER);
     // The user name's terminator, and an empty authentication response.
     response.extend_from_slice(&[0, 0]);
-    if does & NAMES_METHOD != 0 {
+    if client_flags & PLUGIN_AUTH != 0 {
         response.extend_from_slice(METHOD);
     }
     Some(response)
@@ -115,19 +116,19 @@ mod tests {
     }
 
     async fn next(stream: &mut (impl AsyncRead + Unpin)) -> (u8, Vec<u8>) {
-        let mut head = [0; 4];
-        stream.read_exact(&mut head).await.unwrap();
-        let length = u32::from_le_bytes([head[0], head[1], head[2], 0]) as usize;
-        (head[3], body(stream, length).await.unwrap())
+        let mut header = [0; 4];
+        stream.read_exact(&mut header).await.unwrap();
+        let length = u32::from_le_bytes([header[0], header[1], header[2], 0]) as usize;
+        (header[3], body(stream, length).await.unwrap())
     }
 
     #[tokio::test]
-    async fn a_check_ends_as_a_login_does() {
-        for (is_let_in, end) in [(true, vec![1, 0, 0, 0, 1]), (false, Vec::new())] {
+    async fn check_completes_handshake_before_disconnecting() {
+        for (is_accepted, end) in [(true, vec![1, 0, 0, 0, 1]), (false, Vec::new())] {
             let (mut server, mut client) = tokio::io::duplex(4096);
             let serve = async {
-                let whole = [&[10][..], &greeting()].concat();
-                server.write_all(&packet(0, &whole).unwrap()).await.unwrap();
+                let payload = [&[10][..], &greeting()].concat();
+                server.write_all(&packet(0, &payload).unwrap()).await.unwrap();
                 let (number, login) = next(&mut server).await;
                 assert_eq!((number, login[0] & 1, login[1] & 2), (1, 1, 2));
                 assert!(login.ends_with(b"quorate\0\0mysql_native_password\0"), "{login:?}");
@@ -135,19 +136,19 @@ mod tests {
                 server.write_all(&packet(2, &switch).unwrap()).await.unwrap();
                 assert_eq!(next(&mut server).await, (3, Vec::new()));
                 let verdict =
-                    if is_let_in { vec![OK, 0, 0, 2, 0, 0, 0] } else { vec![ERROR, 21, 4] };
+                    if is_accepted { vec![OK, 0, 0, 2, 0, 0, 0] } else { vec![ERROR, 21, 4] };
                 server.write_all(&packet(4, &verdict).unwrap()).await.unwrap();
                 let mut rest = Vec::new();
                 server.read_to_end(&mut rest).await.unwrap();
                 rest
             };
-            let ask = async {
-                let answer = ask(&mut client).await;
+            let run_check = async {
+                let result = check(&mut client).await;
                 drop(client);
-                answer
+                result
             };
-            let (rest, answer) = tokio::join!(serve, ask);
-            assert_eq!((answer, rest), (ProbeResult::Well, end));
+            let (rest, result) = tokio::join!(serve, run_check);
+            assert_eq!((result, rest), (CheckResult::Healthy, end));
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::operations::naming::switches::Switches;
 
 /// Returns whether a client, such as `Nacos-Java-Client:v1.4.8`, supports UDP pushes.
-pub(super) fn takes_datagrams(agent: &str, switches: &Switches) -> bool {
+pub(super) fn supports_udp_push(agent: &str, switches: &Switches) -> bool {
     let kinds = [
         ("Nacos-Java-Client", &switches.push_version_of_java),
         // Nacos compares the DNS client with the Python client's minimum version.
@@ -13,15 +13,15 @@ pub(super) fn takes_datagrams(agent: &str, switches: &Switches) -> bool {
         ("Nacos-Go-Client", &switches.push_version_of_go),
         ("Nacos-CSharp-Client", &switches.push_version_of_csharp),
     ];
-    let least = kinds.iter().find(|(kind, _)| agent.starts_with(kind)).map(|(_, least)| *least);
+    let min = kinds.iter().find(|(kind, _)| agent.starts_with(kind)).map(|(_, min)| *min);
     let version = agent.split_once(":v").map(|(_, version)| numbers(version));
-    least.zip(version).is_some_and(|(least, version)| version >= numbers(least))
+    min.zip(version).is_some_and(|(min, version)| version >= numbers(min))
 }
 
 /// Parses the first three components of a version, ignoring any suffix after the digits.
 fn numbers(version: &str) -> [u32; 3] {
     let mut parts = version.split('.').map(|part| {
-        let end = part.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(part.len());
+        let end = part.find(|character: char| !character.is_ascii_digit()).unwrap_or(part.len());
         part.get(..end).and_then(|digits| digits.parse().ok()).unwrap_or(0)
     });
     std::array::from_fn(|_| parts.next().unwrap_or(0))
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kinds_and_versions() {
+    fn udp_support_depends_on_client_and_version() {
         let switches = Switches::default();
         for (agent, takes) in [
             ("Nacos-Java-Client:v1.4.8", true),
@@ -46,7 +46,7 @@ mod tests {
             ("Nacos-Server:v2.0.0", false),
             ("", false),
         ] {
-            assert_eq!(takes_datagrams(agent, &switches), takes, "{agent}");
+            assert_eq!(supports_udp_push(agent, &switches), takes, "{agent}");
         }
     }
 }

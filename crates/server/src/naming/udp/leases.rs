@@ -10,20 +10,20 @@ use quorate_core::naming::ServiceKey;
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::naming::info::InfoForm;
+use crate::naming::info::ListFormat;
 
 /// Maximum number of leases.
-const MOST: usize = 100_000;
+const MAX_LEASES: usize = 100_000;
 /// Time without a request after which a lease expires.
-const IDLE: Duration = Duration::from_secs(30);
+const LEASE_TTL: Duration = Duration::from_secs(30);
 /// Delay between the first request and the first push.
-const FIRST: Duration = Duration::from_millis(500);
+const FIRST_PUSH_DELAY: Duration = Duration::from_millis(500);
 /// Timeout for an acknowledgment.
-const PATIENCE: Duration = Duration::from_secs(10);
+const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The key of a lease: a client address and a service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Who {
+pub(super) struct LeaseKey {
     pub(super) address: SocketAddr,
     pub(super) service: ServiceKey,
 }
@@ -32,7 +32,7 @@ pub(super) struct Who {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct LeasedList {
     pub(super) clusters: Box<str>,
-    pub(super) form: InfoForm,
+    pub(super) form: ListFormat,
 }
 
 /// An action that is due for a lease.
@@ -41,15 +41,15 @@ pub(super) enum LeaseStep {
     /// Push the list with this ID.
     Send { id: u64, list: LeasedList },
     /// Abandon the push after two unacknowledged attempts.
-    GiveUp,
+    Abandon,
     /// The lease has expired.
-    Leave,
+    Expire,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LeaseStage {
     /// The last push was acknowledged or abandoned.
-    Told,
+    Idle,
     /// A push is pending.
     Due,
     /// The push with this ID awaits an acknowledgment.
@@ -59,7 +59,7 @@ enum LeaseStage {
 #[derive(Debug)]
 struct Lease {
     list: LeasedList,
-    asked: Instant,
+    renewed_at: Instant,
     stage: LeaseStage,
     /// Time of the next action, which is the lease's key in [`Leases::times`].
     next: Instant,
@@ -68,8 +68,8 @@ struct Lease {
 /// All UDP leases and their timers.
 #[derive(Debug)]
 pub(super) struct Leases {
-    leases: BTreeMap<Who, Lease>,
-    times: BTreeSet<(Instant, Who)>,
+    leases: BTreeMap<LeaseKey, Lease>,
+    times: BTreeSet<(Instant, LeaseKey)>,
     /// Unacknowledged pushes by address and ID, at most one per lease.
     sent: HashMap<(SocketAddr, u64), ServiceKey>,
     last_id: u64,
@@ -85,30 +85,32 @@ impl Default for Leases {
 
 impl Leases {
     /// Creates or renews a lease. Returns false if the limit is reached.
-    pub(super) fn ask(&mut self, who: &Who, list: LeasedList, now: Instant) -> bool {
-        if let Some(lease) = self.leases.get_mut(who) {
-            (lease.list, lease.asked) = (list, now);
+    pub(super) fn renew(&mut self, key: &LeaseKey, list: LeasedList, now: Instant) -> bool {
+        if let Some(lease) = self.leases.get_mut(key) {
+            (lease.list, lease.renewed_at) = (list, now);
             return true;
         }
-        if self.leases.len() >= MOST {
+        if self.leases.len() >= MAX_LEASES {
             return false;
         }
-        let next = now + FIRST;
-        let lease = Lease { list, asked: now, stage: LeaseStage::Due, next };
-        self.leases.insert(who.clone(), lease);
-        self.times.insert((next, who.clone()));
+        let next = now + FIRST_PUSH_DELAY;
+        let lease = Lease { list, renewed_at: now, stage: LeaseStage::Due, next };
+        self.leases.insert(key.clone(), lease);
+        self.times.insert((next, key.clone()));
         true
     }
 
     /// Schedules a push after a change to the service.
-    pub(super) fn changed(&mut self, who: &Who, now: Instant) {
-        self.turn(who, LeaseStage::Due, |_| now);
+    pub(super) fn changed(&mut self, key: &LeaseKey, now: Instant) {
+        self.transition(key, LeaseStage::Due, |_| now);
     }
 
     /// Records an acknowledgment. Returns false if no such push is outstanding.
     pub(super) fn acknowledged(&mut self, from: SocketAddr, id: u64) -> bool {
         let Some(service) = self.sent.remove(&(from, id)) else { return false };
-        self.turn(&Who { address: from, service }, LeaseStage::Told, |lease| lease.asked + IDLE);
+        self.transition(&LeaseKey { address: from, service }, LeaseStage::Idle, |lease| {
+            lease.renewed_at + LEASE_TTL
+        });
         true
     }
 
@@ -118,56 +120,56 @@ impl Leases {
     }
 
     /// Returns the next action that is due, if any.
-    pub(super) fn step(&mut self, now: Instant) -> Option<(Who, LeaseStep)> {
+    pub(super) fn step(&mut self, now: Instant) -> Option<(LeaseKey, LeaseStep)> {
         while self.next()? <= now {
-            let (_, who) = self.times.pop_first()?;
-            if let Some(step) = self.look(&who, now) {
-                return Some((who, step));
+            let (_, key) = self.times.pop_first()?;
+            if let Some(step) = self.advance(&key, now) {
+                return Some((key, step));
             }
         }
         None
     }
 
-    fn look(&mut self, who: &Who, now: Instant) -> Option<LeaseStep> {
-        let lease = self.leases.get(who)?;
-        if now >= lease.asked + IDLE {
-            self.forget_sent(who);
-            self.leases.remove(who);
-            return Some(LeaseStep::Leave);
+    fn advance(&mut self, key: &LeaseKey, now: Instant) -> Option<LeaseStep> {
+        let lease = self.leases.get(key)?;
+        if now >= lease.renewed_at + LEASE_TTL {
+            self.forget_sent(key);
+            self.leases.remove(key);
+            return Some(LeaseStep::Expire);
         }
         let is_last = match lease.stage {
             LeaseStage::Due => false,
             LeaseStage::Sent { is_last: false, .. } => true,
             LeaseStage::Sent { is_last: true, .. } => {
-                self.turn(who, LeaseStage::Told, |lease| lease.asked + IDLE);
-                return Some(LeaseStep::GiveUp);
+                self.transition(key, LeaseStage::Idle, |lease| lease.renewed_at + LEASE_TTL);
+                return Some(LeaseStep::Abandon);
             }
-            LeaseStage::Told => {
-                self.turn(who, LeaseStage::Told, |lease| lease.asked + IDLE);
+            LeaseStage::Idle => {
+                self.transition(key, LeaseStage::Idle, |lease| lease.renewed_at + LEASE_TTL);
                 return None;
             }
         };
         let list = lease.list.clone();
         self.last_id += 1;
         let id = self.last_id;
-        self.turn(who, LeaseStage::Sent { id, is_last }, |_| now + PATIENCE);
-        self.sent.insert((who.address, id), who.service.clone());
+        self.transition(key, LeaseStage::Sent { id, is_last }, |_| now + ACK_TIMEOUT);
+        self.sent.insert((key.address, id), key.service.clone());
         Some(LeaseStep::Send { id, list })
     }
 
     /// Moves a lease to another stage, and stops waiting for any outstanding acknowledgment.
-    fn turn(&mut self, who: &Who, stage: LeaseStage, next: impl Fn(&Lease) -> Instant) {
-        self.forget_sent(who);
-        let Some(lease) = self.leases.get_mut(who) else { return };
-        self.times.remove(&(lease.next, who.clone()));
+    fn transition(&mut self, key: &LeaseKey, stage: LeaseStage, next: impl Fn(&Lease) -> Instant) {
+        self.forget_sent(key);
+        let Some(lease) = self.leases.get_mut(key) else { return };
+        self.times.remove(&(lease.next, key.clone()));
         lease.stage = stage;
         lease.next = next(lease);
-        self.times.insert((lease.next, who.clone()));
+        self.times.insert((lease.next, key.clone()));
     }
 
-    fn forget_sent(&mut self, who: &Who) {
-        if let Some(Lease { stage: LeaseStage::Sent { id, .. }, .. }) = self.leases.get(who) {
-            self.sent.remove(&(who.address, *id));
+    fn forget_sent(&mut self, key: &LeaseKey) {
+        if let Some(Lease { stage: LeaseStage::Sent { id, .. }, .. }) = self.leases.get(key) {
+            self.sent.remove(&(key.address, *id));
         }
     }
 }
@@ -176,12 +178,12 @@ impl Leases {
 mod tests {
     use super::*;
 
-    struct Bench {
+    struct LeaseFixture {
         leases: Leases,
         start: Instant,
     }
 
-    impl Bench {
+    impl LeaseFixture {
         fn new() -> Self {
             Self { leases: Leases::default(), start: Instant::now() }
         }
@@ -194,66 +196,66 @@ mod tests {
         fn steps(&mut self, ms: u64) -> Vec<Result<u64, LeaseStep>> {
             let now = self.at(ms);
             let steps = std::iter::from_fn(|| self.leases.step(now));
-            let told = |(_, step)| match step {
+            let push_id = |(_, step)| match step {
                 LeaseStep::Send { id, .. } => Ok(id),
-                LeaseStep::GiveUp | LeaseStep::Leave => Err(step),
+                LeaseStep::Abandon | LeaseStep::Expire => Err(step),
             };
-            steps.map(told).collect()
+            steps.map(push_id).collect()
         }
     }
 
     fn all() -> LeasedList {
-        LeasedList { clusters: "".into(), form: InfoForm::Udp }
+        LeasedList { clusters: "".into(), form: ListFormat::Udp }
     }
 
-    fn who(port: u16) -> Who {
+    fn key(port: u16) -> LeaseKey {
         let service = ServiceKey::new("public", "G", "s").unwrap();
-        Who { address: SocketAddr::from(([127, 0, 0, 1], port)), service }
+        LeaseKey { address: SocketAddr::from(([127, 0, 0, 1], port)), service }
     }
 
     #[test]
-    fn told_soon_then_after_changes_and_once_more_without_an_answer() {
-        let mut bench = Bench::new();
-        assert!(bench.leases.ask(&who(1), all(), bench.at(0)));
+    fn push_follows_subscription_and_change_with_one_retry() {
+        let mut bench = LeaseFixture::new();
+        assert!(bench.leases.renew(&key(1), all(), bench.at(0)));
         assert_eq!((bench.steps(499), bench.steps(500).len()), (vec![], 1));
         let id = bench.leases.last_id;
         assert!(
-            !bench.leases.acknowledged(who(2).address, id),
+            !bench.leases.acknowledged(key(2).address, id),
             "acknowledgment from another client"
         );
-        assert!(bench.leases.acknowledged(who(1).address, id));
-        assert!(!bench.leases.acknowledged(who(1).address, id), "twice");
+        assert!(bench.leases.acknowledged(key(1).address, id));
+        assert!(!bench.leases.acknowledged(key(1).address, id), "twice");
         assert_eq!(bench.steps(15_000), []);
-        assert!(bench.leases.ask(&who(1), all(), bench.at(15_000)));
-        bench.leases.changed(&who(1), bench.at(16_000));
+        assert!(bench.leases.renew(&key(1), all(), bench.at(15_000)));
+        bench.leases.changed(&key(1), bench.at(16_000));
         assert_eq!(bench.steps(16_000), [Ok(id + 1)]);
         assert_eq!((bench.steps(25_999), bench.steps(26_000)), (vec![], vec![Ok(id + 2)]));
-        assert_eq!(bench.steps(36_000), [Err(LeaseStep::GiveUp)]);
-        assert!(!bench.leases.acknowledged(who(1).address, id + 2), "too late");
+        assert_eq!(bench.steps(36_000), [Err(LeaseStep::Abandon)]);
+        assert!(!bench.leases.acknowledged(key(1).address, id + 2), "too late");
         assert_eq!(
             (bench.steps(44_999), bench.steps(45_000)),
-            (vec![], vec![Err(LeaseStep::Leave)])
+            (vec![], vec![Err(LeaseStep::Expire)])
         );
         assert_eq!((bench.leases.next(), bench.leases.sent.len()), (None, 0));
     }
 
     #[test]
-    fn who_asks_again_stays_and_too_many_are_refused() {
-        let mut bench = Bench::new();
-        assert!(bench.leases.ask(&who(1), all(), bench.at(0)));
+    fn leases_are_renewed_and_limited() {
+        let mut bench = LeaseFixture::new();
+        assert!(bench.leases.renew(&key(1), all(), bench.at(0)));
         assert_eq!(bench.steps(500).len(), 1);
-        assert!(bench.leases.acknowledged(who(1).address, bench.leases.last_id));
-        assert!(bench.leases.ask(&who(1), all(), bench.at(29_000)));
+        assert!(bench.leases.acknowledged(key(1).address, bench.leases.last_id));
+        assert!(bench.leases.renew(&key(1), all(), bench.at(29_000)));
         assert_eq!(
             (bench.steps(58_999), bench.steps(59_000)),
-            (vec![], vec![Err(LeaseStep::Leave)])
+            (vec![], vec![Err(LeaseStep::Expire)])
         );
         let many = (0..=u16::MAX).flat_map(|port| {
             [[127, 0, 0, 1], [127, 0, 0, 2]]
-                .map(|ip| Who { address: SocketAddr::from((ip, port)), ..who(1) })
+                .map(|ip| LeaseKey { address: SocketAddr::from((ip, port)), ..key(1) })
         });
         let now = bench.at(60_000);
-        let taken = many.filter(|who| bench.leases.ask(who, all(), now)).count();
-        assert_eq!(taken, MOST);
+        let taken = many.filter(|key| bench.leases.renew(key, all(), now)).count();
+        assert_eq!(taken, MAX_LEASES);
     }
 }

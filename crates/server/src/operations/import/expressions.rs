@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorate_core::store::State;
 use regex::{Regex, RegexBuilder};
 
-use crate::access::{Kind, Place};
+use crate::access::{ResourceKind, ResourcePath};
 
 /// Maximum number of expressions evaluated per request.
 const MAX_EXPRESSIONS: usize = 20;
@@ -21,8 +21,8 @@ const MAX_REGEX_BYTES: usize = 1 << 20;
 /// Compiles a resource as Nacos does. Returns `None` if it is not a valid regular expression.
 fn read(resource: &str) -> Option<Regex> {
     let namespace = if resource.starts_with(':') { "public" } else { "" };
-    let whole = format!("^(?:{namespace}{})$", resource.replace('*', ".*"));
-    RegexBuilder::new(&whole).size_limit(MAX_REGEX_BYTES).build().ok()
+    let anchored = format!("^(?:{namespace}{})$", resource.replace('*', ".*"));
+    RegexBuilder::new(&anchored).size_limit(MAX_REGEX_BYTES).build().ok()
 }
 
 /// Returns a note for each resource. Blocks for up to [`MAX_DURATION`].
@@ -38,7 +38,7 @@ pub(super) fn matched(state: &State, resources: Vec<String>) -> BTreeMap<String,
         let Some((key, _)) = configs.next().filter(|_| !found.is_empty()) else { break false };
         tried += 1;
         let (namespace, group, name) = (key.namespace(), key.group(), key.data_id());
-        let text = Place { namespace, group, kind: Kind::Config, name }.to_string();
+        let text = ResourcePath { namespace, group, kind: ResourceKind::Config, name }.to_string();
         for (regex, _, count, first) in &mut found {
             if regex.is_match(&text) {
                 if *count == 0 {

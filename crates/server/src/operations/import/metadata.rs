@@ -10,7 +10,7 @@ use crate::operations::config::PublishRequest;
 pub(crate) fn keep_stored_metadata(node: &Node, requests: &mut [PublishRequest]) {
     for request in requests {
         let Some(stored) = node.store().config(&request.key).0 else { continue };
-        let (stored, new) = (stored.detail(), &mut request.describe);
+        let (stored, new) = (stored.detail(), &mut request.metadata);
         for (field, stored) in [
             (&mut new.description, stored.description),
             (&mut new.used_for, stored.used_for),

@@ -4,17 +4,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::kind::cell::{CellKey, CellWrite, Expected, Fate, SEPARATOR, Table};
+use quorate_core::kind::cell::{KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
 use quorate_core::store::State;
-use quorate_core::time::{Revision, SteadyTime};
+use quorate_core::time::{MonotonicTime, Revision};
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{LockName, Owner, held_for};
+use super::{LockName, Owner, put_with_ttl};
 use crate::access::{Allowed, Write};
-use crate::failure::{Failure, Subject};
-use crate::operations::rewrite::rewrite;
+use crate::failure::{OperationError, Subject};
+use crate::operations::rewrite::update_kv;
 
 /// The type of an owned lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,25 +22,25 @@ pub(crate) enum LockKind {
     /// The owner can acquire the lock again.
     Reentrant,
     /// The owner can acquire the lock only once.
-    Single,
+    NonReentrant,
 }
 
 impl LockKind {
     /// Parses Nacos's name for a lock type.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        [Self::Reentrant, Self::Single].into_iter().find(|kind| kind.as_str() == text)
+        [Self::Reentrant, Self::NonReentrant].into_iter().find(|kind| kind.as_str() == text)
     }
 
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Reentrant => "REENTRANT",
-            Self::Single => "NON_REENTRANT",
+            Self::NonReentrant => "NON_REENTRANT",
         }
     }
 
     /// Returns the key of a lock of this type. The separator cannot occur in a lock name.
-    pub(crate) fn cell(self, name: &LockName) -> CellKey {
-        CellKey::new(Table::Lock, &format!("{}{SEPARATOR}{}", self.as_str(), name.0))
+    pub(crate) fn kv_key(self, name: &LockName) -> KvKey {
+        KvKey::new(Table::Lock, &format!("{}{SEPARATOR}{}", self.as_str(), name.0))
     }
 }
 
@@ -52,56 +52,61 @@ struct Ownership {
 }
 
 impl Ownership {
-    fn kept_for(&self, time: Duration) -> Fate {
+    fn put_for(&self, ttl: Duration) -> Mutation {
         // Serializing a string and an integer cannot fail.
-        held_for(serde_json::to_vec(self).map(Bytes::from).unwrap_or_default(), time)
+        put_with_ttl(serde_json::to_vec(self).map(Bytes::from).unwrap_or_default(), ttl)
     }
 }
 
 /// Returns a held lock's ownership, modification revision and remaining time.
-fn look(state: &State, cell: &CellKey, now: SteadyTime) -> Option<(Ownership, Revision, Duration)> {
-    let held = state.cell(cell).filter(|held| held.is_alive(now))?;
-    let left = held.expires.map_or(0, |expires| expires.0.saturating_sub(now.0));
-    let read = serde_json::from_slice(&held.value).ok()?;
-    Some((read, held.modify_revision, Duration::from_millis(left)))
+fn read_ownership(
+    state: &State,
+    key: &KvKey,
+    now: MonotonicTime,
+) -> Option<(Ownership, Revision, Duration)> {
+    let current = state.kv_entry(key).filter(|current| current.is_live(now))?;
+    let left = current.expires.map_or(0, |expires| expires.0.saturating_sub(now.0));
+    let read = serde_json::from_slice(&current.value).ok()?;
+    Some((read, current.modify_revision, Duration::from_millis(left)))
 }
 
 /// Returns whether a lock is free in this node's state.
-pub(crate) fn is_free(node: &Node, cell: &CellKey) -> bool {
-    let now = node.steady_time();
-    node.store().look(|state| state.cell(cell).is_none_or(|held| !held.is_alive(now)))
+pub(crate) fn is_free(node: &Node, key: &KvKey) -> bool {
+    let now = node.monotonic_time();
+    node.store().with_state(|state| state.kv_entry(key).is_none_or(|current| !current.is_live(now)))
 }
 
-/// Acquires a lock for `time` and returns the hold count. Returns `None` if another owner holds it,
+/// Acquires a lock for `ttl` and returns the hold count. Returns `None` if another owner holds it,
 /// or if it is already held and not reentrant.
 pub(crate) async fn acquire(
     node: &Node,
     (name, kind): (&Allowed<Write, LockName>, LockKind),
     owner: &Owner,
-    time: Duration,
+    ttl: Duration,
     deadline: Instant,
-) -> Result<Option<u32>, Failure> {
-    let cell = kind.cell(name);
+) -> Result<Option<u32>, OperationError> {
+    let key = kind.kv_key(name);
     // This node may lag, so report the lock as held only after a write has been rejected.
-    let mut was_refused = false;
-    let taken = rewrite(node, Subject::Lock(name.0.clone()), deadline, |state| {
-        let held = look(state, &cell, node.steady_time());
-        let is_taken = std::mem::replace(&mut was_refused, true) && held.is_some();
-        let mine = held.filter(|(held, ..)| kind == LockKind::Reentrant && held.owner == owner.0);
-        let (count, expected, time) = match mine {
+    let mut was_rejected = false;
+    let taken = update_kv(node, Subject::Lock(name.0.clone()), deadline, |state| {
+        let current = read_ownership(state, &key, node.monotonic_time());
+        let is_taken = std::mem::replace(&mut was_rejected, true) && current.is_some();
+        let owned =
+            current.filter(|(current, ..)| kind == LockKind::Reentrant && current.owner == owner.0);
+        let (count, expected, ttl) = match owned {
             // Reacquiring with a shorter time must not shorten the lease.
-            Some((held, at, left)) => {
-                (held.count.saturating_add(1), Expected::Written(at), time.max(left))
+            Some((current, at, left)) => {
+                (current.count.saturating_add(1), Precondition::Written(at), ttl.max(left))
             }
             None if is_taken => return Ok((Vec::new(), None)),
-            None => (1, Expected::Absent, time),
+            None => (1, Precondition::Absent, ttl),
         };
-        let fate = Ownership { owner: owner.0.clone(), count }.kept_for(time);
-        Ok((vec![CellWrite { key: cell.clone(), expected, fate }], Some(count)))
+        let mutation = Ownership { owner: owner.0.clone(), count }.put_for(ttl);
+        Ok((vec![KvOp { key: key.clone(), precondition: expected, mutation }], Some(count)))
     });
     match taken.await {
         Ok((count, _)) => Ok(count),
-        Err(Failure::Exists { .. }) => Ok(None),
+        Err(OperationError::Exists { .. }) => Ok(None),
         Err(failure) => Err(failure),
     }
 }
@@ -113,34 +118,36 @@ async fn change(
     (name, kind): (&Allowed<Write, LockName>, LockKind),
     owner: &Owner,
     deadline: Instant,
-    change: impl Fn(Ownership, Duration) -> (u32, Fate),
-) -> Result<Option<u32>, Failure> {
-    let cell = kind.cell(name);
-    let mine = |state: &State| {
-        look(state, &cell, node.steady_time()).filter(|(held, ..)| held.owner == owner.0)
+    change: impl Fn(Ownership, Duration) -> (u32, Mutation),
+) -> Result<Option<u32>, OperationError> {
+    let key = kind.kv_key(name);
+    let owned = |state: &State| {
+        read_ownership(state, &key, node.monotonic_time())
+            .filter(|(current, ..)| current.owner == owner.0)
     };
-    if node.store().look(|state| mine(state).is_none()) {
+    if node.store().with_state(|state| owned(state).is_none()) {
         // The owner may have just acquired it through another node.
-        node.read_barrier(deadline).await.map_err(Failure::Read)?;
+        node.read_barrier(deadline).await.map_err(OperationError::Read)?;
     }
-    let changed = rewrite(node, Subject::Lock(name.0.clone()), deadline, |state| {
-        let Some((held, at, left)) = mine(state) else { return Ok((Vec::new(), None)) };
-        let (count, fate) = change(held, left);
-        let write = CellWrite { key: cell.clone(), expected: Expected::Written(at), fate };
-        Ok::<_, Failure>((vec![write], Some(count)))
+    let changed = update_kv(node, Subject::Lock(name.0.clone()), deadline, |state| {
+        let Some((current, at, left)) = owned(state) else { return Ok((Vec::new(), None)) };
+        let (count, mutation) = change(current, left);
+        let write = KvOp { key: key.clone(), precondition: Precondition::Written(at), mutation };
+        Ok::<_, OperationError>((vec![write], Some(count)))
     });
     changed.await.map(|(count, _)| count)
 }
 
-/// Sets the lease to `time` from now. Returns false if `owner` does not hold the lock.
+/// Sets the lease to `ttl` from now. Returns false if `owner` does not hold the lock.
 pub(crate) async fn renew(
     node: &Node,
     lock: (&Allowed<Write, LockName>, LockKind),
     owner: &Owner,
-    time: Duration,
+    ttl: Duration,
     deadline: Instant,
-) -> Result<bool, Failure> {
-    let renewed = change(node, lock, owner, deadline, |held, _| (held.count, held.kept_for(time)));
+) -> Result<bool, OperationError> {
+    let renewed =
+        change(node, lock, owner, deadline, |current, _| (current.count, current.put_for(ttl)));
     Ok(renewed.await?.is_some())
 }
 
@@ -150,10 +157,12 @@ pub(crate) async fn release(
     lock: (&Allowed<Write, LockName>, LockKind),
     owner: &Owner,
     deadline: Instant,
-) -> Result<Option<u32>, Failure> {
-    change(node, lock, owner, deadline, |held, left| match held.count.saturating_sub(1) {
-        0 => (0, Fate::Removed),
-        count => (count, Ownership { count, ..held }.kept_for(left.max(Duration::from_millis(1)))),
+) -> Result<Option<u32>, OperationError> {
+    change(node, lock, owner, deadline, |current, left| match current.count.saturating_sub(1) {
+        0 => (0, Mutation::Delete),
+        count => {
+            (count, Ownership { count, ..current }.put_for(left.max(Duration::from_millis(1))))
+        }
     })
     .await
 }

@@ -1,10 +1,10 @@
 //! The replicated state of a service: settings, persistent instances and overrides, stored as JSON
-//! in three KV tables. [`look`] merges it with the ephemeral instances.
+//! in three KV tables. [`snapshot`] merges it with the ephemeral instances.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::kind::cell::{Cell, CellKey, CellWrite, Expected, Fate, SEPARATOR, Table};
+use quorate_core::kind::cell::{KvEntry, KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
 use quorate_core::naming::{Instance, Metadata, ServiceKey};
 use quorate_core::store::{State, Store};
 use quorate_core::time::Revision;
@@ -125,8 +125,8 @@ fn is_term(text: &str) -> bool {
         text.trim().strip_prefix(side).filter(|label| !label.is_empty()).map(str::to_owned)
     };
     text.split_once('=').is_some_and(|(consumer, provider)| {
-        let label_of_consumer = label("CONSUMER.label.", consumer);
-        label_of_consumer.is_some() && label_of_consumer == label("PROVIDER.label.", provider)
+        let consumer_label = label("CONSUMER.label.", consumer);
+        consumer_label.is_some() && consumer_label == label("PROVIDER.label.", provider)
     })
 }
 
@@ -144,21 +144,21 @@ pub(crate) struct ServiceSettings {
 
 /// An operator's override for an instance. It applies whichever client registers the instance.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Overlay {
+pub(crate) struct InstanceOverride {
     pub(crate) enabled: bool,
     pub(crate) weight: f64,
     pub(crate) metadata: Metadata,
 }
 
-impl Default for Overlay {
+impl Default for InstanceOverride {
     fn default() -> Self {
         Self { enabled: true, weight: 1.0, metadata: Metadata::default() }
     }
 }
 
-impl Overlay {
+impl InstanceOverride {
     /// Returns an override that leaves the instance's own values unchanged.
-    pub(crate) fn of(instance: &Instance) -> Self {
+    pub(crate) fn neutral_for(instance: &Instance) -> Self {
         let Instance { enabled, weight, .. } = *instance;
         Self { enabled, weight, metadata: Metadata::default() }
     }
@@ -166,96 +166,100 @@ impl Overlay {
 
 /// A value and its modification revision.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Agreed<T> {
+pub(crate) struct Versioned<T> {
     pub(crate) value: T,
-    pub(crate) at: Revision,
+    pub(crate) revision: Revision,
 }
 
-fn read<T: DeserializeOwned>(cell: &Cell) -> Option<Agreed<T>> {
-    match serde_json::from_slice(&cell.value) {
-        Ok(value) => Some(Agreed { value, at: cell.modify_revision }),
+fn read<T: DeserializeOwned>(kv_key: &KvEntry) -> Option<Versioned<T>> {
+    match serde_json::from_slice(&kv_key.value) {
+        Ok(value) => Some(Versioned { value, revision: kv_key.modify_revision }),
         Err(error) => {
-            tracing::error!(%error, revision = %cell.modify_revision, "malformed naming record; ignoring it");
+            tracing::error!(%error, revision = %kv_key.modify_revision, "malformed naming record; ignoring it");
             None
         }
     }
 }
 
-/// Returns a write that succeeds only if the entry is still at revision `held`, or absent for
+/// Returns a write that succeeds only if the entry is still at revision `revision`, or absent for
 /// `None`.
-pub(crate) fn put(key: CellKey, value: &impl Serialize, held: Option<Revision>) -> CellWrite {
-    let expected = held.map_or(Expected::Absent, Expected::Written);
+pub(crate) fn put(key: KvKey, value: &impl Serialize, revision: Option<Revision>) -> KvOp {
+    let expected = revision.map_or(Precondition::Absent, Precondition::Written);
     // Serializing strings and numbers cannot fail.
     let value = serde_json::to_vec(value).map(Bytes::from).unwrap_or_default();
-    CellWrite { key, expected, fate: Fate::Put { value, lifetime_ms: None } }
+    KvOp { key, precondition: expected, mutation: Mutation::Put { value, ttl_ms: None } }
 }
 
 /// Returns the key of a service's settings.
-pub(crate) fn service_cell(service: &ServiceKey) -> CellKey {
-    CellKey::new(Table::Service, service.as_str())
+pub(crate) fn service_key(service: &ServiceKey) -> KvKey {
+    KvKey::new(Table::Service, service.as_str())
 }
 
 /// Returns the key of a persistent instance.
-pub(crate) fn instance_cell(service: &ServiceKey, ip: &str, port: u16) -> CellKey {
-    CellKey::new(Table::Instance, &format!("{}{SEPARATOR}{ip}:{port}", service.as_str()))
+pub(crate) fn instance_key(service: &ServiceKey, ip: &str, port: u16) -> KvKey {
+    KvKey::new(Table::Instance, &format!("{}{SEPARATOR}{ip}:{port}", service.as_str()))
 }
 
 /// Returns the key of an instance's override.
-pub(crate) fn overlay_cell(service: &ServiceKey, ip: &str, port: u16, cluster: &str) -> CellKey {
+pub(crate) fn override_key(service: &ServiceKey, ip: &str, port: u16, cluster: &str) -> KvKey {
     let name = format!("{}{SEPARATOR}{ip}:{port}:{cluster}", service.as_str());
-    CellKey::new(Table::Overlay, &name)
+    KvKey::new(Table::Overlay, &name)
 }
 
 /// Returns a service's stored settings.
-pub(crate) fn said(state: &State, service: &ServiceKey) -> Option<Agreed<ServiceSettings>> {
-    state.cell(&service_cell(service)).and_then(|cell| read(cell))
+pub(crate) fn settings(state: &State, service: &ServiceKey) -> Option<Versioned<ServiceSettings>> {
+    state.kv_entry(&service_key(service)).and_then(|kv_key| read(kv_key))
 }
 
 /// Returns an instance's override.
-pub(crate) fn overlay(state: &State, key: &CellKey) -> Option<Agreed<Overlay>> {
-    state.cell(key).and_then(|cell| read(cell))
+pub(crate) fn instance_override(state: &State, key: &KvKey) -> Option<Versioned<InstanceOverride>> {
+    state.kv_entry(key).and_then(|kv_key| read(kv_key))
 }
 
 /// Returns the effective metadata for an instance's expiry, if an override or a service setting
 /// affects it.
-pub(crate) fn metadata_of(
+pub(crate) fn effective_metadata(
     store: &Store,
     service: &ServiceKey,
     instance: &Instance,
 ) -> Option<Metadata> {
-    let (over, of_service) = store.look(|state| {
+    let (overridden, service_metadata) = store.with_state(|state| {
         // Fast path, because this runs for every heartbeat.
-        if !state.has_cells() {
+        if !state.has_non_auth_kv_entries() {
             return (None, None);
         }
-        let cell = overlay_cell(service, &instance.ip, instance.port, instance.cluster());
-        (overlay(state, &cell), said(state, service))
+        let kv_key = override_key(service, &instance.ip, instance.port, instance.cluster());
+        (instance_override(state, &kv_key), settings(state, service))
     });
-    let over = over.map(|read| read.value.metadata);
-    let of_service = of_service.map(|read| read.value.metadata);
-    let beats = of_service.as_ref().and_then(|of_service| of_service.get(CLIENT_BEAT));
-    if over.is_none() && beats.is_none() {
+    let overridden = overridden.map(|read| read.value.metadata);
+    let service_metadata = service_metadata.map(|read| read.value.metadata);
+    let beats =
+        service_metadata.as_ref().and_then(|service_metadata| service_metadata.get(CLIENT_BEAT));
+    if overridden.is_none() && beats.is_none() {
         return None;
     }
     let under: Metadata = beats.map(|beats| (CLIENT_BEAT, beats)).into_iter().collect();
-    Some(under.with(&instance.metadata).with(&over.unwrap_or_default()))
+    Some(under.with(&instance.metadata).with(&overridden.unwrap_or_default()))
 }
 
 /// Returns a persistent instance.
-pub(crate) fn instance(state: &State, key: &CellKey) -> Option<Agreed<Instance>> {
-    state.cell(key).and_then(|cell| read(cell))
+pub(crate) fn instance(state: &State, key: &KvKey) -> Option<Versioned<Instance>> {
+    state.kv_entry(key).and_then(|kv_key| read(kv_key))
 }
 
 /// Returns the persistent instances of a service.
-pub(crate) fn instances(state: &State, service: &ServiceKey) -> Vec<Agreed<Instance>> {
+pub(crate) fn instances(state: &State, service: &ServiceKey) -> Vec<Versioned<Instance>> {
     let prefix = format!("{}{SEPARATOR}", service.as_str());
-    state.cells_under(Table::Instance, &prefix).filter_map(|(_, cell)| read(cell)).collect()
+    state
+        .kv_entries_with_prefix(Table::Instance, &prefix)
+        .filter_map(|(_, kv_key)| read(kv_key))
+        .collect()
 }
 
 /// Returns whether a service has persistent instances.
 pub(crate) fn has_instances(state: &State, service: &ServiceKey) -> bool {
     let prefix = format!("{}{SEPARATOR}", service.as_str());
-    state.cells_under(Table::Instance, &prefix).next().is_some()
+    state.kv_entries_with_prefix(Table::Instance, &prefix).next().is_some()
 }
 
 /// A snapshot of a service.
@@ -266,7 +270,7 @@ pub(crate) struct Service {
     pub(crate) changed: u64,
     /// `lastRefTime`
     pub(crate) refreshed_ms: u64,
-    pub(crate) said: Option<ServiceSettings>,
+    pub(crate) settings: Option<ServiceSettings>,
     /// The instances with their overrides applied, ordered by address.
     pub(crate) instances: Vec<Instance>,
     /// Instances are either all ephemeral or all persistent.
@@ -278,13 +282,13 @@ pub(crate) struct Service {
 impl Service {
     /// Returns the protection threshold. A service without stored settings has no protection.
     pub(crate) fn threshold(&self) -> Option<f64> {
-        self.said.as_ref().map(|said| f64::from(said.protect_threshold))
+        self.settings.as_ref().map(|settings| f64::from(settings.protect_threshold))
     }
 
     /// Returns a cluster's settings, or the defaults.
     pub(crate) fn cluster(&self, name: &str) -> Cluster {
-        let said = self.said.as_ref().and_then(|said| said.clusters.get(name));
-        said.cloned().unwrap_or_default()
+        let settings = self.settings.as_ref().and_then(|settings| settings.clusters.get(name));
+        settings.cloned().unwrap_or_default()
     }
 
     /// Groups the instances by cluster.
@@ -298,38 +302,42 @@ impl Service {
 }
 
 /// Returns a snapshot of a service.
-pub(crate) fn look(node: &Node, key: &ServiceKey) -> Service {
+pub(crate) fn snapshot(node: &Node, key: &ServiceKey) -> Service {
     // Read the change counter first, so that any later write changes it.
-    let seen = node.naming().seen(key);
-    look_in(&node.store().freeze(), key, seen)
+    let view = node.naming().view(key);
+    snapshot_in(&node.store().snapshot(), key, view)
 }
 
-fn look_in(
+fn snapshot_in(
     state: &State,
     key: &ServiceKey,
-    seen: quorate_core::naming::registry::ServiceView,
+    view: quorate_core::naming::registry::ServiceView,
 ) -> Service {
-    let said = said(state, key).map(|said| said.value);
+    let stored = settings(state, key).map(|stored| stored.value);
     let persistent = instances(state, key);
     // The stored kind applies only while the service has no instances.
-    let made_so = || said.as_ref().is_none_or(|said| said.is_ephemeral);
-    let is_ephemeral = persistent.is_empty() && (!seen.instances.is_empty() || made_so());
-    let exists = said.is_some() || !persistent.is_empty() || seen.is_known;
+    let is_declared_ephemeral = || stored.as_ref().is_none_or(|stored| stored.is_ephemeral);
+    let is_ephemeral =
+        persistent.is_empty() && (!view.instances.is_empty() || is_declared_ephemeral());
+    let exists = stored.is_some() || !persistent.is_empty() || view.is_known;
     let mut all: Vec<Instance> = persistent.into_iter().map(|read| read.value).collect();
-    all.extend(seen.instances);
+    all.extend(view.instances);
     let prefix = format!("{}{SEPARATOR}", key.as_str());
-    if state.cells_under(Table::Overlay, &prefix).next().is_some() {
+    if state.kv_entries_with_prefix(Table::Overlay, &prefix).next().is_some() {
         for it in &mut all {
-            let over = overlay(state, &overlay_cell(key, &it.ip, it.port, it.cluster()));
-            let Some(Agreed { value: Overlay { enabled, weight, metadata }, .. }) = over else {
+            let overridden =
+                instance_override(state, &override_key(key, &it.ip, it.port, it.cluster()));
+            let Some(Versioned { value: InstanceOverride { enabled, weight, metadata }, .. }) =
+                overridden
+            else {
                 continue;
             };
             (it.enabled, it.weight, it.metadata) = (enabled, weight, it.metadata.with(&metadata));
         }
     }
-    let (changed, refreshed_ms) = (seen.changed, seen.refreshed_ms);
+    let (changed, refreshed_ms) = (view.changed, view.refreshed_ms);
     let key = key.clone();
-    Service { key, changed, refreshed_ms, said, instances: all, is_ephemeral, exists }
+    Service { key, changed, refreshed_ms, settings: stored, instances: all, is_ephemeral, exists }
 }
 
 #[cfg(test)]
@@ -337,7 +345,7 @@ mod tests {
     use quorate_core::command::{Command, Proposal, ProposalId};
     use quorate_core::naming::InstanceId;
     use quorate_core::naming::registry::ServiceView;
-    use quorate_core::time::Stamp;
+    use quorate_core::time::Timestamp;
 
     use super::*;
 
@@ -345,16 +353,16 @@ mod tests {
     fn empty_service_takes_the_kind_of_its_first_instance() {
         let service = ServiceKey::new("public", "G", "s").unwrap();
         let mut state = State::default();
-        let command = Command::WriteCells(vec![put(
-            service_cell(&service),
+        let command = Command::KvTransaction(vec![put(
+            service_key(&service),
             &ServiceSettings::default(),
             None,
         )]);
-        let made = Proposal { id: ProposalId::default(), time: Stamp::at(1000), command };
+        let made = Proposal { id: ProposalId::default(), time: Timestamp::at(1000), command };
         state.apply(Revision(1), &made);
-        let seen = |instances| ServiceView { instances, ..ServiceView::default() };
+        let view = |instances| ServiceView { instances, ..ServiceView::default() };
         assert!(
-            !look_in(&state, &service, seen(Vec::new())).is_ephemeral,
+            !snapshot_in(&state, &service, view(Vec::new())).is_ephemeral,
             "the configured kind applies"
         );
         let instance = Instance {
@@ -368,25 +376,25 @@ mod tests {
             id: InstanceId::Simple,
         };
         assert!(
-            look_in(&state, &service, seen(vec![instance])).is_ephemeral,
+            snapshot_in(&state, &service, view(vec![instance])).is_ephemeral,
             "the instance's kind applies"
         );
     }
 
     #[test]
-    fn a_checker_is_read_however_its_values_are_written() {
+    fn checker_accepts_loosely_typed_values() {
         let read = |more: &str| serde_json::from_str(&format!("{{\"type\":\"HTTP\",{more}}}"));
         let http = |path: &str, expected_response_code| {
             let (path, headers) = (path.to_owned(), String::new());
             Checker::Http { path, headers, expected_response_code }
         };
-        for (more, want) in [
+        for (more, expected) in [
             (r#""path":"/a","expectedResponseCode":201"#, http("/a", 201)),
             (r#""path":1,"expectedResponseCode":"201""#, http("1", 201)),
             (r#""path":null,"expectedResponseCode":null"#, http("", 200)),
             (r#""headers":null,"expectedResponseCode":201.0"#, http("", 201)),
         ] {
-            assert_eq!(read(more).ok(), Some(want), "{more}");
+            assert_eq!(read(more).ok(), Some(expected), "{more}");
         }
         for more in [r#""path":[]"#, r#""expectedResponseCode":"x""#] {
             assert!(read(more).is_err(), "{more}");
@@ -398,17 +406,17 @@ mod tests {
     }
 
     #[test]
-    fn selectors() {
+    fn selector_validates_type_and_expression() {
         let label = "CONSUMER.label.a = PROVIDER.label.a & CONSUMER.label.b=PROVIDER.label.b";
-        for (kind, expression, want) in [
+        for (kind, expression, expected) in [
             ("none", "x", Ok(Selector::None)),
             ("label", label, Ok(Selector::Label(label.to_owned()))),
             ("label", "CONSUMER.label.a = PROVIDER.label.b", Err("parse expression failed!")),
             ("label", "", Err("parse expression failed!")),
             ("xx", "", Err("not match any type of selector!")),
         ] {
-            let got = Selector::parse(kind, expression).map_err(|unfit| unfit.to_string());
-            assert_eq!(got, want.map_err(str::to_owned), "{kind} {expression}");
+            let actual = Selector::parse(kind, expression).map_err(|error| error.to_string());
+            assert_eq!(actual, expected.map_err(str::to_owned), "{kind} {expression}");
         }
     }
 }

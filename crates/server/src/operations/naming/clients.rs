@@ -7,9 +7,9 @@ use quorate_core::naming::registry::set::SetId;
 use quorate_core::naming::{ClientId, Instance, ServiceKey};
 use quorate_raft::node::Node;
 
-use super::agreed::{self, Agreed};
+use super::agreed::{self, Versioned};
 use crate::access::{Allowed, Read};
-use crate::operations::waited::IsWaited;
+use crate::operations::waited::Cancellation;
 
 /// One client's instances in one service.
 #[derive(Debug, Clone)]
@@ -29,16 +29,20 @@ fn persistent(service: &ServiceKey, instance: Instance) -> Publisher {
 }
 
 /// Returns the registrations of the client `only`, or of all clients, across all nodes.
-pub(crate) fn publishers(node: &Node, only: Option<&str>, is_waited: &IsWaited) -> Vec<Publisher> {
-    joined(node, node.naming().published(only), only, is_waited)
+pub(crate) fn publishers(
+    node: &Node,
+    only: Option<&str>,
+    cancellation: &Cancellation,
+) -> Vec<Publisher> {
+    with_persistent(node, node.naming().published(only), only, cancellation)
 }
 
 /// Merges the registry's ephemeral registrations with the persistent instances.
-fn joined(
+fn with_persistent(
     node: &Node,
     published: Vec<Publication>,
     only: Option<&str>,
-    is_waited: &IsWaited,
+    cancellation: &Cancellation,
 ) -> Vec<Publisher> {
     let mut seen = BTreeSet::new();
     let mut all = Vec::new();
@@ -49,12 +53,14 @@ fn joined(
             all.push(Publisher { client, service, instances: instances.into_vec() });
         }
     }
-    let state = node.store().freeze();
-    let services: BTreeSet<ServiceKey> =
-        state.cells_under(Table::Instance, "").filter_map(|(key, _)| key.service()).collect();
-    for service in is_waited.during(&services) {
+    let state = node.store().snapshot();
+    let services: BTreeSet<ServiceKey> = state
+        .kv_entries_with_prefix(Table::Instance, "")
+        .filter_map(|(key, _)| key.service())
+        .collect();
+    for service in cancellation.until_canceled(&services) {
         let instances = agreed::instances(&state, service).into_iter();
-        let persistent = instances.map(|Agreed { value, .. }| persistent(service, value));
+        let persistent = instances.map(|Versioned { value, .. }| persistent(service, value));
         all.extend(persistent.filter(|it| only.is_none_or(|only| only == it.client)));
     }
     all
@@ -68,8 +74,8 @@ pub(crate) fn publishers_of(node: &Node, key: &Allowed<Read, ServiceKey>) -> Vec
         Publisher { client, service: service.clone(), instances: instances.into_vec() }
     });
     let mut all: Vec<Publisher> = ephemeral.collect();
-    let held = agreed::instances(&node.store().freeze(), service).into_iter();
-    all.extend(held.map(|Agreed { value, .. }| persistent(service, value)));
+    let existing = agreed::instances(&node.store().snapshot(), service).into_iter();
+    all.extend(existing.map(|Versioned { value, .. }| persistent(service, value)));
     all
 }
 
@@ -90,13 +96,13 @@ pub(crate) struct PublicationCounts {
 }
 
 /// Counts the registrations across all nodes.
-pub(crate) fn count(node: &Node, is_waited: &IsWaited) -> PublicationCounts {
-    let me = node.naming().me();
+pub(crate) fn count(node: &Node, cancellation: &Cancellation) -> PublicationCounts {
+    let local_set = node.naming().local_set();
     let published = node.naming().published(None);
-    let own = published.iter().filter(|(_, set, ..)| *set == me);
+    let own = published.iter().filter(|(_, set, ..)| *set == local_set);
     let own: Vec<(ClientId, usize)> =
         own.map(|(client, _, _, instances)| (client.clone(), instances.len())).collect();
-    let all = joined(node, published, None, is_waited);
+    let all = with_persistent(node, published, None, cancellation);
     let clients: BTreeSet<&str> = all.iter().map(|it| it.client.as_str()).collect();
     let ends = |end| clients.iter().filter(|client| client.ends_with(end)).count();
     let (addresses, persistent) = (ends("#true"), ends("#false"));

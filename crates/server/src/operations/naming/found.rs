@@ -1,21 +1,21 @@
 //! Searches services by name, instance address and health, and lists a service's instances.
 //! Blocking, because it reads every candidate service.
 
-use quorate_core::naming::listing::Filter;
+use quorate_core::naming::listing::InstanceFilter;
 use quorate_core::naming::{Instance, ServiceKey};
 use quorate_raft::node::Node;
 
 use super::agreed::{self, Service};
 use super::services;
 use crate::access::{Allowed, Caller, Read};
-use crate::operations::ListPart;
-use crate::operations::waited::IsWaited;
+use crate::operations::ListSlice;
+use crate::operations::waited::Cancellation;
 
 /// The criteria of a service search.
 #[derive(Debug, Clone)]
 pub(crate) struct ServiceFilter {
     /// The namespace, or `None` for all.
-    pub(crate) within: Option<String>,
+    pub(crate) namespace: Option<String>,
     /// A lowercase substring of the name or group. Empty matches anything.
     pub(crate) name: String,
     /// A prefix of an instance's `ip:port`. Empty matches any service, even one without instances.
@@ -23,7 +23,7 @@ pub(crate) struct ServiceFilter {
     /// Whether services with unhealthy instances sort first. Otherwise the order is by name.
     pub(crate) is_by_health: bool,
     pub(crate) skip: usize,
-    pub(crate) most: usize,
+    pub(crate) limit: usize,
 }
 
 /// A service with its instance counts.
@@ -50,12 +50,12 @@ fn row(caller: &Caller, service: &Service) -> ServiceSummary {
         healthy: count(|it| it.healthy),
         enabled: count(|it| it.enabled),
         is_ephemeral: service.is_ephemeral,
-        is_protected: Filter::default().choose(all, service.threshold()).is_protected,
-        may_write: caller.may_write(&service.key),
+        is_protected: InstanceFilter::default().apply(all, service.threshold()).is_protected,
+        may_write: caller.can_write(&service.key),
     }
 }
 
-fn is_at(instance: &Instance, address: &str) -> bool {
+fn has_address_prefix(instance: &Instance, address: &str) -> bool {
     // Clients register IPv6 addresses with or without brackets.
     let plain = |text: &str| text.replace(['[', ']'], "");
     plain(&format!("{}:{}", instance.ip, instance.port)).starts_with(&plain(address))
@@ -65,25 +65,26 @@ fn is_at(instance: &Instance, address: &str) -> bool {
 pub(crate) fn find(
     node: &Node,
     caller: &Caller,
-    wanted: &ServiceFilter,
-    is_waited: &IsWaited,
-) -> ListPart<ServiceSummary> {
-    let ServiceFilter { within, name, address, is_by_health, skip, most } = wanted;
-    let mut keys = services::all(node, caller, within.as_deref(), is_waited);
+    filter: &ServiceFilter,
+    cancellation: &Cancellation,
+) -> ListSlice<ServiceSummary> {
+    let ServiceFilter { namespace, name, address, is_by_health, skip, limit } = filter;
+    let mut keys = services::all(node, caller, namespace.as_deref(), cancellation);
     let has = |text: &str| text.to_lowercase().contains(name);
     keys.retain(|key| name.is_empty() || has(key.name()) || has(key.group()));
-    let look = |key: &ServiceKey| agreed::look(node, key);
+    let snapshot = |key: &ServiceKey| agreed::snapshot(node, key);
     if address.is_empty() && !is_by_health {
-        return ListPart::of(keys, *skip, *most).map(|key| row(caller, &look(&key)));
+        return ListSlice::select(keys, *skip, *limit).map(|key| row(caller, &snapshot(&key)));
     }
-    let found = is_waited.during(&keys).map(|key| look(key));
-    let found =
-        found.filter(|it| address.is_empty() || it.instances.iter().any(|it| is_at(it, address)));
+    let found = cancellation.until_canceled(&keys).map(|key| snapshot(key));
+    let found = found.filter(|it| {
+        address.is_empty() || it.instances.iter().any(|it| has_address_prefix(it, address))
+    });
     let mut rows: Vec<ServiceSummary> = found.map(|service| row(caller, &service)).collect();
     if *is_by_health {
         rows.sort_by_key(|row| row.healthy == row.instances);
     }
-    ListPart::of(rows, *skip, *most)
+    ListSlice::select(rows, *skip, *limit)
 }
 
 /// Returns a slice of a service's instances, unhealthy ones first, filtered by cluster and address
@@ -92,11 +93,13 @@ pub(crate) fn instances(
     node: &Node,
     key: &Allowed<Read, ServiceKey>,
     (cluster, address): (Option<&str>, &str),
-    (skip, most): (usize, usize),
-) -> Option<(ListPart<Instance>, bool)> {
-    let service = Some(agreed::look(node, key)).filter(|service| service.exists)?;
+    (skip, limit): (usize, usize),
+) -> Option<(ListSlice<Instance>, bool)> {
+    let service = Some(agreed::snapshot(node, key)).filter(|service| service.exists)?;
     let mut all = service.instances;
-    all.retain(|it| cluster.is_none_or(|name| name == it.cluster()) && is_at(it, address));
-    all.sort_by_cached_key(|it| (it.healthy, it.place()));
-    Some((ListPart::of(all, skip, most), service.is_ephemeral))
+    all.retain(|it| {
+        cluster.is_none_or(|name| name == it.cluster()) && has_address_prefix(it, address)
+    });
+    all.sort_by_cached_key(|it| (it.healthy, it.instance_address()));
+    Some((ListSlice::select(all, skip, limit), service.is_ephemeral))
 }

@@ -4,11 +4,11 @@ use quorate_core::naming::{Instance, ServiceKey};
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::agreed::{self, Agreed};
+use super::agreed::{self, Versioned};
 use super::{NamingCode, NamingError};
 use crate::access::{Allowed, Write};
 use crate::failure::Subject;
-use crate::operations::rewrite::rewrite;
+use crate::operations::rewrite::update_kv;
 
 /// Sets a persistent instance's health manually. Its cluster must have health checks disabled.
 pub(crate) async fn set_health(
@@ -18,11 +18,12 @@ pub(crate) async fn set_health(
     is_healthy: bool,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    let state = node.store().freeze();
-    let said = agreed::said(&state, key);
-    let checker = said.and_then(|said| Some(said.value.clusters.get(cluster)?.checker.clone()));
+    let state = node.store().snapshot();
+    let settings = agreed::settings(&state, key);
+    let checker =
+        settings.and_then(|settings| Some(settings.value.clusters.get(cluster)?.checker.clone()));
     if checker != Some(agreed::Checker::None) {
-        let service = key.grouped();
+        let service = key.grouped_name();
         let text = format!("health check is still working, service: {service}, cluster: {cluster}");
         return Err(NamingError::new(NamingCode::Server, text));
     }
@@ -37,12 +38,13 @@ pub(crate) async fn write_health(
     is_healthy: bool,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    let cell = agreed::instance_cell(key, ip, port);
-    let written = rewrite(node, Subject::Service(key.clone()), deadline, |state| {
-        let held = agreed::instance(state, &cell).filter(|held| held.value.healthy != is_healthy);
-        let write = held.map(|Agreed { value, at }| {
+    let kv_key = agreed::instance_key(key, ip, port);
+    let written = update_kv(node, Subject::Service(key.clone()), deadline, |state| {
+        let current =
+            agreed::instance(state, &kv_key).filter(|current| current.value.healthy != is_healthy);
+        let write = current.map(|Versioned { value, revision: at }| {
             let next = Instance { healthy: is_healthy, ..value };
-            agreed::put(cell.clone(), &next, Some(at))
+            agreed::put(kv_key.clone(), &next, Some(at))
         });
         Ok((write.into_iter().collect(), ()))
     });

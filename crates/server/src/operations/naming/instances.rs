@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_core::kind::cell::{CellKey, CellWrite, Expected, Fate, SEPARATOR, Table};
-use quorate_core::naming::registry::liveness::Beat;
-use quorate_core::naming::{ClientId, Instance, Metadata, Place, ServiceKey};
+use quorate_core::kind::cell::{KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
+use quorate_core::naming::registry::liveness::HeartbeatResult;
+use quorate_core::naming::{ClientId, Instance, InstanceAddress, Metadata, ServiceKey};
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::agreed::{self, Agreed, Overlay, Service, look};
-use super::{NamingCode, NamingError, write_cells};
+use super::agreed::{self, InstanceOverride, Service, Versioned, snapshot};
+use super::{NamingCode, NamingError, write_kv};
 use crate::access::{Allowed, Write};
-use crate::failure::{Failure, Subject};
-use crate::operations::rewrite::rewrite;
+use crate::failure::{OperationError, Subject};
+use crate::operations::rewrite::update_kv;
 
 /// Validates an instance that is registered individually.
 pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
@@ -25,7 +25,7 @@ pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
     let interval = instance.metadata.millis("preserved.heart.beat.interval").unwrap_or(5000);
     let interval = Duration::from_millis(interval);
     let metadata = &instance.metadata;
-    if metadata.beat_timeout() < interval || metadata.delete_timeout() < interval {
+    if metadata.heartbeat_timeout() < interval || metadata.delete_timeout() < interval {
         let text = "Instance 'heart beat interval' must less than 'heart beat timeout' and 'ip \
                     delete timeout'.";
         return Err(NamingError::new(NamingCode::Instance, text));
@@ -41,9 +41,9 @@ pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
 }
 
 /// Time for which an empty service without stored settings stays listed.
-const EMPTY_KNOWN_MS: u64 = 60_000;
+const EMPTY_SERVICE_TTL_MS: u64 = 60_000;
 /// Timeout for best-effort consensus operations that the response does not depend on.
-const SOON: Duration = Duration::from_secs(1);
+const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Rejects mixing ephemeral and persistent instances in one service.
 fn check_kind(
@@ -53,7 +53,9 @@ fn check_kind(
     verb: &str,
 ) -> Result<(), NamingError> {
     let has_others = if is_ephemeral {
-        node.store().look(|state| state.has_cells() && agreed::has_instances(state, key))
+        node.store().with_state(|state| {
+            state.has_non_auth_kv_entries() && agreed::has_instances(state, key)
+        })
     } else {
         node.naming().is_published(key)
     };
@@ -61,12 +63,13 @@ fn check_kind(
 }
 
 fn wrong_kind(key: &ServiceKey, is_ephemeral: bool, verb: &str) -> NamingError {
-    let (held, wanted) =
+    let (existing, requested) =
         if is_ephemeral { ("persistent", "ephemeral") } else { ("ephemeral", "persistent") };
-    let service = key.grouped();
-    let text =
-        format!("Current service {service} is {held} service, can't {verb} {wanted} instance.");
-    NamingError::thrown(&text)
+    let service = key.grouped_name();
+    let text = format!(
+        "Current service {service} is {existing} service, can't {verb} {requested} instance."
+    );
+    NamingError::exception(&text)
 }
 
 /// Registers a client's ephemeral instances, replacing its previous ones in the service. Returns
@@ -77,7 +80,7 @@ pub(crate) fn register(
     client: &ClientId,
     instances: Box<[Instance]>,
 ) -> Result<bool, NamingError> {
-    let is_one = client.sends_beats() || instances.len() == 1;
+    let is_one = client.uses_heartbeats() || instances.len() == 1;
     let verb = if is_one { "register" } else { "batch register" };
     check_kind(node, key, true, verb)?;
     Ok(node.naming().register(key, client, instances, Instant::now()))
@@ -88,129 +91,139 @@ pub(crate) fn deregister(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     client: &ClientId,
-    place: Option<&Place>,
+    address: Option<&InstanceAddress>,
 ) {
-    node.naming().deregister(key, client, place, Instant::now());
+    node.naming().deregister(key, client, address, Instant::now());
 }
 
 /// Deregisters the instance at an address, even if it was just registered on another node.
 /// `is_ephemeral` is only a hint: a service has one kind of instance, so the address is
 /// unambiguous.
-pub(crate) async fn take_back(
+pub(crate) async fn deregister_at(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
-    place: &Place,
+    address: &InstanceAddress,
     is_ephemeral: bool,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    if (!is_ephemeral || is_persistent(node, key, place))
-        && deregister_persistent(node, key, place, deadline).await?
+    if (!is_ephemeral || is_persistent(node, key, address))
+        && deregister_persistent(node, key, address, deadline).await?
     {
         return Ok(());
     }
-    node.settled(deadline).await;
-    let client = ClientId::of_address(&place.ip, place.port);
-    let is_known = || node.naming().holder(key, &client).is_some();
+    node.wait_for_instance_sync(deadline).await;
+    let client = ClientId::for_address(&address.ip, address.port);
+    let is_known = || node.naming().owner_set(key, &client).is_some();
     if !is_known() {
         node.catch_up_with_instances().await;
     }
     let was_known = is_known();
-    let last = LastOverlays::of(node, key, std::slice::from_ref(place));
-    deregister(node, key, &client, Some(place));
+    let last = StaleOverrides::for_addresses(node, key, std::slice::from_ref(address));
+    deregister(node, key, &client, Some(address));
     if is_ephemeral && !was_known {
         // It may have been registered over a gRPC connection that is still open. An instance in a
         // batch is kept, because a batch is registered as a unit.
-        for (client, held) in node.naming().publishers(key) {
-            if matches!(&held[..], [it] if it.place() == *place) {
-                deregister(node, key, &client, Some(place));
+        for (client, existing) in node.naming().publishers(key) {
+            if matches!(&existing[..], [it] if it.instance_address() == *address) {
+                deregister(node, key, &client, Some(address));
             }
         }
     }
-    last.forget(node, key, deadline).await;
+    last.remove(node, key, deadline).await;
     if is_ephemeral && !was_known {
-        take_back_persistent(node, key, place, deadline).await?;
+        deregister_persistent_fallback(node, key, address, deadline).await?;
     }
     Ok(())
 }
 
-fn is_persistent(node: &Node, key: &ServiceKey, place: &Place) -> bool {
-    let cell = agreed::instance_cell(key, &place.ip, place.port);
-    node.store().look(|state| state.has_cells() && state.cell(&cell).is_some())
+fn is_persistent(node: &Node, key: &ServiceKey, address: &InstanceAddress) -> bool {
+    let kv_key = agreed::instance_key(key, &address.ip, address.port);
+    node.store()
+        .with_state(|state| state.has_non_auth_kv_entries() && state.kv_entry(&kv_key).is_some())
 }
 
 /// Deregisters the persistent instance at an address where no ephemeral one was found.
-pub(crate) async fn take_back_persistent(
+pub(crate) async fn deregister_persistent_fallback(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
-    place: &Place,
+    address: &InstanceAddress,
     deadline: Instant,
 ) -> Result<(), NamingError> {
     // It may have just been registered through another node. Without a quorum that is unknown, and
     // the request succeeds, since the ephemeral instance that it named is gone.
-    let is_there = is_persistent(node, key, place)
-        || node.read_barrier(deadline.min(Instant::now() + SOON)).await.is_ok()
-            && is_persistent(node, key, place);
-    if is_there {
-        deregister_persistent(node, key, place, deadline).await?;
+    let exists = is_persistent(node, key, address)
+        || node.read_barrier(deadline.min(Instant::now() + BEST_EFFORT_TIMEOUT)).await.is_ok()
+            && is_persistent(node, key, address);
+    if exists {
+        deregister_persistent(node, key, address, deadline).await?;
     }
     Ok(())
 }
 
 /// The overrides of instances that are about to be deregistered. They are removed too, so that a
 /// new instance at the same address does not inherit, for example, a disabled state.
-pub(crate) struct LastOverlays(Vec<(CellKey, Revision)>);
+pub(crate) struct StaleOverrides(Vec<(KvKey, Revision)>);
 
-impl LastOverlays {
-    pub(crate) fn of(node: &Node, key: &ServiceKey, places: &[Place]) -> Self {
-        Self(node.store().look(|state| {
-            let cells = places
+impl StaleOverrides {
+    pub(crate) fn for_addresses(
+        node: &Node,
+        key: &ServiceKey,
+        addresses: &[InstanceAddress],
+    ) -> Self {
+        Self(node.store().with_state(|state| {
+            let cells = addresses
                 .iter()
-                .map(|it| agreed::overlay_cell(key, &it.ip, it.port, &it.cluster))
-                .filter(|_| state.has_cells());
-            let said = |cell| Some((state.cell(&cell)?.modify_revision, cell));
-            cells.filter_map(said).map(|(at, cell)| (cell, at)).collect()
+                .map(|it| agreed::override_key(key, &it.ip, it.port, &it.cluster))
+                .filter(|_| state.has_non_auth_kv_entries());
+            let with_revision = |kv_key| Some((state.kv_entry(&kv_key)?.modify_revision, kv_key));
+            cells.filter_map(with_revision).map(|(at, kv_key)| (kv_key, at)).collect()
         }))
     }
 
     /// Returns the overrides of the client's instances that registering `next` will drop.
-    pub(crate) fn left_out(
+    pub(crate) fn dropped_by(
         node: &Node,
         key: &ServiceKey,
         client: &ClientId,
         next: &[Instance],
     ) -> Self {
         let prefix = format!("{}{SEPARATOR}", key.as_str());
-        let is_said = node.store().look(|state| {
-            state.has_cells() && state.cells_under(Table::Overlay, &prefix).next().is_some()
+        let has_overrides = node.store().with_state(|state| {
+            state.has_non_auth_kv_entries()
+                && state.kv_entries_with_prefix(Table::Overlay, &prefix).next().is_some()
         });
-        if !is_said {
+        if !has_overrides {
             return Self(Vec::new());
         }
-        let next: BTreeSet<Place> = next.iter().map(Instance::place).collect();
+        let next: BTreeSet<InstanceAddress> = next.iter().map(Instance::instance_address).collect();
         let publishers = node.naming().publishers(key).into_iter();
-        let held = publishers.filter(|(held, _)| held == client).flat_map(|(_, held)| held);
-        let gone: Vec<Place> =
-            held.map(|it| it.place()).filter(|place| !next.contains(place)).collect();
-        Self::of(node, key, &gone)
+        let existing = publishers
+            .filter(|(existing, _)| existing == client)
+            .flat_map(|(_, existing)| existing);
+        let delete: Vec<InstanceAddress> = existing
+            .map(|it| it.instance_address())
+            .filter(|address| !next.contains(address))
+            .collect();
+        Self::for_addresses(node, key, &delete)
     }
 
     /// Removes the overrides, except where another client has an instance at the same address.
     /// Without a quorum, the background cleanup removes them later.
-    pub(crate) async fn forget(
+    pub(crate) async fn remove(
         self,
         node: &Node,
         key: &Allowed<Write, ServiceKey>,
         deadline: Instant,
     ) {
-        let Self(mut said) = self;
-        if said.is_empty() {
+        let Self(mut overrides) = self;
+        if overrides.is_empty() {
             return;
         }
-        let left: BTreeSet<_> = left_overlays(node, key).into_iter().collect();
-        said.retain(|it| left.contains(it));
-        let deadline = deadline.min(Instant::now() + SOON);
-        if !said.is_empty()
-            && let Err(error) = forget(node, key, said, deadline).await
+        let orphaned: BTreeSet<_> = orphaned_overrides(node, key).into_iter().collect();
+        overrides.retain(|it| orphaned.contains(it));
+        let deadline = deadline.min(Instant::now() + BEST_EFFORT_TIMEOUT);
+        if !overrides.is_empty()
+            && let Err(error) = remove_overrides(node, key, overrides, deadline).await
         {
             tracing::debug!(service = %**key, %error, "cannot remove stale instance overrides; will retry");
         }
@@ -221,13 +234,13 @@ impl LastOverlays {
 pub(crate) async fn catch_up(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
-    place: (&str, u16, &str),
+    address: (&str, u16, &str),
     deadline: Instant,
-) -> Result<(), Failure> {
-    if find(node, key, place).is_err() {
+) -> Result<(), OperationError> {
+    if find(node, key, address).is_err() {
         node.catch_up_with_instances().await;
-        if find(node, key, place).is_err() {
-            node.read_barrier(deadline).await.map_err(Failure::Read)?;
+        if find(node, key, address).is_err() {
+            node.read_barrier(deadline).await.map_err(OperationError::Read)?;
         }
     }
     Ok(())
@@ -241,9 +254,9 @@ pub(crate) async fn register_persistent(
     deadline: Instant,
 ) -> Result<(), NamingError> {
     check_kind(node, key, false, "register")?;
-    let cell = agreed::instance_cell(key, &instance.ip, instance.port);
-    let write = CellWrite { expected: Expected::Any, ..agreed::put(cell, instance, None) };
-    write_cells(node, key, vec![write], deadline).await?;
+    let kv_key = agreed::instance_key(key, &instance.ip, instance.port);
+    let write = KvOp { precondition: Precondition::Any, ..agreed::put(kv_key, instance, None) };
+    write_kv(node, key, vec![write], deadline).await?;
     Ok(())
 }
 
@@ -251,44 +264,44 @@ pub(crate) async fn register_persistent(
 pub(crate) async fn deregister_persistent(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
-    place: &Place,
+    address: &InstanceAddress,
     deadline: Instant,
 ) -> Result<bool, NamingError> {
-    if !is_persistent(node, key, place) {
+    if !is_persistent(node, key, address) {
         // The instance may have just been registered through another node.
-        node.read_barrier(deadline).await.map_err(Failure::Read)?;
-        if !is_persistent(node, key, place) {
+        node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+        if !is_persistent(node, key, address) {
             return Ok(false);
         }
     }
-    let Place { ip, port, cluster } = place;
+    let InstanceAddress { ip, port, cluster } = address;
     // The instance is keyed by address alone, but its override's key includes the cluster.
     let is_it = |it: &&Instance| it.ip == *ip && it.port == *port;
-    let held = look(node, key).instances;
-    let cluster = held.iter().find(is_it).map_or(&**cluster, Instance::cluster);
+    let existing = snapshot(node, key).instances;
+    let cluster = existing.iter().find(is_it).map_or(&**cluster, Instance::cluster);
     let cells =
-        [agreed::instance_cell(key, ip, *port), agreed::overlay_cell(key, ip, *port, cluster)];
-    let gone = |key| CellWrite { key, expected: Expected::Any, fate: Fate::Removed };
-    write_cells(node, key, cells.map(gone).into(), deadline).await?;
-    keep_known(node, key, deadline).await;
+        [agreed::instance_key(key, ip, *port), agreed::override_key(key, ip, *port, cluster)];
+    let delete = |key| KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete };
+    write_kv(node, key, cells.map(delete).into(), deadline).await?;
+    retain_empty_service(node, key, deadline).await;
     Ok(true)
 }
 
 /// Keeps a service listed after its last persistent instance is removed, for as long as an
 /// ephemeral service would be. Scripts delete a service after its instances.
-async fn keep_known(node: &Node, key: &ServiceKey, deadline: Instant) {
-    let Service { said, instances, .. } = look(node, key);
-    if said.is_some() || !instances.is_empty() {
+async fn retain_empty_service(node: &Node, key: &ServiceKey, deadline: Instant) {
+    let Service { settings, instances, .. } = snapshot(node, key);
+    if settings.is_some() || !instances.is_empty() {
         return;
     }
     let value = agreed::ServiceSettings::default();
-    let mut write = agreed::put(agreed::service_cell(key), &value, None);
-    if let Fate::Put { lifetime_ms, .. } = &mut write.fate {
-        *lifetime_ms = Some(EMPTY_KNOWN_MS);
+    let mut write = agreed::put(agreed::service_key(key), &value, None);
+    if let Mutation::Put { ttl_ms: lifetime_ms, .. } = &mut write.mutation {
+        *lifetime_ms = Some(EMPTY_SERVICE_TTL_MS);
     }
     // Best effort: this fails if settings were stored in the meantime or there is no quorum.
-    let deadline = deadline.min(Instant::now() + SOON);
-    drop(write_cells(node, key, vec![write], deadline).await);
+    let deadline = deadline.min(Instant::now() + BEST_EFFORT_TIMEOUT);
+    drop(write_kv(node, key, vec![write], deadline).await);
 }
 
 /// The result of a heartbeat.
@@ -300,23 +313,23 @@ pub(crate) struct BeatOutcome {
     pub(crate) interval_ms: u64,
 }
 
-/// Handles a heartbeat. If the instance is unknown, registers `unless_known`.
+/// Handles a heartbeat. If the instance is unknown, registers `fallback`.
 pub(crate) fn beat(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     (ip, port): (&str, u16),
-    unless_known: Option<Instance>,
+    fallback: Option<Instance>,
     default_interval_ms: u64,
 ) -> Result<BeatOutcome, NamingError> {
-    let client = ClientId::of_address(ip, port);
-    let mut heard = node.naming().beat(key, &client, Instant::now());
-    if heard == Beat::Unknown
-        && let Some(instance) = unless_known
+    let client = ClientId::for_address(ip, port);
+    let mut result = node.naming().heartbeat(key, &client, Instant::now());
+    if result == HeartbeatResult::Unknown
+        && let Some(instance) = fallback
     {
         register(node, key, &client, Box::new([instance]))?;
-        heard = node.naming().beat(key, &client, Instant::now());
+        result = node.naming().heartbeat(key, &client, Instant::now());
     }
-    let Beat::Taken(interval) = heard else {
+    let HeartbeatResult::Accepted(interval) = result else {
         return Ok(BeatOutcome { is_known: false, interval_ms: default_interval_ms });
     };
     Ok(BeatOutcome { is_known: true, interval_ms: interval.unwrap_or(default_interval_ms) })
@@ -328,12 +341,12 @@ pub(crate) fn find<A>(
     key: &Allowed<A, ServiceKey>,
     (ip, port, cluster): (&str, u16, &str),
 ) -> Result<(Service, Instance), NamingError> {
-    let service = look(node, key);
+    let service = snapshot(node, key);
     let is_it = |it: &&Instance| &*it.ip == ip && it.port == port && it.cluster() == cluster;
     match service.instances.iter().find(is_it).cloned() {
         Some(instance) => Ok((service, instance)),
         None if service.instances.is_empty() => {
-            let service = key.grouped();
+            let service = key.grouped_name();
             let text = format!("no ips found for cluster {cluster} in service {service}");
             Err(NamingError::not_found(NamingCode::NotFound, text))
         }
@@ -341,23 +354,23 @@ pub(crate) fn find<A>(
     }
 }
 
-/// Updates the override of an instance, which need not exist. `unsaid` is the initial value if
+/// Updates the override of an instance, which need not exist. `initial` is the initial value if
 /// there is no override yet.
-pub(crate) async fn overlay(
+pub(crate) async fn update_override(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     (ip, port, cluster): (&str, u16, &str),
-    (unsaid, deadline): (&Overlay, Instant),
-    change: impl Fn(Overlay) -> Overlay,
+    (initial, deadline): (&InstanceOverride, Instant),
+    change: impl Fn(InstanceOverride) -> InstanceOverride,
 ) -> Result<(), NamingError> {
-    let cell = agreed::overlay_cell(key, ip, port, cluster);
+    let kv_key = agreed::override_key(key, ip, port, cluster);
     let subject = Subject::Service(ServiceKey::clone(key));
-    let changed = rewrite(node, subject, deadline, |state| {
-        let (before, at) = match agreed::overlay(state, &cell) {
-            Some(Agreed { value, at }) => (value, Some(at)),
-            None => (unsaid.clone(), None),
+    let changed = update_kv(node, subject, deadline, |state| {
+        let (before, at) = match agreed::instance_override(state, &kv_key) {
+            Some(Versioned { value, revision: at }) => (value, Some(at)),
+            None => (initial.clone(), None),
         };
-        Ok((vec![agreed::put(cell.clone(), &change(before), at)], ()))
+        Ok((vec![agreed::put(kv_key.clone(), &change(before), at)], ()))
     });
     changed.await.map(drop)
 }
@@ -370,7 +383,7 @@ pub(crate) async fn update(
     is_ephemeral: bool,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    if !look(node, key).exists {
+    if !snapshot(node, key).exists {
         let (namespace, group, name) = (key.namespace(), key.group(), key.name());
         let text = format!(
             "service not found, namespace: {namespace}, service: Service{{namespace='{namespace}', \
@@ -379,34 +392,39 @@ pub(crate) async fn update(
         return Err(NamingError::new(NamingCode::Instance, text));
     }
     let Instance { ip, port, enabled, weight, metadata, .. } = instance;
-    let place = (&**ip, *port, instance.cluster());
-    let said = |_| Overlay { enabled: *enabled, weight: *weight, metadata: metadata.clone() };
-    overlay(node, key, place, (&Overlay::default(), deadline), said).await
+    let address = (&**ip, *port, instance.cluster());
+    let replacement =
+        |_| InstanceOverride { enabled: *enabled, weight: *weight, metadata: metadata.clone() };
+    update_override(node, key, address, (&InstanceOverride::default(), deadline), replacement).await
 }
 
 /// Returns the keys and modification revisions of a service's overrides that have no instance.
-pub(crate) fn left_overlays(node: &Node, key: &ServiceKey) -> Vec<(CellKey, Revision)> {
-    let present: BTreeSet<CellKey> = look(node, key)
+pub(crate) fn orphaned_overrides(node: &Node, key: &ServiceKey) -> Vec<(KvKey, Revision)> {
+    let present: BTreeSet<KvKey> = snapshot(node, key)
         .instances
         .iter()
-        .map(|it| agreed::overlay_cell(key, &it.ip, it.port, it.cluster()))
+        .map(|it| agreed::override_key(key, &it.ip, it.port, it.cluster()))
         .collect();
-    let state = node.store().freeze();
+    let state = node.store().snapshot();
     let prefix = format!("{}{SEPARATOR}", key.as_str());
-    let overlays = state.cells_under(Table::Overlay, &prefix);
-    let left = overlays.filter(|(cell, _)| !present.contains(*cell));
-    left.map(|(key, cell)| (key.clone(), cell.modify_revision)).collect()
+    let overrides = state.kv_entries_with_prefix(Table::Overlay, &prefix);
+    let orphaned = overrides.filter(|(kv_key, _)| !present.contains(*kv_key));
+    orphaned.map(|(key, kv_key)| (key.clone(), kv_key.modify_revision)).collect()
 }
 
 /// Removes overrides, unless one of them has been modified since.
-pub(crate) async fn forget(
+pub(crate) async fn remove_overrides(
     node: &Node,
     key: &ServiceKey,
-    overlays: Vec<(CellKey, Revision)>,
+    overrides: Vec<(KvKey, Revision)>,
     deadline: Instant,
-) -> Result<(), Failure> {
-    let gone = |(key, at)| CellWrite { key, expected: Expected::Written(at), fate: Fate::Removed };
-    write_cells(node, key, overlays.into_iter().map(gone).collect(), deadline).await?;
+) -> Result<(), OperationError> {
+    let delete = |(key, at)| KvOp {
+        key,
+        precondition: Precondition::Written(at),
+        mutation: Mutation::Delete,
+    };
+    write_kv(node, key, overrides.into_iter().map(delete).collect(), deadline).await?;
     Ok(())
 }
 
@@ -416,32 +434,32 @@ pub(crate) enum MetadataEdit {
     /// Add or replace keys.
     Put,
     /// Remove keys from the override.
-    Take,
+    Remove,
 }
 
-/// Updates the override metadata of the named instances, or of all if `named` is empty. `unsaid`
+/// Updates the override metadata of the named instances, or of all if `named` is empty. `initial`
 /// returns the initial override for an instance that has none. Returns the affected addresses and
 /// whether the instances are ephemeral.
 pub(crate) async fn edit_metadata(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
-    named: &[Place],
+    named: &[InstanceAddress],
     (edit, metadata): (MetadataEdit, &Metadata),
-    unsaid: fn(&Instance) -> Overlay,
+    initial: fn(&Instance) -> InstanceOverride,
     deadline: Instant,
-) -> Result<(Vec<Place>, bool), NamingError> {
-    let service = look(node, key);
-    let all = service.instances.iter().map(|it| (it.place(), unsaid(it)));
-    let wanted: Vec<_> = all.filter(|it| named.is_empty() || named.contains(&it.0)).collect();
-    for (Place { ip, port, cluster }, unsaid) in &wanted {
-        let change = |before: Overlay| Overlay {
+) -> Result<(Vec<InstanceAddress>, bool), NamingError> {
+    let service = snapshot(node, key);
+    let all = service.instances.iter().map(|it| (it.instance_address(), initial(it)));
+    let selected: Vec<_> = all.filter(|it| named.is_empty() || named.contains(&it.0)).collect();
+    for (InstanceAddress { ip, port, cluster }, initial) in &selected {
+        let change = |before: InstanceOverride| InstanceOverride {
             metadata: match edit {
                 MetadataEdit::Put => before.metadata.with(metadata),
-                MetadataEdit::Take => before.metadata.without(metadata),
+                MetadataEdit::Remove => before.metadata.without(metadata),
             },
             ..before
         };
-        overlay(node, key, (ip, *port, cluster), (unsaid, deadline), change).await?;
+        update_override(node, key, (ip, *port, cluster), (initial, deadline), change).await?;
     }
-    Ok((wanted.into_iter().map(|(place, _)| place).collect(), service.is_ephemeral))
+    Ok((selected.into_iter().map(|(address, _)| address).collect(), service.is_ephemeral))
 }

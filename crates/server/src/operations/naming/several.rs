@@ -1,15 +1,15 @@
 //! Atomic updates of the overrides of several instances in one service.
 
-use quorate_core::naming::{Instance, Metadata, Place, ServiceKey};
+use quorate_core::naming::{Instance, InstanceAddress, Metadata, ServiceKey};
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant as Moment;
 
-use super::agreed::{self, Agreed, Overlay};
+use super::agreed::{self, InstanceOverride, Versioned};
 use super::{NamingCode, NamingError};
 use crate::access::{Allowed, Write};
-use crate::failure::{Failure, Subject};
-use crate::operations::rewrite::rewrite;
+use crate::failure::{OperationError, Subject};
+use crate::operations::rewrite::update_kv;
 
 /// A change to instance overrides. Fields that are not set stay unchanged.
 #[derive(Debug, Clone, Default)]
@@ -19,61 +19,65 @@ pub(crate) struct InstanceUpdate {
     /// Metadata to set on top of the instance's own.
     pub(crate) put: Metadata,
     /// Override metadata keys to remove.
-    pub(crate) taken: Metadata,
+    pub(crate) removed: Metadata,
 }
 
 impl InstanceUpdate {
-    fn of(&self, before: &Overlay) -> Overlay {
-        Overlay {
+    fn apply_to(&self, before: &InstanceOverride) -> InstanceOverride {
+        InstanceOverride {
             enabled: self.enabled.unwrap_or(before.enabled),
             weight: self.weight.unwrap_or(before.weight),
-            metadata: before.metadata.with(&self.put).without(&self.taken),
+            metadata: before.metadata.with(&self.put).without(&self.removed),
         }
     }
 }
 
 /// Returns the instances at these addresses, or an error if one is missing.
-fn find(node: &Node, key: &ServiceKey, places: &[Place]) -> Result<Vec<Instance>, NamingError> {
-    let held = agreed::look(node, key).instances;
-    let find = |place: &Place| {
-        let found = held.iter().find(|it| it.place() == *place).cloned();
-        let Place { ip, port, cluster } = place;
+fn find(
+    node: &Node,
+    key: &ServiceKey,
+    addresses: &[InstanceAddress],
+) -> Result<Vec<Instance>, NamingError> {
+    let existing = agreed::snapshot(node, key).instances;
+    let find = |address: &InstanceAddress| {
+        let found = existing.iter().find(|it| it.instance_address() == *address).cloned();
+        let InstanceAddress { ip, port, cluster } = address;
         let absent = || {
             format!(
                 "instance {ip}:{port} not found in cluster {cluster} of service {}",
-                key.grouped()
+                key.grouped_name()
             )
         };
         found.ok_or_else(|| NamingError::not_found(NamingCode::NoInstance, absent()))
     };
-    places.iter().map(find).collect()
+    addresses.iter().map(find).collect()
 }
 
 /// Updates the overrides of existing instances, and returns the revision of the write.
 pub(crate) async fn change(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
-    places: &[Place],
+    addresses: &[InstanceAddress],
     change: &InstanceUpdate,
     deadline: Moment,
 ) -> Result<Revision, NamingError> {
-    if find(node, key, places).is_err() {
+    if find(node, key, addresses).is_err() {
         // The instances may have just been registered on another node.
         node.catch_up_with_instances().await;
-        node.read_barrier(deadline).await.map_err(Failure::Read)?;
+        node.read_barrier(deadline).await.map_err(OperationError::Read)?;
     }
-    let instances = find(node, key, places)?;
+    let instances = find(node, key, addresses)?;
     let subject = Subject::Service(ServiceKey::clone(key));
-    let changed = rewrite(node, subject, deadline, |state| {
+    let changed = update_kv(node, subject, deadline, |state| {
         let write = |instance: &Instance| {
-            let place = (&*instance.ip, instance.port, instance.cluster());
-            let cell = agreed::overlay_cell(key, place.0, place.1, place.2);
-            let (before, at) = match agreed::overlay(state, &cell) {
-                Some(Agreed { value, at }) => (value, Some(at)),
+            let address = (&*instance.ip, instance.port, instance.cluster());
+            let kv_key = agreed::override_key(key, address.0, address.1, address.2);
+            let (before, at) = match agreed::instance_override(state, &kv_key) {
+                Some(Versioned { value, revision: at }) => (value, Some(at)),
                 // Without an override, start from the instance's own values.
-                None => (Overlay::of(instance), None),
+                None => (InstanceOverride::neutral_for(instance), None),
             };
-            agreed::put(cell, &change.of(&before), at)
+            agreed::put(kv_key, &change.apply_to(&before), at)
         };
         Ok((instances.iter().map(write).collect(), ()))
     });
@@ -85,18 +89,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_said_stays() {
+    fn update_keeps_unset_fields() {
         let metadata = |texts: &[(&str, &str)]| texts.iter().copied().collect::<Metadata>();
-        let before =
-            Overlay { enabled: false, weight: 5.0, metadata: metadata(&[("a", "1"), ("b", "2")]) };
-        assert_eq!(InstanceUpdate::default().of(&before), before);
+        let before = InstanceOverride {
+            enabled: false,
+            weight: 5.0,
+            metadata: metadata(&[("a", "1"), ("b", "2")]),
+        };
+        assert_eq!(InstanceUpdate::default().apply_to(&before), before);
         let change = InstanceUpdate {
             weight: Some(0.5),
             enabled: None,
             put: metadata(&[("a", "3")]),
-            taken: metadata(&[("b", "")]),
+            removed: metadata(&[("b", "")]),
         };
-        let after = Overlay { enabled: false, weight: 0.5, metadata: metadata(&[("a", "3")]) };
-        assert_eq!(change.of(&before), after);
+        let after =
+            InstanceOverride { enabled: false, weight: 0.5, metadata: metadata(&[("a", "3")]) };
+        assert_eq!(change.apply_to(&before), after);
     }
 }

@@ -4,21 +4,21 @@ mod rules;
 
 use std::sync::LazyLock;
 
-use quorate_core::kind::cell::{CellKey, Table};
+use quorate_core::kind::cell::{KvKey, Table};
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::super::rewrite::rewrite;
+use super::super::rewrite::update_kv;
 use super::{NamingError, agreed};
 use crate::failure::Subject;
 
 /// The bounds of the health check interval in milliseconds, and the weight of the previous interval
 /// in its moving average.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Pace {
+pub(crate) struct CheckIntervals {
     pub(crate) max: u64,
     pub(crate) min: u64,
     pub(crate) factor: f32,
@@ -46,9 +46,9 @@ pub(crate) struct Switches {
     pub(crate) push_enabled: bool,
     /// Number of consecutive results that change an instance's health.
     pub(crate) check_times: u32,
-    pub(crate) http_health_params: Pace,
-    pub(crate) tcp_health_params: Pace,
-    pub(crate) mysql_health_params: Pace,
+    pub(crate) http_health_params: CheckIntervals,
+    pub(crate) tcp_health_params: CheckIntervals,
+    pub(crate) mysql_health_params: CheckIntervals,
     pub(crate) incremental_list: Vec<String>,
     pub(crate) server_status_synchronization_period_millis: u64,
     pub(crate) service_status_synchronization_period_millis: u64,
@@ -75,7 +75,7 @@ pub(crate) struct Switches {
 
 impl Default for Switches {
     fn default() -> Self {
-        let pace = |max, min, factor| Pace { max, min, factor };
+        let intervals = |max, min, factor| CheckIntervals { max, min, factor };
         Self {
             masters: None,
             ad_weight_map: Value::Object(serde_json::Map::new()),
@@ -89,9 +89,9 @@ impl Default for Switches {
             enable_standalone: true,
             push_enabled: true,
             check_times: 3,
-            http_health_params: pace(5000, 500, 0.85),
-            tcp_health_params: pace(5000, 1000, 0.75),
-            mysql_health_params: pace(3000, 2000, 0.65),
+            http_health_params: intervals(5000, 500, 0.85),
+            tcp_health_params: intervals(5000, 1000, 0.75),
+            mysql_health_params: intervals(3000, 2000, 0.65),
             incremental_list: Vec::new(),
             server_status_synchronization_period_millis: 2000,
             service_status_synchronization_period_millis: 5000,
@@ -116,8 +116,8 @@ impl Default for Switches {
 }
 
 /// The key of the stored switches.
-pub(crate) static CELL: LazyLock<CellKey> =
-    LazyLock::new(|| CellKey::new(Table::Switches, "naming"));
+pub(crate) static SWITCHES_KEY: LazyLock<KvKey> =
+    LazyLock::new(|| KvKey::new(Table::Switches, "naming"));
 
 /// Sets a switch on all nodes. An unknown entry is ignored.
 pub(crate) async fn set(
@@ -126,12 +126,12 @@ pub(crate) async fn set(
     value: &str,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    let set = rewrite(node, Subject::Switches, deadline, |state| {
+    let set = update_kv(node, Subject::Switches, deadline, |state| {
         let before = read_in(state);
         let mut after = before.clone();
         after.set(entry, value)?;
-        let held = state.cell(&CELL).map(|cell| cell.modify_revision);
-        let write = (after != before).then(|| agreed::put(CELL.clone(), &after, held));
+        let revision = state.kv_entry(&SWITCHES_KEY).map(|kv_entry| kv_entry.modify_revision);
+        let write = (after != before).then(|| agreed::put(SWITCHES_KEY.clone(), &after, revision));
         Ok::<_, NamingError>((write.into_iter().collect(), ()))
     });
     set.await.map(drop)
@@ -139,10 +139,10 @@ pub(crate) async fn set(
 
 /// Returns the replicated switches, or the defaults if none has been set.
 pub(crate) fn read(node: &Node) -> Switches {
-    node.store().look(read_in)
+    node.store().with_state(read_in)
 }
 
 fn read_in(state: &State) -> Switches {
-    let cell = state.cell(&CELL);
-    cell.and_then(|cell| serde_json::from_slice(&cell.value).ok()).unwrap_or_default()
+    let entry = state.kv_entry(&SWITCHES_KEY);
+    entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default()
 }

@@ -96,13 +96,13 @@ mod tests {
     use quorate_core::content::ContentType;
     use quorate_core::key::GroupKey;
 
-    use super::super::Rules;
+    use super::super::ValidationRules;
 
     const SECRET: &str = "hunter2";
 
     fn error(rules: &str, kind: &str, content: &str) -> Option<String> {
         let key = GroupKey::parse("", "G", "d").unwrap();
-        let rules = Rules::read(rules.as_bytes()).unwrap();
+        let rules = ValidationRules::read(rules.as_bytes()).unwrap();
         rules.check(&key, ContentType::parse_or_text(kind), content.as_bytes()).err()
     }
 

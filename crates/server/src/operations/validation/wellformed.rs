@@ -11,13 +11,13 @@ use xml::common::{Position, TextPosition};
 use xml::reader::{EventReader, ParserConfig, XmlEvent};
 
 use super::redaction;
-use crate::text::lines::{byte, place};
+use crate::text::lines::{byte_offset, line_and_column};
 
 /// Maximum nesting depth of XML elements and TOML tables.
-const DEPTH: usize = 256;
+const MAX_DEPTH: usize = 256;
 
 /// The byte order mark, which some editors prepend.
-const MARK: char = '\u{feff}';
+const BOM: char = '\u{feff}';
 
 /// Returns whether a content type has a syntax check.
 pub(super) fn can_check(kind: ContentType) -> bool {
@@ -26,33 +26,37 @@ pub(super) fn can_check(kind: ContentType) -> bool {
 
 /// A syntax error and its position.
 #[derive(Debug)]
-pub(super) struct ContentFault {
+pub(super) struct ContentError {
     pub(super) text: String,
     /// The substring of `text` that gives the parser's own position, which may be counted
     /// differently.
-    pub(super) said: String,
+    pub(super) position_text: String,
     /// The line and column as editors show them: starting at 1, with columns in UTF-16 code units.
-    pub(super) place: (usize, usize),
+    pub(super) position: (usize, usize),
 }
 
-impl ContentFault {
-    fn new(text: impl Into<String>, of: &str, byte: usize) -> Self {
-        Self { text: text.into(), said: String::new(), place: place(of, byte) }
+impl ContentError {
+    fn new(text: impl Into<String>, content: &str, byte: usize) -> Self {
+        Self {
+            text: text.into(),
+            position_text: String::new(),
+            position: line_and_column(content, byte),
+        }
     }
 
-    fn of_json(error: &serde_json::Error, of: &str) -> Self {
+    fn from_json(error: &serde_json::Error, content: &str) -> Self {
         // `serde_json` counts columns in bytes and treats only `\n` as a line ending.
-        let start = of.match_indices('\n').map(|(at, _)| at + 1);
+        let start = content.match_indices('\n').map(|(at, _)| at + 1);
         let start = std::iter::once(0).chain(start).nth(error.line().saturating_sub(1));
-        let byte = start.unwrap_or(of.len()) + error.column().saturating_sub(1);
-        let said = format!(" at line {} column {}", error.line(), error.column());
-        Self { said, ..Self::new(format!("invalid JSON: {error}"), of, byte) }
+        let byte = start.unwrap_or(content.len()) + error.column().saturating_sub(1);
+        let position_text = format!(" at line {} column {}", error.line(), error.column());
+        Self { position_text, ..Self::new(format!("invalid JSON: {error}"), content, byte) }
     }
 }
 
-impl From<ContentFault> for String {
-    fn from(fault: ContentFault) -> Self {
-        fault.text
+impl From<ContentError> for String {
+    fn from(error: ContentError) -> Self {
+        error.text
     }
 }
 
@@ -60,31 +64,31 @@ impl From<ContentFault> for String {
 ///
 /// # Errors
 /// The first syntax error.
-pub(super) fn check(kind: ContentType, content: &[u8]) -> Result<(), ContentFault> {
+pub(super) fn check(kind: ContentType, content: &[u8]) -> Result<(), ContentError> {
     let text = std::str::from_utf8(content).map_err(|error| {
         let head = content.get(..error.valid_up_to()).unwrap_or_default();
         let head = String::from_utf8_lossy(head);
-        ContentFault::new(error.to_string(), &head, head.len())
+        ContentError::new(error.to_string(), &head, head.len())
     })?;
-    read(kind, text).map_err(|fault| match text.strip_prefix(MARK) {
+    read(kind, text).map_err(|cause| match text.strip_prefix(BOM) {
         // The mark is invisible, so the parser's own message would be confusing.
         Some(rest) if read(kind, rest).is_ok() => {
             let name = kind.as_str().to_uppercase();
-            ContentFault::new(
+            ContentError::new(
                 format!("invalid {name}: content starts with a byte order mark"),
                 text,
                 0,
             )
         }
-        _ => fault,
+        _ => cause,
     })
 }
 
-fn read(kind: ContentType, text: &str) -> Result<(), ContentFault> {
+fn read(kind: ContentType, text: &str) -> Result<(), ContentError> {
     match kind.as_str() {
         "json" => serde_json::from_str::<IgnoredAny>(text)
             .map(drop)
-            .map_err(|error| ContentFault::of_json(&error, text)),
+            .map_err(|error| ContentError::from_json(&error, text)),
         "yaml" => yaml::<IgnoredAny>(text).map(drop),
         "toml" => toml(text).map(drop),
         "xml" => xml(text),
@@ -99,13 +103,13 @@ fn read(kind: ContentType, text: &str) -> Result<(), ContentFault> {
 /// A syntax error, or a content type that cannot be converted to JSON.
 pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, String> {
     let text = std::str::from_utf8(content).map_err(|error| error.to_string())?;
-    if text.starts_with(MARK) {
+    if text.starts_with(BOM) {
         check(kind, content)?;
     }
     match kind.as_str() {
         "json" => serde_json::from_str(text)
             .map(|value| vec![value])
-            .map_err(|error| ContentFault::of_json(&error, text).into()),
+            .map_err(|error| ContentError::from_json(&error, text).into()),
         "yaml" => {
             let mut documents = yaml(text)?;
             // The parser omits empty documents.
@@ -124,7 +128,7 @@ pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, St
     }
 }
 
-fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, ContentFault> {
+fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, ContentError> {
     // The content size is already limited. The limits on alias expansion stay in effect.
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! {
@@ -136,29 +140,34 @@ fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, ContentFault> {
     };
     serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
         let from_1 = |number: u64| usize::try_from(number).unwrap_or(usize::MAX).saturating_sub(1);
-        let at = error.location().map(|at| byte(text, from_1(at.line()), from_1(at.column())));
-        let said =
+        let at =
+            error.location().map(|at| byte_offset(text, from_1(at.line()), from_1(at.column())));
+        let position_text =
             error.location().map(|at| format!(" at line {}, column {}", at.line(), at.column()));
         // An error about the whole document has no position.
-        let told = error.without_snippet().render_with_formatter(&redaction::YamlFormatter);
-        let why = format!("invalid YAML: {told}");
-        ContentFault {
-            said: said.unwrap_or_default(),
-            ..ContentFault::new(why, text, at.unwrap_or_default())
+        let message = error.without_snippet().render_with_formatter(&redaction::YamlFormatter);
+        let reason = format!("invalid YAML: {message}");
+        ContentError {
+            position_text: position_text.unwrap_or_default(),
+            ..ContentError::new(reason, text, at.unwrap_or_default())
         }
     })
 }
 
-fn toml(text: &str) -> Result<toml::Table, ContentFault> {
+fn toml(text: &str) -> Result<toml::Table, ContentError> {
     if let Some(at) = deep_toml(text) {
-        return Err(ContentFault::new(format!("TOML nesting exceeds {DEPTH} levels"), text, at));
+        return Err(ContentError::new(
+            format!("TOML nesting exceeds {MAX_DEPTH} levels"),
+            text,
+            at,
+        ));
     }
     text.parse().map_err(|error: toml::de::Error| {
         let at = error.span().map_or(text.len(), |span| span.start);
-        let (line, column) = place(text, at);
-        let said = format!(" at line {line}, column {column}");
-        let why = format!("invalid TOML: {}{said}", redaction::toml(error.message()));
-        ContentFault { said, ..ContentFault::new(why, text, at) }
+        let (line, column) = line_and_column(text, at);
+        let position_text = format!(" at line {line}, column {column}");
+        let reason = format!("invalid TOML: {}{position_text}", redaction::toml(error.message()));
+        ContentError { position_text, ..ContentError::new(reason, text, at) }
     })
 }
 
@@ -192,7 +201,7 @@ fn deep_toml(text: &str) -> Option<usize> {
             | TokenKind::Atom
             | TokenKind::Eof => {}
         }
-        if depth + parts > DEPTH {
+        if depth + parts > MAX_DEPTH {
             return Some(token.span().start());
         }
     }
@@ -201,16 +210,16 @@ fn deep_toml(text: &str) -> Option<usize> {
 
 /// Checks XML syntax. Rejects input that is expensive to parse: entity declarations, too many
 /// attributes on an element, too many namespaces for the number of elements, and deep nesting.
-fn xml(text: &str) -> Result<(), ContentFault> {
+fn xml(text: &str) -> Result<(), ContentError> {
     const ATTRIBUTES: usize = 1000;
     const NAMESPACES: usize = 100_000_000;
     if let Some(at) = text.find("<!ENTITY") {
-        let why = "XML entity declarations (<!ENTITY) are not allowed";
-        return Err(ContentFault::new(why, text, at));
+        let reason = "XML entity declarations (<!ENTITY) are not allowed";
+        return Err(ContentError::new(reason, text, at));
     }
     let namespaces = text.matches("xmlns").count();
     if namespaces.saturating_mul(text.matches('<').count()) > NAMESPACES {
-        return Err(ContentFault::new(
+        return Err(ContentError::new(
             "XML has too many namespace declarations for its number of elements",
             text,
             0,
@@ -224,24 +233,24 @@ fn xml(text: &str) -> Result<(), ContentFault> {
     config.ignore_invalid_encoding_declarations = true;
     let mut reader = EventReader::new_with_config(text.as_bytes(), config);
     let mut depth = 0;
-    let fault = |why: String, at: TextPosition| {
+    let cause = |reason: String, at: TextPosition| {
         let number = |number| usize::try_from(number).unwrap_or(usize::MAX);
-        ContentFault::new(why, text, byte(text, number(at.row()), number(at.column())))
+        ContentError::new(reason, text, byte_offset(text, number(at.row()), number(at.column())))
     };
     loop {
         match reader.next() {
             Ok(XmlEvent::EndDocument) => return Ok(()),
-            Ok(XmlEvent::StartElement { .. }) if depth == DEPTH => {
-                let why = format!("XML nesting exceeds {DEPTH} levels");
-                return Err(fault(why, reader.position()));
+            Ok(XmlEvent::StartElement { .. }) if depth == MAX_DEPTH => {
+                let reason = format!("XML nesting exceeds {MAX_DEPTH} levels");
+                return Err(cause(reason, reader.position()));
             }
             Ok(XmlEvent::StartElement { .. }) => depth += 1,
             Ok(XmlEvent::EndElement { .. }) => depth -= 1,
             Ok(_) => {}
             Err(error) => {
-                let (at, said) = (error.position(), format!("{} ", error.position()));
-                let why = format!("invalid XML: {said}{}", redaction::xml(&error));
-                return Err(ContentFault { said, ..fault(why, at) });
+                let (at, position_text) = (error.position(), format!("{} ", error.position()));
+                let reason = format!("invalid XML: {position_text}{}", redaction::xml(&error));
+                return Err(ContentError { position_text, ..cause(reason, at) });
             }
         }
     }
@@ -249,7 +258,7 @@ fn xml(text: &str) -> Result<(), ContentFault> {
 
 /// Checks a properties file. The only possible error is a Unicode escape without four hexadecimal
 /// digits.
-fn properties(text: &str) -> Result<(), ContentFault> {
+fn properties(text: &str) -> Result<(), ContentError> {
     let mut start = 0;
     for (number, line) in (1..).zip(text.split_inclusive('\n')) {
         start += line.len();
@@ -262,8 +271,9 @@ fn properties(text: &str) -> Result<(), ContentFault> {
             rest = escaped.get(escaped.chars().next().map_or(0, char::len_utf8)..).unwrap_or("");
             let is_unicode = after.next() == Some('u');
             if is_unicode && after.by_ref().take(4).filter(char::is_ascii_hexdigit).count() < 4 {
-                let why = format!("invalid properties: malformed \\uxxxx escape in line {number}");
-                return Err(ContentFault::new(why, text, start - escaped.len() - 1));
+                let reason =
+                    format!("invalid properties: malformed \\uxxxx escape in line {number}");
+                return Err(ContentError::new(reason, text, start - escaped.len() - 1));
             }
         }
     }

@@ -8,19 +8,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::super::Fault;
+use super::super::StorageError;
 
 pub(super) const MAGIC: &[u8; 8] = b"quohist1";
 pub(super) const MAGIC_BYTES: u64 = 8;
 
 /// Header size: CRC32C, row length, log index and entry ID.
-const HEAD: usize = 4 + 4 + 8 + 8;
+const HEADER_BYTES: usize = 4 + 4 + 8 + 8;
 /// Maximum row size: enough for the largest content and its metadata.
 const MAX_ROW_BYTES: u32 = 64 * 1024 * 1024;
 
 /// An open history file.
 #[derive(Debug)]
-pub(in crate::store) struct PastFile {
+pub(in crate::store) struct HistoryFile {
     /// The file's sequence number, starting at 0.
     pub(super) number: u32,
     pub(super) file: File,
@@ -29,18 +29,18 @@ pub(in crate::store) struct PastFile {
 /// The location of a record. It keeps the file open, so the record stays readable after the file is
 /// unlinked.
 #[derive(Debug, Clone)]
-pub(in crate::store) struct PartPlace {
-    pub(super) file: Arc<PastFile>,
+pub(in crate::store) struct RecordLocation {
+    pub(super) file: Arc<HistoryFile>,
     pub(super) offset: u64,
     pub(super) bytes: u32,
 }
 
-impl PartPlace {
+impl RecordLocation {
     /// Reads the record's raw bytes without validating them.
     pub(in crate::store) fn read(&self) -> io::Result<Bytes> {
-        let mut part = vec![0; self.bytes as usize];
-        self.file.file.read_exact_at(&mut part, self.offset)?;
-        Ok(part.into())
+        let mut record = vec![0; self.bytes as usize];
+        self.file.file.read_exact_at(&mut record, self.offset)?;
+        Ok(record.into())
     }
 
     pub(super) fn end(&self) -> u64 {
@@ -49,7 +49,7 @@ impl PartPlace {
 }
 
 /// A decoded record of a history file.
-pub(in crate::store) struct Part {
+pub(in crate::store) struct FileRecord {
     pub(in crate::store) id: u64,
     /// The index of a log entry at which the state already contains this history entry.
     pub(in crate::store) index: u64,
@@ -57,16 +57,16 @@ pub(in crate::store) struct Part {
 }
 
 /// The header that precedes a row.
-struct PartHead {
+struct RecordHeader {
     crc: u32,
     length: u32,
     index: u64,
     id: u64,
 }
 
-impl PartHead {
-    fn decode(head: [u8; HEAD]) -> Self {
-        let [c0, c1, c2, c3, l0, l1, l2, l3, rest @ ..] = head;
+impl RecordHeader {
+    fn decode(header: [u8; HEADER_BYTES]) -> Self {
+        let [c0, c1, c2, c3, l0, l1, l2, l3, rest @ ..] = header;
         let [i0, i1, i2, i3, i4, i5, i6, i7, id @ ..] = rest;
         Self {
             crc: u32::from_be_bytes([c0, c1, c2, c3]),
@@ -77,7 +77,7 @@ impl PartHead {
     }
 }
 
-impl Part {
+impl FileRecord {
     pub(in crate::store) fn encode(&self) -> io::Result<Bytes> {
         let length = u32::try_from(self.row.len()).ok().filter(|length| *length <= MAX_ROW_BYTES);
         let length =
@@ -90,21 +90,22 @@ impl Part {
     }
 
     /// Decodes a record. Returns `None` if its length or checksum is wrong.
-    pub(in crate::store) fn decode(part: &Bytes) -> Option<Self> {
-        let PartHead { crc, length, index, id } = PartHead::decode(*part.first_chunk()?);
-        let (_, covered) = part.split_at_checked(4)?;
-        let is_whole = part.len() == HEAD + length as usize && crc == crc32c::crc32c(covered);
-        is_whole.then(|| Self { id, index, row: part.slice(HEAD..) })
+    pub(in crate::store) fn decode(record: &Bytes) -> Option<Self> {
+        let RecordHeader { crc, length, index, id } = RecordHeader::decode(*record.first_chunk()?);
+        let (_, covered) = record.split_at_checked(4)?;
+        let is_complete =
+            record.len() == HEADER_BYTES + length as usize && crc == crc32c::crc32c(covered);
+        is_complete.then(|| Self { id, index, row: record.slice(HEADER_BYTES..) })
     }
 }
 
 /// A sequential reader over a shared file handle.
-struct Rest {
-    file: Arc<PastFile>,
+struct OffsetReader {
+    file: Arc<HistoryFile>,
     offset: u64,
 }
 
-impl Read for Rest {
+impl Read for OffsetReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.file.file.read_at(buffer, self.offset)?;
         self.offset += read as u64;
@@ -113,60 +114,61 @@ impl Read for Rest {
 }
 
 /// Reads a file's records up to a log index, a torn record or the end of the file.
-pub(super) struct Parts {
-    pub(super) file: Arc<PastFile>,
-    source: BufReader<Rest>,
+pub(super) struct RecordReader {
+    pub(super) file: Arc<HistoryFile>,
+    source: BufReader<OffsetReader>,
     /// The offset just after the last record read.
     pub(super) offset: u64,
     applied: Option<u64>,
 }
 
-impl Parts {
+impl RecordReader {
     /// Starts reading at `offset`, which must be a record boundary.
     pub(super) fn open(
-        file: Arc<PastFile>,
+        file: Arc<HistoryFile>,
         offset: u64,
         applied: Option<u64>,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, StorageError> {
         let mut magic = [0; MAGIC.len()];
-        let is_begun = is_whole(file.file.read_exact_at(&mut magic, 0))? && magic == *MAGIC;
+        let has_magic = is_complete(file.file.read_exact_at(&mut magic, 0))? && magic == *MAGIC;
         // Without the magic number, nothing is read and the entire file is truncated.
-        let offset = if is_begun { offset.max(MAGIC_BYTES) } else { 0 };
-        let rest = Rest { file: Arc::clone(&file), offset };
-        let source = BufReader::with_capacity(1024 * 1024, rest);
+        let offset = if has_magic { offset.max(MAGIC_BYTES) } else { 0 };
+        let reader = OffsetReader { file: Arc::clone(&file), offset };
+        let source = BufReader::with_capacity(1024 * 1024, reader);
         Ok(Self { file, source, offset, applied })
     }
 
-    pub(super) fn next(&mut self) -> Result<Option<(Part, PartPlace)>, Fault> {
-        let mut head = [0; HEAD];
-        if self.offset < MAGIC_BYTES || !is_whole(self.source.read_exact(&mut head))? {
+    pub(super) fn next(&mut self) -> Result<Option<(FileRecord, RecordLocation)>, StorageError> {
+        let mut header = [0; HEADER_BYTES];
+        if self.offset < MAGIC_BYTES || !is_complete(self.source.read_exact(&mut header))? {
             return Ok(None);
         }
-        let PartHead { length, index, .. } = PartHead::decode(head);
+        let RecordHeader { length, index, .. } = RecordHeader::decode(header);
         if length > MAX_ROW_BYTES || Some(index) > self.applied {
             return Ok(None);
         }
-        let mut part = vec![0; HEAD + length as usize];
-        let (first, row) = part.split_at_mut(HEAD);
-        first.copy_from_slice(&head);
-        if !is_whole(self.source.read_exact(row))? {
+        let mut record = vec![0; HEADER_BYTES + length as usize];
+        let (first, row) = record.split_at_mut(HEADER_BYTES);
+        first.copy_from_slice(&header);
+        if !is_complete(self.source.read_exact(row))? {
             return Ok(None);
         }
-        let bytes = u32::try_from(part.len()).map_err(|_| Fault::Malformed("history part"))?;
-        let Some(part) = Part::decode(&part.into()) else { return Ok(None) };
-        let place = PartPlace { file: Arc::clone(&self.file), offset: self.offset, bytes };
-        self.offset = place.end();
-        Ok(Some((part, place)))
+        let bytes =
+            u32::try_from(record.len()).map_err(|_| StorageError::Malformed("history part"))?;
+        let Some(record) = FileRecord::decode(&record.into()) else { return Ok(None) };
+        let location = RecordLocation { file: Arc::clone(&self.file), offset: self.offset, bytes };
+        self.offset = location.end();
+        Ok(Some((record, location)))
     }
 
     /// Returns whether the file has no magic number or has data after the last record read.
-    pub(super) fn is_cut(&self) -> io::Result<bool> {
+    pub(super) fn needs_truncation(&self) -> io::Result<bool> {
         Ok(self.offset < self.file.file.metadata()?.len().max(MAGIC_BYTES))
     }
 }
 
 /// Converts the result of `read_exact` to false at an unexpected end of file.
-fn is_whole(read: io::Result<()>) -> io::Result<bool> {
+fn is_complete(read: io::Result<()>) -> io::Result<bool> {
     match read {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
         read => read.map(|()| true),

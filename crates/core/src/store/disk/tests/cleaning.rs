@@ -17,7 +17,7 @@ fn small() -> DiskOptions {
 /// trimmed.
 fn nth_with_history(index: u64) -> Command {
     match index {
-        0 => Command::Raise { level: 3 },
+        0 => Command::RaiseLevel { level: 3 },
         // Trim regularly. Entries of rarely published keys outlive their neighbors.
         _ if index % 20 == 19 => {
             let before = LogTime(1000 + index.saturating_sub(60));
@@ -37,28 +37,28 @@ fn cleaning_child() {
     let Some(dir) = std::env::var_os(CHILD).map(PathBuf::from) else { return };
     let state = load(&dir);
     run(async {
-        let disk = Disk::open(&dir, &small(), &state).unwrap();
-        let mut feed = Feed::from(state);
-        let next = feed.state().applied_index() + 1;
+        let disk = DiskStore::open(&dir, &small(), &state).unwrap();
+        let mut source = BatchSource::from(state);
+        let next = source.state().applied_index() + 1;
         // Far more entries than are needed to reach the failpoint.
         for index in next..next + 20_000 {
-            disk.submit(feed.step(nth_with_history(index))).await;
+            disk.submit(source.step(nth_with_history(index))).await;
             tokio::task::yield_now().await;
         }
     });
 }
 
 #[test]
-fn nothing_is_lost_when_a_process_ends_while_the_history_is_cleaned() {
-    let home = tempfile::tempdir().unwrap();
-    let dir = home.path().join("sled");
+fn history_survives_crash_during_compaction() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path().join("sled");
     // Write a single history file, as an earlier release did.
     let one_file = DiskOptions { history_file_bytes: 1 << 40, ..options() };
-    let mut feed = Feed::default();
+    let mut source = BatchSource::default();
     run(async {
-        let disk = Disk::open(&dir, &one_file, &State::default()).unwrap();
+        let disk = DiskStore::open(&dir, &one_file, &State::default()).unwrap();
         for index in 0..400 {
-            disk.submit(feed.step(nth_with_history(index))).await;
+            disk.submit(source.step(nth_with_history(index))).await;
         }
         disk.close().await;
     });
@@ -79,10 +79,10 @@ fn nothing_is_lost_when_a_process_ends_while_the_history_is_cleaned() {
         let now = state.applied_index();
         assert!(now >= applied, "{point}: {now} after {applied}");
         for index in applied + 1..=now {
-            feed.step(nth_with_history(index));
+            source.step(nth_with_history(index));
         }
         applied = now;
-        assert_same(&state, &feed.state());
+        assert_same(&state, &source.state());
     }
     assert!(!dir.join("history").exists() && !dir.join("history.new").exists());
 }

@@ -7,40 +7,40 @@ use super::*;
 
 const CHILD: &str = "QUORATE_TEST_DISK_CHILD";
 
-/// The child process that [`survives_kill`] kills. Does nothing when run directly.
+/// The child process that [`store_survives_sigkill`] kills. Does nothing when run directly.
 #[test]
 fn killed_child() {
     let Some(dir) = std::env::var_os(CHILD).map(PathBuf::from) else { return };
-    let state = match Disk::load(&dir, &options()) {
-        Loaded::Good(state) => state,
-        Loaded::Empty => State::default(),
-        Loaded::Unusable { .. } => std::process::exit(3),
+    let state = match DiskStore::load(&dir, &options()) {
+        LoadResult::Valid(state) => state,
+        LoadResult::Empty => State::default(),
+        LoadResult::Unusable { .. } => std::process::exit(3),
     };
     run(async {
-        let disk = Disk::open(&dir, &options(), &state).unwrap();
-        let mut feed = Feed::from(state);
-        for index in feed.state().header().applied.map_or(0, |(_, index)| index + 1).. {
-            disk.submit(feed.step(nth(index))).await;
+        let disk = DiskStore::open(&dir, &options(), &state).unwrap();
+        let mut source = BatchSource::from(state);
+        for index in source.state().header().applied.map_or(0, |(_, index)| index + 1).. {
+            disk.submit(source.step(nth_command(index))).await;
             tokio::task::yield_now().await;
         }
     });
 }
 
 /// Returns the expected state after each of the first `count` commands.
-fn history(count: u64) -> Vec<State> {
-    let mut feed = Feed::default();
+fn expected_states(count: u64) -> Vec<State> {
+    let mut source = BatchSource::default();
     (0..count)
         .map(|index| {
-            feed.step(nth(index));
-            feed.state()
+            source.step(nth_command(index));
+            source.state()
         })
         .collect()
 }
 
 #[test]
-fn survives_kill() {
-    let home = tempfile::tempdir().unwrap();
-    let dir = home.path().join("sled");
+fn store_survives_sigkill() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path().join("sled");
     let mut last = 0;
     for round in 0..6_u64 {
         let mut child = Process::new(std::env::current_exe().unwrap())
@@ -54,47 +54,47 @@ fn survives_kill() {
         std::thread::sleep(Duration::from_millis(150 + 67 * round));
         child.kill().unwrap();
         child.wait().unwrap();
-        match Disk::load(&dir, &options()) {
-            Loaded::Good(state) => {
+        match DiskStore::load(&dir, &options()) {
+            LoadResult::Valid(state) => {
                 let count = state.header().applied.map_or(0, |(_, index)| index + 1);
                 assert!(count >= last, "{count} after {last}");
                 last = count;
-                let mut feed = Feed::default();
+                let mut source = BatchSource::default();
                 for index in 0..count {
-                    feed.step(nth(index));
+                    source.step(nth_command(index));
                 }
-                assert_same(&state, &feed.state());
+                assert_same(&state, &source.state());
             }
-            Loaded::Empty => assert_eq!(last, 0),
+            LoadResult::Empty => assert_eq!(last, 0),
             // On a slow machine, every child can be killed before it finishes opening the store.
-            Loaded::Unusable { why, .. } if why.contains("did not complete") => {
-                Disk::set_aside(&dir).unwrap();
+            LoadResult::Unusable { reason, .. } if reason.contains("did not complete") => {
+                DiskStore::quarantine(&dir).unwrap();
                 last = 0;
             }
-            Loaded::Unusable { why, .. } => panic!("{why}"),
+            LoadResult::Unusable { reason, .. } => panic!("{reason}"),
         }
     }
     assert!(last > 0, "no child wrote anything");
 }
 
 #[test]
-fn a_copy_of_a_running_directory_is_right_or_unusable() {
-    let home = tempfile::tempdir().unwrap();
-    let dir = home.path().join("sled");
-    let states = history(1500);
+fn copy_of_live_directory_is_valid_or_unusable() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path().join("sled");
+    let states = expected_states(1500);
     run(async {
-        let disk = Disk::open(&dir, &options(), &State::default()).unwrap();
+        let disk = DiskStore::open(&dir, &options(), &State::default()).unwrap();
         disk.sync().await.unwrap();
-        let mut feed = Feed::default();
+        let mut source = BatchSource::default();
         for index in 0..1500 {
-            disk.submit(feed.step(nth(index))).await;
+            disk.submit(source.step(nth_command(index))).await;
             if index % 100 == 99 {
                 if index % 200 == 199 {
                     disk.sync().await.unwrap();
                 }
-                let image = home.path().join(format!("image{index}"));
+                let image = temp_dir.path().join(format!("image{index}"));
                 copy(&dir, &image);
-                check_damaged(&image, &states, &format!("copy at {index}"));
+                assert_valid_or_unusable(&image, &states, &format!("copy at {index}"));
                 fs::remove_dir_all(&image).unwrap();
             }
         }
@@ -102,24 +102,24 @@ fn a_copy_of_a_running_directory_is_right_or_unusable() {
 }
 
 /// Asserts that `dir` loads as one of `states` or is unusable. Returns whether it loaded.
-fn check_damaged(dir: &Path, states: &[State], what: &str) -> bool {
-    match Disk::load(dir, &options()) {
-        Loaded::Good(state) => {
+fn assert_valid_or_unusable(dir: &Path, states: &[State], description: &str) -> bool {
+    match DiskStore::load(dir, &options()) {
+        LoadResult::Valid(state) => {
             // A copy taken before the first batch is empty and has no applied index.
             let Some((_, applied)) = state.header().applied else {
-                assert_eq!(state.config_count(), 0, "{what}");
+                assert_eq!(state.config_count(), 0, "{description}");
                 return true;
             };
             let want = &states[usize::try_from(applied).unwrap()];
-            assert_eq!(state.hash(), want.hash(), "{what}");
+            assert_eq!(state.hash(), want.hash(), "{description}");
             assert_same(&state, want);
             true
         }
-        Loaded::Unusable { why, .. } => {
-            println!("{what}: {why}");
+        LoadResult::Unusable { reason, .. } => {
+            println!("{description}: {reason}");
             false
         }
-        Loaded::Empty => panic!("{what}: empty"),
+        LoadResult::Empty => panic!("{description}: empty"),
     }
 }
 
@@ -134,7 +134,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Corrupts one file in a directory. `round` selects the file and the method.
-fn damage(dir: &Path, round: u64) -> String {
+fn corrupt_file(dir: &Path, round: u64) -> String {
     let files = files(dir);
     let random = noise(round, 16);
     let number = u64::from_le_bytes(random[..8].try_into().unwrap());
@@ -146,55 +146,55 @@ fn damage(dir: &Path, round: u64) -> String {
     let mut bytes = fs::read(file).unwrap();
     let used = bytes.iter().rposition(|byte| *byte != 0).map_or(1, |last| last + 1);
     let at = usize::try_from(number % used as u64).unwrap();
-    let how = round / 2 % 4;
-    match how {
+    let method = round / 2 % 4;
+    match method {
         0 => bytes[at] ^= random[9] | 1,
         1 => bytes.truncate(at),
         2 => bytes.iter_mut().skip(at).take(4096).for_each(|byte| *byte = 0),
         _ => bytes.iter_mut().skip(at).take(512).for_each(|byte| *byte ^= random[10] | 1),
     }
     fs::write(file, bytes).unwrap();
-    format!("round {round}: {} at {at}, way {how}", file.display())
+    format!("round {round}: {} at {at}, way {method}", file.display())
 }
 
-fn damaged_rounds(rounds: std::ops::Range<u64>) {
-    let home = tempfile::tempdir().unwrap();
-    let dir = home.path().join("sled");
-    let states = history(900);
+fn run_corruption_rounds(rounds: std::ops::Range<u64>) {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path().join("sled");
+    let states = expected_states(900);
     run(async {
-        let disk = Disk::open(&dir, &options(), &State::default()).unwrap();
-        let mut feed = Feed::default();
+        let disk = DiskStore::open(&dir, &options(), &State::default()).unwrap();
+        let mut source = BatchSource::default();
         for index in 0..900 {
-            disk.submit(feed.step(nth(index))).await;
+            disk.submit(source.step(nth_command(index))).await;
             // Sync regularly, so that sled's log contains many versions.
             if index % 30 == 29 {
                 disk.sync().await.unwrap();
             }
         }
     });
-    let image = home.path().join("image");
+    let image = temp_dir.path().join("image");
     copy(&dir, &image);
-    assert!(check_damaged(&image, &states, "undamaged"));
+    assert!(assert_valid_or_unusable(&image, &states, "undamaged"));
     let mut good = 0;
     for round in rounds.clone() {
         fs::remove_dir_all(&image).unwrap();
         copy(&dir, &image);
-        let what = damage(&image, round);
-        good += u64::from(check_damaged(&image, &states, &what));
+        let description = corrupt_file(&image, round);
+        good += u64::from(assert_valid_or_unusable(&image, &states, &description));
     }
     println!("{good} of {rounds:?} loaded");
     // Recover as a node does when it finds a corrupt directory.
-    Disk::set_aside(&image).unwrap();
-    assert!(matches!(Disk::load(&image, &options()), Loaded::Empty));
+    DiskStore::quarantine(&image).unwrap();
+    assert!(matches!(DiskStore::load(&image, &options()), LoadResult::Empty));
 }
 
 #[test]
-fn damage_is_noticed() {
-    damaged_rounds(0..48);
+fn load_detects_corruption() {
+    run_corruption_rounds(0..48);
 }
 
 #[test]
 #[ignore = "minutes"]
 fn much_damage_is_noticed() {
-    damaged_rounds(48..3000);
+    run_corruption_rounds(48..3000);
 }

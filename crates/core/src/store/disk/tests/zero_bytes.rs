@@ -1,13 +1,13 @@
 //! Keys that contain zero bytes must not be confused with the chunks of a large row.
 
 use super::*;
-use crate::kind::cell::{CellKey, CellWrite, Expected, Fate, Table};
+use crate::kind::cell::{KvKey, KvOp, Mutation, Precondition, Table};
 use crate::store::disk::rows;
 
 fn put(name: &str, bytes: usize) -> Command {
-    let fate = Fate::Put { value: noise(1, bytes), lifetime_ms: None };
-    let key = CellKey::new(Table::Overlay, name);
-    Command::WriteCells(vec![CellWrite { key, expected: Expected::Any, fate }])
+    let mutation = Mutation::Put { value: noise(1, bytes), ttl_ms: None };
+    let key = KvKey::new(Table::Overlay, name);
+    Command::KvTransaction(vec![KvOp { key, precondition: Precondition::Any, mutation }])
 }
 
 /// Unescaped, the second key equals the first chunk's key and the third sorts between two chunks.
@@ -17,42 +17,42 @@ fn colliding_writes() -> Vec<Command> {
 
 #[tokio::test]
 async fn store_loads_keys_with_zero_bytes_after_writes() {
-    let home = tempfile::tempdir().unwrap();
-    let dir = home.path().join("sled");
-    let feed = written(&dir, colliding_writes()).await;
-    assert_same(&load(&dir), &feed.state());
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path().join("sled");
+    let source = write_commands(&dir, colliding_writes()).await;
+    assert_same(&load(&dir), &source.state());
 }
 
 #[tokio::test]
 async fn store_with_unescaped_key_is_rebuilt_once() {
-    let home = tempfile::tempdir().unwrap();
-    let dir = home.path().join("sled");
-    let mut feed = Feed::default();
-    let batch = feed.step(put("a\0b", 10));
-    let mut tree = Tree::create(&dir, &options()).unwrap();
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path().join("sled");
+    let mut source = BatchSource::default();
+    let batch = source.step(put("a\0b", 10));
+    let mut tree = SledTree::create(&dir, &options()).unwrap();
     let mut staged = sled::Batch::default();
     for change in &batch.changes {
-        let (mut key, row) = rows::entry_of(change);
+        let (mut key, row) = rows::encode_change(change);
         key.iter_mut().filter(|byte| **byte == 0xff).for_each(|byte| *byte = 0);
         tree.stage(&mut staged, &key, &row.unwrap()).unwrap();
     }
     tree.commit_staged(staged).unwrap();
-    follow(&mut tree, &feed.state(), &feed.state(), u64::MAX).unwrap();
+    write_diff(&mut tree, &source.state(), &source.state(), u64::MAX).unwrap();
     tree.sync(&dir).unwrap();
     drop(tree);
-    let loaded = Disk::load(&dir, &options());
+    let loaded = DiskStore::load(&dir, &options());
     assert!(
-        matches!(&loaded, Loaded::Unusable { why, .. } if why.contains("zero byte")),
+        matches!(&loaded, LoadResult::Unusable { reason, .. } if reason.contains("zero byte")),
         "{loaded:?}"
     );
 
-    Disk::set_aside(&dir).unwrap();
+    DiskStore::quarantine(&dir).unwrap();
     for command in colliding_writes() {
-        feed.step(command);
+        source.step(command);
     }
-    let disk = Disk::open(&dir, &options(), &feed.state()).unwrap();
-    disk.rebuild(&feed.store).await;
+    let disk = DiskStore::open(&dir, &options(), &source.state()).unwrap();
+    disk.rebuild(&source.store).await;
     disk.sync().await.unwrap();
     disk.close().await;
-    assert_same(&load(&dir), &feed.state());
+    assert_same(&load(&dir), &source.state());
 }

@@ -43,7 +43,7 @@ struct EtcdResponse {
 
 /// Why a file is not a usable JSON export.
 #[derive(Debug, Error)]
-pub(crate) enum JsonError {
+pub(crate) enum JsonExportError {
     #[error("not a valid Apollo, Consul or etcd export: {0}")]
     Malformed(#[from] serde_json::Error),
     #[error("not an Apollo, Consul or etcd export: expected an array, or an object with \"kvs\"")]
@@ -60,18 +60,18 @@ pub(crate) enum JsonError {
 /// Parses an export, and detects its origin unless `store` specifies it.
 ///
 /// # Errors
-/// Returns [`JsonError`] if the text is not a complete export of a known kind.
+/// Returns [`JsonExportError`] if the text is not a complete export of a known kind.
 pub(crate) fn parse(
     text: &str,
     store: Option<ExportSource>,
-) -> Result<(ExportSource, Vec<JsonEntry>), JsonError> {
+) -> Result<(ExportSource, Vec<JsonEntry>), JsonExportError> {
     if store.map_or(text.trim_start().starts_with('{'), |store| store == ExportSource::Etcd) {
         let EtcdResponse { header, kvs, more } = serde_json::from_str(text)?;
         if header.is_none() && kvs.is_none() {
-            return Err(JsonError::UnknownObject);
+            return Err(JsonExportError::UnknownObject);
         }
         if more {
-            return Err(JsonError::Truncated);
+            return Err(JsonExportError::Truncated);
         }
         return Ok((ExportSource::Etcd, kvs.unwrap_or_default()));
     }
@@ -81,7 +81,7 @@ pub(crate) fn parse(
         Some(store) => store,
         None if with_flags == 0 => ExportSource::Apollo,
         None if with_flags == entries.len() => ExportSource::Consul,
-        None => return Err(JsonError::Ambiguous),
+        None => return Err(JsonExportError::Ambiguous),
     };
     Ok((store, entries))
 }

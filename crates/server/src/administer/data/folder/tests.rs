@@ -16,7 +16,7 @@ fn read(files: &[(&str, &str)], namespace: Option<&str>) -> Result<TransferInput
 }
 
 fn names(input: &TransferInput) -> Vec<String> {
-    input.configs.keys().map(Name::to_string).collect()
+    input.configs.keys().map(ResourceName::to_string).collect()
 }
 
 #[test]
@@ -65,7 +65,8 @@ fn tree_reports_every_misplaced_file() {
 #[test]
 fn flat_directory_uses_given_namespace_and_group() {
     let about = "['license.yml']\ntags = ['db', 'eu']\n['gone']\napp = 'x'\n";
-    let files = [("LICENSE", "1"), ("license.yml", "1"), ("old/b.yml", "1"), (ABOUT_FILE, about)];
+    let files =
+        [("LICENSE", "1"), ("license.yml", "1"), ("old/b.yml", "1"), (METADATA_FILE, about)];
     let input = read(&files, Some("dev")).unwrap();
     assert_eq!(names(&input), ["dev/G/license.yml"]);
     assert_eq!(input.configs.values().next().unwrap().about.tags.as_deref(), Some("db,eu"));
@@ -81,7 +82,7 @@ fn tree_with_unknown_namespace_is_not_read_as_flat() {
 
 #[test]
 fn tag_list_rejects_commas() {
-    let files = [("a", "1"), (ABOUT_FILE, "[a]\ntags = ['db,eu']\n")];
+    let files = [("a", "1"), (METADATA_FILE, "[a]\ntags = ['db,eu']\n")];
     let error = format!("{:#}", read(&files, None).unwrap_err());
     assert!(error.contains("the tag \"db,eu\" contains a comma"), "{error}");
 }

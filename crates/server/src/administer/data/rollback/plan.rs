@@ -4,43 +4,43 @@ use anyhow::{Error, Result, ensure};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::{RollbackTarget, RollbackTask};
-use crate::administer::data::name::Name;
-use crate::administer::data::past::{self, HistoryEntry, Operation};
-use crate::administer::data::{Desk, PAGE};
+use super::{RollbackSelector, RollbackTask};
+use crate::administer::data::name::ResourceName;
+use crate::administer::data::past::{self, HistoryEntry, HistoryOperation};
+use crate::administer::data::{CommandContext, PAGE_SIZE};
 use crate::text::pairs::encoded;
 
 /// The changes of a rollback. Two plans are equal only if no affected configuration changed between
 /// them.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Plan {
+pub(super) struct RollbackPlan {
     /// The target in words, such as "revision 13".
     pub(super) subject: String,
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<RollbackStep>,
     /// Configurations that the target changed outside the selected namespace or group.
-    pub(super) skipped: Vec<Name>,
+    pub(super) skipped: Vec<ResourceName>,
     /// False if the server did not return all history entries of the target.
     pub(super) is_complete: bool,
 }
 
 /// The rollback of one configuration.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Step {
+pub(super) struct RollbackStep {
     pub(super) entry: HistoryEntry,
-    pub(super) action: Action,
+    pub(super) action: RollbackAction,
     pub(super) current: Option<CurrentVersion>,
     /// True if the configuration changed after the change that is being reverted.
     pub(super) is_conflict: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum RollbackAction {
     Restore,
     Recreate,
     Delete,
 }
 
-impl Action {
+impl RollbackAction {
     pub(super) const fn as_str(self) -> &'static str {
         match self {
             Self::Restore => "restore",
@@ -71,43 +71,48 @@ struct HistoryPage {
     revision_changes: Option<usize>,
 }
 
-impl Plan {
-    pub(super) async fn build(desk: &Desk, task: &RollbackTask) -> Result<Self> {
+impl RollbackPlan {
+    pub(super) async fn build(ctx: &CommandContext, task: &RollbackTask) -> Result<Self> {
         // The change may have just been made through another node. This read makes the node catch up.
-        desk.fetch::<IgnoredAny>("/quorate/v1/me?consistency=linearizable").await?;
+        ctx.fetch::<IgnoredAny>("/quorate/v1/me?consistency=linearizable").await?;
         let (subject, entries, is_complete) = match &task.target {
-            RollbackTarget::LastChange(name) => {
-                let name = desk.name(name).map_err(Error::msg)?;
-                let mut entries = past::entries(desk, &name).await.map_err(Error::msg)?;
+            RollbackSelector::LastChange(name) => {
+                let name = ctx.name(name).map_err(Error::msg)?;
+                let mut entries = past::entries(ctx, &name).await.map_err(Error::msg)?;
                 entries.truncate(1);
                 (format!("the last change to {name}"), entries, true)
             }
-            RollbackTarget::Version { name, revision } => {
-                let name = desk.name(name).map_err(Error::msg)?;
-                let entry = past::entry_at(desk, &name, *revision).await.map_err(Error::msg)?;
+            RollbackSelector::Version { name, revision } => {
+                let name = ctx.name(name).map_err(Error::msg)?;
+                let entry = past::entry_at(ctx, &name, *revision).await.map_err(Error::msg)?;
                 (format!("{name} as of revision {revision}"), Vec::from_iter(entry), true)
             }
-            RollbackTarget::Entry(id) => {
+            RollbackSelector::Entry(id) => {
                 let path = format!("/quorate/v1/history?limit=1&after={}", id.saturating_add(1));
-                let mut entries = desk.fetch::<HistoryPage>(&path).await?.records;
+                let mut entries = ctx.fetch::<HistoryPage>(&path).await?.records;
                 entries.retain(|entry| entry.id == *id);
                 let is_complete = !entries.is_empty();
                 (format!("history entry {id}"), entries, is_complete)
             }
-            RollbackTarget::Revision(revision) => {
-                let (entries, total) = entries_of(desk, *revision).await?;
+            RollbackSelector::Revision(revision) => {
+                let (entries, total) = entries_of(ctx, *revision).await?;
                 let is_complete = entries.len() >= total.max(1);
                 (format!("revision {revision}"), entries, is_complete)
             }
         };
         let mut plan = Self { subject, steps: Vec::new(), skipped: Vec::new(), is_complete };
         for entry in entries {
-            plan.add(desk, task, entry).await?;
+            plan.add(ctx, task, entry).await?;
         }
         Ok(plan)
     }
 
-    async fn add(&mut self, desk: &Desk, task: &RollbackTask, entry: HistoryEntry) -> Result<()> {
+    async fn add(
+        &mut self,
+        ctx: &CommandContext,
+        task: &RollbackTask,
+        entry: HistoryEntry,
+    ) -> Result<()> {
         let name = entry.name();
         ensure!(
             entry.gray_name.is_none(),
@@ -117,39 +122,41 @@ impl Plan {
         );
         // As in every command, a NAME with its own namespace or group overrides -n and -g.
         let is_scoped =
-            matches!(task.target, RollbackTarget::Entry(_) | RollbackTarget::Revision(_));
-        let is_selected = desk.namespace.as_ref().is_none_or(|it| *it == name.namespace)
+            matches!(task.target, RollbackSelector::Entry(_) | RollbackSelector::Revision(_));
+        let is_selected = ctx.namespace.as_ref().is_none_or(|it| *it == name.namespace)
             && task.group.as_ref().is_none_or(|it| *it == name.group);
         if is_scoped && !is_selected {
             self.skipped.push(name);
             return Ok(());
         }
         let path = format!("/quorate/v1/configs?{}", name.query("dataId"));
-        let current = desk.fetch::<ConfigPage>(&path).await?.configs.pop();
-        let is_version = matches!(task.target, RollbackTarget::Version { .. });
+        let current = ctx.fetch::<ConfigPage>(&path).await?.configs.pop();
+        let is_version = matches!(task.target, RollbackSelector::Version { .. });
         if is_version && current.as_ref().is_some_and(|it| entry.md5.as_ref() == Some(&it.md5)) {
             return Ok(());
         }
         let written_by = current.as_ref().map(|current| current.revision);
-        let expected = (entry.operation != Operation::Remove).then_some(entry.revision);
+        let expected = (entry.operation != HistoryOperation::Remove).then_some(entry.revision);
         let action = match current {
-            _ if entry.operation == Operation::Create && !task.restores() => Action::Delete,
-            Some(_) => Action::Restore,
-            None => Action::Recreate,
+            _ if entry.operation == HistoryOperation::Create && !task.restores() => {
+                RollbackAction::Delete
+            }
+            Some(_) => RollbackAction::Restore,
+            None => RollbackAction::Recreate,
         };
         let is_conflict = !is_version && written_by != expected;
-        self.steps.push(Step { entry, action, current, is_conflict });
+        self.steps.push(RollbackStep { entry, action, current, is_conflict });
         Ok(())
     }
 }
 
 /// Returns the readable history entries of a revision, oldest first, and the number of changes that
 /// the revision made (0 if unknown).
-async fn entries_of(desk: &Desk, revision: u64) -> Result<(Vec<HistoryEntry>, usize)> {
+async fn entries_of(ctx: &CommandContext, revision: u64) -> Result<(Vec<HistoryEntry>, usize)> {
     let (mut entries, mut total, mut after) = (Vec::new(), 0, String::new());
     loop {
-        let path = format!("/quorate/v1/history?revision={revision}&limit={PAGE}{after}");
-        let page: HistoryPage = desk.fetch(&path).await?;
+        let path = format!("/quorate/v1/history?revision={revision}&limit={PAGE_SIZE}{after}");
+        let page: HistoryPage = ctx.fetch(&path).await?;
         total = total.max(page.revision_changes.unwrap_or_default());
         // Servers before 0.3.0 ignore the filter and return every entry, newest first.
         let is_past = page.records.last().is_some_and(|entry| entry.revision < revision);

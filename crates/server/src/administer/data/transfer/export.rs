@@ -9,14 +9,14 @@ use anyhow::{Context as _, Error, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::super::Desk;
-use super::super::about::{About, AboutFile, type_of};
+use super::super::CommandContext;
+use super::super::about::{FileMetadata, MetadataFile, content_type_for};
 use super::super::exports::{MAX_FILE_BYTES, has_extension, read_archive};
 use super::super::folder::can_be_file;
-use super::super::name::Name;
-use super::counted;
-use crate::administer::show::complain;
-use crate::archive::{self, Format, Item};
+use super::super::name::ResourceName;
+use super::pluralize;
+use crate::administer::show::print_error;
+use crate::archive::{self, ArchiveItem, Format};
 use crate::clock;
 use crate::text::date::zip_time;
 use crate::text::pairs::encoded;
@@ -42,28 +42,29 @@ struct ListedConfig {
 }
 
 impl ExportTask {
-    pub(super) async fn perform(self, desk: &Desk) -> Result<String> {
-        let names = self.select(desk).await?;
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        let names = self.select(ctx).await?;
         let count = if has_extension(&self.path, "zip") {
-            write_archive(desk, &self.path, &names).await
+            write_archive(ctx, &self.path, &names).await
         } else {
-            write_tree(desk, &self.path, &names).await
+            write_tree(ctx, &self.path, &names).await
         };
         let path = self.path.display();
         let count = count.with_context(|| format!("cannot export to {path}"))?;
-        let summary = format!("exported {} to {path}\n", counted(count, "configuration"));
-        Ok(desk.told(&json!({"configurations": count}), summary))
+        let summary = format!("exported {} to {path}\n", pluralize(count, "configuration"));
+        Ok(ctx.format_result(&json!({"configurations": count}), summary))
     }
 
-    async fn select(&self, desk: &Desk) -> Result<Vec<Name>> {
+    async fn select(&self, ctx: &CommandContext) -> Result<Vec<ResourceName>> {
         let filter = self.text.as_ref().map(|text| format!("name={}&", encoded(text)));
-        let path = format!("/quorate/v1/configs?{}{}", desk.bounds(), filter.unwrap_or_default());
+        let path =
+            format!("/quorate/v1/configs?{}{}", ctx.namespace_query(), filter.unwrap_or_default());
         let mut names = Vec::new();
-        for row in desk.rows(&path, "configs", usize::MAX).await.map_err(Error::msg)?.0 {
+        for row in ctx.rows(&path, "configs", usize::MAX).await.map_err(Error::msg)?.0 {
             let row: ListedConfig =
                 serde_json::from_value(row).context("invalid configuration list")?;
             if self.group.as_ref().is_none_or(|group| *group == row.group) {
-                names.push(Name::new(&row.namespace, &row.group, &row.data_id));
+                names.push(ResourceName::new(&row.namespace, &row.group, &row.data_id));
             }
         }
         Ok(names)
@@ -71,24 +72,27 @@ impl ExportTask {
 }
 
 /// Returns the content and metadata of a configuration, or `None` if it was deleted after listing.
-async fn fetch(desk: &Desk, name: &Name) -> Result<Option<(String, About)>> {
-    let live = desk.live(name).await.map_err(Error::msg)?;
-    Ok(live.content().map(|content| (content.to_owned(), About::of(&live, name))))
+async fn fetch(
+    ctx: &CommandContext,
+    name: &ResourceName,
+) -> Result<Option<(String, FileMetadata)>> {
+    let live = ctx.fetch_current(name).await.map_err(Error::msg)?;
+    Ok(live.content().map(|content| (content.to_owned(), FileMetadata::from_current(&live, name))))
 }
 
-async fn write_tree(desk: &Desk, root: &Path, names: &[Name]) -> Result<usize> {
-    let mut about_file = AboutFile::read(root)?;
+async fn write_tree(ctx: &CommandContext, root: &Path, names: &[ResourceName]) -> Result<usize> {
+    let mut about_file = MetadataFile::read(root)?;
     // Two names can refer to one file, for example on a case-insensitive file system.
     let mut written = BTreeMap::new();
     let file_id = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino()));
     for name in names {
         if !can_be_file(name) {
-            complain(&format!(
+            print_error(&format!(
                 "skipped {name}: import ignores files with such names; export to a .zip file instead"
             ));
             continue;
         }
-        let Some((content, about)) = fetch(desk, name).await? else { continue };
+        let Some((content, about)) = fetch(ctx, name).await? else { continue };
         let directory = root.join(&name.namespace).join(&name.group);
         let path = directory.join(&name.name);
         if let Some(other) = file_id(&path).ok().and_then(|id| written.get(&id)) {
@@ -107,7 +111,7 @@ async fn write_tree(desk: &Desk, root: &Path, names: &[Name]) -> Result<usize> {
     Ok(written.len())
 }
 
-async fn write_archive(desk: &Desk, path: &Path, names: &[Name]) -> Result<usize> {
+async fn write_archive(ctx: &CommandContext, path: &Path, names: &[ResourceName]) -> Result<usize> {
     let namespaces: BTreeSet<_> = names.iter().map(|name| name.namespace.as_str()).collect();
     ensure!(
         namespaces.len() <= 1,
@@ -116,18 +120,18 @@ async fn write_archive(desk: &Desk, path: &Path, names: &[Name]) -> Result<usize
     );
     let mut items = Vec::new();
     for name in names {
-        let Some((content, about)) = fetch(desk, name).await? else { continue };
+        let Some((content, about)) = fetch(ctx, name).await? else { continue };
         if about.r#use.is_some() || about.effect.is_some() || about.schema.is_some() {
-            complain(&format!(
+            print_error(&format!(
                 "{name}: a ZIP archive cannot store the use, effect and schema fields; export to a \
                  directory to keep them"
             ));
         }
-        items.push(Item {
+        items.push(ArchiveItem {
             group: name.group.clone(),
             data_id: name.name.clone(),
             content: content.into(),
-            kind: about.content_type.unwrap_or_else(|| type_of(&name.name).to_owned()),
+            kind: about.content_type.unwrap_or_else(|| content_type_for(&name.name).to_owned()),
             app: about.app,
             tags: about.tags,
             description: about.description.unwrap_or_default(),

@@ -6,9 +6,9 @@ use anyhow::{Error, Result};
 use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{DataId, Group, InvalidKey, NamespaceId};
 
-use super::super::Desk;
-use super::super::about::About;
-use super::super::name::Name;
+use super::super::CommandContext;
+use super::super::about::FileMetadata;
+use super::super::name::ResourceName;
 use crate::parameters::is_longer;
 use crate::text::pairs::encoded;
 
@@ -16,7 +16,7 @@ use crate::text::pairs::encoded;
 #[derive(Debug)]
 pub(in crate::administer) struct InputConfig {
     pub(in crate::administer) content: String,
-    pub(in crate::administer) about: About,
+    pub(in crate::administer) about: FileMetadata,
     /// The file or key that it came from, for messages.
     pub(in crate::administer) source: String,
 }
@@ -39,13 +39,13 @@ pub(in crate::administer) enum Layout {
 #[derive(Debug, Default)]
 pub(in crate::administer) struct TransferInput {
     pub(in crate::administer) layout: Layout,
-    pub(in crate::administer) configs: BTreeMap<Name, InputConfig>,
+    pub(in crate::administer) configs: BTreeMap<ResourceName, InputConfig>,
     /// The namespaces that the input covers, including those with an empty directory.
     pub(in crate::administer) namespaces: BTreeSet<String>,
     /// Relative paths of files that are not configurations.
     pub(in crate::administer) ignored: Vec<String>,
     /// Keys of an export that have no value. Other systems allow these.
-    pub(in crate::administer) empty: Vec<Name>,
+    pub(in crate::administer) empty: Vec<ResourceName>,
     /// Entries that cannot be published, each as `source: reason`.
     pub(in crate::administer) invalid: Vec<String>,
     /// Messages for standard error.
@@ -66,7 +66,7 @@ impl TransferInput {
     ///
     /// # Errors
     /// Fails if the server must be asked about a name and is unreachable.
-    pub(in crate::administer) async fn validate(&mut self, desk: &Desk) -> Result<()> {
+    pub(in crate::administer) async fn validate(&mut self, ctx: &CommandContext) -> Result<()> {
         for (name, config) in std::mem::take(&mut self.configs) {
             let is_blank = config.content.trim().is_empty();
             if is_blank && self.layout == Layout::Export {
@@ -78,7 +78,7 @@ impl TransferInput {
             } else if is_longer(&config.content, MAX_CONTENT_UNITS) {
                 Some(too_large(config.content.len() as u64))
             } else {
-                name_problem(desk, &name).await?
+                name_problem(ctx, &name).await?
             };
             match problem {
                 Some(problem) => self.invalid.push(format!("{}: {problem}", config.source)),
@@ -98,8 +98,8 @@ pub(in crate::administer) fn too_large(bytes: u64) -> String {
 }
 
 /// Returns the reason why the server would reject a name, if there is one.
-async fn name_problem(desk: &Desk, name: &Name) -> Result<Option<String>> {
-    let Name { namespace, group, name: data_id } = name;
+async fn name_problem(ctx: &CommandContext, name: &ResourceName) -> Result<Option<String>> {
+    let ResourceName { namespace, group, name: data_id } = name;
     let parts = [
         ("namespace", namespace, NamespaceId::parse(namespace).err()),
         ("group", group, Group::parse(group).err()),
@@ -121,7 +121,7 @@ async fn name_problem(desk: &Desk, name: &Name) -> Result<Option<String>> {
     let [namespace, group, data_id] = [namespace, group, data_id].map(|part| encoded(part));
     let path =
         format!("/v3/console/cs/config?namespaceId={namespace}&groupName={group}&dataId={data_id}");
-    let response = desk.server.get(&path).await.map_err(Error::msg)?;
+    let response = ctx.server.get(&path).await.map_err(Error::msg)?;
     Ok((response.status == 400).then(|| {
         format!(
             "the server rejects the name {name}: use only ASCII letters, digits and _ - . : \
@@ -131,7 +131,7 @@ async fn name_problem(desk: &Desk, name: &Name) -> Result<Option<String>> {
 }
 
 /// Returns whether a well-formed name also passes the parameter check that Nacos applies by default.
-fn passes_strict_check(Name { namespace, group, name }: &Name) -> bool {
+fn passes_strict_check(ResourceName { namespace, group, name }: &ResourceName) -> bool {
     const MAX_NAMESPACE_CHARS: usize = 64;
     namespace.len() <= MAX_NAMESPACE_CHARS
         && !namespace.contains(['.', ':'])

@@ -8,26 +8,29 @@ use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
 use super::{Copier, deleted_in_quorate};
-use crate::administer::data::{About, Live, Name, check_content, has, is_same, parts, publish};
+use crate::administer::data::{
+    CurrentConfig, FileMetadata, ResourceName, check_content, is_up_to_date, publish, row_matches,
+    split_batches,
+};
 use crate::administer::migrate::CONCURRENCY;
 use crate::administer::migrate::inventory::{Inventory, SourceConfig};
-use crate::administer::migrate::item::{Fingerprint, Key};
+use crate::administer::migrate::item::{Fingerprint, ItemKey};
 use crate::administer::migrate::progress::Progress;
 use crate::administer::migrate::report::Tally;
-use crate::administer::nacos::ApiError;
+use crate::administer::nacos::NacosApiError;
 
 /// Configs whose earlier versions are written together.
 const HISTORY_BATCH: usize = 200;
 
 /// The reason for each config that Quorate rejected.
-type Rejections<'a> = BTreeMap<&'a Name, String>;
+type Rejections<'a> = BTreeMap<&'a ResourceName, String>;
 
 /// A config to write.
-struct Planned<'a> {
-    name: &'a Name,
+struct PlannedWrite<'a> {
+    name: &'a ResourceName,
     source: &'a SourceConfig,
     /// The config to overwrite, or `None` if it is new.
-    replaced: Option<Live>,
+    replaced: Option<CurrentConfig>,
 }
 
 impl Copier<'_> {
@@ -41,22 +44,22 @@ impl Copier<'_> {
                 continue;
             }
             let Some(row) = rows.get(name) else {
-                if self.keeps_deleted(&Key::Config(name.clone())) {
+                if self.keeps_deleted(&ItemKey::Config(name.clone())) {
                     tally.different.push(deleted_in_quorate(name));
                 } else {
-                    planned.push(Planned { name, source: config, replaced: None });
+                    planned.push(PlannedWrite { name, source: config, replaced: None });
                 }
                 continue;
             };
-            if has(row, &config.content, &config.metadata) {
+            if row_matches(row, &config.content, &config.metadata) {
                 agreed.push((name, config));
                 continue;
             }
             let live = self.quorate.config(name).await?;
-            if is_same(&config.content, &config.metadata, &live) {
+            if is_up_to_date(&config.content, &config.metadata, &live) {
                 agreed.push((name, config));
             } else if self.replaces || self.was_interrupted(name, config, &live).await? {
-                planned.push(Planned { name, source: config, replaced: Some(live) });
+                planned.push(PlannedWrite { name, source: config, replaced: Some(live) });
             } else {
                 tally.different.push(name.to_string());
             }
@@ -67,7 +70,7 @@ impl Copier<'_> {
         } else {
             self.write(&planned).await?
         };
-        for Planned { name, source, .. } in &planned {
+        for PlannedWrite { name, source, .. } in &planned {
             match rejections.get(name) {
                 Some(reason) => tally.refused.push(format!("{name}: {reason}")),
                 None => {
@@ -84,13 +87,13 @@ impl Copier<'_> {
             // Other content is a change made since the copy, so it is not part of the baseline.
             let stored = rows.get(name).map(row_fingerprint);
             let stored = stored.filter(|stored| stored.content_md5() == nacos.content_md5());
-            self.record(&Key::Config(name.clone()), nacos.clone(), stored.unwrap_or(nacos));
+            self.record(&ItemKey::Config(name.clone()), nacos.clone(), stored.unwrap_or(nacos));
         }
         Ok(tally)
     }
 
     /// Lists Quorate's configs in the namespaces of the source.
-    async fn catalog(&self, source: &Inventory) -> Result<BTreeMap<Name, Value>> {
+    async fn catalog(&self, source: &Inventory) -> Result<BTreeMap<ResourceName, Value>> {
         let namespaces: BTreeSet<_> = source.configs.keys().map(|name| &name.namespace).collect();
         let mut rows = BTreeMap::new();
         for namespace in namespaces {
@@ -106,9 +109,9 @@ impl Copier<'_> {
     /// Returns true if all that Quorate ever had of a config is a prefix of its earlier versions.
     async fn was_interrupted(
         &self,
-        name: &Name,
+        name: &ResourceName,
         source: &SourceConfig,
-        live: &Live,
+        live: &CurrentConfig,
     ) -> Result<bool> {
         match source.versions.iter().position(|it| live.content() == Some(it)) {
             Some(at) => Ok(usize::try_from(self.quorate.history_len(name).await?) == Ok(at + 1)),
@@ -117,20 +120,20 @@ impl Copier<'_> {
     }
 
     /// Asks Quorate which configs it would reject. That depends on its settings and validation rules.
-    async fn dry_run<'a>(&self, planned: &[Planned<'a>]) -> Result<Rejections<'a>> {
-        let checks = planned.iter().map(|Planned { name, source, .. }| async move {
+    async fn dry_run<'a>(&self, planned: &[PlannedWrite<'a>]) -> Result<Rejections<'a>> {
+        let checks = planned.iter().map(|PlannedWrite { name, source, .. }| async move {
             let reason = self.quorate.rejection(name, &source.content, &source.metadata).await?;
-            Ok::<_, ApiError>(reason.map(|reason| (*name, reason)))
+            Ok::<_, NacosApiError>(reason.map(|reason| (*name, reason)))
         });
         let checked: Vec<_> = stream::iter(checks).buffered(CONCURRENCY).try_collect().await?;
         Ok(checked.into_iter().flatten().collect())
     }
 
-    async fn write<'a>(&self, planned: &[Planned<'a>]) -> Result<Rejections<'a>> {
+    async fn write<'a>(&self, planned: &[PlannedWrite<'a>]) -> Result<Rejections<'a>> {
         let progress = Progress::new("copying configurations", planned.len());
         let (with_history, plain): (Vec<_>, Vec<_>) =
             planned.iter().partition(|it| it.replaced.is_none() && !it.source.versions.is_empty());
-        let absent = Live::new(Value::Null);
+        let absent = CurrentConfig::new(Value::Null);
         let changes = plain.iter().map(|it| {
             let replaced = it.replaced.as_ref().unwrap_or(&absent);
             (it.name, publish(it.name, &it.source.content, &it.source.metadata, replaced))
@@ -152,8 +155,9 @@ impl Copier<'_> {
             let mut changes = Vec::new();
             for it in batch.iter().filter(|it| interrupted.contains_key(it.name)) {
                 let live = self.quorate.config(it.name).await;
-                let is_ours =
-                    |live: &Live| it.source.versions.iter().any(|it| live.content() == Some(it));
+                let is_ours = |live: &CurrentConfig| {
+                    it.source.versions.iter().any(|it| live.content() == Some(it))
+                };
                 let live = live.ok().filter(is_ours);
                 let replaced = live.as_ref().unwrap_or(&absent);
                 changes.push((
@@ -170,12 +174,12 @@ impl Copier<'_> {
     /// Applies changes in batches. A rejected change does not prevent the others.
     async fn apply<'a>(
         &self,
-        changes: Vec<(&'a Name, Value)>,
+        changes: Vec<(&'a ResourceName, Value)>,
         progress: Option<&Progress>,
     ) -> Result<Rejections<'a>> {
         let (names, changes): (Vec<_>, Vec<_>) = changes.into_iter().unzip();
         let (mut names, mut rejections) = (names.into_iter(), Rejections::new());
-        for part in parts(&changes, false) {
+        for part in split_batches(&changes, false) {
             let mut names: Vec<_> = names.by_ref().take(part.len()).collect();
             let mut remaining = part.to_vec();
             while !remaining.is_empty()
@@ -199,16 +203,23 @@ fn row_fingerprint(row: &Value) -> Fingerprint {
 }
 
 /// Returns write number `step` for a new config: first its earlier versions, then the current one.
-fn version_change(name: &Name, source: &SourceConfig, step: usize) -> Option<Value> {
+fn version_change(name: &ResourceName, source: &SourceConfig, step: usize) -> Option<Value> {
     let SourceConfig { content, metadata, versions } = source;
     let previous = match step.checked_sub(1) {
-        None => Live::new(Value::Null),
-        Some(at) => Live::new(json!({"md5": Md5::of(versions.get(at)?.as_bytes()).to_string()})),
+        None => CurrentConfig::new(Value::Null),
+        Some(at) => CurrentConfig::new(
+            json!({"md5": Md5::compute(versions.get(at)?.as_bytes()).to_string()}),
+        ),
     };
     Some(match versions.get(step) {
         Some(version) => {
             let content_type = metadata.content_type.clone();
-            publish(name, version, &About { content_type, ..About::default() }, &previous)
+            publish(
+                name,
+                version,
+                &FileMetadata { content_type, ..FileMetadata::default() },
+                &previous,
+            )
         }
         None => publish(name, content, metadata, &previous),
     })
@@ -221,7 +232,7 @@ mod tests {
 
     #[test]
     fn versions_are_written_oldest_first_with_compare_and_set() {
-        let name = Name::new("public", "G", "a");
+        let name = ResourceName::new("public", "G", "a");
         let versions = ["1", "2"].map(str::to_owned).to_vec();
         let source = SourceConfig { content: "3".to_owned(), versions, ..SourceConfig::default() };
         let steps: Vec<_> = (0..).map_while(|step| version_change(&name, &source, step)).collect();
@@ -229,7 +240,7 @@ mod tests {
             |key: &str| steps.iter().map(|it| text(&it["publish"][key])).collect::<Vec<_>>();
         assert_eq!(field("content"), ["1", "2", "3"]);
         assert_eq!(field("only"), ["new", "-", "-"]);
-        let md5 = |text: &str| Md5::of(text.as_bytes()).to_string();
+        let md5 = |text: &str| Md5::compute(text.as_bytes()).to_string();
         assert_eq!(field("expectedMd5"), ["-".to_owned(), md5("1"), md5("2")]);
     }
 }

@@ -8,20 +8,20 @@ use futures_util::future::LocalBoxFuture;
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
-use crate::administer::client::{Answer, OutgoingRequest};
-use crate::administer::data::Name;
-use crate::administer::migrate::item::Key;
+use crate::administer::client::{ApiResponse, OutgoingRequest};
+use crate::administer::data::ResourceName;
+use crate::administer::migrate::item::ItemKey;
 use crate::administer::migrate::sides::Side;
-use crate::administer::nacos::{Address, Transport};
-use crate::text::pairs::{Form, Pairs};
+use crate::administer::nacos::{Address, NacosTransport};
+use crate::text::pairs::{Form, FormParams};
 
 /// The data of one cluster. Each item is a string: the content of a config or beta release, the name of a
 /// namespace, or a metadata value of an instance.
 #[derive(Default)]
-pub(super) struct Cluster {
-    pub(super) items: BTreeMap<Key, String>,
+pub(super) struct FakeCluster {
+    pub(super) items: BTreeMap<ItemKey, String>,
     /// The config, the operation and the content of each history record.
-    pub(super) history: Vec<(Key, &'static str, String)>,
+    pub(super) history: Vec<(ItemKey, &'static str, String)>,
     /// The `modifyTime` of every config.
     pub(super) clock: u64,
     /// The only valid token, or `None` if authentication is disabled.
@@ -30,8 +30,8 @@ pub(super) struct Cluster {
     pub(super) drops_rows: bool,
 }
 
-impl Cluster {
-    pub(super) fn set(&mut self, key: &Key, value: Option<String>) {
+impl FakeCluster {
+    pub(super) fn set(&mut self, key: &ItemKey, value: Option<String>) {
         let old = match value.clone() {
             Some(value) => self.items.insert(key.clone(), value),
             None => self.items.remove(key),
@@ -40,16 +40,16 @@ impl Cluster {
             (Some(old), new) => Some((if new.is_some() { "U" } else { "D" }, old)),
             (None, new) => new.map(|new| ("I", new)),
         };
-        if let (Key::Config(_), Some((operation, content))) = (key, record) {
+        if let (ItemKey::Config(_), Some((operation, content))) = (key, record) {
             self.history.push((key.clone(), operation, content));
         }
     }
 
-    fn md5(&self, key: &Key) -> Option<String> {
-        self.items.get(key).map(|content| Md5::of(content.as_bytes()).to_string())
+    fn md5(&self, key: &ItemKey) -> Option<String> {
+        self.items.get(key).map(|content| Md5::compute(content.as_bytes()).to_string())
     }
 
-    fn page(&self, list_key: &str, row: impl Fn(&Key, &String) -> Option<Value>) -> Value {
+    fn page(&self, list_key: &str, row: impl Fn(&ItemKey, &String) -> Option<Value>) -> Value {
         let rows = self.items.iter().filter_map(|(key, value)| row(key, value));
         let rows: Vec<_> = rows.skip(usize::from(self.drops_rows)).collect();
         json!({"totalCount": rows.len(), "pagesAvailable": 1, list_key: rows})
@@ -69,14 +69,14 @@ impl Cluster {
             return self
                 .change(&serde_json::from_slice::<Value>(&request.body).unwrap()["changes"][0]);
         }
-        let pairs = Pairs::parse(query, Form::UrlEncoded(&request.body)).unwrap();
+        let pairs = FormParams::parse(query, Form::UrlEncoded(&request.body)).unwrap();
         let get = |name: &str| pairs.first(name).unwrap().unwrap_or_default().into_owned();
         let header =
             |name| request.headers.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
         let namespace = Some(get("tenant") + &get("namespaceId")).filter(|id| !id.is_empty());
         let namespace = namespace.unwrap_or_else(|| "public".to_owned());
-        let name = Name::new(&namespace, &get("group"), &get("dataId"));
-        let (config, beta) = (Key::Config(name.clone()), Key::Beta(name));
+        let name = ResourceName::new(&namespace, &get("group"), &get("dataId"));
+        let (config, beta) = (ItemKey::Config(name.clone()), ItemKey::Beta(name));
         let (key, value) = match (request.method.as_str(), path.trim_start_matches("/nacos/v1")) {
             ("GET", route) => return self.read(route, &get, &namespace, [&config, &beta]),
             ("POST", "/cs/configs") if header("betaIps").is_some() => (beta, Some(get("content"))),
@@ -88,9 +88,9 @@ impl Cluster {
                 (config, Some(get("content")))
             }
             ("DELETE", "/cs/configs") => (if get("beta") == "true" { beta } else { config }, None),
-            ("DELETE", "/console/namespaces") => (Key::Namespace(namespace), None),
+            ("DELETE", "/console/namespaces") => (ItemKey::Namespace(namespace), None),
             (_, "/console/namespaces") => (
-                Key::Namespace(get("customNamespaceId") + &get("namespace")),
+                ItemKey::Namespace(get("customNamespaceId") + &get("namespace")),
                 Some(get("namespaceName") + &get("namespaceShowName")),
             ),
             (method, "/ns/instance") => {
@@ -109,7 +109,7 @@ impl Cluster {
         let field = |key: &str| part[key].as_str().map(str::to_owned);
         let [namespace, group, name] =
             ["namespace", "group", "dataId"].map(|key| field(key).unwrap());
-        let key = Key::Config(Name::new(&namespace, &group, &name));
+        let key = ItemKey::Config(ResourceName::new(&namespace, &group, &name));
         if self.md5(&key) != field("expectedMd5") {
             return (409, json!({"error": "md5 mismatch", "change": 1}));
         }
@@ -122,12 +122,12 @@ impl Cluster {
         route: &str,
         get: &dyn Fn(&str) -> String,
         namespace: &str,
-        [config, beta]: [&Key; 2],
+        [config, beta]: [&ItemKey; 2],
     ) -> (u16, Value) {
         let body = match route {
             "/console/namespaces" => {
-                let row = |(key, name): (&Key, &String)| {
-                    matches!(key, Key::Namespace(_))
+                let row = |(key, name): (&ItemKey, &String)| {
+                    matches!(key, ItemKey::Namespace(_))
                         .then(|| json!({"namespace": key.namespace(), "namespaceShowName": name}))
                 };
                 let rows = self.items.iter().filter_map(row).chain([json!({"namespace": ""})]);
@@ -142,7 +142,7 @@ impl Cluster {
                 json!({"content": content, "md5": self.md5(config), "type": "text", "modifyTime": self.clock})
             })),
             "/cs/configs" => self.page("pageItems", |key, content| {
-                let Key::Config(name) = key else { return None };
+                let ItemKey::Config(name) = key else { return None };
                 (name.namespace == namespace || namespace == "*").then(|| {
                     json!({"tenant": name.namespace, "group": name.group, "dataId": name.name,
                         "content": content})
@@ -166,7 +166,7 @@ impl Cluster {
             "/ns/catalog/service" => json!({"service": {}, "clusters": [{"name": "DEFAULT"}]}),
             "/ns/catalog/instances" => {
                 let rows = self.items.iter().filter_map(|(key, value)| {
-                    let Key::Instance(_, Address { ip, port, .. }) = key else { return None };
+                    let ItemKey::Instance(_, Address { ip, port, .. }) = key else { return None };
                     Some(json!({"ip": ip, "port": port, "ephemeral": false, "metadata": {"value": value}}))
                 });
                 json!({"list": rows.collect::<Vec<_>>()})
@@ -178,13 +178,13 @@ impl Cluster {
     }
 }
 
-pub(super) fn instance_key(port: u64) -> Key {
+pub(super) fn instance_key(port: u64) -> ItemKey {
     let address = Address { ip: "127.0.0.1".to_owned(), port, cluster: "DEFAULT".to_owned() };
-    Key::Instance(Name::new("public", "G", "db"), address)
+    ItemKey::Instance(ResourceName::new("public", "G", "db"), address)
 }
 
 /// What happens to a request.
-pub(super) enum Fault {
+pub(super) enum InjectedFault {
     None,
     /// The server returns this response without handling the request.
     Respond(u16, Value),
@@ -198,35 +198,35 @@ pub(super) enum Fault {
 
 /// The environment of a simulated `follow` process.
 pub(super) trait Network {
-    fn cluster(&self, side: Side) -> &RefCell<Cluster>;
-    fn next_fault(&self, side: Side, is_write: bool) -> Fault;
+    fn cluster(&self, side: Side) -> &RefCell<FakeCluster>;
+    fn next_fault(&self, side: Side, is_write: bool) -> InjectedFault;
     fn kill(&self);
 }
 
 /// A connection to one side.
-pub(super) struct Connection {
+pub(super) struct FakeConnection {
     pub(super) network: Rc<dyn Network>,
     pub(super) side: Side,
     pub(super) token: Cell<Option<u64>>,
 }
 
-impl Transport for Connection {
+impl NacosTransport for FakeConnection {
     fn send<'a>(
         &'a self,
         request: &'a OutgoingRequest<'a>,
-    ) -> LocalBoxFuture<'a, Result<Answer, String>> {
+    ) -> LocalBoxFuture<'a, Result<ApiResponse, String>> {
         Box::pin(async move {
             let handle =
                 || self.network.cluster(self.side).borrow_mut().handle(request, self.token.get());
             let (status, body) =
                 match self.network.next_fault(self.side, request.method != hyper::Method::GET) {
-                    Fault::None => handle(),
-                    Fault::Respond(status, body) => (status, body),
-                    Fault::LoseResponse => {
+                    InjectedFault::None => handle(),
+                    InjectedFault::Respond(status, body) => (status, body),
+                    InjectedFault::LoseResponse => {
                         handle();
                         return Err("connection reset".to_owned());
                     }
-                    Fault::Kill { is_handled } => {
+                    InjectedFault::Kill { is_handled } => {
                         if is_handled {
                             handle();
                         }
@@ -234,7 +234,7 @@ impl Transport for Connection {
                         std::future::pending().await
                     }
                 };
-            Ok(Answer { status, revision: None, body: body.to_string().into() })
+            Ok(ApiResponse { status, revision: None, body: body.to_string().into() })
         })
     }
 

@@ -11,13 +11,13 @@ use std::rc::Rc;
 use serde_json::json;
 use tokio::sync::Notify;
 
-use super::fake_server::{Cluster, Connection, Fault, Network, instance_key};
+use super::fake_server::{FakeCluster, FakeConnection, InjectedFault, Network, instance_key};
 use super::*;
 use crate::administer::migrate::baseline::{Baseline, state_name};
-use crate::administer::migrate::decision::ConflictPolicy;
-use crate::administer::migrate::log::Level;
+use crate::administer::migrate::decision::SyncConflictPolicy;
+use crate::administer::migrate::log::SyncLogLevel;
 use crate::administer::migrate::sync::SyncOptions;
-use crate::administer::nacos::{Login, NACOS, QUORATE};
+use crate::administer::nacos::{NACOS, NacosLogin, QUORATE};
 
 const SEEDS: u64 = 10;
 const RESTARTS: usize = 25;
@@ -25,9 +25,9 @@ const RESTARTS: usize = 25;
 struct World {
     seed: u64,
     random: Cell<u64>,
-    clusters: Pair<RefCell<Cluster>>,
+    clusters: PerSide<RefCell<FakeCluster>>,
     /// The side on which each item was last edited, and the value that the user gave it.
-    expected: RefCell<BTreeMap<Key, (Side, Option<String>)>>,
+    expected: RefCell<BTreeMap<ItemKey, (Side, Option<String>)>>,
     edits: Cell<u64>,
     is_faulty: Cell<bool>,
     is_killed: Cell<bool>,
@@ -38,17 +38,17 @@ impl World {
     fn new(seed: u64) -> Rc<Self> {
         let names = ["public", "dev", "never-created"]
             .into_iter()
-            .flat_map(|namespace| ["a", "b"].map(|id| Name::new(namespace, "G", id)));
-        let mut keys: Vec<_> = names.map(Key::Config).collect();
-        keys.extend(["dev", "test"].map(|id| Key::Namespace(id.to_owned())));
+            .flat_map(|namespace| ["a", "b"].map(|id| ResourceName::new(namespace, "G", id)));
+        let mut keys: Vec<_> = names.map(ItemKey::Config).collect();
+        keys.extend(["dev", "test"].map(|id| ItemKey::Namespace(id.to_owned())));
         keys.extend([1, 2].map(instance_key));
         // A beta release can be found only through its config, so this one is never deleted.
-        let base = Name::new("public", "G", "base");
-        keys.push(Key::Beta(base.clone()));
+        let base = ResourceName::new("public", "G", "base");
+        keys.push(ItemKey::Beta(base.clone()));
         let world = Self {
             seed,
             random: Cell::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
-            clusters: Pair::default(),
+            clusters: PerSide::default(),
             expected: RefCell::new(
                 keys.into_iter().map(|key| (key, (Side::Nacos, None))).collect(),
             ),
@@ -59,7 +59,7 @@ impl World {
         };
         let mut nacos = world.clusters.nacos.borrow_mut();
         nacos.token = Some(0);
-        nacos.set(&Key::Config(base), Some("base".to_owned()));
+        nacos.set(&ItemKey::Config(base), Some("base".to_owned()));
         drop(nacos);
         Rc::new(world)
     }
@@ -73,13 +73,13 @@ impl World {
         usize::try_from(state >> 33).unwrap() % bound
     }
 
-    fn value(&self, side: Side, key: &Key) -> Option<String> {
+    fn value(&self, side: Side, key: &ItemKey) -> Option<String> {
         self.clusters[side].borrow().items.get(key).cloned()
     }
 
     /// Returns true if the stored baseline has recorded that both sides have `value`.
-    fn is_recorded(&self, key: &Key, value: Option<&String>) -> bool {
-        let state = self.value(Side::Quorate, &Key::Config(state_name())).unwrap_or_default();
+    fn is_recorded(&self, key: &ItemKey, value: Option<&String>) -> bool {
+        let state = self.value(Side::Quorate, &ItemKey::Config(state_name())).unwrap_or_default();
         let state: serde_json::Value = serde_json::from_str(&state).unwrap_or_default();
         let entry = state["items"].as_array().into_iter().flatten().find(|it| it[0] == json!(key));
         entry.map_or(value.is_none(), |entry| entry[1].is_string() && value.is_some())
@@ -91,7 +91,8 @@ impl World {
         let at = self.below(expected.len());
         let (key, (side, value)) = expected.iter_mut().nth(at).unwrap();
         // Only configs have a history that proves an interrupted write; see "Crash safety" in the guide.
-        let is_provable = || key.kind() == Kind::Config || self.is_recorded(key, value.as_ref());
+        let is_provable =
+            || key.kind() == ItemKind::Config || self.is_recorded(key, value.as_ref());
         if may_switch
             && self.value(side.other(), key) == *value
             && self.below(2) == 0
@@ -117,17 +118,17 @@ impl World {
     }
 
     /// Runs one `follow` process for some passes, or until it is killed.
-    async fn follow(self: &Rc<Self>, passes: usize, on_conflict: ConflictPolicy) {
+    async fn follow(self: &Rc<Self>, passes: usize, on_conflict: SyncConflictPolicy) {
         let connect = |side| {
             let network = Rc::<Self>::clone(self);
-            Box::new(Connection { network, side, token: Cell::new(None) })
+            Box::new(FakeConnection { network, side, token: Cell::new(None) })
         };
         let (user, password) = ("nacos".to_owned(), "secret".to_owned());
-        let login = Login { user, password, transport: connect(Side::Nacos) };
-        let nacos = Nacos::new(NACOS, connect(Side::Nacos), Some(login));
-        let quorate = Nacos::new(QUORATE, connect(Side::Quorate), None);
-        let log = |event: &Event| {
-            let is_unexpected = !self.is_faulty.get() && event.level == Level::Error;
+        let login = NacosLogin { user, password, transport: connect(Side::Nacos) };
+        let nacos = NacosClient::new(NACOS, connect(Side::Nacos), Some(login));
+        let quorate = NacosClient::new(QUORATE, connect(Side::Quorate), None);
+        let log = |event: &SyncEvent| {
+            let is_unexpected = !self.is_faulty.get() && event.level == SyncLogLevel::Error;
             let is_conflict = event.text.contains("CONFLICT");
             assert!(!is_conflict && !is_unexpected, "{event:?}, QUORATE_SEED={}", self.seed);
         };
@@ -140,11 +141,11 @@ impl World {
                 trusts_losses: true,
             };
             let syncer =
-                Syncer::new(Pair { nacos: &nacos, quorate: &quorate }, baseline, options, &log);
+                Syncer::new(PerSide { nacos: &nacos, quorate: &quorate }, baseline, options, &log);
             let namespaces = ["public", "dev", "test", "never-created"].map(str::to_owned).to_vec();
-            let selection = Selection { namespaces, versions: 0 };
-            let mirrors = Pair { nacos: Mirror::new("nacos"), quorate: Mirror::new("quorate") };
-            let mut follower = Follower::new(syncer, &selection, &mirrors);
+            let selection = MigrationScope { namespaces, versions: 0 };
+            let mirrors = PerSide { nacos: Mirror::new("nacos"), quorate: Mirror::new("quorate") };
+            let mut follower = MigrationSync::new(syncer, &selection, &mirrors);
             for _ in 0..passes {
                 let result = follower.pass().await;
                 if !self.is_faulty.get() {
@@ -165,14 +166,14 @@ impl World {
 }
 
 impl Network for World {
-    fn cluster(&self, side: Side) -> &RefCell<Cluster> {
+    fn cluster(&self, side: Side) -> &RefCell<FakeCluster> {
         &self.clusters[side]
     }
 
-    fn next_fault(&self, side: Side, is_write: bool) -> Fault {
+    fn next_fault(&self, side: Side, is_write: bool) -> InjectedFault {
         self.assert_nothing_lost();
         if self.is_killed.get() {
-            return Fault::Kill { is_handled: false };
+            return InjectedFault::Kill { is_handled: false };
         }
         let is_faulty = self.is_faulty.get();
         let mut cluster = self.clusters[side].borrow_mut();
@@ -183,23 +184,26 @@ impl Network for World {
         }
         drop(cluster);
         if !is_faulty {
-            return Fault::None;
+            return InjectedFault::None;
         }
         if self.below(40) == 0 {
             self.edit(false);
         }
         // Writes are rare, and the interesting moments are around them.
         match self.below(if is_write { 50 } else { 1500 }) {
-            0 | 1 => Fault::Kill { is_handled: false },
-            2..=4 => Fault::Kill { is_handled: true },
-            5 | 6 => Fault::LoseResponse,
-            7 => Fault::Respond(429, json!("too many requests")),
-            8 => Fault::Respond(503, json!("server is starting")),
-            9 | 10 => {
-                Fault::Respond(200, json!({"code": 500, "message": "database error", "data": null}))
+            0 | 1 => InjectedFault::Kill { is_handled: false },
+            2..=4 => InjectedFault::Kill { is_handled: true },
+            5 | 6 => InjectedFault::LoseResponse,
+            7 => InjectedFault::Respond(429, json!("too many requests")),
+            8 => InjectedFault::Respond(503, json!("server is starting")),
+            9 | 10 => InjectedFault::Respond(
+                200,
+                json!({"code": 500, "message": "database error", "data": null}),
+            ),
+            11 => {
+                InjectedFault::Respond(404, json!({"path": "/", "message": "No message available"}))
             }
-            11 => Fault::Respond(404, json!({"path": "/", "message": "No message available"})),
-            _ => Fault::None,
+            _ => InjectedFault::None,
         }
     }
 
@@ -215,14 +219,15 @@ async fn follow_never_loses_or_resurrects_one_sided_changes() {
     let seed = std::env::var("QUORATE_SEED").ok().map(|seed| seed.parse().unwrap());
     for seed in seed.map_or(1..=SEEDS, |seed| seed..=seed) {
         let world = World::new(seed);
-        let policies = [ConflictPolicy::Nacos, ConflictPolicy::Quorate, ConflictPolicy::Skip];
+        let policies =
+            [SyncConflictPolicy::Nacos, SyncConflictPolicy::Quorate, SyncConflictPolicy::Skip];
         for _ in 0..RESTARTS {
             (0..world.below(6)).for_each(|_| world.edit(true));
             world.follow(1 + world.below(3), policies[world.below(3)]).await;
             world.assert_nothing_lost();
         }
         world.is_faulty.set(false);
-        world.follow(2, ConflictPolicy::Skip).await;
+        world.follow(2, SyncConflictPolicy::Skip).await;
         for (key, (_, value)) in &*world.expected.borrow() {
             let actual = Side::BOTH.map(|side| world.value(side, key));
             assert_eq!(actual, [value.clone(), value.clone()], "{key}, QUORATE_SEED={seed}");

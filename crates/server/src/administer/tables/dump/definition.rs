@@ -7,7 +7,7 @@ use super::expression::Expression;
 use super::schema::IMPORTED_COLUMNS;
 use super::statement::Statement;
 use super::table::{Column, MAX_COLUMNS, Table};
-use super::value::{NOT_EVALUATED, Value};
+use super::value::{NOT_EVALUATED, SqlValue};
 
 /// Keywords that start an index or a constraint rather than a column.
 const CONSTRAINTS: [&str; 10] = [
@@ -54,7 +54,7 @@ enum Position {
 }
 
 fn column_definition(statement: &mut Statement<'_>) -> Result<(Column, Position), Cause> {
-    let mut column = Column { name: statement.identifier()?, default: Value::Null };
+    let mut column = Column { name: statement.identifier()?, default: SqlValue::Null };
     let mut position = Position::Unchanged;
     while !statement.is_at_item_end() {
         if statement.accept("by default") || statement.accept("as") {
@@ -133,7 +133,10 @@ fn alter_action(table: &mut Table, statement: &mut Statement<'_>) -> Result<(), 
             }
             table.fill(&column)?;
         }
-        return table.columns.as_mut().map_or(Ok(()), |columns| place(columns, column, position));
+        return table
+            .columns
+            .as_mut()
+            .map_or(Ok(()), |columns| insert_column(columns, column, position));
     }
     if statement.accept("alter") {
         statement.accept("column");
@@ -146,7 +149,11 @@ fn alter_action(table: &mut Table, statement: &mut Statement<'_>) -> Result<(), 
 }
 
 /// Adds a column to the list, or replaces the column of the same name.
-fn place(columns: &mut Vec<Column>, column: Column, position: Position) -> Result<(), Cause> {
+fn insert_column(
+    columns: &mut Vec<Column>,
+    column: Column,
+    position: Position,
+) -> Result<(), Cause> {
     let old = columns.iter().position(|it| it.name == column.name);
     columns.retain(|it| it.name != column.name);
     let index = match position {

@@ -3,7 +3,7 @@
 use super::lexer::{Lexer, Token};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Dialect {
+pub(super) enum SqlDialect {
     /// MySQL and MariaDB: a backslash in a string starts an escape sequence.
     MySql,
     /// PostgreSQL, Oracle, DM and Derby: a backslash is an ordinary character.
@@ -24,16 +24,16 @@ const STANDARD_WORDS: [&str; 8] = [
 ];
 
 /// Returns the dialect of the first distinctive token outside strings and comments, if any.
-pub(super) fn detect(script: &[u8]) -> Option<Dialect> {
+pub(super) fn detect(script: &[u8]) -> Option<SqlDialect> {
     let mut lexer = Lexer::new(script, true);
     let mut previous = Token::End;
     while !lexer.rest.is_empty() {
         lexer.skip_blanks().ok()?;
         if lexer.in_executable_comment || lexer.rest.starts_with(b"`") {
-            return Some(Dialect::MySql);
+            return Some(SqlDialect::MySql);
         }
         if lexer.rest.starts_with(b"::") || lexer.rest.starts_with(b"E'") {
-            return Some(Dialect::Standard);
+            return Some(SqlDialect::Standard);
         }
         // The dialects disagree on where these strings end, so later tokens prove nothing.
         if lexer.rest.starts_with(b"$") {
@@ -50,7 +50,7 @@ pub(super) fn detect(script: &[u8]) -> Option<Dialect> {
             || follows("replace", "into")
             || follows("duplicate", "key")
         {
-            return Some(Dialect::MySql);
+            return Some(SqlDialect::MySql);
         }
         if token.is_any(&STANDARD_WORDS)
             || follows("from", "stdin")
@@ -58,7 +58,7 @@ pub(super) fn detect(script: &[u8]) -> Option<Dialect> {
             || follows("content", "clob")
             || follows("set", "define")
         {
-            return Some(Dialect::Standard);
+            return Some(SqlDialect::Standard);
         }
         previous = token;
     }

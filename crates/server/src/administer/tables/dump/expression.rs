@@ -7,7 +7,7 @@ use super::error::Cause;
 use super::lexer::Token;
 use super::literal;
 use super::statement::{Statement, lowercase};
-use super::value::{self, FUNCTIONS, NOT_EVALUATED, Value, Values};
+use super::value::{self, FUNCTIONS, NOT_EVALUATED, SqlValue, SqlValues};
 
 /// Bounds the recursion of the parser and the evaluator. Operator chains are flat lists.
 const MAX_DEPTH: usize = 32;
@@ -29,7 +29,7 @@ const CLOCKS: [&str; 6] =
 
 #[derive(Debug)]
 pub(super) enum Expression {
-    Constant(Value),
+    Constant(SqlValue),
     Column(String),
     /// A column of the row that an upsert tried to insert: `VALUES(a)` or `excluded.a`.
     Proposed(String),
@@ -45,23 +45,26 @@ pub(super) enum Expression {
 /// The rows that an expression can refer to.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Scope<'a> {
-    pub(super) row: Option<&'a Values>,
-    pub(super) proposed: Option<&'a Values>,
+    pub(super) row: Option<&'a SqlValues>,
+    pub(super) proposed: Option<&'a SqlValues>,
     pub(super) is_mysql: bool,
 }
 
 impl Expression {
-    pub(super) fn parse(statement: &mut Statement<'_>, variables: &Values) -> Result<Self, Cause> {
+    pub(super) fn parse(
+        statement: &mut Statement<'_>,
+        variables: &SqlValues,
+    ) -> Result<Self, Cause> {
         Parser { statement, variables, depth: 0 }.or()
     }
 
     /// Parses a single operand, such as the value after `DEFAULT` in a column definition.
     pub(super) fn parse_operand(statement: &mut Statement<'_>) -> Result<Self, Cause> {
-        Parser { statement, variables: &Values::new(), depth: 0 }.cast()
+        Parser { statement, variables: &SqlValues::new(), depth: 0 }.cast()
     }
 
     /// Evaluates an expression outside any row.
-    pub(super) fn into_value(self, is_mysql: bool) -> Value {
+    pub(super) fn into_value(self, is_mysql: bool) -> SqlValue {
         if let Self::Constant(value) = self {
             return value;
         }
@@ -81,9 +84,9 @@ impl Expression {
         first.into_iter().chain(others).find_map(|item| item.missing_column(exists))
     }
 
-    pub(super) fn evaluate<'a>(&'a self, scope: Scope<'a>) -> Cow<'a, Value> {
-        let column = |row: Option<&'a Values>, name: &str| match row {
-            Some(row) => row.get(name).map_or(Cow::Owned(Value::Null), Cow::Borrowed),
+    pub(super) fn evaluate<'a>(&'a self, scope: Scope<'a>) -> Cow<'a, SqlValue> {
+        let column = |row: Option<&'a SqlValues>, name: &str| match row {
+            Some(row) => row.get(name).map_or(Cow::Owned(SqlValue::Null), Cow::Borrowed),
             None => Cow::Owned(NOT_EVALUATED),
         };
         let truth = |item: &Self| item.evaluate(scope).truth();
@@ -106,13 +109,13 @@ impl Expression {
                 combine(candidates.iter().map(equals), true)
             }
             Self::IsNull(item) => match &*item.evaluate(scope) {
-                Value::Null => Value::from_bool(true),
-                Value::Integer(_) | Value::Text(_) => Value::from_bool(false),
-                Value::Unknown(reason) => Value::Unknown(reason),
+                SqlValue::Null => SqlValue::from_bool(true),
+                SqlValue::Integer(_) | SqlValue::Text(_) => SqlValue::from_bool(false),
+                SqlValue::Unknown(reason) => SqlValue::Unknown(reason),
             },
             Self::Not(item) => {
                 let value = truth(item);
-                value.integer().map_or(value, |number| Value::from_bool(number == 0))
+                value.integer().map_or(value, |number| SqlValue::from_bool(number == 0))
             }
             Self::And(items) => combine(items.iter().map(truth), false),
             Self::Or(items) => combine(items.iter().map(truth), true),
@@ -121,13 +124,13 @@ impl Expression {
 }
 
 /// Combines truth values. One `decisive` operand decides: true for OR, false for AND.
-fn combine(operands: impl Iterator<Item = Value>, decisive: bool) -> Value {
-    let mut result = Value::from_bool(!decisive);
+fn combine(operands: impl Iterator<Item = SqlValue>, decisive: bool) -> SqlValue {
+    let mut result = SqlValue::from_bool(!decisive);
     for operand in operands {
-        if operand == Value::from_bool(decisive) {
+        if operand == SqlValue::from_bool(decisive) {
             return operand;
         }
-        if operand != Value::from_bool(!decisive) && !matches!(result, Value::Unknown(_)) {
+        if operand != SqlValue::from_bool(!decisive) && !matches!(result, SqlValue::Unknown(_)) {
             result = operand;
         }
     }
@@ -136,7 +139,7 @@ fn combine(operands: impl Iterator<Item = Value>, decisive: bool) -> Value {
 
 struct Parser<'p, 'a> {
     statement: &'p mut Statement<'a>,
-    variables: &'p Values,
+    variables: &'p SqlValues,
     depth: usize,
 }
 
@@ -261,7 +264,7 @@ impl Parser<'_, '_> {
         let value = match self.statement.token {
             Token::Text { raw, quote, escapes } => {
                 self.statement.advance();
-                Value::from_bytes(literal::decode(raw, quote, escapes))
+                SqlValue::from_bytes(literal::decode(raw, quote, escapes))
             }
             Token::Symbol(b'(') => {
                 let only = <[Expression; 1]>::try_from(self.arguments()?);
@@ -270,7 +273,7 @@ impl Parser<'_, '_> {
             Token::Symbol(b'-') => {
                 self.statement.advance();
                 let number = self.nested(Self::operand)?.into_value(false).integer();
-                number.and_then(i64::checked_neg).map_or(NOT_EVALUATED, Value::Integer)
+                number.and_then(i64::checked_neg).map_or(NOT_EVALUATED, SqlValue::Integer)
             }
             Token::Word(word @ [b'0'..=b'9', ..]) => self.number(word),
             Token::Word([b'@', ..]) => {
@@ -279,7 +282,7 @@ impl Parser<'_, '_> {
                     self.variables.get(&variable_key(name.qualifier.as_deref(), &name.name));
                 value
                     .cloned()
-                    .unwrap_or(Value::Unknown("uses a variable that the file does not set"))
+                    .unwrap_or(SqlValue::Unknown("uses a variable that the file does not set"))
             }
             Token::Word(word) => return self.word(word),
             Token::Name(_) => return self.reference(),
@@ -288,18 +291,18 @@ impl Parser<'_, '_> {
         Ok(Expression::Constant(value))
     }
 
-    fn number(&mut self, word: &[u8]) -> Value {
+    fn number(&mut self, word: &[u8]) -> SqlValue {
         self.statement.advance();
         if let Some(digits) = word.strip_prefix(b"0x") {
-            return Value::from_bytes(literal::hex(digits));
+            return SqlValue::from_bytes(literal::hex(digits));
         }
         if self.statement.accept_symbols(".") {
             if matches!(self.statement.token, Token::Word([b'0'..=b'9', ..])) {
                 self.statement.advance();
             }
-            return Value::Unknown("is a decimal number, whose text depends on the database");
+            return SqlValue::Unknown("is a decimal number, whose text depends on the database");
         }
-        lowercase(word).parse().map_or(NOT_EVALUATED, Value::Integer)
+        lowercase(word).parse().map_or(NOT_EVALUATED, SqlValue::Integer)
     }
 
     fn word(&mut self, word: &[u8]) -> Parsed {
@@ -313,15 +316,15 @@ impl Parser<'_, '_> {
         let value = if let Token::Text { raw, quote: Some(b'\''), .. } = after.token {
             after.advance();
             match (lowercase(word).as_str(), raw) {
-                ("x", _) if after.mode().is_mysql => Value::from_bytes(literal::hex(raw)),
-                ("b", b"0" | b"1") => Value::from_bool(raw == b"1"),
+                ("x", _) if after.mode().is_mysql => SqlValue::from_bytes(literal::hex(raw)),
+                ("b", b"0" | b"1") => SqlValue::from_bool(raw == b"1"),
                 ("b" | "date" | "timestamp", _) => NOT_EVALUATED,
                 _ => return Err(self.statement.expected("a value")),
             }
         } else if token.is("null") {
-            Value::Null
+            SqlValue::Null
         } else if token.is_any(&["true", "false"]) {
-            Value::from_bool(token.is("true"))
+            SqlValue::from_bool(token.is("true"))
         } else if token.is("default") || token.is_any(&CLOCKS) && after.token != Token::Symbol(b'(')
         {
             NOT_EVALUATED

@@ -5,7 +5,7 @@ use super::literal::Escapes;
 
 /// Lexical rules, which statements such as `SET sql_mode` change in the middle of a script.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Mode<'a> {
+pub(super) struct LexerMode<'a> {
     pub(super) is_mysql: bool,
     pub(super) backslash_escapes: bool,
     /// Whether double quotes enclose identifiers rather than strings.
@@ -46,7 +46,7 @@ impl Token<'_> {
 pub(super) struct Lexer<'a> {
     pub(super) rest: &'a [u8],
     pub(super) line: usize,
-    pub(super) mode: Mode<'a>,
+    pub(super) mode: LexerMode<'a>,
     /// Whether the position is inside `/*! … */`, whose content MySQL executes.
     pub(super) in_executable_comment: bool,
 }
@@ -61,8 +61,12 @@ fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
 
 impl<'a> Lexer<'a> {
     pub(super) fn new(script: &'a [u8], is_mysql: bool) -> Self {
-        let mode =
-            Mode { is_mysql, backslash_escapes: is_mysql, ansi_quotes: !is_mysql, delimiter: b";" };
+        let mode = LexerMode {
+            is_mysql,
+            backslash_escapes: is_mysql,
+            ansi_quotes: !is_mysql,
+            delimiter: b";",
+        };
         Self { rest: script, line: 1, mode, in_executable_comment: false }
     }
 
@@ -134,7 +138,7 @@ impl<'a> Lexer<'a> {
 
     pub(super) fn next(&mut self) -> Result<Token<'a>, SqlError> {
         self.skip_blanks()?;
-        let Mode { is_mysql, backslash_escapes, ansi_quotes, delimiter } = self.mode;
+        let LexerMode { is_mysql, backslash_escapes, ansi_quotes, delimiter } = self.mode;
         if self.rest.starts_with(delimiter) {
             self.take(delimiter.len());
             return Ok(Token::End);

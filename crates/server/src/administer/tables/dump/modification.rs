@@ -8,7 +8,7 @@ use super::lexer::{Lexer, Token};
 use super::literal::{self, Escapes};
 use super::statement::Statement;
 use super::table::{MAX_COLUMNS, RowId, StoredRow, Table, agree};
-use super::value::{Value, Values};
+use super::value::{SqlValue, SqlValues};
 
 /// What an insert does with a row whose key exists.
 pub(super) enum OnConflict {
@@ -31,7 +31,7 @@ fn no_such_column(name: &str) -> Cause {
 fn expression(
     table: &Table,
     statement: &mut Statement<'_>,
-    variables: &Values,
+    variables: &SqlValues,
 ) -> Result<Expression, Cause> {
     let start = *statement;
     let parsed = Expression::parse(statement, variables)?;
@@ -46,7 +46,7 @@ fn expression(
 fn assignments(
     table: &Table,
     statement: &mut Statement<'_>,
-    variables: &Values,
+    variables: &SqlValues,
 ) -> Result<Vec<Assignment>, Cause> {
     statement.list(|statement| {
         let column = statement.qualified_name()?.name;
@@ -86,7 +86,7 @@ fn target_columns(table: &mut Table, listed: Option<Vec<String>>) -> Result<Vec<
 fn new_row(
     table: &Table,
     columns: &[String],
-    values: Vec<Option<Value>>,
+    values: Vec<Option<SqlValue>>,
     line: usize,
 ) -> Result<StoredRow, Cause> {
     if values.len() != columns.len() {
@@ -97,7 +97,7 @@ fn new_row(
     }
     let mut given = table.default_row();
     given.extend(columns.iter().zip(values).filter_map(|(name, it)| Some((name.clone(), it?))));
-    let mut row = StoredRow { line, values: Values::new() };
+    let mut row = StoredRow { line, values: SqlValues::new() };
     for (column, value) in given {
         table
             .assign(&mut row.values, &column, value)
@@ -108,8 +108,8 @@ fn new_row(
 
 fn inserted_value(
     statement: &mut Statement<'_>,
-    variables: &Values,
-) -> Result<Option<Value>, Cause> {
+    variables: &SqlValues,
+) -> Result<Option<SqlValue>, Cause> {
     if statement.accept("default") {
         return Ok(None);
     }
@@ -122,7 +122,7 @@ fn inserted_value(
 fn inserted_rows(
     table: &mut Table,
     statement: &mut Statement<'_>,
-    variables: &Values,
+    variables: &SqlValues,
 ) -> Result<Vec<StoredRow>, Cause> {
     let line = statement.line;
     if statement.accept("set") {
@@ -156,7 +156,7 @@ fn inserted_rows(
 pub(super) fn insert(
     table: &mut Table,
     statement: &mut Statement<'_>,
-    variables: &Values,
+    variables: &SqlValues,
     mut action: OnConflict,
 ) -> Result<(), Cause> {
     let rows = inserted_rows(table, statement, variables)?;
@@ -228,12 +228,12 @@ fn update_row(
 fn matching_rows(
     table: &Table,
     statement: &mut Statement<'_>,
-    variables: &Values,
+    variables: &SqlValues,
 ) -> Result<Vec<RowId>, Cause> {
     let filter = if statement.accept("where") {
         expression(table, statement, variables)?
     } else {
-        Expression::Constant(Value::from_bool(true))
+        Expression::Constant(SqlValue::from_bool(true))
     };
     statement.expect_end()?;
     table.select(&filter, statement.mode().is_mysql)
@@ -242,7 +242,7 @@ fn matching_rows(
 pub(super) fn update(
     table: &mut Table,
     statement: &mut Statement<'_>,
-    variables: &Values,
+    variables: &SqlValues,
 ) -> Result<(), Cause> {
     let line = statement.line;
     statement.expect("set")?;
@@ -259,7 +259,7 @@ pub(super) fn update(
 pub(super) fn delete(
     table: &mut Table,
     statement: &mut Statement<'_>,
-    variables: &Values,
+    variables: &SqlValues,
 ) -> Result<(), Cause> {
     table.note_modification(statement.line);
     for id in matching_rows(table, statement, variables)? {
@@ -288,8 +288,8 @@ pub(super) fn copy(
             return Ok(());
         }
         let field = |raw: &[u8]| match raw {
-            b"\\N" => Some(Value::Null),
-            _ => Some(Value::from_bytes(literal::decode(raw, None, Escapes::Copy))),
+            b"\\N" => Some(SqlValue::Null),
+            _ => Some(SqlValue::from_bytes(literal::decode(raw, None, Escapes::Copy))),
         };
         let values = text.split(|byte| *byte == b'\t').take(MAX_COLUMNS + 1).map(field).collect();
         table.push(new_row(table, &columns, values, line)?);

@@ -145,20 +145,20 @@ pub(crate) struct Dump {
 /// The final state of one table.
 #[derive(Debug, Default)]
 pub(crate) struct TableData {
-    pub(crate) rows: Vec<Row>,
+    pub(crate) rows: Vec<SqlRow>,
     /// The line of the first statement that would also change rows from another file.
     pub(crate) modified_at: Option<usize>,
 }
 
 /// A row and the line that last wrote it.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Row {
+pub(crate) struct SqlRow {
     pub(crate) line: usize,
     /// Values by lowercase column name. NULL values are absent.
     pub(crate) values: BTreeMap<String, String>,
 }
 
-impl Row {
+impl SqlRow {
     /// Returns the value of a column, or an empty string for NULL.
     pub(crate) fn get(&self, column: &str) -> &str {
         self.values.get(column).map_or("", String::as_str)
@@ -166,7 +166,9 @@ impl Row {
 
     /// Returns whether the `md5` column is the digest of `content`.
     pub(crate) fn is_digest_of(&self, content: &str) -> bool {
-        Md5::of(content.as_bytes()).digits().eq_ignore_ascii_case(self.get("md5").trim().as_bytes())
+        Md5::compute(content.as_bytes())
+            .to_hex()
+            .eq_ignore_ascii_case(self.get("md5").trim().as_bytes())
     }
 
     /// Compares the `md5` column with the content. Returns `None` if the row has no MD5.

@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalog::{Catalog, Database, TableId};
 use super::definition;
-use super::dialect::Dialect;
+use super::dialect::SqlDialect;
 use super::error::{Cause, SqlError};
 use super::lexer::{Lexer, Token, is_word_byte};
 use super::modification::{self, OnConflict};
 use super::schema::{Dump, NacosTable};
 use super::statement::{QualifiedName, Statement, lowercase};
 use super::table::Table;
-use super::value::{Value, Values};
+use super::value::{SqlValue, SqlValues};
 
 /// Limit for the Nacos tables of all databases in one script.
 const MAX_TABLES: usize = 10_000;
@@ -62,10 +62,10 @@ const ROUTINES: [&str; 6] = ["event", "function", "package", "procedure", "rule"
 
 type Kinds = BTreeSet<&'static NacosTable>;
 
-struct Session<'a> {
+struct SqlSession<'a> {
     lexer: Lexer<'a>,
     catalog: Catalog,
-    variables: Values,
+    variables: SqlValues,
     /// The line, first word and text of the current statement.
     line: usize,
     verb: String,
@@ -82,11 +82,11 @@ struct Session<'a> {
     warnings: Vec<String>,
 }
 
-pub(super) fn execute(script: &[u8], dialect: Dialect) -> Result<Dump, SqlError> {
-    let mut session = Session {
-        lexer: Lexer::new(script, dialect == Dialect::MySql),
+pub(super) fn execute(script: &[u8], dialect: SqlDialect) -> Result<Dump, SqlError> {
+    let mut session = SqlSession {
+        lexer: Lexer::new(script, dialect == SqlDialect::MySql),
         catalog: Catalog::default(),
-        variables: [("@@sql_mode".to_owned(), Value::Text(String::new()))].into(),
+        variables: [("@@sql_mode".to_owned(), SqlValue::Text(String::new()))].into(),
         line: 1,
         verb: String::new(),
         text: &[],
@@ -120,7 +120,7 @@ fn write_target(verb: Token<'_>, mut statement: Statement<'_>) -> Option<Qualifi
     (!verb.is("update") || statement.token.is("set")).then_some(name)
 }
 
-impl<'a> Session<'a> {
+impl<'a> SqlSession<'a> {
     fn step(&mut self) -> Result<(), SqlError> {
         self.lexer.skip_blanks()?;
         let start = self.lexer;
@@ -425,7 +425,7 @@ impl<'a> Session<'a> {
     fn apply(
         &mut self,
         name: &QualifiedName,
-        change: impl FnOnce(&mut Table, &Values) -> Result<(), Cause>,
+        change: impl FnOnce(&mut Table, &SqlValues) -> Result<(), Cause>,
     ) {
         let Some(kind) = name.nacos_table() else { return };
         let id = self.catalog.resolve(name.qualifier.as_deref(), kind);

@@ -5,13 +5,13 @@ use super::super::error::{Cause, SqlError};
 use super::super::expression::{Expression, variable_key};
 use super::super::lexer::Token;
 use super::super::statement::{Statement, lowercase};
-use super::super::value::{NOT_EVALUATED, Value};
-use super::Session;
+use super::super::value::{NOT_EVALUATED, SqlValue};
+use super::SqlSession;
 
 /// Encodings in which the second byte of a character can be a backslash.
 const UNSAFE_ENCODINGS: [&str; 5] = ["big5", "cp932", "gb18030", "gbk", "sjis"];
 
-impl<'a> Session<'a> {
+impl<'a> SqlSession<'a> {
     /// Handles the commands of `mysql`, `psql` and SQL*Plus, which end at the end of the line.
     pub(super) fn client_command(&mut self, first: Token<'_>) -> Result<bool, SqlError> {
         let include = || Cause::unsupported("including another file");
@@ -79,7 +79,7 @@ impl<'a> Session<'a> {
             {
                 let key = variable_key(name.qualifier.as_deref(), &name.name);
                 let value = match Expression::parse(&mut statement, &self.variables) {
-                    Ok(Expression::Column(word)) if key.starts_with("@@") => Value::Text(word),
+                    Ok(Expression::Column(word)) if key.starts_with("@@") => SqlValue::Text(word),
                     Ok(parsed) if statement.is_at_item_end() => parsed.into_value(is_mysql),
                     Ok(_) | Err(_) => NOT_EVALUATED,
                 };
@@ -99,7 +99,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    fn set_variable(&mut self, key: String, value: Value) -> Result<(), Cause> {
+    fn set_variable(&mut self, key: String, value: SqlValue) -> Result<(), Cause> {
         let text = value.text().map(|text| text.to_ascii_lowercase());
         match (key.as_str(), text) {
             ("@@sql_mode", Some(modes)) => {

@@ -1,7 +1,7 @@
 //! A cursor over the tokens of one statement.
 
 use super::error::Cause;
-use super::lexer::{Lexer, Mode, Token};
+use super::lexer::{Lexer, LexerMode, Token};
 use super::schema::NacosTable;
 
 /// The lowercase name of a table or routine.
@@ -38,7 +38,7 @@ impl<'a> Statement<'a> {
         Self { lexer, token, line: lexer.line }
     }
 
-    pub(super) fn mode(&self) -> Mode<'a> {
+    pub(super) fn mode(&self) -> LexerMode<'a> {
         self.lexer.mode
     }
 

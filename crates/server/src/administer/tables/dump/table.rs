@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::{Cause, SqlError};
 use super::expression::{Expression, Scope};
-use super::schema::{IMPORTED_COLUMNS, NacosTable, OTHER_COLUMNS, Row, TableData};
-use super::value::{GENERATED, Value, Values, fold};
+use super::schema::{IMPORTED_COLUMNS, NacosTable, OTHER_COLUMNS, SqlRow, TableData};
+use super::value::{GENERATED, SqlValue, SqlValues, fold};
 
 /// Limit for the columns of one table. Nacos's widest table has 17.
 pub(super) const MAX_COLUMNS: usize = 128;
@@ -13,14 +13,14 @@ pub(super) const MAX_COLUMNS: usize = 128;
 #[derive(Debug, Clone)]
 pub(super) struct Column {
     pub(super) name: String,
-    pub(super) default: Value,
+    pub(super) default: SqlValue,
 }
 
 #[derive(Debug)]
 pub(super) struct StoredRow {
     pub(super) line: usize,
     /// NULL values are absent.
-    pub(super) values: Values,
+    pub(super) values: SqlValues,
 }
 
 /// The position of a row in insertion order.
@@ -90,33 +90,38 @@ impl Table {
     }
 
     /// Returns a row in which every column has its default value.
-    pub(super) fn default_row(&self) -> Values {
-        let mut values: Values = match &self.columns {
+    pub(super) fn default_row(&self) -> SqlValues {
+        let mut values: SqlValues = match &self.columns {
             Some(columns) => {
-                let defined = columns.iter().filter(|column| column.default != Value::Null);
+                let defined = columns.iter().filter(|column| column.default != SqlValue::Null);
                 defined.map(|column| (column.name.clone(), column.default.clone())).collect()
             }
-            None if self.kind.has_common_name() => Values::new(),
-            None => [("tenant_id".to_owned(), Value::Text(String::new()))].into(),
+            None if self.kind.has_common_name() => SqlValues::new(),
+            None => [("tenant_id".to_owned(), SqlValue::Text(String::new()))].into(),
         };
         values.extend(self.kind.serial.map(|name| (name.to_owned(), GENERATED)));
         values
     }
 
     /// Sets one column of a row that is about to be stored.
-    pub(super) fn assign(&self, row: &mut Values, column: &str, value: Value) -> Result<(), Cause> {
-        if let Value::Unknown(reason) = value
+    pub(super) fn assign(
+        &self,
+        row: &mut SqlValues,
+        column: &str,
+        value: SqlValue,
+    ) -> Result<(), Cause> {
+        if let SqlValue::Unknown(reason) = value
             && IMPORTED_COLUMNS.contains(&column)
         {
             return Err(Cause::Inexact(format!("the value of column {column} {reason}")));
         }
         let value = if self.kind.serial == Some(column) {
             // NULL requests a generated ID. Whether 0 does depends on `sql_mode`.
-            value.integer().filter(|id| *id != 0).map_or(GENERATED, Value::Integer)
+            value.integer().filter(|id| *id != 0).map_or(GENERATED, SqlValue::Integer)
         } else {
             value
         };
-        if value == Value::Null {
+        if value == SqlValue::Null {
             row.remove(column);
         } else {
             row.insert(column.to_owned(), value);
@@ -124,11 +129,11 @@ impl Table {
         Ok(())
     }
 
-    fn index_keys(&self, values: &Values) -> impl Iterator<Item = IndexKey> + use<> {
+    fn index_keys(&self, values: &SqlValues) -> impl Iterator<Item = IndexKey> + use<> {
         let serial = self
             .kind
             .serial
-            .map(|name| IndexKey::Serial(values.get(name).and_then(Value::integer)));
+            .map(|name| IndexKey::Serial(values.get(name).and_then(SqlValue::integer)));
         let folded = |name: &&str| fold(&text(values, name));
         let unique = IndexKey::Unique(self.kind.key.iter().map(folded).collect());
         serial.into_iter().chain((!self.kind.key.is_empty()).then_some(unique))
@@ -139,7 +144,7 @@ impl Table {
     }
 
     /// Returns the rows that share the primary key or the unique key with a new row.
-    pub(super) fn conflicts(&self, new: &Values, is_mysql: bool) -> Result<Vec<RowId>, Cause> {
+    pub(super) fn conflicts(&self, new: &SqlValues, is_mysql: bool) -> Result<Vec<RowId>, Cause> {
         let inexact = |reason: &str| Cause::Inexact(format!("a conflict depends on {reason}"));
         let mut found = BTreeSet::new();
         for key in self.index_keys(new) {
@@ -171,17 +176,17 @@ impl Table {
         for (id, row) in &self.rows {
             let scope = Scope { row: Some(&row.values), proposed: None, is_mysql };
             match filter.evaluate(scope).truth() {
-                Value::Unknown(reason) => {
+                SqlValue::Unknown(reason) => {
                     return Err(Cause::Inexact(format!("the WHERE condition {reason}")));
                 }
-                Value::Integer(0) | Value::Null => {}
-                Value::Integer(_) | Value::Text(_) => found.push(*id),
+                SqlValue::Integer(0) | SqlValue::Null => {}
+                SqlValue::Integer(_) | SqlValue::Text(_) => found.push(*id),
             }
         }
         Ok(found)
     }
 
-    pub(super) fn get(&self, id: RowId) -> Option<&Values> {
+    pub(super) fn get(&self, id: RowId) -> Option<&SqlValues> {
         self.rows.get(&id).map(|row| &row.values)
     }
 
@@ -228,25 +233,25 @@ impl Table {
             // History is ordered by `nid`, so a generated value must sort after the earlier ones.
             if let Some(nid) = row.values.get_mut("nid") {
                 let number = nid.integer().unwrap_or(last_nid.saturating_add(1));
-                (*nid, last_nid) = (Value::Integer(number), last_nid.max(number));
+                (*nid, last_nid) = (SqlValue::Integer(number), last_nid.max(number));
             }
             let known = row.values.into_iter().filter_map(|(name, value)| match value {
-                Value::Text(text) => Some((name, text)),
-                Value::Integer(number) => Some((name, number.to_string())),
-                Value::Null | Value::Unknown(_) => None,
+                SqlValue::Text(text) => Some((name, text)),
+                SqlValue::Integer(number) => Some((name, number.to_string())),
+                SqlValue::Null | SqlValue::Unknown(_) => None,
             });
-            Row { line: row.line, values: known.collect() }
+            SqlRow { line: row.line, values: known.collect() }
         };
         let rows = self.rows.into_values().map(convert).collect();
         Ok(TableData { rows, modified_at: self.modified_at })
     }
 }
 
-fn text(values: &Values, column: &str) -> String {
-    values.get(column).and_then(Value::text).unwrap_or_default().into_owned()
+fn text(values: &SqlValues, column: &str) -> String {
+    values.get(column).and_then(SqlValue::text).unwrap_or_default().into_owned()
 }
 
 /// Returns whether two rows have the same values in the given columns.
-pub(super) fn agree(left: &Values, right: &Values, columns: &[impl AsRef<str>]) -> bool {
+pub(super) fn agree(left: &SqlValues, right: &SqlValues, columns: &[impl AsRef<str>]) -> bool {
     columns.iter().all(|column| text(left, column.as_ref()) == text(right, column.as_ref()))
 }

@@ -179,7 +179,7 @@ fn unknown_dialect_is_decided_only_by_syntax_or_md5() {
     assert_eq!(configs(format!(r"{INSERT} ('a','C:\temp\');")), r"a=C:\temp\");
     assert_eq!(configs(format!(r#"{INSERT} ("a","\n");"#)), "a=\n");
     let with_md5 = |content: &str| {
-        let md5 = Md5::of(content.as_bytes());
+        let md5 = Md5::compute(content.as_bytes());
         format!(r"INSERT INTO config_info (data_id,content,md5) VALUES ('a','C:\temp','{md5}');")
     };
     for content in [r"C:\temp", "C:\temp"] {

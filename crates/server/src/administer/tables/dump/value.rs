@@ -9,15 +9,17 @@ use quorate_core::content::Md5;
 /// Limit for the result of a string function. It is above the maximum size of a configuration.
 const MAX_COMPUTED_BYTES: usize = 16 << 20;
 
-pub(super) const NOT_EVALUATED: Value = Value::Unknown("is computed by an unsupported expression");
-pub(super) const GENERATED: Value = Value::Unknown("depends on an ID that the database generates");
-const TOO_LARGE: Value = Value::Unknown("is larger than 16 MiB");
+pub(super) const NOT_EVALUATED: SqlValue =
+    SqlValue::Unknown("is computed by an unsupported expression");
+pub(super) const GENERATED: SqlValue =
+    SqlValue::Unknown("depends on an ID that the database generates");
+const TOO_LARGE: SqlValue = SqlValue::Unknown("is larger than 16 MiB");
 
 /// Values by column or variable name.
-pub(super) type Values = BTreeMap<String, Value>;
+pub(super) type SqlValues = BTreeMap<String, SqlValue>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Value {
+pub(super) enum SqlValue {
     Null,
     /// An integer or a boolean.
     Integer(i64),
@@ -27,7 +29,7 @@ pub(super) enum Value {
     Unknown(&'static str),
 }
 
-impl Value {
+impl SqlValue {
     pub(super) fn from_bytes(bytes: Option<Vec<u8>>) -> Self {
         match bytes.map(String::from_utf8) {
             Some(Ok(text)) => Self::Text(text),
@@ -95,25 +97,25 @@ pub(super) fn fold(text: &str) -> String {
 /// Functions that [`call`] evaluates.
 pub(super) const FUNCTIONS: [&str; 5] = ["concat", "empty_clob", "md5", "replace", "to_clob"];
 
-pub(super) fn call(function: &str, arguments: &[Cow<'_, Value>]) -> Value {
+pub(super) fn call(function: &str, arguments: &[Cow<'_, SqlValue>]) -> SqlValue {
     // Databases disagree on NULL arguments, so they make the result unknown.
     let texts: Option<Vec<_>> = arguments.iter().map(|argument| argument.text()).collect();
     let Some(texts) = texts else { return NOT_EVALUATED };
     match (function, texts.as_slice()) {
         ("concat", parts) => {
             let size: usize = parts.iter().map(|part| part.len()).sum();
-            if size > MAX_COMPUTED_BYTES { TOO_LARGE } else { Value::Text(parts.concat()) }
+            if size > MAX_COMPUTED_BYTES { TOO_LARGE } else { SqlValue::Text(parts.concat()) }
         }
-        ("empty_clob", []) => Value::Text(String::new()),
-        ("md5", [text]) => Value::Text(Md5::of(text.as_bytes()).to_string()),
-        ("to_clob", [text]) => Value::Text(text.to_string()),
-        ("replace", [text, from, _]) if from.is_empty() => Value::Text(text.to_string()),
+        ("empty_clob", []) => SqlValue::Text(String::new()),
+        ("md5", [text]) => SqlValue::Text(Md5::compute(text.as_bytes()).to_string()),
+        ("to_clob", [text]) => SqlValue::Text(text.to_string()),
+        ("replace", [text, from, _]) if from.is_empty() => SqlValue::Text(text.to_string()),
         ("replace", [text, from, to]) => {
             let added = text.matches(&**from).count().saturating_mul(to.len());
             if text.len().saturating_add(added) > MAX_COMPUTED_BYTES {
                 return TOO_LARGE;
             }
-            Value::Text(text.replace(&**from, to))
+            SqlValue::Text(text.replace(&**from, to))
         }
         _ => NOT_EVALUATED,
     }

@@ -3,7 +3,7 @@
 
 use http_body_util::Full;
 
-use super::super::super::response::tests::seen;
+use super::super::super::response::tests::response_parts;
 use super::*;
 
 const PATH: &str = "/nacos/v1/cs/configs/listener";
@@ -19,20 +19,20 @@ fn parsed(
     }
     let listening = listening.replace("^1", "%01").replace("^2", "%02");
     let form = format!("Listening-Configs={listening}");
-    parse("", Form::UrlEncoded(form.as_bytes()), PATH, &map, limit).map_err(|refused| {
-        let (status, _, body) = seen(*refused);
+    parse("", Form::UrlEncoded(form.as_bytes()), PATH, &map, limit).map_err(|rejection| {
+        let (status, _, body) = response_parts(*rejection);
         (status, body)
     })
 }
 
-fn keys_of(asked: &PollForm) -> Vec<String> {
-    asked.keys.iter().map(|it| format!("{} {:?} {}", it.key, it.md5, it.tag)).collect()
+fn describe_keys(poll_form: &PollForm) -> Vec<String> {
+    poll_form.keys.iter().map(|it| format!("{} {:?} {}", it.key, it.md5, it.tag)).collect()
 }
 
 #[test]
-fn lines_become_keys() {
+fn lines_are_parsed_into_keys() {
     let md5 = "5d41402abc4b2a76b9719d911017c592";
-    for (listening, keys, impossible, count, length) in [
+    for (listening, keys, invalid_keys, count, length) in [
         ("d^2G^2^1", vec!["d+G+public Empty 0"], "", 1, 5),
         ("d^2G^2x^2^1", vec!["d+G+public Other 0"], "", 1, 7),
         ("d^2G^2x^2public^1", vec!["d+G+public Other 1"], "", 1, 13),
@@ -47,17 +47,18 @@ fn lines_become_keys() {
         ("d^2G^2x", vec![], "", 0, 5),
         ("^2G^2^1d^2+^2x^1", vec![], "d%02+%01", 2, 10),
     ] {
-        let asked = parsed(listening, &[], 10).unwrap_or_else(|why| panic!("{listening}: {why:?}"));
-        assert_eq!(keys_of(&asked), keys, "{listening}");
+        let poll_form =
+            parsed(listening, &[], 10).unwrap_or_else(|reason| panic!("{listening}: {reason:?}"));
+        assert_eq!(describe_keys(&poll_form), keys, "{listening}");
         assert_eq!(
-            (asked.impossible.as_str(), asked.count, asked.length),
-            (impossible, count, length)
+            (poll_form.invalid_keys.as_str(), poll_form.count, poll_form.length),
+            (invalid_keys, count, length)
         );
     }
 }
 
 #[test]
-fn refusals_are_those_of_the_reference() {
+fn poll_errors_match_nacos() {
     for (listening, status, body) in [
         ("", 400, "caused: invalid probeModify;"),
         ("+", 400, "caused: invalid probeModify;"),
@@ -73,13 +74,13 @@ fn refusals_are_those_of_the_reference() {
         ("d^2G^2^2a.b^1", 400, "Param 'namespaceId/tenant' is illegal, illegal characters"),
         ("a^2G^2^1b^2G^2^1c^2G^2^1", 400, "caused: invalid probeModify;"),
     ] {
-        let (got, text) = parsed(listening, &[], 2).expect_err(listening);
-        assert_eq!(got, status, "{listening}: {text}");
+        let (actual, text) = parsed(listening, &[], 2).expect_err(listening);
+        assert_eq!(actual, status, "{listening}: {text}");
         assert!(text.contains(body), "{listening}: {text}");
     }
-    assert_eq!(parsed("a^2G^2^1b^2G^2^1a^2G^2x^1", &[], 2).map(|asked| asked.count), Ok(2));
+    assert_eq!(parsed("a^2G^2^1b^2G^2^1a^2G^2x^1", &[], 2).map(|poll_form| poll_form.count), Ok(2));
     let nothing = parse("", Form::None, PATH, &HeaderMap::new(), 1).expect_err("no parameter");
-    assert_eq!(seen(*nothing).2, "caused: invalid probeModify;");
+    assert_eq!(response_parts(*nothing).2, "caused: invalid probeModify;");
 }
 
 #[test]
@@ -90,13 +91,13 @@ fn encoding_once_or_twice_is_the_same() {
 
 #[test]
 fn headers_are_read() {
-    let asked = |headers: &[(&'static str, &str)]| {
-        let asked = parsed("d^2G^2^1", headers, 10).unwrap();
-        (asked.timeout, asked.no_hang_up, asked.version)
+    let poll_form = |headers: &[(&'static str, &str)]| {
+        let poll_form = parsed("d^2G^2^1", headers, 10).unwrap();
+        (poll_form.timeout, poll_form.no_hang_up, poll_form.version)
     };
-    assert_eq!(asked(&[]), (None, false, 200));
+    assert_eq!(poll_form(&[]), (None, false, 200));
     assert_eq!(
-        asked(&[
+        poll_form(&[
             ("long-pulling-timeout", "30000"),
             ("long-pulling-timeout-no-hangup", "TRUE"),
             ("client-version", "2.0.4"),
@@ -106,7 +107,7 @@ fn headers_are_read() {
 }
 
 #[test]
-fn versions_are_numbers() {
+fn client_version_converts_to_number() {
     for (text, number) in [
         ("2.0.0", 200),
         ("2.0.3", 203),
@@ -126,7 +127,7 @@ fn output_bytes<A, B, C, F>(_: impl FnOnce(A, B, C) -> F) -> usize {
 }
 
 #[test]
-fn a_held_poll_is_small() {
+fn held_poll_is_small() {
     let bytes = output_bytes(listen::<Full<Bytes>>);
     assert!(bytes < 768, "{bytes}");
 }

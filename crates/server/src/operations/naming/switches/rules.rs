@@ -5,18 +5,18 @@ use std::str::FromStr;
 use serde_json::{Map, Value};
 
 use super::super::{NamingCode, NamingError};
-use super::{Pace, Switches};
+use super::{CheckIntervals, Switches};
 
-type Fits<T> = Result<T, String>;
+type SwitchResult<T> = Result<T, String>;
 
-fn number<T: FromStr>(text: &str) -> Fits<T> {
+fn number<T: FromStr>(text: &str) -> SwitchResult<T> {
     text.trim().parse().map_err(|_| format!("For input string: \"{text}\""))
 }
 
-/// Parses a number that must be at least `least`.
-fn at_least(text: &str, least: u64, refusal: &str) -> Fits<u64> {
+/// Parses a number that must be at least `min`.
+fn at_least(text: &str, min: u64, message: &str) -> SwitchResult<u64> {
     let value: i64 = number(text)?;
-    u64::try_from(value).ok().filter(|value| *value >= least).ok_or_else(|| refusal.to_owned())
+    u64::try_from(value).ok().filter(|value| *value >= min).ok_or_else(|| message.to_owned())
 }
 
 fn is_true(text: &str) -> bool {
@@ -24,30 +24,30 @@ fn is_true(text: &str) -> bool {
 }
 
 /// Parses a boolean with the same spellings as instance flags.
-fn is_yes(text: &str) -> bool {
+fn parse_flag(text: &str) -> bool {
     ["true", "y", "yes", "on", "t"].iter().any(|yes| text.eq_ignore_ascii_case(yes))
 }
 
-fn pace(text: &str) -> Fits<Pace> {
+fn parse_intervals(text: &str) -> SwitchResult<CheckIntervals> {
     serde_json::from_str(text).map_err(|_| "json param invalid.".to_owned())
 }
 
-fn checked_pace(text: &str) -> Fits<Pace> {
-    let pace = pace(text)?;
-    let refusal = if pace.min < 500 {
+fn parse_checked_intervals(text: &str) -> SwitchResult<CheckIntervals> {
+    let intervals = parse_intervals(text)?;
+    let message = if intervals.min < 500 {
         "min check time for http or tcp is too small(<500)"
-    } else if pace.max < 3000 {
+    } else if intervals.max < 3000 {
         "max check time for http or tcp is too small(<3000)"
-    } else if !(0.0..=1.0).contains(&pace.factor) {
+    } else if !(0.0..=1.0).contains(&intervals.factor) {
         "malformed factor"
     } else {
-        return Ok(pace);
+        return Ok(intervals);
     };
-    Err(refusal.to_owned())
+    Err(message.to_owned())
 }
 
 /// Parses `url:status,url:status`.
-fn limited_urls(text: &str) -> Fits<Map<String, Value>> {
+fn limited_urls(text: &str) -> SwitchResult<Map<String, Value>> {
     let mut limited = Map::new();
     for entry in text.split(',') {
         let (url, status) = entry.split_once(':').ok_or("invalid input for limited urls")?;
@@ -66,24 +66,29 @@ fn limited_urls(text: &str) -> Fits<Map<String, Value>> {
 impl Switches {
     /// Sets a switch. An unknown entry is ignored.
     pub(crate) fn set(&mut self, entry: &str, value: &str) -> Result<(), NamingError> {
-        let done = match entry {
-            "pushVersion" => self.set_push_version(value),
-            "limitedUrlMap" if value.is_empty() => Ok(()),
-            "limitedUrlMap" => limited_urls(value).map(|urls| self.limited_url_map = urls),
-            "httpHealthParams" => checked_pace(value).map(|pace| self.http_health_params = pace),
-            "tcpHealthParams" => checked_pace(value).map(|pace| self.tcp_health_params = pace),
-            "mysqlHealthParams" => pace(value).map(|pace| self.mysql_health_params = pace),
-            other => self.set_number(other, value).map(|is_known| {
-                if !is_known {
-                    self.set_flag_or_text(other, value);
+        let result =
+            match entry {
+                "pushVersion" => self.set_push_version(value),
+                "limitedUrlMap" if value.is_empty() => Ok(()),
+                "limitedUrlMap" => limited_urls(value).map(|urls| self.limited_url_map = urls),
+                "httpHealthParams" => parse_checked_intervals(value)
+                    .map(|intervals| self.http_health_params = intervals),
+                "tcpHealthParams" => parse_checked_intervals(value)
+                    .map(|intervals| self.tcp_health_params = intervals),
+                "mysqlHealthParams" => {
+                    parse_intervals(value).map(|intervals| self.mysql_health_params = intervals)
                 }
-            }),
-        };
-        done.map_err(|text| NamingError::new(NamingCode::Server, text))
+                other => self.set_number(other, value).map(|is_known| {
+                    if !is_known {
+                        self.set_flag_or_text(other, value);
+                    }
+                }),
+            };
+        result.map_err(|text| NamingError::new(NamingCode::Server, text))
     }
 
     /// Sets a numeric switch. Returns false if `entry` is not one.
-    fn set_number(&mut self, entry: &str, value: &str) -> Fits<bool> {
+    fn set_number(&mut self, entry: &str, value: &str) -> SwitchResult<bool> {
         match entry {
             "distroThreshold" => {
                 let threshold: f32 = number(value)?;
@@ -95,22 +100,22 @@ impl Switches {
             }
             "clientBeatInterval" => self.client_beat_interval = number(value)?,
             "pushCacheMillis" => {
-                let refusal = "min cache time for http or tcp is too small(<10000)";
-                self.default_push_cache_millis = at_least(value, 10_000, refusal)?;
+                let message = "min cache time for http or tcp is too small(<10000)";
+                self.default_push_cache_millis = at_least(value, 10_000, message)?;
             }
             "defaultCacheMillis" => {
                 // The double space matches Nacos.
-                let refusal = "min default cache time  is too small(<1000)";
-                self.default_cache_millis = at_least(value, 1000, refusal)?;
+                let message = "min default cache time  is too small(<1000)";
+                self.default_cache_millis = at_least(value, 1000, message)?;
             }
             "serviceStatusSynchronizationPeriodMillis" => {
-                let refusal = "serviceStatusSynchronizationPeriodMillis is too small(<5000)";
-                self.service_status_synchronization_period_millis = at_least(value, 5000, refusal)?;
+                let message = "serviceStatusSynchronizationPeriodMillis is too small(<5000)";
+                self.service_status_synchronization_period_millis = at_least(value, 5000, message)?;
             }
             "serverStatusSynchronizationPeriodMillis" => {
                 // As in Nacos, the message names a different limit than the one enforced.
-                let refusal = "serverStatusSynchronizationPeriodMillis is too small(<15000)";
-                self.server_status_synchronization_period_millis = at_least(value, 1000, refusal)?;
+                let message = "serverStatusSynchronizationPeriodMillis is too small(<15000)";
+                self.server_status_synchronization_period_millis = at_least(value, 1000, message)?;
             }
             "healthCheckTimes" => self.check_times = number(value)?,
             "distroServerExpiredMillis" => self.distro_server_expired_millis = number(value)?,
@@ -134,22 +139,22 @@ impl Switches {
                 self.overridden_server_status = status.map(str::to_owned);
             }
             "defaultInstanceEphemeral" => self.default_instance_ephemeral = is_true(value),
-            "lightBeatEnabled" => self.light_beat_enabled = is_yes(value),
+            "lightBeatEnabled" => self.light_beat_enabled = parse_flag(value),
             "autoChangeHealthCheckEnabled" => {
-                self.auto_change_health_check_enabled = is_yes(value);
+                self.auto_change_health_check_enabled = parse_flag(value);
             }
             _ => {}
         }
     }
 
     /// Parses `client:1.2.3`, the minimum client version that receives UDP pushes.
-    fn set_push_version(&mut self, value: &str) -> Fits<()> {
+    fn set_push_version(&mut self, value: &str) -> SwitchResult<()> {
         let (client, version) = value.split_once(':').unwrap_or((value, ""));
         let is_number = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
         if version.split('.').count() != 3 || !version.split('.').all(is_number) {
             return Err("illegal version, must match: [0-9]+\\.[0-9]+\\.[0-9]+".to_owned());
         }
-        let held = match client {
+        let field = match client {
             "java" => &mut self.push_version_of_java,
             "python" => &mut self.push_version_of_python,
             "c" => &mut self.push_version_of_c,
@@ -157,7 +162,7 @@ impl Switches {
             "csharp" => &mut self.push_version_of_csharp,
             other => return Err(format!("unsupported client type: {other}")),
         };
-        version.clone_into(held);
+        version.clone_into(field);
         Ok(())
     }
 }
@@ -168,13 +173,13 @@ mod tests {
 
     fn set(entry: &str, value: &str) -> Result<Switches, String> {
         let mut switches = Switches::default();
-        switches.set(entry, value).map_err(|unfit| unfit.to_string())?;
+        switches.set(entry, value).map_err(|error| error.to_string())?;
         Ok(switches)
     }
 
     #[test]
-    fn wrong_values_are_refused_in_the_words_of_the_reference() {
-        for (entry, value, want) in [
+    fn invalid_values_get_nacos_messages() {
+        for (entry, value, expected) in [
             ("distroThreshold", "-1", "distroThreshold can not be zero or negative: -1.0"),
             ("clientBeatInterval", "x", "For input string: \"x\""),
             ("pushVersion", "java:1", "illegal version, must match: [0-9]+\\.[0-9]+\\.[0-9]+"),
@@ -203,7 +208,7 @@ mod tests {
             ),
             ("httpHealthParams", "{\"max\":3000,\"min\":500,\"factor\":2}", "malformed factor"),
         ] {
-            assert_eq!(set(entry, value).err().as_deref(), Some(want), "{entry} {value}");
+            assert_eq!(set(entry, value).err().as_deref(), Some(expected), "{entry} {value}");
         }
     }
 

@@ -1,8 +1,8 @@
-//! The rules of the house that no lint knows: file heads and lengths, names, dependencies,
-//! documents that must keep up with the code. Each failure says where and what to do.
+//! Repository checks that no lint covers: module docs, file lengths and names, dependencies, and
+//! docs that must match the code. Each failure names the location and the fix.
 //!
-//! Not here: that `deploy/quorate.toml` explains every setting with its default is a test beside
-//! the settings (`crates/server/src/config/tests.rs`), because it needs their list.
+//! The check that `deploy/quorate.toml` documents every setting and its default is in the settings
+//! module's tests, because it needs the list of settings.
 
 #[path = "tidy/crates.rs"]
 mod crates;
@@ -17,9 +17,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Direct dependencies that a crate may have, build dependencies included. A new one comes with a
-/// sentence in its commit: what it saves, what it drags in. Core has no openraft, tonic or axum:
-/// wire forms belong to the server.
+/// Allowed direct dependencies of each crate, including build dependencies. A commit that adds one
+/// must say what it saves and what it pulls in. Core must not use openraft, tonic or axum, because
+/// wire formats belong to the server.
 const DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "core",
@@ -138,7 +138,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().expect("the repository")
 }
 
-/// A file of the repository: its path from the root, with `/`, and its text.
+/// A repository file: its `/`-separated path from the root, and its content.
 struct File {
     path: String,
     text: String,
@@ -150,7 +150,7 @@ impl File {
     }
 }
 
-/// Every text file that people write. Build output and what tests leave behind is passed over.
+/// Returns all hand-written text files, skipping build output and test artifacts.
 fn files() -> Vec<File> {
     let root = root();
     let mut found = Vec::new();
@@ -190,7 +190,7 @@ fn has_extension(name: &str, ends: &[&str]) -> bool {
     name.rsplit_once('.').is_some_and(|(_, end)| ends.contains(&end))
 }
 
-/// Numbered lines that come under the rules of code: documents may talk about them.
+/// Returns the numbered lines of a code file. Docs and data files are exempt and yield none.
 fn code_lines(file: &File) -> impl Iterator<Item = (usize, &str)> {
     let is_code = !has_extension(&file.path, &["md", "json", "txt"]);
     file.text.lines().filter(move |_| is_code).enumerate().map(|(index, line)| (index + 1, line))
@@ -209,7 +209,10 @@ fn source_files_stay_within_line_limit() {
         (lines > MAX_FILE_LINES && !excused).then(|| format!("{}: {lines} lines", file.path))
     };
     let findings: Vec<_> = files().iter().filter(|it| it.is_source()).filter_map(long).collect();
-    assert_none("split by subject, or give a `Long file:` reason in the head", &findings);
+    assert_none(
+        "split these files by subject, or give a `Long file:` reason in the first 20 lines",
+        &findings,
+    );
 }
 
 #[test]
@@ -220,7 +223,7 @@ fn source_files_start_with_module_doc() {
         .filter(|file| file.is_source() && lacks_module_doc(file))
         .map(|file| file.path.clone())
         .collect();
-    assert_none("open with `//!`: what the file is for, and what it leaves to others", &findings);
+    assert_none("start these files with a `//!` comment that states their purpose", &findings);
 }
 
 #[test]
@@ -233,12 +236,12 @@ fn file_names_avoid_vague_words() {
     };
     let findings: Vec<_> =
         files().into_iter().map(|file| file.path).filter(|path| bad(path)).collect();
-    assert_none("name the file after what it is about; modules are name.rs", &findings);
+    assert_none("name each file after its subject, and use name.rs instead of mod.rs", &findings);
 }
 
 #[test]
 fn work_markers_cite_an_issue() {
-    // In pieces, so that this file does not find itself.
+    // Split the literals so that this file does not match itself.
     let (later, now) = (concat!("TO", "DO"), concat!("FIX", "ME"));
     let has_issue = |rest: &str| {
         let number = rest.strip_prefix("(#").and_then(|rest| rest.split_once(')'));
@@ -253,7 +256,7 @@ fn work_markers_cite_an_issue() {
             }
         }
     }
-    assert_none("name an issue, as in (#12) behind the mark, or do it now", &findings);
+    assert_none("cite an issue after the marker, as in (#12), or do the work now", &findings);
 }
 
 #[test]
@@ -274,13 +277,16 @@ fn crates_use_only_allowed_dependencies() {
             .filter(|dependency| !allowed.contains(&dependency.as_str()))
             .cloned()
             .collect();
-        assert_none(&format!("not in the list of crates/{name} (tests/tidy.rs)"), &findings);
+        assert_none(
+            &format!("dependencies of crates/{name} that tests/tidy.rs does not allow"),
+            &findings,
+        );
     }
 }
 
-/// Metrics as the sources register them: literals behind `.register(`, whose prefix a registry may
-/// add, and whole literals with the prefix wherever they stand. Crate names aside. A counter's
-/// `_total` is added where they are written out.
+/// Returns the metric names in the sources: the first argument of each `.register(` call, with the
+/// prefix added, and every literal that has the prefix, except crate names. Counters get their
+/// `_total` suffix only when they are exported.
 fn registered_metrics() -> BTreeSet<String> {
     const PREFIX: &str = "quorate_";
     const CRATES: [&str; 3] = ["quorate_core", "quorate_raft", "quorate_server"];
@@ -291,7 +297,7 @@ fn registered_metrics() -> BTreeSet<String> {
         }
         let literals = file.text.split('"').filter(|text| text.starts_with(PREFIX));
         let is_name = |text: &&str| text.bytes().all(|b| b == b'_' || b.is_ascii_alphanumeric());
-        // Tests look for what a histogram writes out.
+        // Tests refer to a histogram by its sample names.
         let family = |text: &str| {
             let ends = ["_bucket", "_sum", "_count"];
             ends.iter().find_map(|end| text.strip_suffix(end)).unwrap_or(text).to_owned()
@@ -331,10 +337,10 @@ fn metrics_page_matches_registered_metrics() {
         })
         .map(|name| (*name).to_owned())
         .collect();
-    assert_none("docs/metrics.md lists what no source registers", &stale);
+    assert_none("docs/metrics.md lists metrics that are not registered", &stale);
 }
 
-/// Names as they are written out, by kind: a histogram `x` has no sample called `x`.
+/// Alerts must use exported sample names. For example, a histogram `x` has no sample named `x`.
 #[test]
 fn alerts_reference_existing_metrics() {
     let metrics = fs::read_to_string(root().join("docs/metrics.md")).unwrap();
@@ -356,7 +362,7 @@ fn alerts_reference_existing_metrics() {
     assert!(referenced.len() > 10, "{referenced:?}");
     let missing: Vec<_> =
         referenced.into_iter().filter(|name| !samples.contains(*name)).map(str::to_owned).collect();
-    assert_none("deploy/prometheus/alerts.yaml asks for what no node has", &missing);
+    assert_none("deploy/prometheus/alerts.yaml uses metrics that do not exist", &missing);
 }
 
 #[test]
@@ -381,17 +387,17 @@ fn docs_reference_existing_files() {
             }
         }
     }
-    assert_none("the document names a file that is not there", &findings);
+    assert_none("these docs refer to files that do not exist", &findings);
 }
 
-/// Whether a run makes the file: the `.gitignore` beside it names it.
+/// Returns whether a file is generated, that is, listed in the `.gitignore` of its directory.
 fn is_generated(path: &Path) -> bool {
     let Some(name) = path.file_name().and_then(|name| name.to_str()) else { return false };
     let ignored = fs::read_to_string(path.with_file_name(".gitignore")).unwrap_or_default();
     ignored.lines().any(|line| line.strip_prefix('/') == Some(name))
 }
 
-/// The fuzz targets are built by the gate alone.
+/// Only CI builds the fuzz targets, so a normal build does not detect their stale paths.
 #[test]
 fn path_attributes_reference_existing_files() {
     let mut findings = Vec::new();
@@ -404,20 +410,21 @@ fn path_attributes_reference_existing_files() {
         let absent = named.filter(|path| !source.with_file_name(path).exists());
         findings.extend(absent.map(|path| format!("{}: {path}", file.path)));
     }
-    assert_none("a module is not where its path says", &findings);
+    assert_none("these path attributes refer to files that do not exist", &findings);
 }
 
-/// What the simulation must notice: tests/simulation/mutants.sh breaks a copy with it.
+/// tests/simulation/mutants.sh applies this patch to check that the simulation detects injected
+/// bugs.
 #[test]
 fn mutants_patch_applies_cleanly() {
     let patch = root().join("tests/simulation/mutants.patch");
     let mut apply = std::process::Command::new("git");
-    // No repository: a patch for files, wherever they lie.
+    // `git apply` also works outside a repository.
     apply.args(["apply", "--check"]).arg(&patch).current_dir(root());
     match apply.output() {
         Ok(applied) => {
             let stderr = String::from_utf8_lossy(&applied.stderr).into_owned();
-            assert!(applied.status.success(), "mend {}:\n{stderr}", patch.display());
+            assert!(applied.status.success(), "update {}:\n{stderr}", patch.display());
         }
         Err(error) => println!("SKIP the mutants: no git ({error})"),
     }
@@ -434,12 +441,15 @@ fn decisions_have_context_decision_and_consequence() {
             findings.push(format!("{}: {headings:?}", file.path));
         }
     }
-    assert_none("a decision has these three parts and no others", &findings);
+    assert_none(
+        "a decision record must have exactly the sections Context, Decision and Consequence",
+        &findings,
+    );
 }
 
 #[test]
 fn files_contain_no_machine_specific_paths() {
-    // In pieces, so that this file does not find itself.
+    // Split the literals so that this file does not match itself.
     let prefixes = [concat!("/ro", "ot/"), concat!("/wo", "rk/"), concat!("/Us", "ers/")];
     let home = concat!("/ho", "me/");
     let mut findings = Vec::new();
@@ -452,5 +462,5 @@ fn files_contain_no_machine_specific_paths() {
             }
         }
     }
-    assert_none("a path of one machine", &findings);
+    assert_none("remove these machine-specific paths", &findings);
 }

@@ -71,8 +71,10 @@ impl MariaDb {
         command.kill_on_drop(true).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let process = command.spawn().expect("mariadbd starts");
         let server = Self { home, _process: process };
-        wait_until("MariaDB answers", READY_TIMEOUT, async || server.query("select 1").await.ok())
-            .await;
+        wait_until("MariaDB to accept queries", READY_TIMEOUT, async || {
+            server.query("select 1").await.ok()
+        })
+        .await;
         server
     }
 

@@ -1,6 +1,6 @@
-//! Real clients from their registries against three nodes of which one is killed in the middle, all
-//! with the same cases; at the end a table of clients and cases, one for configurations and one for
-//! services. And applications.
+//! Interoperability tests with real Nacos clients and applications. Every client runs the same
+//! cases against three nodes, one of which is killed midway. The results are printed as two tables,
+//! for config and for naming.
 //!
 //! The default run uses one gRPC client (Java) and one HTTP client (Python); `.ci/full` uses all.
 //!
@@ -36,12 +36,13 @@ use clients::{Client, Suite};
 use harness::{Cluster, Options, quorate, wait_until};
 use serde_json::{Value, json};
 
-/// For a whole script: each of its own waits is shorter.
+/// Timeout for a whole client script. Its own timeouts are shorter.
 const RUN_TIMEOUT: Duration = Duration::from_secs(240);
-/// For a Java on a busy machine, until it has logged in.
+/// Timeout for a JVM client to start and log in on a busy machine.
 const JVM_START_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Runs a program with the addresses of so many nodes, and gives the lines that it printed.
+/// Starts a cluster of `nodes` nodes, runs a client program against it and returns its output
+/// lines.
 async fn run_with_new_cluster(name: &str, command: Command, nodes: usize) -> Vec<String> {
     let mut cluster = Cluster::start(nodes).await;
     let output = run_client(name, command, &mut cluster).await;
@@ -53,14 +54,14 @@ async fn run_with_new_cluster(name: &str, command: Command, nodes: usize) -> Vec
     output
 }
 
-/// Gives a program the addresses of all nodes.
+/// Runs a client program with the addresses of all nodes.
 async fn run_client(name: &str, command: Command, cluster: &mut Cluster) -> Vec<String> {
     let nodes: Vec<_> = cluster.clients().iter().map(|it| it.address().to_string()).collect();
     run_client_at(name, command, cluster, &nodes).await
 }
 
-/// Gives a program addresses. It prints a line for each case, wants a node killed when it prints KILL, and
-/// goes on when it reads a line.
+/// Runs a client program with these addresses and returns its output, one line per case. When it
+/// prints KILL, kills a node and sends it a line to continue.
 async fn run_client_at(
     name: &str,
     mut command: Command,
@@ -68,7 +69,7 @@ async fn run_client_at(
     addresses: &[String],
 ) -> Vec<String> {
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    // Clients keep caches and logs below these.
+    // Clients store caches and logs in these directories.
     command.env("HOME", home.path()).current_dir(home.path());
     command.args(addresses);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
@@ -92,7 +93,7 @@ async fn run_client_at(
     match result {
         Ok(status) if status.success() => {}
         Ok(status) => output.push(format!("FAIL {status}")),
-        Err(_) => output.push(format!("FAIL not done within {RUN_TIMEOUT:?}")),
+        Err(_) => output.push(format!("FAIL timed out after {RUN_TIMEOUT:?}")),
     }
     output
 }
@@ -101,7 +102,7 @@ fn assert_no_failure(name: &str, output: &[String]) {
     assert!(!output.iter().any(|line| line.starts_with("FAIL")), "{name}: {output:#?}");
 }
 
-/// A client against so many nodes, of which one is killed unless it is the only one.
+/// Runs a client's cases against `nodes` nodes. One node is killed if there are several.
 async fn check(client: Client, suite: Suite, nodes: usize) {
     let name = client.name();
     match client.command(suite).await {
@@ -118,7 +119,7 @@ async fn check(client: Client, suite: Suite, nodes: usize) {
 }
 
 #[tokio::test]
-#[ignore = "long: one more client"]
+#[ignore = "long: additional client version"]
 async fn java_1_client_passes_config_cases() {
     check(Client::Java("1.4.8"), Suite::Config, 3).await;
 }
@@ -129,13 +130,13 @@ async fn java_2_client_passes_config_cases() {
 }
 
 #[tokio::test]
-#[ignore = "long: one more client"]
+#[ignore = "long: additional client version"]
 async fn java_3_client_passes_config_cases() {
     check(Client::Java("3.2.1-2026.03.30"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
-#[ignore = "long: one more client"]
+#[ignore = "long: additional client version"]
 async fn latest_java_client_passes_config_cases() {
     check(Client::Java("3.3.0"), Suite::Config, 3).await;
 }
@@ -146,36 +147,37 @@ async fn python_1_client_passes_config_cases() {
 }
 
 #[tokio::test]
-#[ignore = "long: one more client"]
+#[ignore = "long: additional client version"]
 async fn python_2_client_passes_config_cases() {
     check(Client::Python("2.0.11"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
-#[ignore = "long: one more client"]
+#[ignore = "long: additional client version"]
 async fn python_3_client_passes_config_cases() {
     check(Client::Python("3.2.0"), Suite::Config, 3).await;
 }
 
 #[tokio::test]
-#[ignore = "long: one more client"]
+#[ignore = "long: additional client version"]
 async fn go_client_passes_config_cases() {
     check(Client::Go, Suite::Config, 3).await;
 }
 
 #[tokio::test]
-#[ignore = "long: one more client"]
+#[ignore = "long: additional client version"]
 async fn rust_client_passes_config_cases() {
     check(Client::Rust, Suite::Config, 3).await;
 }
 
 #[tokio::test]
-#[ignore = "long: one more client"]
+#[ignore = "long: additional client version"]
 async fn node_client_passes_config_cases() {
     check(Client::Node, Suite::Config, 3).await;
 }
 
-/// For nodes where rights count, whose administrator is the one that all clients here log in as.
+/// Returns options that enforce authorization, with the clients' default password for the
+/// administrator.
 fn enforcing_options(home: &Path) -> Options {
     let password = home.join("password");
     std::fs::write(&password, "nacos").unwrap();
@@ -184,7 +186,8 @@ fn enforcing_options(home: &Path) -> Options {
         .with("--first-password-file", password.to_str().unwrap())
 }
 
-/// Clients by turns, each against one node where rights count, with an API token for a password. Check 55.
+/// Runs each client against one node that enforces authorization, with an API token as its
+/// password. Check 55.
 async fn check_with_authorization(suite: Suite) {
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let options = enforcing_options(home.path());
@@ -212,15 +215,15 @@ async fn check_with_authorization(suite: Suite) {
         assert_no_failure(&name, &output);
         let read = "/nacos/v1/cs/configs?dataId=a&group=b";
         let status = async |path: &str| cluster.client(0).get_path(path).await.unwrap().status;
-        assert_eq!(status(read).await, 403, "rights do not count");
+        assert_eq!(status(read).await, 403, "authorization must be enforced");
         let with_token = format!("{read}&username=app&password={token}");
-        assert_eq!(status(&with_token).await, 404, "there is none");
+        assert_eq!(status(&with_token).await, 404, "the token must be accepted");
         run(&["token", "revoke", token.split('_').nth(1).unwrap()]).await;
-        assert_eq!(status(&with_token).await, 403, "it has ended");
+        assert_eq!(status(&with_token).await, 403, "the revoked token must be rejected");
     }
 }
 
-/// Those that log in where rights count.
+/// The clients that are tested with authentication.
 const AUTHENTICATING_CLIENTS: [Client; 10] = [
     Client::Java("1.4.8"),
     Client::Java("2.5.1"),
@@ -246,7 +249,8 @@ async fn all_clients_pass_naming_cases_with_authorization() {
     check_with_authorization(Suite::Naming).await;
 }
 
-/// Stands before a node at an address that the certificate of these tests names: HTTP, and gRPC 1000 above.
+/// Proxies a node at an address that the test certificate covers. The gRPC port is the HTTP port
+/// plus 1000.
 async fn start_proxy_at_certificate_address(
     cluster: &Cluster,
     tasks: &mut JoinSet<()>,
@@ -265,7 +269,7 @@ async fn start_proxy_at_certificate_address(
             while let Ok((mut from, _)) = listener.accept().await {
                 lines.spawn(async move {
                     let mut stream = TcpStream::connect(to).await.unwrap();
-                    // Either end may go first.
+                    // Either side may close first.
                     drop(tokio::io::copy_bidirectional(&mut from, &mut stream).await);
                 });
             }
@@ -274,7 +278,8 @@ async fn start_proxy_at_certificate_address(
     address
 }
 
-/// A client that verifies the certificate, with its login over HTTP and all else over gRPC.
+/// Runs a client that verifies the server certificate. It logs in over HTTP and uses gRPC for
+/// everything else.
 async fn check_tls(client: Client) {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/tls");
     let file = |name| fixtures.join(name).to_str().unwrap().to_owned();
@@ -310,24 +315,24 @@ async fn java_2_client_passes_config_cases_over_tls() {
 }
 
 #[tokio::test]
-#[ignore = "long: one more client"]
+#[ignore = "long: additional client version"]
 async fn go_client_passes_config_cases_over_tls() {
     check_tls(Client::Go).await;
 }
 
 #[tokio::test]
-#[ignore = "long: one more client"]
+#[ignore = "long: additional client version"]
 async fn python_2_client_passes_config_cases_over_tls() {
     check_tls(Client::Python("2.0.11")).await;
 }
 
-/// Java's client looks every five seconds whether nine tenths of this are over.
+/// Token TTL. The Java client checks every 5 s whether 90% of it has elapsed.
 const TOKEN_TTL: &str = "100s";
 
-/// Clients keep the token of their login while it counts, and some do not log in again when they are refused.
+/// Clients reuse their login token while it is valid, and some do not log in again after a denial.
 /// Check 41.
 #[tokio::test]
-#[ignore = "long: as two tokens count"]
+#[ignore = "long: runs for two token lifetimes"]
 async fn clients_keep_working_after_signing_key_rotation() {
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let options = enforcing_options(home.path()).with("--token-ttl", TOKEN_TTL);
@@ -360,7 +365,7 @@ async fn clients_keep_working_after_signing_key_rotation() {
         let login = cluster.client(0).call("POST", path).await.unwrap();
         let token = login.header("authorization").unwrap();
         let path = format!("/nacos/v1/cs/configs?dataId={key}&group=interop");
-        wait_until("its first publish", JVM_START_TIMEOUT, async || {
+        wait_until("the client's first publish", JVM_START_TIMEOUT, async || {
             let headers = [("Authorization", token)];
             let read = cluster.client(0).get_with(&path, &headers).await.unwrap();
             (read.status == 200).then_some(())

@@ -221,6 +221,12 @@ async fn login_saves_private_token_for_its_server_only() {
     let data = guarded.cluster.nodes()[0].data_dir();
     let operator = shell.json(&format!("{whoami} --data-dir {}", data.display())).await;
     assert_eq!(operator["user"], "operator", "an explicit credential wins");
+    shell.write("secret", SECRET);
+    let (home, secret) = (shell.0.path().to_str().unwrap(), shell.0.path().join("secret"));
+    let variables =
+        [("XDG_CONFIG_HOME", home), ("QUORATE_CLUSTER_SECRET_FILE", secret.to_str().unwrap())];
+    let backup = ["backup", &format!("{home}/backup"), "--server", &server];
+    quorate_with(&backup, &variables, "").await.expect_success();
 
     let other = Proxy::start("", guarded.cluster.client(0).address()).await;
     for servers in [other.url.clone(), format!("{},{server}", other.url)] {
@@ -294,7 +300,6 @@ async fn server_path_is_a_mount_point_or_a_context_path() {
     assert!(shell.run(&line).await.expect_failure().contains("authentication required"));
     for (server, expected) in [
         (format!("{direct}/nacso"), format!("a Quorate server responds at {direct}\n")),
-        (format!("{direct}/console/"), format!("a Quorate server responds at {direct}\n")),
         (format!("{mounted}/x"), format!("a Quorate server responds at {mounted}\n")),
         (format!("{}/infra", proxy.url), "no Quorate API was found under /infra;".to_owned()),
     ] {
@@ -343,8 +348,9 @@ async fn commands_work_with_another_context_path() {
             assert_eq!(content.trim(), "copied");
             shell.run(&format!("-s {server} health")).await.expect_success();
         }
-        let error = shell.run(&format!("-s {server}/nacos status")).await.expect_failure();
-        assert!(error.contains("/nacos is neither a reverse-proxy prefix nor the"), "{error}");
+        assert!(shell.run(&format!("-s {server}/nacos status")).await.success);
+        let error = shell.run(&format!("-s {server}/typo status")).await.expect_failure();
+        assert!(error.contains("/typo is neither a reverse-proxy prefix nor the"), "{error}");
     }
 }
 

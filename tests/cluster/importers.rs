@@ -256,3 +256,13 @@ async fn export_fails_when_two_names_map_to_one_file() {
     let error = fixture.run("config export ~/out").await.expect_failure();
     assert_contains(&error, &["public/G/A", "public/G/a", "map to the same file"]);
 }
+
+#[tokio::test]
+async fn apply_rejects_flat_directory_with_nested_file() {
+    let fixture = Fixture::new().await;
+    fixture.write("mixed/application.yml", "a: 1");
+    fixture.write("mixed/scripts/ci/run.sh", "true");
+    let error = fixture.run("apply -f ~/mixed").await.expect_failure();
+    assert_contains(&error, &["application.yml", "both top-level configuration files"]);
+    assert!(fixture.names().await.is_empty());
+}

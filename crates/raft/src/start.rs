@@ -190,6 +190,21 @@ async fn prepare_log(log: &mut LogStore, id: NodeId, applied: Option<LogId>) -> 
     log.truncate_conflicting(applied).await
 }
 
+fn local_node(
+    settings: &NodeSettings,
+    credentials: &Credentials,
+    last: Option<LogId>,
+) -> LocalNode {
+    LocalNode {
+        member: settings.local_member.clone(),
+        peers: sorted(&settings.peers),
+        join_only: settings.join_only,
+        command: settings.command.clone(),
+        credentials: credentials.clone(),
+        last,
+    }
+}
+
 async fn assemble(
     settings: NodeSettings,
     opened: Opened,
@@ -204,14 +219,8 @@ async fn assemble(
     // An installed snapshot may be ahead of the log.
     let applied = state.header().applied.map(|(term, index)| log_id(term, index));
     prepare_log(&mut log, id, applied).await.map_err(io_error("recover the Raft log"))?;
-    let local = Arc::new(LocalNode {
-        member: settings.local_member.clone(),
-        peers: sorted(&settings.peers),
-        join_only: settings.join_only,
-        command: settings.command.clone(),
-        credentials: credentials.clone(),
-        last: handle.last_log_id().max(handle.purged()).max(applied),
-    });
+    let last = handle.last_log_id().max(handle.purged()).max(applied);
+    let local = Arc::new(local_node(&settings, &credentials, last));
     let index = Arc::new(watch_index(&host));
     let progress = AppliedIndex::default();
     progress.advance(state.header().revision);

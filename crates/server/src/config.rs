@@ -225,15 +225,7 @@ impl Settings {
         let auto_replace_after = reader.duration("auto_replace_after", 1_000..=86_400_000, 30_000);
         let history = reader.history();
         reader.require_secret(&peer_listen, cluster_secret.as_ref());
-        let auth = reader.value("auth", auth_mode).flatten();
-        if auth.is_some_and(|mode| mode != AuthMode::Off)
-            && peers.len() > 1
-            && cluster_secret.is_none()
-        {
-            let reason = "required when authentication is enabled on a cluster of several nodes, because \
-                 the nodes derive their token signing key from it";
-            reader.reject("cluster_secret_file", reason);
-        }
+        let auth = initial_auth_mode(reader, peers.len() > 1 && cluster_secret.is_none());
         let first_password_file = reader.value("first_password_file", password_file);
         let token_ttl = reader.duration("token_ttl", 60_000..=2_592_000_000, 18_000_000);
         let token_key = reader.value("token_key_file", secret::token_key);
@@ -292,6 +284,17 @@ impl Settings {
         let dns = self.dns_listen.as_ref().is_some_and(|dns| !dns.is_loopback());
         !self.http_listen.is_loopback() || !self.grpc_listen.is_loopback() || dns
     }
+}
+
+/// Reads `auth`. A cluster of several nodes cannot enable authentication without a secret.
+fn initial_auth_mode(reader: &mut SettingsReader, cluster_lacks_secret: bool) -> Option<AuthMode> {
+    let auth = reader.value("auth", auth_mode).flatten();
+    if auth.is_some_and(|mode| mode != AuthMode::Off) && cluster_lacks_secret {
+        let reason = "required when authentication is enabled on a cluster of several nodes, because \
+                 the nodes derive their token signing key from it";
+        reader.reject("cluster_secret_file", reason);
+    }
+    auth
 }
 
 const MIB: u64 = 1024 * 1024;

@@ -136,25 +136,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         server: server.clone(),
     }));
     let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
-    tasks.spawn(
-        stop.clone().run_until_cancelled_owned(naming::run_maintenance(Arc::clone(&app.naming))),
-    );
-    tasks.spawn(
-        stop.clone()
-            .run_until_cancelled_owned(subscribe::run_notifications(Arc::clone(&app.naming))),
-    );
-    tasks.spawn(
-        stop.clone().run_until_cancelled_owned(news::run_polling(Arc::clone(&app.naming.events))),
-    );
-    tasks.spawn(stop.clone().run_until_cancelled_owned(udp::run(Arc::clone(&app.naming))));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(lock::run_sweeper(node.clone())));
-    tasks.spawn(
-        stop.clone().run_until_cancelled_owned(audit::run_checkpoints(
-            node.clone(),
-            Arc::clone(&app.audit),
-        )),
-    );
-    tasks.spawn(stop.clone().run_until_cancelled_owned(run_auth_tasks(app.clone())));
+    spawn_background_tasks(&app, &tasks, &stop);
     if let Some(dns) = dns {
         tasks.spawn(dns::serve(dns, app.clone(), tasks.clone(), stop.clone()));
     }
@@ -201,6 +183,27 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         end = Ok(ExitReason::Signal);
     }
     end.map_err(|failure| anyhow::anyhow!("node stopped after a fatal error: {failure}"))
+}
+
+/// Starts the maintenance and notification tasks, which run until `stop` is canceled.
+fn spawn_background_tasks(app: &App, tasks: &TaskTracker, stop: &CancellationToken) {
+    tasks.spawn(
+        stop.clone().run_until_cancelled_owned(naming::run_maintenance(Arc::clone(&app.naming))),
+    );
+    tasks.spawn(
+        stop.clone()
+            .run_until_cancelled_owned(subscribe::run_notifications(Arc::clone(&app.naming))),
+    );
+    tasks.spawn(
+        stop.clone().run_until_cancelled_owned(news::run_polling(Arc::clone(&app.naming.events))),
+    );
+    tasks.spawn(stop.clone().run_until_cancelled_owned(udp::run(Arc::clone(&app.naming))));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(lock::run_sweeper(app.node.clone())));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(audit::run_checkpoints(
+        app.node.clone(),
+        Arc::clone(&app.audit),
+    )));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(run_auth_tasks(app.clone())));
 }
 
 /// Transfers leadership while the node still serves, then stops the listeners, then the Raft node.

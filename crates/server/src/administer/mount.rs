@@ -78,7 +78,9 @@ pub(super) async fn find(
         if is_api(&get(client, format!("{origin}{mount}{API_PROBE}"), timeout).await?) {
             let (status, body) =
                 get(client, format!("{origin}{prefix}{CONTEXT_PROBE}"), timeout).await?;
-            if status == 200 && body == "OK" {
+            // Earlier releases ignored the path, so `/nacos` and `/console` must keep working.
+            let rest = prefix.strip_prefix(mount.as_str());
+            if status == 200 && body == "OK" || matches!(rest, Some(DEFAULT_CONTEXT | "/console")) {
                 return Ok(mount);
             }
             return Err(MountError::WrongPrefix { prefix: prefix.clone(), found: origin + &mount });

@@ -156,14 +156,16 @@ impl ArchiveEntry {
 }
 
 /// Finds the directory that results from extracting an export and compressing its directory: the
-/// one with the metadata or, without metadata, the only parent of all `GROUP/DATA-ID` files.
+/// one with the metadata or, without metadata, a directory that is named like a Nacos export.
 fn find_root(files: &[ArchiveEntry]) -> Option<String> {
     let depth = |entry: &ArchiveEntry| entry.name.matches('/').count();
     let metadata = files.iter().filter(|entry| is_metadata(base_name(&entry.name)));
     let root = match metadata.min_by_key(|entry| depth(entry)) {
         Some(metadata) => metadata.name.rsplit_once('/')?.0,
         None if files.iter().all(|entry| depth(entry) == 2) => {
-            files.first()?.name.split_once('/')?.0
+            let (root, _) = files.first()?.name.split_once('/')?;
+            // A directory with any other name could be a namespace or a group.
+            root.starts_with("nacos_config_export").then_some(root)?
         }
         None => return None,
     };

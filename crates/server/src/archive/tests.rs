@@ -234,7 +234,10 @@ fn read_normalizes_archives_from_other_tools() {
 
 #[test]
 fn read_removes_root_directory_only_if_it_holds_all_files() {
-    assert_eq!(names(&unpack(&[("x/G/a", b"1"), ("x/H/b", b"1")]).unwrap()), ["G/a", "H/b"]);
+    let export =
+        unpack(&[("nacos_config_export_1/G/a", b"1"), ("nacos_config_export_1/H/b", b"1")]);
+    assert_eq!(names(&export.unwrap()), ["G/a", "H/b"]);
+    assert!(unpack(&[("prod/G/a", b"1")]).unwrap().items.is_empty());
     assert!(unpack(&[("dev/G/a", b"1"), ("prod/G/a", b"2")]).unwrap().items.is_empty());
     assert_eq!(names(&unpack(&[("G/a", b"1"), ("G/sub/b", b"1")]).unwrap()), ["G/a"]);
 }

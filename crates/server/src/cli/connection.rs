@@ -130,6 +130,6 @@ pub(super) fn explicit_connect_options(
         data_dir: data_dir.as_deref().unwrap_or(DEFAULT_DATA_DIR).into(),
         logins_file: profile::directory(&environment).map(|path| path.join("logins.json")),
         allows_saved_login: flag("node_data_dir").is_none()
-            && flag("cluster_secret_file").is_none(),
+            && either("cluster_secret_file", "QUORATE_CLUSTER_SECRET_FILE").is_none(),
     }
 }

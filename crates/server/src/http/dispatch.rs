@@ -56,113 +56,104 @@ where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     let (method, uri) = (request.method(), request.uri());
-    let route_spec = table::find(method, uri.path(), uri.query());
-    if let Some(rejection) = reject_early(app, peer, route_spec, &request) {
-        return respond_now(app, route_spec, rejection);
+    let spec = table::find(method, uri.path(), uri.query());
+    if let Some(rejection) = reject_early(app, peer, spec, &request) {
+        return respond_now(app, spec, rejection);
     }
-    gate::authenticate_and_serve(app, peer, last, route_spec, request.map(RequestBody::Streaming))
+    gate::authenticate_and_serve(app, peer, last, spec, request.map(RequestBody::Streaming))
 }
 
 /// Calls the handler for a request that passed the route's authorization check.
 pub(super) fn serve<B>(
     app: &App,
     client: Client,
-    route_spec: &'static RouteSpec,
+    spec: &'static RouteSpec,
     request: Request<B>,
 ) -> ResponseFuture
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    if let Some(deprecated) = gone::reject_if_disabled(app, route_spec.switch, request.uri().path())
-    {
-        return respond_now(app, route_spec, deprecated);
+    if let Some(deprecated) = gone::reject_if_disabled(app, spec.switch, request.uri().path()) {
+        return respond_now(app, spec, deprecated);
     }
-    match route_spec.route {
-        HandlerId::ConfigAdmin(asked) => {
+    match spec.route {
+        HandlerId::ConfigAdmin(route) => {
             let (parts, body) = request.into_parts();
-            respond_later(app, route_spec, manage::handle(app.clone(), client, asked, parts, body))
+            respond_later(app, spec, manage::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Publish | HandlerId::Remove => {
             let (parts, body) = request.into_parts();
-            ResponseFuture::pending(serve_by_form(app.clone(), client, route_spec, parts, body))
+            ResponseFuture::pending(serve_by_form(app.clone(), client, spec, parts, body))
         }
         HandlerId::Listen => {
-            respond_later(app, route_spec, v1::listen::listen(app.clone(), client, request))
+            respond_later(app, spec, v1::listen::listen(app.clone(), client, request))
         }
         HandlerId::Get => {
             let (parts, _) = request.into_parts();
             match v1::get_now(app, &client, &parts) {
-                Some(response) => respond_now(app, route_spec, response),
-                None => respond_later(app, route_spec, v1::get_later(app.clone(), client, parts)),
+                Some(response) => respond_now(app, spec, response),
+                None => respond_later(app, spec, v1::get_later(app.clone(), client, parts)),
             }
         }
-        HandlerId::Cluster(asked) => {
+        HandlerId::Cluster(route) => {
             let (parts, body) = request.into_parts();
-            respond_later(app, route_spec, cluster::handle(app.clone(), client, asked, parts, body))
+            respond_later(app, spec, cluster::handle(app.clone(), client, route, parts, body))
         }
-        HandlerId::Changes(asked) => {
+        HandlerId::Changes(route) => {
             let (parts, body) = request.into_parts();
-            respond_later(app, route_spec, changes::handle(app.clone(), client, asked, parts, body))
+            respond_later(app, spec, changes::handle(app.clone(), client, route, parts, body))
         }
-        HandlerId::Locks(asked) => {
+        HandlerId::Locks(route) => {
             let (parts, body) = request.into_parts();
-            respond_later(
-                app,
-                route_spec,
-                locks::handle(app.clone(), client.caller, asked, parts, body),
-            )
+            respond_later(app, spec, locks::handle(app.clone(), client.caller, route, parts, body))
         }
         HandlerId::Targets => respond_later(
             app,
-            route_spec,
+            spec,
             targets::handle(app.clone(), client.caller, request.uri().path().to_owned()),
         ),
-        HandlerId::Naming(asked) => {
+        HandlerId::Naming(route) => {
             let (parts, body) = request.into_parts();
-            let request = naming::NamingRequest::new(app.clone(), client, asked, parts);
+            let request = naming::NamingRequest::new(app.clone(), client, route, parts);
             match request.try_handle_now(!body.is_end_stream()) {
-                Some(response) => respond_now(app, route_spec, response),
-                None => respond_later(app, route_spec, request.handle(body)),
+                Some(response) => respond_now(app, spec, response),
+                None => respond_later(app, spec, request.handle(body)),
             }
         }
         HandlerId::GetV3 => {
             let (parts, _) = request.into_parts();
-            respond_later(app, route_spec, v3::get(app.clone(), client, parts))
+            respond_later(app, spec, v3::get(app.clone(), client, parts))
         }
-        HandlerId::Users(asked) => {
+        HandlerId::Users(route) => {
             let (parts, body) = request.into_parts();
-            respond_later(app, route_spec, users::handle(app.clone(), client, asked, parts, body))
+            respond_later(app, spec, users::handle(app.clone(), client, route, parts, body))
         }
-        HandlerId::Access(asked) => {
+        HandlerId::Access(route) => {
             let (parts, body) = request.into_parts();
-            respond_later(app, route_spec, rights::handle(app.clone(), client, asked, parts, body))
+            respond_later(app, spec, rights::handle(app.clone(), client, route, parts, body))
         }
-        HandlerId::Audit(asked) => {
+        HandlerId::Audit(route) => {
             let (parts, _) = request.into_parts();
-            respond_later(app, route_spec, audit::handle(app.clone(), client, asked, parts))
+            respond_later(app, spec, audit::handle(app.clone(), client, route, parts))
         }
-        HandlerId::View(asked) => {
+        HandlerId::View(route) => {
             let (parts, body) = request.into_parts();
-            respond_later(app, route_spec, views::handle(app.clone(), client, asked, parts, body))
+            respond_later(app, spec, views::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Events => {
             let (parts, _) = request.into_parts();
-            respond_later(
-                app,
-                route_spec,
-                views::events::handle(app.clone(), client.caller, &parts),
-            )
+            respond_later(app, spec, views::events::handle(app.clone(), client.caller, &parts))
         }
         HandlerId::Login => {
             let (parts, body) = request.into_parts();
-            respond_later(app, route_spec, login::handle(app.clone(), client.peer, parts, body))
+            respond_later(app, spec, login::handle(app.clone(), client.peer, parts, body))
         }
-        HandlerId::Oidc(asked) => {
+        HandlerId::Oidc(route) => {
             let (parts, body) = request.into_parts();
             respond_later(
                 app,
-                route_spec,
-                login::browser::handle(app.clone(), client.peer, asked, parts, body),
+                spec,
+                login::browser::handle(app.clone(), client.peer, route, parts, body),
             )
         }
         HandlerId::Readiness(_)
@@ -178,13 +169,11 @@ where
         | HandlerId::Metrics
         | HandlerId::WrongMethod
         | HandlerId::Unknown => {
-            respond_now(app, route_spec, serve_immediate(app, &client, route_spec.route, &request))
+            respond_now(app, spec, serve_immediate(app, &client, spec.route, &request))
         }
-        HandlerId::RaftDatum => respond_later(
-            app,
-            route_spec,
-            raft::datum(app.clone(), client.caller, request.uri().clone()),
-        ),
+        HandlerId::RaftDatum => {
+            respond_later(app, spec, raft::datum(app.clone(), client.caller, request.uri().clone()))
+        }
     }
 }
 
@@ -203,40 +192,36 @@ where
         Ok(buffered) => buffered,
         Err(rejection) => return finish(&app, default_route, *rejection),
     };
-    let route_spec = table::find_by_form(&parts, &buffered.bytes).unwrap_or(default_route);
-    let response = if let Some(deprecated) =
-        gone::reject_if_disabled(&app, route_spec.switch, parts.uri.path())
-    {
-        deprecated
-    } else if let HandlerId::ConfigAdmin(asked) = route_spec.route {
-        Box::pin(manage::handle_form(app.clone(), client, asked, parts, buffered)).await
-    } else if route_spec.route == HandlerId::Publish {
-        v1::publish(app.clone(), client, parts, buffered).await
-    } else {
-        v1::remove(app.clone(), client, parts, buffered).await
-    };
-    finish(&app, route_spec, response)
+    let spec = table::find_by_form(&parts, &buffered.bytes).unwrap_or(default_route);
+    let response =
+        if let Some(deprecated) = gone::reject_if_disabled(&app, spec.switch, parts.uri.path()) {
+            deprecated
+        } else if let HandlerId::ConfigAdmin(route) = spec.route {
+            Box::pin(manage::handle_form(app.clone(), client, route, parts, buffered)).await
+        } else if spec.route == HandlerId::Publish {
+            v1::publish(app.clone(), client, parts, buffered).await
+        } else {
+            v1::remove(app.clone(), client, parts, buffered).await
+        };
+    finish(&app, spec, response)
 }
 
 /// Returns an error if the node cannot serve data yet, or if the request is a cross-site write.
 fn reject_early<B>(
     app: &App,
     peer: IpAddr,
-    route_spec: &RouteSpec,
+    spec: &RouteSpec,
     request: &Request<B>,
 ) -> Option<Response> {
-    if route_spec.route.serves_data() && !app.node.may_serve() {
+    if spec.route.serves_data() && !app.node.may_serve() {
         return Some(probe::cluster_conflict());
     }
     // Writes are not rejected here, because they wait for a leader.
-    if route_spec.route.serves_data()
-        && !route_spec.required_access.is_write()
-        && !app.node.has_state()
-    {
+    if spec.route.serves_data() && !spec.required_access.is_write() && !app.node.has_state() {
         return Some(unavailable(STARTING));
     }
     let is_cross_site =
-        route_spec.required_access.is_write() && caller::is_cross_site(request.headers(), peer);
+        spec.required_access.is_write() && caller::is_cross_site(request.headers(), peer);
     is_cross_site.then(|| {
         let message = "cross-site request rejected: a page from another site cannot make changes";
         error_page(StatusCode::FORBIDDEN, message, request.uri().path())
@@ -250,10 +235,9 @@ where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     let context = &app.http.context_path;
-    let route_spec =
-        table::find(request.method(), &context::inner(context, request.uri().path()), None);
+    let spec = table::find(request.method(), &context::inner(context, request.uri().path()), None);
     if matches!(
-        route_spec.route,
+        spec.route,
         HandlerId::Readiness(_)
             | HandlerId::Liveness(_)
             | HandlerId::ServerState(_)
@@ -286,7 +270,7 @@ fn serve_immediate<B>(
         HandlerId::Console => login::browser::redirect_callback(app, request.uri())
             .unwrap_or_else(|| console::handle(request.headers(), path)),
         HandlerId::Announcement { is_v1: is_old } => probe::announcement(query, is_old),
-        HandlerId::Members(asked) => members::handle(app, asked, (request.method(), path, query)),
+        HandlerId::Members(route) => members::handle(app, route, (request.method(), path, query)),
         HandlerId::RaftState => raft::state(app),
         HandlerId::RaftLeader => raft::leader(app),
         HandlerId::RaftPeer => raft::peer(app),
@@ -331,30 +315,30 @@ fn serve_immediate<B>(
     }
 }
 
-pub(super) fn respond_now(app: &App, route_spec: &RouteSpec, response: Response) -> ResponseFuture {
-    ResponseFuture::from_ready(finish(app, route_spec, response))
+pub(super) fn respond_now(app: &App, spec: &RouteSpec, response: Response) -> ResponseFuture {
+    ResponseFuture::from_ready(finish(app, spec, response))
 }
 
 /// Applies cache headers, the response memory budget, `Retry-After` and metrics to a response.
-pub(super) fn finish(app: &App, route_spec: &RouteSpec, mut response: Response) -> Response {
-    if route_spec.route.is_uncacheable() {
+pub(super) fn finish(app: &App, spec: &RouteSpec, mut response: Response) -> Response {
+    if spec.route.is_uncacheable() {
         default_to_no_store(response.headers_mut());
-        if route_spec.needs_budget() {
+        if spec.needs_budget() {
             response = large::charge_to_budget(app, response);
         }
     }
     if response.status() == StatusCode::SERVICE_UNAVAILABLE {
         set_retry_after(&mut response);
     }
-    app.metrics.record_response(route_spec.counted, response.status());
+    app.metrics.record_response(spec.counted, response.status());
     response
 }
 
 fn respond_later(
     app: &App,
-    route_spec: &'static RouteSpec,
+    spec: &'static RouteSpec,
     future: impl Future<Output = Response> + Send + 'static,
 ) -> ResponseFuture {
     let app = app.clone();
-    ResponseFuture::pending(async move { finish(&app, route_spec, future.await) })
+    ResponseFuture::pending(async move { finish(&app, spec, future.await) })
 }

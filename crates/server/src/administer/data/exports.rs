@@ -14,7 +14,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use encoding_rs::{Encoding, UTF_8};
 
-use self::json::{ExportSource, JsonExportError};
+use self::json::{ExportSource, JsonEntry, JsonExportError};
 use super::about::{FileMetadata, content_type_for};
 use super::folder::is_project_file;
 use super::name::{DEFAULT_GROUP, ResourceName};
@@ -139,7 +139,7 @@ impl ExportFile<'_> {
         text: &str,
         store: Option<ExportSource>,
     ) -> Result<(&'static str, Vec<ExportedPair>)> {
-        let (store, mut entries) = json::parse(text, store).map_err(|error| match error {
+        let (mut store, mut entries) = json::parse(text, store).map_err(|error| match error {
             JsonExportError::Malformed(_) | JsonExportError::UnknownObject if store.is_none() => {
                 anyhow!("{error}. {}", self.publish_hint())
             }
@@ -148,6 +148,15 @@ impl ExportFile<'_> {
             | JsonExportError::Ambiguous
             | JsonExportError::Truncated => error.into(),
         })?;
+        if self.format.is_none() && store == ExportSource::Apollo && looks_encoded(&entries) {
+            // A hand-written Consul file can omit `flags`. Its keys are paths, unlike Apollo's.
+            ensure!(
+                entries.iter().all(|entry| entry.key.contains('/')),
+                "cannot detect the format, because every value is also valid Base64; pass --format \
+                 consul to decode the values, or --format apollo to keep them"
+            );
+            store = ExportSource::Consul;
+        }
         if let (ExportSource::Apollo, [entry]) = (store, entries.as_mut_slice())
             && entry.key == "content"
             && let Some(name) = apollo_file_namespace(&self.file_name())
@@ -399,4 +408,14 @@ pub(super) fn read_archive(bytes: &[u8], namespace: &str) -> Result<TransferInpu
         input.configs.insert(name, InputConfig { content, about, source });
     }
     Ok(input)
+}
+
+/// Returns whether the entries have no Apollo comments and every value is Base64-encoded text.
+fn looks_encoded(entries: &[JsonEntry]) -> bool {
+    let is_text = |text: String| text.chars().all(|c| !c.is_control() || c.is_ascii_whitespace());
+    let values = entries.iter().filter_map(|entry| entry.value.as_deref());
+    let mut values = values.filter(|value| !value.is_empty()).peekable();
+    entries.iter().all(|entry| entry.comment.is_none())
+        && values.peek().is_some()
+        && values.all(|value| base64_text(value).is_some_and(is_text))
 }

@@ -172,6 +172,16 @@ impl Folder<'_> {
                     let source = entry.source();
                     input.invalid.push(format!("{source}: misplaced file, {EXPECTED_LAYOUT}"));
                 }
+                // Otherwise one nested file would hide the files of a flat Spring directory.
+                [file]
+                    if (file.starts_with("application") || file.starts_with("bootstrap"))
+                        && matches!(content_type_for(file), "yaml" | "properties") =>
+                {
+                    input.invalid.push(format!(
+                        "{file}: the directory has both top-level configuration files and files at \
+                         NAMESPACE/GROUP/DATA-ID; move one kind to another directory"
+                    ));
+                }
                 _ => input.ignored.push(entry.source()),
             }
         }

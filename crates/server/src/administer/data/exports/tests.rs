@@ -66,6 +66,14 @@ fn format_is_detected_from_content() {
 }
 
 #[test]
+fn base64_values_without_flags_are_never_stored_undecoded() {
+    let consul = parse("a.json", r#"[{"key":"app/db","value":"amRiYw=="}]"#).unwrap();
+    assert_eq!(contents(&consul), ["dev/app/db=jdbc"]);
+    let error = parse("a.json", r#"[{"key":"db","value":"amRiYw=="}]"#).map(drop).unwrap_err();
+    assert!(format!("{error:#}").contains("--format consul"), "{error:#}");
+}
+
+#[test]
 fn format_flag_overrides_detection() {
     for (format, text, expected) in [
         (FileFormat::Consul, r#"[{"key":"G/a","value":"YQ=="}]"#, "dev/G/a=a"),

@@ -1,5 +1,7 @@
 //! Two-way synchronization by `migrate follow`: the baseline, conflicts, logins and failures.
 
+mod data_loss;
+
 use std::convert::Infallible;
 use std::process::Stdio;
 use std::sync::Arc;

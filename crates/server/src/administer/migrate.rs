@@ -197,11 +197,17 @@ impl MigrateTask {
         let mut copier = self.copier(&quorate, admin, baseline, saves_baseline);
         match self.step {
             MigrationStep::Plan | MigrationStep::Copy => {
+                if saves_baseline {
+                    let warning = "a migration is in progress: `follow` deletes the imported \
+                        configurations that Nacos does not have";
+                    source.warnings.push(warning.to_owned());
+                }
                 Ok(self.printout(&copier.copy(&source).await?))
             }
             MigrationStep::Verify => {
                 copier.admin = None;
-                Ok(Verification::from_plan(copier.copy(&source).await?)
+                let plan = copier.copy(&source).await?;
+                Ok(Verification::from_plan(plan, source.unsupported_releases)
                     .printout(self.is_json, false))
             }
             MigrationStep::Follow(_) | MigrationStep::Finish { .. } => {

@@ -38,6 +38,8 @@ const DEFAULT_CONTEXT_PATH: &str = "/nacos";
 const PAGE_ROWS: usize = 100;
 /// Stops a listing from a server that ignores the page number.
 const MAX_PAGES: u64 = 10_000;
+/// How often a list is read again because rows were deleted during paging.
+const MAX_LIST_RETRIES: usize = 3;
 
 /// A table row, by column name. Null columns are absent.
 pub(super) type ColumnValues = BTreeMap<String, String>;
@@ -239,7 +241,24 @@ impl NacosClient {
 
     /// Returns all rows of a paged list. `path` ends with `?` or `&`.
     async fn pages(&self, path: &str, page_size: usize) -> Result<Vec<Value>, NacosApiError> {
+        for _ in 0..=MAX_LIST_RETRIES {
+            if let Some(rows) = self.read_pages(path, page_size).await? {
+                return Ok(rows);
+            }
+        }
+        let reason = "rows keep being deleted while the list is read; try again later";
+        Err(self.malformed(path, reason))
+    }
+
+    /// Reads a paged list once. Returns `None` if it shrank, because a row may then have moved to a page that
+    /// was already read.
+    async fn read_pages(
+        &self,
+        path: &str,
+        page_size: usize,
+    ) -> Result<Option<Vec<Value>>, NacosApiError> {
         let mut rows = Vec::new();
+        let mut previous_total = None::<u64>;
         // The total can change between pages. A complete list has at least the smallest total.
         let mut min_total = None::<u64>;
         for number in 1..=MAX_PAGES {
@@ -253,6 +272,11 @@ impl NacosClient {
             rows.extend(items);
             let received = u64::try_from(rows.len()).unwrap_or(u64::MAX);
             let total = page["totalCount"].as_u64().or(page["count"].as_u64());
+            // A list that is now empty has no row to skip.
+            if total.zip(previous_total).is_some_and(|(now, before)| (1..before).contains(&now)) {
+                return Ok(None);
+            }
+            previous_total = total;
             min_total = min_total.into_iter().chain(total).min();
             let is_last = match page["pagesAvailable"].as_u64() {
                 Some(pages) => number >= pages,
@@ -262,7 +286,7 @@ impl NacosClient {
                 return match min_total.filter(|total| received < *total) {
                     Some(total) => Err(self
                         .malformed(path, format!("incomplete list, {received} of {total} rows"))),
-                    None => Ok(rows),
+                    None => Ok(Some(rows)),
                 };
             }
         }
@@ -329,7 +353,8 @@ fn split_path(urls: &str) -> (String, String) {
 fn is_not_found(response: &ApiResponse) -> bool {
     let page: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     let message = page["message"].as_str().unwrap_or_default();
-    let is_unknown_route = response.body.trim_ascii_start().starts_with(b"<")
+    let is_unknown_route = response.body.trim_ascii().is_empty()
+        || response.body.trim_ascii_start().starts_with(b"<")
         || response.body.starts_with(b"404 page")
         || (page["path"].is_string() && (message.is_empty() || message.starts_with("No ")));
     response.status == 404 && !is_unknown_route
@@ -378,6 +403,7 @@ mod tests {
             (r#"{"code":20004,"message":"resource not found"}"#, true),
             (r#"{"status":404,"message":"No message available","path":"/nacos/v1"}"#, false),
             ("<html>404 Not Found</html>", false),
+            ("", false),
         ] {
             let response = ApiResponse { status: 404, revision: None, body: body.into() };
             assert_eq!(is_not_found(&response), expected, "{body}");

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail};
-use quorate_core::content::Md5;
+use quorate_core::content::{MAX_CONTENT_UNITS, Md5};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -15,6 +15,7 @@ use super::sides::{PerSide, Side};
 use crate::access::rules::{MIGRATION_DATA_ID, RULES_GROUP};
 use crate::administer::data::{CurrentConfig, DEFAULT_NAMESPACE, FileMetadata, ResourceName};
 use crate::administer::nacos::NacosClient;
+use crate::parameters::is_longer;
 
 /// The format of the state. Earlier releases wrote no version and no baseline.
 const VERSION: u32 = 1;
@@ -108,6 +109,11 @@ pub(super) enum OwnershipLost {
     #[error("another `quorate migrate follow` has taken over")]
     Replaced,
 }
+
+/// The state does not fit in one config.
+#[derive(Debug, thiserror::Error)]
+#[error("the migration state exceeds 10 MiB; migrate fewer namespaces at a time with --namespaces")]
+pub(super) struct BaselineTooLarge;
 
 /// The state as last read, plus the changes that are not saved yet.
 #[derive(Default)]
@@ -223,6 +229,9 @@ impl Baseline {
                 (self.header.from, self.header.follower) = (Some(from), Some(id));
             }
             let text = self.serialize()?;
+            if is_longer(&text, MAX_CONTENT_UNITS) {
+                return Err(BaselineTooLarge.into());
+            }
             let metadata =
                 FileMetadata { content_type: Some("json".to_owned()), ..FileMetadata::default() };
             let stored = CurrentConfig::new(

@@ -7,7 +7,7 @@ use anyhow::Result;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::CONCURRENCY;
-use super::baseline::Baseline;
+use super::baseline::{Baseline, BaselineTooLarge};
 use super::inventory::Inventory;
 use super::item::{Fingerprint, HIDDEN_DATA_KEY, ItemKey};
 use super::progress::Progress;
@@ -16,6 +16,7 @@ use super::services::{ServiceComparison, compare, copy_service};
 use super::sides::PerSide;
 use crate::administer::client::ApiClient;
 use crate::administer::nacos::{GrayRule, NacosApiError, NacosClient, NacosService, Namespace};
+use crate::administer::show::print_error;
 
 /// Copies to Quorate, or reports what a copy would do.
 pub(super) struct Copier<'a> {
@@ -59,10 +60,20 @@ impl Copier<'_> {
     }
 
     async fn save(&mut self) -> Result<()> {
-        if self.saves_baseline && !self.is_dry_run {
-            self.baseline.save(self.quorate).await?;
+        if !self.saves_baseline || self.is_dry_run {
+            return Ok(());
         }
-        Ok(())
+        match self.baseline.save(self.quorate).await {
+            Err(error) if error.is::<BaselineTooLarge>() => {
+                print_error(&format!(
+                    "warning: {error}. The copy continues without a baseline, so `follow` will undo \
+                     deletions made before it starts"
+                ));
+                self.saves_baseline = false;
+                Ok(())
+            }
+            result => result,
+        }
     }
 
     /// Returns true if an item that Quorate lacks was copied before. Copying it again would undo a deletion.
@@ -72,9 +83,8 @@ impl Copier<'_> {
 
     /// Records that both clusters have an item.
     fn record(&mut self, key: &ItemKey, nacos: Fingerprint, quorate: Fingerprint) {
-        let entry = self.baseline.get(key);
-        // If only Quorate differs from an existing baseline, `follow` has yet to sync that change.
-        let hides_change = nacos != quorate && entry.agreed.nacos.as_ref() == Some(&nacos);
+        // If the item has a baseline, a difference is a change that `follow` has yet to sync.
+        let hides_change = nacos != quorate && self.baseline.get(key).agreed != PerSide::default();
         if !hides_change {
             self.baseline.agree(key, PerSide { nacos: Some(nacos), quorate: Some(quorate) });
         }

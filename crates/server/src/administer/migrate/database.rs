@@ -42,12 +42,17 @@ impl Inventory {
         for row in rows("config_info_gray") {
             match parse_rule(&text(&row, "gray_rule")) {
                 Some(rule) => all.add_release(&row, rule),
-                None => all.notes.push(format!(
-                    "{} (gray release {}): Quorate supports only beta and tag rules, not {}",
-                    config_name(&row),
-                    text(&row, "gray_name"),
-                    text(&row, "gray_rule"),
-                )),
+                None => {
+                    let name = config_name(&row);
+                    let label = format!("{name} (gray release {})", text(&row, "gray_name"));
+                    all.notes.push(format!(
+                        "{label}: Quorate supports only beta and tag rules, not {}",
+                        text(&row, "gray_rule"),
+                    ));
+                    if !is_reserved(&name) {
+                        all.unsupported_releases.push(label);
+                    }
+                }
             }
         }
         for row in rows("config_info_beta") {
@@ -190,6 +195,7 @@ mod tests {
         assert_eq!(config.metadata.tags.as_deref(), Some("eu,db"));
         assert_eq!(all.releases.iter().map(|it| &it.1.content).collect::<Vec<_>>(), ["current"]);
         assert!(all.notes.len() == 1 && all.notes[0].contains("tagv2"), "{:?}", all.notes);
+        assert_eq!(all.unsupported_releases, ["public/G/a (gray release )"]);
         assert_eq!((all.configs.len(), all.namespaces.len()), (2, 1));
 
         let selection = MigrationScope { namespaces: vec!["dev".to_owned()], versions: 0 };

@@ -62,6 +62,8 @@ pub(super) struct Inventory {
     pub(super) unreadable: BTreeSet<ResourceName>,
     /// Gray releases. Their configs need not exist.
     pub(super) releases: Vec<(ResourceName, GrayRelease)>,
+    /// The names of gray releases whose rule Quorate does not support. Each also has a note.
+    pub(super) unsupported_releases: Vec<String>,
     pub(super) services: Vec<NacosService>,
     /// Null if the source has no naming switches.
     pub(super) switches: Value,

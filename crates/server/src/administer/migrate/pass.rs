@@ -82,7 +82,8 @@ impl<'a> MigrationSync<'a> {
     /// Runs one pass.
     ///
     /// # Errors
-    /// A cluster cannot be listed, the state cannot be saved, or this process no longer owns the sync.
+    /// A cluster cannot be listed, no item can be read, the state cannot be saved, or this process no longer
+    /// owns the sync.
     pub(super) async fn pass(&mut self) -> Result<()> {
         let servers = self.syncer.servers;
         self.syncer.baseline.refresh(servers.quorate).await?;
@@ -121,6 +122,7 @@ impl<'a> MigrationSync<'a> {
                 self.sync_instances(instances).await?;
             }
         }
+        self.syncer.check_reads()?;
         instances?;
         self.previous_conditions = std::mem::take(&mut self.conditions);
         Ok(())
@@ -207,6 +209,12 @@ impl<'a> MigrationSync<'a> {
         betas.extend(
             changed.chain(due.clone()).map(|name| (ItemKey::Beta(name), PerSide::default())),
         );
+        for (key, listed) in &mut betas {
+            if let Some(name) = key.config_name() {
+                let config = ItemKey::Config(name.clone());
+                *listed = configs.map(|all| all.get(&config).cloned());
+            }
+        }
         for key in due.into_iter().map(ItemKey::Config) {
             let listed = configs.map(|all| all.get(&key).cloned());
             candidates.insert(key, listed);
@@ -265,11 +273,9 @@ impl<'a> MigrationSync<'a> {
             let known: Vec<_> = entries
                 .filter(|(key, entry)| self.is_selected(kind, key) && entry.agreed[side].is_some())
                 .map(|(key, _)| key)
+                .filter(|key| listed[side.other()].contains_key(*key))
                 .collect();
-            let is_lost = |key: &&&ItemKey| {
-                !listed[side].contains_key(**key) && listed[side.other()].contains_key(**key)
-            };
-            let lost = known.iter().filter(is_lost).count();
+            let lost = known.iter().filter(|key| !listed[side].contains_key(**key)).count();
             if is_mass_deletion(lost, known.len())
                 && options.may_write(side.other(), kind)
                 && !options.trusts_losses

@@ -1,8 +1,8 @@
 //! Applies the three-way decision to items and keeps the baseline correct across crashes.
 //!
 //! A batch has five steps: read both sides, decide, save the intended writes, write, and save the new
-//! baseline. Decisions use only reads of single items, never a list, so an incomplete list cannot cause a
-//! deletion.
+//! baseline. Decisions use reads of single items, so an incomplete list cannot cause a deletion. A deletion
+//! also requires that the list lacks the item, because the guard against mass deletion sees only lists.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,10 +27,13 @@ const MAX_DEFERRED_PASSES: u64 = 16;
 const READ_BACK_PAUSE: Duration = Duration::from_millis(100);
 const MAX_READ_BACKS: usize = 30;
 const HISTORY_ATTEMPTS: usize = 2;
+/// A pass in which every read failed is a failed pass once this many reads in a row have failed.
+const MAX_FAILED_READS: usize = 10;
 
 type Fingerprints = PerSide<Option<Fingerprint>>;
 
-/// An item that may need syncing, with the digests that the lists show for it.
+/// An item that may need syncing, with the digests that the lists show for it. A beta release has the
+/// digests of its config.
 pub(super) type Candidates = BTreeMap<ItemKey, PerSide<Option<String>>>;
 
 /// How `follow` treats differences.
@@ -78,6 +81,30 @@ enum SyncStep {
     Write(Box<SyncWrite>),
 }
 
+/// The results of the reads of single items.
+#[derive(Default)]
+struct ReadHealth {
+    consecutive_failures: usize,
+    /// Whether a read succeeded in this pass.
+    has_succeeded: bool,
+    /// The last failure in this pass.
+    last_error: Option<NacosApiError>,
+}
+
+impl ReadHealth {
+    fn record(&mut self, error: Option<&NacosApiError>) {
+        match error {
+            None => (self.consecutive_failures, self.has_succeeded) = (0, true),
+            // An invalid name says nothing about the server.
+            Some(error) if error.is_invalid_request() => {}
+            Some(error) => {
+                self.consecutive_failures = self.consecutive_failures.saturating_add(1);
+                self.last_error = Some(error.clone());
+            }
+        }
+    }
+}
+
 /// Syncs items between the two clusters.
 pub(super) struct Syncer<'a> {
     pub(super) servers: PerSide<&'a NacosClient>,
@@ -87,6 +114,7 @@ pub(super) struct Syncer<'a> {
     /// The number of the current pass.
     pub(super) pass: u64,
     deferred: BTreeMap<ItemKey, Deferred>,
+    reads: ReadHealth,
 }
 
 fn fingerprint(item: Option<&MigrationItem>) -> Option<Fingerprint> {
@@ -108,7 +136,25 @@ impl<'a> Syncer<'a> {
         options: SyncOptions,
         log: &'a dyn Fn(&SyncEvent),
     ) -> Self {
-        Self { servers, baseline, options, log, pass: 0, deferred: BTreeMap::new() }
+        let reads = ReadHealth::default();
+        Self { servers, baseline, options, log, pass: 0, deferred: BTreeMap::new(), reads }
+    }
+
+    /// Ends a pass.
+    ///
+    /// # Errors
+    /// Every read of a single item failed, so nothing was synced.
+    pub(super) fn check_reads(&mut self) -> Result<()> {
+        let has_succeeded = std::mem::take(&mut self.reads.has_succeeded);
+        let is_failing = !has_succeeded && self.reads.consecutive_failures >= MAX_FAILED_READS;
+        let Some(error) = self.reads.last_error.take().filter(|_| is_failing) else {
+            return Ok(());
+        };
+        // A pass that skipped the deferred items would look like a recovery.
+        for deferred in self.deferred.values_mut() {
+            deferred.retry_at_pass = 0;
+        }
+        Err(anyhow::Error::new(error).context("cannot read any item"))
     }
 
     /// Syncs the candidates. A failure of one item is logged and does not affect the others.
@@ -138,7 +184,8 @@ impl<'a> Syncer<'a> {
     ) -> Result<Vec<(&'k ItemKey, Box<SyncWrite>)>> {
         let mut steps = Vec::new();
         let this = &*self;
-        let reads = batch.iter().map(|key| async move { (*key, this.next_step(key).await) });
+        let reads =
+            batch.iter().map(|key| async move { (*key, this.next_step(key, candidates).await) });
         let mut reads = stream::iter(reads).buffered(CONCURRENCY / 2);
         while let Some((key, step)) = reads.next().await {
             match step {
@@ -149,6 +196,7 @@ impl<'a> Syncer<'a> {
         drop(reads);
         let mut writes = Vec::new();
         for (key, step) in steps {
+            self.reads.record(step.as_ref().err());
             match step {
                 Ok(SyncStep::Agree(agreed)) => {
                     self.deferred.remove(key);
@@ -202,7 +250,11 @@ impl<'a> Syncer<'a> {
     }
 
     /// Reads both sides of an item and decides what to do.
-    async fn next_step(&self, key: &ItemKey) -> Result<SyncStep, NacosApiError> {
+    async fn next_step(
+        &self,
+        key: &ItemKey,
+        candidates: &Candidates,
+    ) -> Result<SyncStep, NacosApiError> {
         let items = self.servers.try_map(|server| MigrationItem::read(server, key)).await?;
         let current = items.map(|item| fingerprint(item.as_ref()));
         let BaselineEntry { mut agreed, pending } = self.baseline.get(key);
@@ -237,6 +289,10 @@ impl<'a> Syncer<'a> {
             return Ok(SyncStep::Hold(agreed, event));
         }
         let value = current[source].clone();
+        if value.is_none() && self.contradicts_list(key, source, candidates).await? {
+            let event = SyncEvent::warn("deletion deferred: the item is missing but still listed");
+            return Ok(SyncStep::Hold(agreed, event.with("item", key).with("cluster", source)));
+        }
         let changes_content = content_md5(value.as_ref()) != content_md5(current[target].as_ref());
         let last_record_id = if let ItemKey::Config(name) = key
             && changes_content
@@ -248,6 +304,21 @@ impl<'a> Syncer<'a> {
         let entry =
             BaselineEntry { agreed, pending: Some(PendingWrite { target, value, last_record_id }) };
         Ok(SyncStep::Write(Box::new(SyncWrite { entry, source, items, is_conflict })))
+    }
+
+    /// Returns true if an item that `side` reports as missing was in its list at the start of the pass. Beta
+    /// releases are not listed, so the check applies to their config.
+    async fn contradicts_list(
+        &self,
+        key: &ItemKey,
+        side: Side,
+        candidates: &Candidates,
+    ) -> Result<bool, NacosApiError> {
+        let is_listed = candidates.get(key).is_some_and(|listed| listed[side].is_some());
+        if is_listed && let ItemKey::Beta(name) = key {
+            return Ok(self.servers[side].config(name).await?.content().is_none());
+        }
+        Ok(is_listed)
     }
 
     /// Returns true if there is evidence that a pending write reached its target, which now has `current`.
@@ -290,7 +361,11 @@ impl<'a> Syncer<'a> {
         if write.is_conflict {
             let event = conflict(key).with("winner", source);
             (self.log)(&match replaced.map(MigrationItem::attributes) {
-                Some(Some(attributes)) => event.with("replaced", attributes),
+                Some(Some(attributes)) => {
+                    // `with` uses the alternate format, which would pretty-print the JSON.
+                    let compact = attributes.to_string();
+                    event.with("replaced", compact)
+                }
                 Some(None) => event.with("replaced", format!("kept in the history of {target}")),
                 None => event.with("replaced", format!("a deletion in {target}")),
             });

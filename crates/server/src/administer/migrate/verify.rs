@@ -97,9 +97,14 @@ impl Verification {
         Ok(result)
     }
 
-    /// Converts the plan for copying a database dump.
-    pub(super) fn from_plan(plan: CopyReport) -> Self {
-        let mut result = Self { warnings: plan.warnings, ..Self::default() };
+    /// Converts the plan for copying a database dump. The releases that Quorate does not support count as
+    /// missing.
+    pub(super) fn from_plan(plan: CopyReport, unsupported_releases: Vec<String>) -> Self {
+        let mut result = Self {
+            warnings: plan.warnings,
+            only_in_nacos: unsupported_releases,
+            ..Self::default()
+        };
         result.warnings.extend(plan.notes);
         for (kind, tally) in plan.kinds {
             if kind == "configurations" {
@@ -353,7 +358,14 @@ pub(super) async fn finish(
 ) -> Result<CommandOutput> {
     if !is_forced {
         let baseline = Baseline::load(servers.quorate).await?;
-        let result = Verification::run(servers, selection, &baseline).await?;
+        // The whole baseline is deleted, so all of its namespaces are verified.
+        let mut scope = selection.clone();
+        if !scope.namespaces.is_empty() {
+            let mut ids = baseline.header().unlisted_namespaces.clone();
+            ids.extend(baseline.entries().map(|(key, _)| key.namespace().to_owned()));
+            scope.namespaces.extend(ids);
+        }
+        let result = Verification::run(servers, &scope, &baseline).await?;
         if !result.is_equal() || !result.nacos_clients().is_empty() {
             let text = if is_json {
                 format!("{:#}\n", json!({"finished": false, "compared": result}))

@@ -14,6 +14,7 @@ use super::super::about::{FileMetadata, MetadataFile, content_type_for};
 use super::super::exports::{MAX_FILE_BYTES, has_extension, read_archive};
 use super::super::folder::can_be_file;
 use super::super::name::ResourceName;
+use super::input::is_migration_state;
 use super::pluralize;
 use crate::administer::show::print_error;
 use crate::archive::{self, ArchiveItem, Format};
@@ -67,6 +68,7 @@ impl ExportTask {
                 names.push(ResourceName::new(&row.namespace, &row.group, &row.data_id));
             }
         }
+        names.retain(|name| !is_migration_state(name));
         Ok(names)
     }
 }

@@ -6,9 +6,11 @@ use anyhow::{Error, Result};
 use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{DataId, Group, InvalidKey, NamespaceId};
 
-use super::super::CommandContext;
 use super::super::about::FileMetadata;
 use super::super::name::ResourceName;
+use super::super::{CommandContext, DEFAULT_NAMESPACE};
+use crate::access::rules::{MIGRATION_DATA_ID, RULES_GROUP};
+use crate::administer::show::print_error;
 use crate::parameters::is_longer;
 use crate::text::pairs::encoded;
 
@@ -62,12 +64,19 @@ impl TransferInput {
         }
     }
 
-    /// Moves the configurations that cannot be published to `empty` or `invalid`.
+    /// Moves the configurations that cannot be published to `empty` or `invalid`, and drops the
+    /// migration state with a warning.
     ///
     /// # Errors
     /// Fails if the server must be asked about a name and is unreachable.
     pub(in crate::administer) async fn validate(&mut self, ctx: &CommandContext) -> Result<()> {
         for (name, config) in std::mem::take(&mut self.configs) {
+            if is_migration_state(&name) {
+                print_error(&format!(
+                    "warning: skipped {name}: only `quorate migrate` writes the migration state"
+                ));
+                continue;
+            }
             let is_blank = config.content.trim().is_empty();
             if is_blank && self.layout == Layout::Export {
                 self.empty.push(name);
@@ -87,6 +96,14 @@ impl TransferInput {
         }
         Ok(())
     }
+}
+
+/// Returns whether a configuration holds the baseline of `quorate migrate`. It is never transferred: with an
+/// old baseline, `follow` would revert the configurations that were restored with it.
+pub(super) fn is_migration_state(name: &ResourceName) -> bool {
+    name.namespace == DEFAULT_NAMESPACE
+        && name.group == RULES_GROUP
+        && name.name == MIGRATION_DATA_ID
 }
 
 /// Describes a content of `bytes` bytes that exceeds the server's limit.

@@ -13,10 +13,12 @@ use crate::administer::data::{
     split_batches,
 };
 use crate::administer::migrate::CONCURRENCY;
+use crate::administer::migrate::baseline::PendingWrite;
 use crate::administer::migrate::inventory::{Inventory, SourceConfig};
 use crate::administer::migrate::item::{Fingerprint, ItemKey};
 use crate::administer::migrate::progress::Progress;
 use crate::administer::migrate::report::Tally;
+use crate::administer::migrate::sides::Side;
 use crate::administer::nacos::NacosApiError;
 
 /// Configs whose earlier versions are written together.
@@ -65,31 +67,57 @@ impl Copier<'_> {
             }
         }
         tally.same = agreed.len();
+        self.record_configs(&agreed, &rows);
         let rejections = if self.is_dry_run {
             self.dry_run(&planned).await?
         } else {
+            // If the copy is interrupted, `follow` can still tell which configs it wrote.
+            for it in &planned {
+                let value = Some(it.source.fingerprint());
+                let pending = PendingWrite { target: Side::Quorate, value, last_record_id: None };
+                self.set_pending(it.name, Some(pending));
+            }
+            self.save().await?;
             self.write(&planned).await?
         };
+        let mut written = Vec::new();
         for PlannedWrite { name, source, .. } in &planned {
+            self.set_pending(name, None);
             match rejections.get(name) {
                 Some(reason) => tally.refused.push(format!("{name}: {reason}")),
                 None => {
                     tally.add_copied(name.to_string());
-                    agreed.push((name, source));
+                    written.push((*name, *source));
                 }
             }
         }
         if !self.is_dry_run && !planned.is_empty() {
             rows = self.catalog(source).await?;
         }
-        for (name, config) in agreed {
+        self.record_configs(&written, &rows);
+        Ok(tally)
+    }
+
+    fn set_pending(&mut self, name: &ResourceName, pending: Option<PendingWrite>) {
+        let key = ItemKey::Config(name.clone());
+        let mut entry = self.baseline.get(&key);
+        entry.pending = pending;
+        self.baseline.set(&key, entry);
+    }
+
+    /// Records the baseline of configs that both clusters have. `rows` is Quorate's catalog.
+    fn record_configs(
+        &mut self,
+        configs: &[(&ResourceName, &SourceConfig)],
+        rows: &BTreeMap<ResourceName, Value>,
+    ) {
+        for &(name, config) in configs {
             let nacos = config.fingerprint();
             // Other content is a change made since the copy, so it is not part of the baseline.
             let stored = rows.get(name).map(row_fingerprint);
             let stored = stored.filter(|stored| stored.content_md5() == nacos.content_md5());
             self.record(&ItemKey::Config(name.clone()), nacos.clone(), stored.unwrap_or(nacos));
         }
-        Ok(tally)
     }
 
     /// Lists Quorate's configs in the namespaces of the source.

@@ -4,10 +4,10 @@
 //! The check that `deploy/quorate.toml` documents every setting and its default is in the settings
 //! module's tests, because it needs the list of settings.
 
-#[path = "tidy/crates.rs"]
-mod crates;
-#[path = "tidy/door.rs"]
-mod door;
+#[path = "tidy/authorization.rs"]
+mod authorization;
+#[path = "tidy/cycles_and_type_names.rs"]
+mod cycles_and_type_names;
 #[path = "tidy/filters.rs"]
 mod filters;
 #[path = "tidy/layers.rs"]

@@ -19,7 +19,7 @@ use crate::measure::{median, median_confidence_interval};
 use crate::options::Options;
 use crate::publish::wait_until_idle;
 use crate::report::{self, Table};
-use crate::{decision, echo, get, http, nodes};
+use crate::{echo, get, http, nodes, policy};
 
 /// Number of connections, each with one request in flight.
 const CLIENTS: usize = 64;
@@ -49,7 +49,7 @@ struct Trial {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    decision::run();
+    policy::run();
     let mut table = Table::new(&[
         "load",
         "ops/s",

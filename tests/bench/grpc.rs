@@ -23,7 +23,7 @@ use crate::report::{self, LOAD_HEADER, Table, at_most};
 use crate::{get, wait};
 
 mod client;
-mod lane;
+mod raw_connection;
 
 /// Value size in bytes.
 pub(crate) const SIZE: usize = 128;

@@ -6,17 +6,17 @@
 //! missed target is printed but does not fail the run, because the machine may have been busy.
 #![expect(clippy::print_stdout, reason = "the benchmark prints its results to stdout")]
 
+mod authorization;
 mod chart;
 mod cluster;
 mod compare;
 mod control;
-mod decision;
 mod echo;
 mod etcd;
+mod failover;
 mod fleet;
 mod get;
 mod grpc;
-mod handover;
 mod http;
 mod load;
 mod measure;
@@ -24,24 +24,24 @@ mod naming;
 mod nodes;
 mod options;
 mod overwrite;
+mod policy;
 mod poll;
 mod process;
 mod publish;
 mod report;
-mod rights;
 mod rnacos;
-mod sends;
+mod send_baseline;
 mod snapshot;
 mod start;
-/// Provides `crate::text::pattern` for the server's policy module, which `decision` includes.
-mod text {
-    pub(crate) use crate::decision::pattern;
+/// Provides `crate::codec::glob` for the server's policy module, which `policy` includes.
+mod codec {
+    pub(crate) use crate::policy::glob;
 }
 mod wait;
 mod waiters;
 
+use crate::options::{Options, Scenario};
 use clap::Parser;
-use options::{Options, Scenario};
 
 fn main() -> anyhow::Result<()> {
     let options = Options::parse();
@@ -55,7 +55,7 @@ fn main() -> anyhow::Result<()> {
         return echo::serve();
     }
     if scenario == Scenario::Sends {
-        return sends::serve();
+        return send_baseline::serve();
     }
     let limit = process::raise_open_files()?;
     let mut options = options;
@@ -76,7 +76,7 @@ fn main() -> anyhow::Result<()> {
         get::run(&options)?;
     }
     if all || scenario == Scenario::Rights {
-        rights::run(&options)?;
+        authorization::run(&options)?;
     }
     if all || scenario == Scenario::Poll {
         poll::run(&options, limit)?;
@@ -94,7 +94,7 @@ fn main() -> anyhow::Result<()> {
         snapshot::run(&options)?;
     }
     if all || scenario == Scenario::Handover {
-        handover::run(&options)?;
+        failover::run(&options)?;
     }
     Ok(())
 }

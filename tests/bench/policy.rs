@@ -3,15 +3,15 @@
 
 #![allow(dead_code, unused_imports, reason = "the benchmark uses only part of the policy module")]
 
-#[path = "../../crates/server/src/text/pattern.rs"]
-pub(crate) mod pattern;
-#[path = "../../crates/server/src/access/rules.rs"]
-mod rules;
+#[path = "../../crates/server/src/codec/glob.rs"]
+pub(crate) mod glob;
+#[path = "../../crates/server/src/auth/policy.rs"]
+mod server_policy;
 
 use std::hint::black_box;
 use std::time::Instant;
 
-use self::rules::{Action, PermissionSet, ResourceKind, ResourcePath};
+use self::server_policy::{Action, PermissionSet, ResourceKind, ResourcePath};
 use crate::report::{Table, at_most};
 
 /// Target for one decision, in nanoseconds.

@@ -13,7 +13,6 @@ mod gaps;
 mod harness;
 #[path = "../simulation/history.rs"]
 mod history;
-mod judge;
 #[path = "../simulation/invariant/linearizable.rs"]
 mod linearizable;
 mod listener;
@@ -21,6 +20,7 @@ mod net;
 #[path = "../simulation/invariant/phantom.rs"]
 mod phantom;
 mod services;
+mod verify;
 mod world;
 
 use std::process::Command;

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use crate::gaps::{self, Timeline};
 use crate::harness::{Client, Key, Node, Options, READY_TIMEOUT, TestRng, wait_until};
 use crate::history::History;
-use crate::{client, faults, judge, listener, net, services};
+use crate::{client, faults, listener, net, services, verify};
 
 pub(crate) const NODES: usize = 3;
 const WRITERS: usize = 6;
@@ -175,7 +175,7 @@ async fn run_scenario(length: Duration) {
         outages: Mutex::default(),
         started: now,
     });
-    judge::remote_admin_denied(&world).await;
+    verify::remote_admin_denied(&world).await;
     let mut busy = JoinSet::new();
     // Not a blocking task: after a panic, the runtime would wait for that forever.
     let probed = Arc::clone(&world);
@@ -214,12 +214,12 @@ async fn run_scenario(length: Duration) {
     world.is_over.store(true, Ordering::Relaxed);
     busy.join_all().await;
     probe.join().expect("the stall probe");
-    judge::write_gaps(&world, end);
-    judge::converged(&world, &nodes).await;
+    verify::write_gaps(&world, end);
+    verify::converged(&world, &nodes).await;
     services::converged(&world).await;
     listening.abort_all();
     report(&world, &done, elapsed_seconds);
-    judge::history(&world);
+    verify::history(&world);
     let violations = world.violations.lock();
     assert!(
         violations.is_empty(),

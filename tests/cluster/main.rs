@@ -1,81 +1,20 @@
 //! Black-box tests of the `quorate` binary. They run real processes, and kill, pause, corrupt and
 //! restart them.
+//!
+//! The tests are grouped by subject: [`raft`], [`storage`], [`auth`], [`config`], [`naming`], [`http`],
+//! [`grpc`], [`cli`] and [`node`].
 
 #![cfg(test)]
 
 #[path = "../harness/harness.rs"]
 mod harness;
 
-mod access_changes;
-mod audit;
-mod away;
-mod backup;
-mod certificates;
-mod cli_admin;
-mod cli_data;
-mod console;
-mod crash;
-mod damage;
-mod datagrams;
-mod decide;
-mod disclosure;
-mod disk;
-mod dns;
-mod door;
-mod endurance;
-mod error_causes;
-mod failure;
-mod files;
-mod finish;
-mod form;
-mod give_up_data;
+mod auth;
+mod cli;
+mod config;
 mod grpc;
-mod handover;
-mod identity;
-mod import;
-mod importers;
-mod instances;
-mod issuers;
-mod latency;
-mod leadership;
-mod listeners;
-mod lock_expiry;
-mod locks;
-mod logins;
-mod membership;
-mod migrate;
-mod migrate_sync;
-mod oidc_providers;
-mod others;
-mod outbound;
-mod passwords;
-mod past;
-mod patterns;
-mod permissions;
-mod poll;
-mod process;
-mod proxies;
-mod reach;
-mod read;
-mod restart;
-mod restore_revision;
-mod rights;
-mod routes;
-mod secret;
-mod server_list;
-mod services;
-mod settings;
-mod snapshots;
-mod sql_import;
-mod systemd;
-mod targets;
-mod tls;
-mod tls_files;
-mod tools;
-mod traces;
-mod typed;
-mod unequal;
-mod upgrade;
-mod views;
-mod vote;
-mod withdrawn;
+mod http;
+mod naming;
+mod node;
+mod raft;
+mod storage;

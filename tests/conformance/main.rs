@@ -17,17 +17,17 @@ mod exchange;
 mod grpc;
 #[path = "../harness/harness.rs"]
 mod harness;
+mod import_export;
 mod naming;
-mod transfer;
 mod vector;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use harness::{Client, Cluster, GrpcClient, Key, ListenEntry, Options, timed, wait_until};
+use crate::harness::{Client, Cluster, GrpcClient, Key, ListenEntry, Options, timed, wait_until};
+use crate::vector::{Step, Vector};
 use serde_json::json;
 use tokio::task::JoinSet;
-use vector::{Step, Vector};
 
 /// Longer than the server may take to stop.
 const POLL_TIMEOUT: Duration = Duration::from_secs(30);

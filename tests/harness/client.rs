@@ -12,8 +12,8 @@ use hyper::{HeaderMap, Method, Request};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_core::content::Md5;
 
-use super::connection::{ConnectionPool, SendError};
-use super::state::RaftState;
+use super::connection_pool::{ConnectionPool, SendError};
+use super::raft_state::RaftState;
 
 const CONFIGS: &str = "/nacos/v1/cs/configs";
 /// Longer than the server's write deadline (5 s), so that its response arrives.

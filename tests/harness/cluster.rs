@@ -9,7 +9,7 @@ use super::address::{free_addresses, free_nodes};
 use super::client::Client;
 use super::command::cluster_status;
 use super::node::{Node, Options, signal};
-use super::state::{RaftState, Role};
+use super::raft_state::{RaftState, Role};
 use super::wait::{READY_TIMEOUT, wait_until};
 
 /// Limits the number of concurrent clusters in one test process. Four fit on two cores, because

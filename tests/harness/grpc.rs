@@ -17,7 +17,7 @@ use tonic_prost::ProstCodec;
 use super::client::Key;
 
 #[expect(unreachable_pub, reason = "generated")]
-mod wire {
+pub(crate) mod wire {
     include!(concat!(env!("OUT_DIR"), "/_.rs"));
 }
 

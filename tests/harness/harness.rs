@@ -14,16 +14,16 @@ mod client;
 mod cluster;
 #[path = "command.rs"]
 mod command;
-#[path = "connection.rs"]
-mod connection;
+#[path = "connection_pool.rs"]
+mod connection_pool;
 #[path = "grpc.rs"]
 mod grpc;
 #[path = "node.rs"]
 mod node;
-#[path = "seed.rs"]
-mod seed;
-#[path = "state.rs"]
-mod state;
+#[path = "raft_state.rs"]
+mod raft_state;
+#[path = "rng.rs"]
+mod rng;
 #[path = "wait.rs"]
 mod wait;
 #[path = "writers.rs"]
@@ -35,7 +35,7 @@ pub(crate) use cluster::Cluster;
 pub(crate) use command::{CommandOutput, cluster_command, cluster_status, quorate, quorate_with};
 pub(crate) use grpc::{GrpcClient, GrpcMessage, payload};
 pub(crate) use node::{Node, Options, QUORATE, clear_quorate_env, signal};
-pub(crate) use seed::TestRng;
-pub(crate) use state::{PeerState, RaftState, Role};
+pub(crate) use raft_state::{PeerState, RaftState, Role};
+pub(crate) use rng::TestRng;
 pub(crate) use wait::{READY_TIMEOUT, assert_holds, timed, wait_until, wait_until_eq, within};
 pub(crate) use writers::{WriteHistory, Writers};

@@ -9,17 +9,17 @@
 #![cfg(test)]
 
 mod clients;
-mod database;
-mod directory;
 mod endpoint;
 #[path = "../harness/harness.rs"]
 mod harness;
 mod java_properties;
 mod kubernetes;
+mod ldap;
+mod mariadb_migration;
 mod matrix;
 mod naming;
 mod nginx;
-mod pairs;
+mod service_discovery_apps;
 mod spring;
 
 use std::net::SocketAddr;
@@ -32,8 +32,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
-use clients::{Client, Suite};
-use harness::{Cluster, Options, quorate, wait_until};
+use crate::clients::{Client, Suite};
+use crate::harness::{Cluster, Options, quorate, wait_until};
 use serde_json::{Value, json};
 
 /// Timeout for a whole client script. Its own timeouts are shorter.

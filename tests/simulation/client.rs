@@ -12,7 +12,7 @@ use quorate_core::command::{
 };
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
-use quorate_core::kind::config::ConfigEntry;
+use quorate_core::model::config::ConfigEntry;
 use quorate_core::time::Revision;
 use quorate_raft::error::ProposeError;
 use tokio::time::{Instant, sleep, timeout_at};

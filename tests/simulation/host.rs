@@ -17,9 +17,9 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, StdError, http};
 
 use crate::disk::Disk;
-use crate::gate::Scheduler;
 use crate::network;
 use crate::random::Random;
+use crate::scheduler::Scheduler;
 use crate::trace::trace;
 use crate::world::World;
 

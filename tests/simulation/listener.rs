@@ -5,13 +5,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorate_core::content::Md5;
-use quorate_core::kind::gray::ClientLabels;
-use quorate_core::poll::{PollResult, PolledKey};
+use quorate_core::long_poll::{PollResult, PolledKey};
+use quorate_core::model::gray::ClientLabels;
 use quorate_core::watch::ClientMd5;
 use quorate_raft::node::Node;
 use tokio::time::{Instant, sleep};
 
-use crate::invariant::held::HeldPoll;
+use crate::invariant::no_missed_change::HeldPoll;
 use crate::random::Random;
 use crate::trace::trace;
 use crate::world::World;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_core::command::{Command, Outcome, Reply};
-use quorate_core::kind::cell::{KvKey, KvOp, Mutation, Precondition, Table};
+use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
 use quorate_core::time::Revision;
 use quorate_raft::membership::FEATURE_LEVEL;
 use tokio::time::{Instant, sleep, timeout_at};

@@ -6,11 +6,10 @@
 
 #![cfg(test)]
 
-mod chosen;
 mod client;
 mod disk;
-mod gate;
 mod history;
+mod host;
 mod instances;
 mod invariant;
 mod listener;
@@ -19,8 +18,9 @@ mod nemesis;
 mod network;
 mod plan;
 mod random;
+mod regression_seeds;
 mod run;
-mod station;
+mod scheduler;
 mod stream;
 mod trace;
 mod world;
@@ -29,7 +29,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use run::Report;
+use crate::run::Report;
 
 /// Seeds that run by default.
 const DEFAULT_SEEDS: std::ops::Range<u64> = 1..25;

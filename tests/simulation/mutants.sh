@@ -16,7 +16,7 @@ trap 'rm -rf "$copy"' EXIT
 cd "$copy"
 git apply "$patch"
 simulate() {
-    tests/run-matching -q -p quorate-server --test simulation -- _hold_ chosen:: "$@"
+    tests/run-matching -q -p quorate-server --test simulation -- _hold_ regression_seeds:: "$@"
 }
 # Fails here if the build or a filter is broken. Below, that would look like a caught mutant.
 simulate --list >/dev/null

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use quorate_raft::log::LogError;
 use quorate_raft::membership::MembershipChange;
-use quorate_raft::start::StartError;
-use quorate_raft::status::{Role, Status};
+use quorate_raft::node::startup::StartError;
+use quorate_raft::node::status::{Role, Status};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 

@@ -10,7 +10,10 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use crate::disk::CrashMode;
-use crate::invariant::{self, acknowledged, converged, dates, held, linearizable, once, phantom};
+use crate::invariant::{
+    self, acknowledged, at_most_once, converged, linearizable, no_missed_change, phantom,
+    timestamps,
+};
 use crate::locks::{self, Locks};
 use crate::trace::trace;
 use crate::world::World;
@@ -156,7 +159,7 @@ async fn finish(world: &Arc<World>) {
         return;
     }
     converged::check_availability(world).await;
-    dates::check(world);
+    timestamps::check(world);
     locks::check_expiry(world).await;
     // Let the last change reach all nodes.
     sleep(NOTIFY_GRACE).await;
@@ -173,9 +176,9 @@ async fn finish(world: &Arc<World>) {
         return;
     }
     sleep(NOTIFY_GRACE).await;
-    held::check_final(world);
+    no_missed_change::check_final(world);
     acknowledged::check(world);
-    once::check(world);
+    at_most_once::check(world);
     let history = world.history.lock();
     let mut violations = phantom::check(&history);
     violations.extend(linearizable::check(&history, world.keys.len()));
@@ -192,7 +195,7 @@ async fn check_periodically(world: Arc<World>) {
                 world.observe(index, running.node.store().fingerprint());
             }
         }
-        held::check(&world);
+        no_missed_change::check(&world);
         invariant::instances::check(&world);
     }
 }

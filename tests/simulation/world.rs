@@ -8,28 +8,28 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_core::key::{DataId, Group, GroupKey, NamespaceId};
-use quorate_core::poll::PollLimits;
+use quorate_core::long_poll::PollLimits;
 use quorate_core::time::WallClock;
-use quorate_raft::config::NodeSettings;
 use quorate_raft::host::{Host, Simulation};
 use quorate_raft::log;
 use quorate_raft::node::Node;
-use quorate_raft::start::{PeerCalls, StartError};
-use quorate_raft::trim::HistoryRetention;
+use quorate_raft::node::history_retention::HistoryRetention;
+use quorate_raft::node::settings::NodeSettings;
+use quorate_raft::node::startup::{PeerCalls, StartError};
 use quorate_raft::types::Member;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
 use crate::disk::CrashMode;
-use crate::gate::Scheduler;
 use crate::history::History;
+use crate::host::SimulatedHost;
 use crate::instances::Instances;
-use crate::invariant::held::ListenerStates;
+use crate::invariant::no_missed_change::ListenerStates;
 use crate::invariant::replicas::Replicas;
 use crate::network::Network;
 use crate::plan::Plan;
 use crate::random::Random;
-use crate::station::SimulatedHost;
+use crate::scheduler::Scheduler;
 use crate::trace::{Trace, trace};
 
 /// Initial time of every wall clock: 2026-01-01.

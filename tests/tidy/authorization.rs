@@ -9,17 +9,17 @@ use super::{assert_none, files, root};
 /// caller: file, count and reason.
 const BY_SERVER: &[(&str, usize, &str)] = &[
     (
-        "dns/answer.rs",
+        "api/dns/answer.rs",
         1,
         "authorized just above: an empty response would be distinguishable from a denial",
     ),
-    ("grpc/config.rs", 1, "keys that the caller was authorized to listen to"),
-    ("grpc/naming.rs", 3, "instances and subscriptions that are removed with their connection"),
-    ("the request has no key", 1, "no key at all"),
-    ("naming/udp.rs", 1, "a subscription that the caller was authorized to make"),
-    ("operations/listeners.rs", 1, "a peer query about a key that is already authorized"),
-    ("only the services that are visible to the caller", 1, "those that the caller sees"),
-    ("operations/requests.rs", 1, "each item of the list is already authorized"),
+    ("api/grpc/config.rs", 1, "keys that the caller was authorized to listen to"),
+    ("api/grpc/naming.rs", 3, "instances and subscriptions that are removed with their connection"),
+    ("api/http/nacos/config/v1/listen.rs", 1, "the request has no key"),
+    ("domain/naming/udp_push.rs", 1, "a subscription that the caller was authorized to make"),
+    ("domain/config/listeners.rs", 1, "a peer query about a key that is already authorized"),
+    ("domain/naming/services.rs", 1, "only the services that are visible to the caller"),
+    ("domain/config/request.rs", 1, "each item of the list is already authorized"),
 ];
 
 /// Every bypass of the authorization check must be listed in `BY_SERVER` with a reason.
@@ -51,14 +51,16 @@ fn every_route_declares_required_access() {
     let steps = fs::read_to_string(root().join(".ci/steps.sh")).unwrap();
     assert!(steps.contains("cargo clippy --workspace --all-targets --locked -- -D warnings"));
     let source = |path| fs::read_to_string(root().join("crates/server/src").join(path)).unwrap();
-    for path in ["http/table/row.rs", "http/table/configs.rs", "http/table/naming.rs"] {
+    for path in
+        ["api/http/routes/route.rs", "api/http/routes/configs.rs", "api/http/routes/naming.rs"]
+    {
         let text = source(path);
         assert!(text.contains(", $need:expr ") && !text.contains("$(, $need"), "{path}");
     }
-    let text = source("grpc/unary.rs");
+    let text = source("api/grpc/unary.rs");
     assert!(
-        !text.contains("the file must not suppress the wildcard lint"),
-        "it is let off the lint"
+        !text.contains("wildcard_enum_match_arm"),
+        "the file must not suppress the wildcard lint"
     );
     let (_, body) = text
         .split_once("const fn required_access(self) -> RequiredAccess {")
@@ -101,8 +103,9 @@ fn protocol_handlers_read_through_operations() {
     let mut findings = Vec::new();
     for file in files() {
         let path = file.path.trim_start_matches("crates/server/src/");
-        let is_protocol = ["http/", "grpc/", "dns/"].iter().any(|prefix| path.starts_with(prefix));
-        if !is_protocol || path == file.path || path == "http/v1/listen.rs" {
+        let is_protocol =
+            ["api/http/", "api/grpc/", "api/dns/"].iter().any(|prefix| path.starts_with(prefix));
+        if !is_protocol || path == file.path || path == "api/http/nacos/config/v1/listen.rs" {
             continue;
         }
         for (at, line) in file.text.lines().enumerate() {

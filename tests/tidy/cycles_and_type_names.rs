@@ -9,7 +9,7 @@ const CRATES: &[&str] = &["crates/core/src/", "crates/raft/src/"];
 
 /// The one allowed cycle: the disk writer thread, the tree that it writes, and the tree's rebuild.
 const ALLOWED_CYCLE: &[&str] =
-    &["core::store::disk::rebuild", "core::store::disk::tree", "core::store::disk::writer"];
+    &["core::store::disk::rebuild", "core::store::disk::sled_tree", "core::store::disk::writer"];
 
 /// Returns a file's module path, such as `raft::peer::codec`, and its code without comments and
 /// unit tests.

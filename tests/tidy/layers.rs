@@ -4,70 +4,28 @@ use super::{assert_none, files};
 
 const SERVER: &str = "crates/server/src/";
 
-/// The layers, bottom to top. Each entry includes its submodules, except those listed separately.
-const LAYERS: &[(&str, &[&str])] = &[
-    (
-        "text and parameters",
-        &[
-            "access",
-            "archive",
-            "audit",
-            "budget",
-            "client_log",
-            "clock",
-            "config",
-            "data_dir",
-            "failure",
-            "http_client",
-            "listeners",
-            "machine",
-            "metrics",
-            "parameters",
-            "rate",
-            "sockets",
-            "switches",
-            "telemetry",
-            "text",
-            "tls",
-        ],
-    ),
-    ("operations", &["ask", "operations"]),
-    ("naming", &["naming"]),
-    ("app", &["app"]),
-    ("protocols", &["dns", "grpc", "http"]),
-    (
-        "dispatch and sockets",
-        &[
-            "http::answering",
-            "http::audited",
-            "http::connection",
-            "http::context",
-            "http::dispatch",
-            "http::gate",
-            "http::route",
-            "http::table",
-        ],
-    ),
-    (
-        "application",
-        &["administer", "answers", "cli", "founding", "health", "main", "readiness", "run"],
-    ),
+/// The top-level modules, bottom to top.
+const LAYERS: &[&str] = &[
+    "codec",
+    "telemetry",
+    "platform",
+    "audit",
+    "auth",
+    "settings",
+    "domain",
+    "api",
+    "daemon",
+    "cli",
+    "main",
 ];
 
-/// Returns the layer of a module or item. The longest matching prefix in `LAYERS` applies.
+/// Returns the layer of a module or item.
 fn layer(path: &[String]) -> Option<usize> {
-    let path = path.join("::");
-    let is_in = |name: &str| {
-        path.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
-    };
-    let mut longest = None;
-    for (at, (_, names)) in LAYERS.iter().enumerate() {
-        longest = longest.max(names.iter().filter(|it| is_in(it)).map(|it| (it.len(), at)).max());
-    }
-    longest.map(|(_, at)| at)
+    let module = path.first()?;
+    LAYERS.iter().position(|name| name == module)
 }
 
-/// Converts `http/v1/listen.rs` to `http::v1::listen`.
+/// Converts `a/b.rs` to `a::b`.
 fn module_of(path: &str) -> Vec<String> {
     path.trim_end_matches(".rs").split('/').map(str::to_owned).collect()
 }
@@ -136,10 +94,6 @@ fn server_imports_follow_layer_order() {
             continue;
         };
         let module = module_of(path);
-        // This file only declares and re-exports its submodules.
-        if path == "http.rs" {
-            continue;
-        }
         let Some(own) = layer(&module) else {
             findings.push(format!("{path}: not assigned to a layer in LAYERS"));
             continue;
@@ -148,7 +102,7 @@ fn server_imports_follow_layer_order() {
             let Some(other) = layer(&name) else { continue };
             imports += 1;
             if other > own {
-                let (own, other, name) = (LAYERS[own].0, LAYERS[other].0, name.join("::"));
+                let (own, other, name) = (LAYERS[own], LAYERS[other], name.join("::"));
                 findings.push(format!("{path}: layer {own} imports {name} from layer {other}"));
             }
         }
@@ -179,10 +133,10 @@ fn config_scans_run_off_request_threads() {
         for line in code.lines().filter(|_| !path.ends_with("tests.rs")) {
             // The permission import scans a bounded number of configs on its own thread.
             let is_scan =
-                line.contains("state.configs()") && !path.starts_with("operations/import");
+                line.contains("state.configs()") && !path.starts_with("domain/access/import");
             scans += usize::from(is_scan);
             if is_scan && !line.contains(".until_canceled(")
-                || line.contains("CancelGuard::default()") && path != "app.rs"
+                || line.contains("CancelGuard::default()") && path != "api/state.rs"
             {
                 findings.push(format!("{path}: {}", line.trim()));
             }

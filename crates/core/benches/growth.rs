@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use quorate_core::command::{Command, Proposal, ProposalId, TrimHistory};
 use quorate_core::store::disk::{Batch, DiskOptions, DiskStore};
-use quorate_core::store::{State, Store, dump};
+use quorate_core::store::{State, Store, snapshot};
 use quorate_core::time::{LogTime, Revision, Timestamp};
 use tokio::time::Instant;
 
@@ -116,9 +116,9 @@ fn bench_lock_time(store: &Store, configs: u64, bytes: usize) -> Result<()> {
 fn bench_snapshot_header(store: &Store) -> Result<()> {
     let temp_dir = tempfile::tempdir()?;
     let path = temp_dir.path().join("a.snap");
-    let bytes = dump::write(&store.snapshot(), 1, &path, |_| Ok(()))?.bytes;
-    let header = median(|_| Ok(time(|| drop(dump::read_header(&path)))))?;
-    let full_read = time(|| drop(dump::verify(&path, |_| Ok(()))));
+    let bytes = snapshot::write(&store.snapshot(), 1, &path, |_| Ok(()))?.bytes;
+    let header = median(|_| Ok(time(|| drop(snapshot::read_header(&path)))))?;
+    let full_read = time(|| drop(snapshot::verify(&path, |_| Ok(()))));
     println!("  header of a snapshot of {bytes} bytes: {header:?}; entire file: {full_read:?}");
     Ok(())
 }

@@ -8,7 +8,7 @@ use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use quorate_core::naming::registry::silent::OrphanPolicy;
+use quorate_core::naming::registry::orphans::OrphanPolicy;
 use quorate_core::naming::{ClientId, Instance, Registry, ServiceKey};
 use quorate_core::time::WallClock;
 use tokio::time::Instant;

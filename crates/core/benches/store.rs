@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::store::disk::{Batch, DiskOptions, DiskStore, LoadResult};
-use quorate_core::store::{State, Store, dump};
+use quorate_core::store::{State, Store, snapshot};
 use quorate_core::time::Revision;
 use tokio::runtime::Builder;
 use tokio::time::Instant;
@@ -116,9 +116,9 @@ fn measure() -> Result<()> {
 fn snapshot(state: &State, temp_dir: &Path) -> Result<()> {
     let path = temp_dir.join("a.snap");
     let started = Instant::now();
-    let info = dump::write(state, 1, &path, |_| Ok(()))?;
+    let info = snapshot::write(state, 1, &path, |_| Ok(()))?;
     let written = started.elapsed().as_secs_f64();
-    let (read, _) = dump::read(&path)?;
+    let (read, _) = snapshot::read(&path)?;
     let done = started.elapsed().as_secs_f64();
     println!(
         "snapshot of {} bytes: written in {written:.2} s, read in {:.2} s",

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use quorate_core::content::Md5;
 use quorate_core::key::{DataId, Group, GroupKey, NamespaceId};
-use quorate_core::kind::gray::{ClientLabels, PublishedVersions};
-use quorate_core::poll::{PollLimits, PollResult, PollService, PolledKey};
+use quorate_core::long_poll::{PollLimits, PollResult, PollService, PolledKey};
+use quorate_core::model::gray::{ClientLabels, PublishedVersions};
 use quorate_core::watch::{ClientMd5, NotifyQueue, WaiterId, WatchIndex};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;

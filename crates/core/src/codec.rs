@@ -9,37 +9,37 @@ use crate::command::{
     ChangeItem, Command, Proposal, ProposalId, Publish, PublishGray, Remove, RemoveGray,
     RemoveNamespace, Reply, SetNamespace, TrimHistory,
 };
-use crate::kind::cell;
+use crate::model::kv;
+pub use crate::proto::RecordError;
+use crate::proto::{self, encode_exact};
 use crate::time::{LogTime, MonotonicTime, Timestamp};
-pub use crate::wire::RecordError;
-use crate::wire::{self, encode_exact};
 
 /// Encodes a command without the proposal header. A follower forwards this form to the leader.
 #[must_use]
 pub fn encode_command(command: &Command) -> Bytes {
-    use wire::proposal::Command as Wire;
+    use crate::proto::proposal::Command as Wire;
     let body = match command {
         Command::Publish(publish) => Wire::PublishConfig(publish.to_wire()),
         Command::Remove(remove) => Wire::RemoveConfig(remove.to_wire()),
-        Command::RaiseLevel { level } => Wire::RaiseLevel(wire::RaiseLevel { level: *level }),
-        Command::Bootstrap { level } => Wire::Found(wire::Found { level: *level }),
+        Command::RaiseLevel { level } => Wire::RaiseLevel(proto::RaiseLevel { level: *level }),
+        Command::Bootstrap { level } => Wire::Found(proto::Found { level: *level }),
         Command::RetireNodes { nodes } => {
-            Wire::RetireNodes(wire::RetireNodes { nodes: nodes.clone() })
+            Wire::RetireNodes(proto::RetireNodes { nodes: nodes.clone() })
         }
-        Command::Checkpoint => Wire::Checkpoint(wire::Checkpoint {}),
+        Command::Checkpoint => Wire::Checkpoint(proto::Checkpoint {}),
         Command::PublishGray(publish) => Wire::PublishGray(publish.to_wire()),
         Command::RemoveGray(remove) => Wire::RemoveGray(remove.to_wire()),
         Command::SetNamespace(set) => Wire::SetNamespace(set.to_wire()),
         Command::RemoveNamespace(remove) => Wire::RemoveNamespace(remove.to_wire()),
         Command::TrimHistory(trim) => Wire::TrimHistory(trim.to_wire()),
         Command::Changes(items) => {
-            Wire::Changes(wire::Changes { items: items.iter().map(ChangeItem::to_wire).collect() })
+            Wire::Changes(proto::Changes { items: items.iter().map(ChangeItem::to_wire).collect() })
         }
-        Command::KvTransaction(writes) => Wire::WriteCells(wire::WriteCells {
-            writes: writes.iter().map(cell::write_to_wire).collect(),
+        Command::KvTransaction(writes) => Wire::WriteCells(proto::WriteCells {
+            writes: writes.iter().map(kv::write_to_wire).collect(),
         }),
     };
-    encode_exact(&wire::Proposal { command: Some(body), ..wire::Proposal::default() })
+    encode_exact(&proto::Proposal { command: Some(body), ..proto::Proposal::default() })
 }
 
 /// Prepends the proposal header to an encoded command. Returns the log entry's payload in one
@@ -49,7 +49,7 @@ pub fn encode_proposal(id: ProposalId, time: Timestamp, command: &[u8]) -> Bytes
     let ProposalId { origin, nonce, sequence, floor } = id;
     let Timestamp { wall: LogTime(time_ms), monotonic: MonotonicTime(steady_ms) } = time;
     let header =
-        wire::Proposal { origin, nonce, sequence, floor, time_ms, steady_ms, command: None };
+        proto::Proposal { origin, nonce, sequence, floor, time_ms, steady_ms, command: None };
     let mut buffer = BytesMut::with_capacity(header.encoded_len() + command.len());
     header.encode_raw(&mut buffer);
     buffer.put_slice(command);
@@ -61,23 +61,23 @@ pub fn encode_proposal(id: ProposalId, time: Timestamp, command: &[u8]) -> Bytes
 /// # Errors
 /// Returns [`RecordError`] if the payload is malformed or unknown to this release.
 pub fn decode_proposal(bytes: Bytes) -> Result<Proposal, RecordError> {
-    let wire::Proposal { origin, nonce, sequence, floor, time_ms, steady_ms, command } =
-        wire::Proposal::decode(bytes)?;
+    let proto::Proposal { origin, nonce, sequence, floor, time_ms, steady_ms, command } =
+        proto::Proposal::decode(bytes)?;
     let command = command_from_wire(command.ok_or(RecordError::UnknownKind)?)?;
     let id = ProposalId { origin, nonce, sequence, floor };
     let time = Timestamp { wall: LogTime(time_ms), monotonic: MonotonicTime(steady_ms) };
     Ok(Proposal { id, time, command })
 }
 
-fn command_from_wire(command: wire::proposal::Command) -> Result<Command, RecordError> {
-    use wire::proposal::Command as Wire;
+fn command_from_wire(command: proto::proposal::Command) -> Result<Command, RecordError> {
+    use crate::proto::proposal::Command as Wire;
     Ok(match command {
         Wire::PublishConfig(publish) => Command::Publish(Publish::from_wire(publish)?),
         Wire::RemoveConfig(remove) => Command::Remove(Remove::from_wire(remove)?),
         Wire::RaiseLevel(raise) => Command::RaiseLevel { level: raise.level },
         Wire::Found(found) => Command::Bootstrap { level: found.level },
         Wire::RetireNodes(retire) => Command::RetireNodes { nodes: retire.nodes },
-        Wire::Checkpoint(wire::Checkpoint {}) => Command::Checkpoint,
+        Wire::Checkpoint(proto::Checkpoint {}) => Command::Checkpoint,
         Wire::PublishGray(publish) => Command::PublishGray(PublishGray::from_wire(publish)?),
         Wire::RemoveGray(remove) => Command::RemoveGray(RemoveGray::from_wire(remove)?),
         Wire::SetNamespace(set) => Command::SetNamespace(SetNamespace::from_wire(set)?),
@@ -90,7 +90,7 @@ fn command_from_wire(command: wire::proposal::Command) -> Result<Command, Record
             Command::Changes(items.collect::<Result<_, _>>()?)
         }
         Wire::WriteCells(cells) => {
-            let writes = cells.writes.into_iter().map(cell::write_from_wire);
+            let writes = cells.writes.into_iter().map(kv::write_from_wire);
             Command::KvTransaction(writes.collect::<Result<_, _>>()?)
         }
     })
@@ -99,7 +99,7 @@ fn command_from_wire(command: wire::proposal::Command) -> Result<Command, Record
 /// Encodes the reply to a forwarded proposal.
 #[must_use]
 pub fn encode_reply(reply: Reply) -> Bytes {
-    encode_exact(&wire::Reply::from(reply))
+    encode_exact(&proto::Reply::from(reply))
 }
 
 /// Decodes the output of [`encode_reply`].
@@ -107,5 +107,5 @@ pub fn encode_reply(reply: Reply) -> Bytes {
 /// # Errors
 /// Returns [`RecordError`] if the bytes are not a valid reply.
 pub fn decode_reply(bytes: &[u8]) -> Result<Reply, RecordError> {
-    wire::Reply::decode(bytes)?.try_into()
+    proto::Reply::decode(bytes)?.try_into()
 }

@@ -1,15 +1,15 @@
 //! Raft commands: one variant per replicated write. The payload types are defined in
-//! [`crate::kind`].
+//! [`crate::model`].
 
 use crate::content::Md5;
 use crate::key::GroupKey;
-use crate::kind::cell::{self, KvOp};
-pub use crate::kind::config::{ChangeItem, ConfigMetadata, Publish, Remove};
-pub use crate::kind::gray::{PublishGray, RemoveGray};
-pub use crate::kind::history::TrimHistory;
-pub use crate::kind::namespace::{RemoveNamespace, SetNamespace};
+pub use crate::model::config::{ChangeItem, ConfigMetadata, Publish, Remove};
+pub use crate::model::gray::{PublishGray, RemoveGray};
+pub use crate::model::history::TrimHistory;
+use crate::model::kv::{self, KvOp};
+pub use crate::model::namespace::{RemoveNamespace, SetNamespace};
+pub use crate::proposal::{Cause, ExpectedMd5, Outcome, Presence, ProposalId, Reply, WriteSource};
 use crate::time::Timestamp;
-pub use crate::write::{Cause, ExpectedMd5, Outcome, Presence, ProposalId, Reply, WriteSource};
 
 /// Minimum feature level at which a publish can keep the stored content type.
 pub const KEEP_TYPE_LEVEL: u32 = 7;
@@ -82,9 +82,9 @@ impl Command {
             | Self::TrimHistory(_)
             | Self::Changes(_) => 3,
             Self::KvTransaction(writes) => {
-                writes.iter().map(|write| write.key.table.level()).max().unwrap_or(cell::LEVEL)
+                writes.iter().map(|write| write.key.table.level()).max().unwrap_or(kv::LEVEL)
             }
-            Self::Bootstrap { .. } => cell::AUTH_LEVEL,
+            Self::Bootstrap { .. } => kv::AUTH_LEVEL,
         }
     }
 }

@@ -3,6 +3,8 @@
 //! File descriptor exhaustion is temporary, like a full disk. It must not stop a node or cause a
 //! file to be discarded.
 
+pub mod slow_delete;
+
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;

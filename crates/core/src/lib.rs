@@ -5,27 +5,26 @@
 //! function of the state, revision, command and leader's timestamp, so every replica computes the
 //! same state and state hash.
 //!
-//! - [`key`], [`content`], [`time`], [`kind`]: identifiers, timestamps and the replicated data
+//! - [`key`], [`content`], [`time`], [`model`]: identifiers, timestamps and the replicated data
 //!   model.
-//! - [`command`], [`record`]: Raft commands and their encoding.
+//! - [`command`], [`codec`]: Raft commands and their encoding.
 //! - [`store`]: the in-memory state, its on-disk copy and snapshot files.
 //! - [`naming`]: ephemeral service instances, replicated without Raft.
-//! - [`watch`], [`poll`], [`subscribe`]: the listener index, long polls and gRPC subscribers.
-//! - [`files`], [`removal`], [`crash`]: file I/O helpers and test failpoints.
+//! - [`watch`], [`long_poll`], [`subscribe`]: the listener index, long polls and gRPC subscribers.
+//! - [`file_io`], [`failpoint`]: file I/O helpers and test failpoints.
 
+pub mod codec;
 pub mod command;
 pub mod content;
-pub mod crash;
-pub mod files;
+pub mod failpoint;
+pub mod file_io;
 pub mod key;
-pub mod kind;
+pub mod long_poll;
+pub mod model;
 pub mod naming;
-pub mod poll;
-pub mod record;
-pub mod removal;
+mod proposal;
+mod proto;
 pub mod store;
 pub mod subscribe;
 pub mod time;
 pub mod watch;
-mod wire;
-mod write;

@@ -30,7 +30,7 @@ use tokio::time::{Instant, timeout_at};
 use self::slots::{NEVER, SlotState, Slots};
 use crate::content::Md5;
 use crate::key::GroupKey;
-use crate::kind::gray::ClientLabels;
+use crate::model::gray::ClientLabels;
 use crate::watch::{ClientMd5, ListenerId, Notification, WaiterId, Waiters, WatchIndex, yield_now};
 
 /// Deadline resolution. A deadline never fires early, and fires at most this late.

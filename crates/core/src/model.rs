@@ -4,10 +4,10 @@
 //! A new kind needs a module here, variants in [`crate::command::Command`], and arms in the two
 //! matches in [`crate::store`] that dispatch commands and rows.
 
-pub mod cell;
 pub mod cluster;
 pub mod config;
+pub mod dedup;
 pub mod gray;
 pub mod history;
+pub mod kv;
 pub mod namespace;
-pub mod origin;

@@ -2,11 +2,11 @@
 //! every other node keeps a replica. Writes wait for neither a quorum nor the disk.
 //!
 //! Naming data replicated by Raft (metadata overrides and persistent instances) is in the KV store,
-//! [`crate::kind::cell`]. The server merges the two.
+//! [`crate::model::kv`]. The server merges the two.
 
+pub mod filter;
 pub mod instance;
 pub mod key;
-pub mod listing;
 pub mod registry;
 
 pub use self::instance::{Instance, InstanceAddress, InstanceId, Metadata};

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::content::Md5;
+use crate::proto::{self, RecordError, md5_from_wire};
 use crate::time::Revision;
-use crate::wire::{self, RecordError, md5_from_wire};
 
 /// The author of a write. Both fields may be empty.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -144,7 +144,7 @@ pub(crate) fn expected_from_wire(expected: Option<Bytes>) -> Option<ExpectedMd5>
         .map(|digest| md5_from_wire(&digest).map_or(ExpectedMd5::NeverEqual, ExpectedMd5::Digest))
 }
 
-impl From<Reply> for wire::Reply {
+impl From<Reply> for proto::Reply {
     fn from(reply: Reply) -> Self {
         let outcome = match reply.outcome {
             Outcome::Done => 0,
@@ -159,10 +159,10 @@ impl From<Reply> for wire::Reply {
     }
 }
 
-impl TryFrom<wire::Reply> for Reply {
+impl TryFrom<proto::Reply> for Reply {
     type Error = RecordError;
 
-    fn try_from(reply: wire::Reply) -> Result<Self, RecordError> {
+    fn try_from(reply: proto::Reply) -> Result<Self, RecordError> {
         let outcome = match reply.outcome {
             0 => Outcome::Done,
             1 => Outcome::CasMismatch,

@@ -1,5 +1,5 @@
 //! The types generated from `proto/record.proto`, and shared encoding helpers. Each module in
-//! [`crate::kind`] converts its own records.
+//! [`crate::model`] converts its own records.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;

@@ -5,9 +5,9 @@
 //! because the maps are persistent data structures.
 
 pub mod disk;
-pub mod dump;
+mod history_entry;
+pub mod snapshot;
 mod state;
-mod stub;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 use crate::command::{ChangeItem, Command, Proposal, Publish, TrimHistory};
 use crate::content::{ContentType, Md5};
 use crate::key::GroupKey;
-use crate::kind::cell::KvKey;
-use crate::kind::config::{self, ConfigEntry, PreparedConfigs};
-use crate::kind::gray::{ClientLabels, GrayRelease, GrayRule, PublishedVersions};
+use crate::model::config::{self, ConfigEntry, PreparedConfigs};
+use crate::model::gray::{ClientLabels, GrayRelease, GrayRule, PublishedVersions};
+use crate::model::kv::KvKey;
 use crate::time::{LogTime, Revision};
 
+pub use history_entry::{HistoryEntry, HistoryReadError};
 pub use state::{Applied, KvSnapshot, RowChange, State, StateBuilder, StateHeader};
-pub use stub::{HistoryEntry, HistoryReadError};
 
 /// This node's replicated state, behind a read-write lock.
 #[derive(Debug, Default)]

@@ -11,8 +11,8 @@ use parking_lot::RwLock;
 
 use crate::content::Md5;
 use crate::key::GroupKey;
-use crate::kind::gray::ClientLabels;
-use crate::poll::PollService;
+use crate::long_poll::PollService;
+use crate::model::gray::ClientLabels;
 use crate::watch::{ClientMd5, Notification, WaiterId, Waiters};
 
 const SUBSCRIBER_BIT: u32 = 1 << 31;
@@ -177,8 +177,8 @@ mod tests {
 
     use super::*;
     use crate::key::{DataId, Group, GroupKey, NamespaceId};
-    use crate::kind::gray::PublishedVersions;
-    use crate::poll::PollLimits;
+    use crate::long_poll::PollLimits;
+    use crate::model::gray::PublishedVersions;
     use crate::watch::WatchIndex;
 
     #[derive(Default)]

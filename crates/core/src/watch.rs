@@ -18,7 +18,7 @@
 //! Lock order: a shard lock is always taken before a waiter's lock (see [`Waiters`]). It is never
 //! held during a store lookup or while a waker runs.
 
-mod announce;
+mod dispatch;
 mod feed;
 mod shard;
 mod slab;
@@ -31,8 +31,8 @@ use std::num::NonZeroU32;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-pub(crate) use self::announce::yield_now;
-pub use self::announce::{Notification, NotifyQueue, Waiters};
+pub(crate) use self::dispatch::yield_now;
+pub use self::dispatch::{Notification, NotifyQueue, Waiters};
 pub use self::feed::{ChangedKeys, KeyFeed};
 use self::shard::{KeyHasher, LISTENER_BITS, Shard};
 pub(crate) use self::slab::{NIL, Slab, slot_bytes};

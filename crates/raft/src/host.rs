@@ -5,7 +5,7 @@
 //! The wall clock is passed in the node's settings instead, and a simulation pauses tokio's timers
 //! itself.
 
-mod bell;
+mod condvar;
 mod runtime;
 
 use std::fmt;
@@ -19,13 +19,13 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorate_core::files::retry_on_fd_exhaustion;
+use quorate_core::file_io::retry_on_fd_exhaustion;
 use tokio::task::AbortHandle;
 use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, StdError, http};
 
-pub(crate) use bell::HostCondvar;
+pub(crate) use condvar::HostCondvar;
 pub use runtime::{HostRng, Runtime};
 
 /// A replacement for the operating system under one node.

@@ -1,50 +1,26 @@
 //! Quorate's consensus layer: the Raft log, the state machine adapter, snapshots, the peer service,
 //! write forwarding and linearizable reads. It replicates commands without interpreting them.
+//!
+//! - [`node`]: the public handle, startup, settings, the state machine and alarms.
+//! - `write`, `read`: proposals and their forwarding, and consistent reads.
+//! - [`log`], [`snapshot`]: the Raft log and snapshots on disk.
+//! - [`membership`]: bootstrap, handshakes, membership changes and leadership.
+//! - [`peer`]: connections and calls between nodes.
+//! - [`ephemeral`]: replication of ephemeral instances, without Raft.
+//! - [`admin`]: backup, restore and consistency checks.
+//! - [`host`]: the interface to time, threads and I/O, which the simulation replaces.
+//! - [`types`], [`error`], `metrics`: shared types, errors and metrics.
 
-pub mod ask;
-pub mod backup;
-pub mod certificates;
-pub mod check;
-mod clock;
-pub mod config;
+pub mod admin;
+pub mod ephemeral;
 pub mod error;
-mod fitness;
-mod followed;
-mod forward;
-mod heartbeat;
 pub mod host;
-pub mod identity;
-mod inner;
-pub mod instances;
-mod latency;
-pub mod layout;
-mod leader;
 pub mod log;
-mod machine;
-mod maintain;
-mod members;
 pub mod membership;
-mod met;
 mod metrics;
 pub mod node;
-mod offer;
-mod peer;
-mod peers;
-mod pending;
-pub mod problem;
-mod progress;
-mod propose;
+pub mod peer;
 mod read;
-mod read_index;
-mod release;
-pub mod restore;
-pub mod room;
-mod round_trips;
 pub mod snapshot;
-mod spaces;
-pub mod start;
-pub mod status;
-mod timing;
-pub mod trim;
 pub mod types;
-pub mod verify;
+mod write;

@@ -17,13 +17,13 @@ use parking_lot::{Mutex, MutexGuard};
 
 mod disk;
 mod metrics;
+mod preallocate;
 mod queue;
 mod reader;
 mod record;
 mod recovery;
 mod segment;
 mod space;
-mod spare;
 mod state;
 mod store;
 mod writer;
@@ -40,11 +40,11 @@ pub use store::LogStore;
 use crate::host::Host;
 use crate::types::{LogId, LogIndex, Vote};
 use disk::LogDisk;
+use preallocate::Preallocator;
 use queue::LogQueue;
 use recovery::{Replay, Tail};
 use segment::PreallocatedFile;
 use space::SpaceTracker;
-use spare::Preallocator;
 use state::LogIndexState;
 use writer::{LogWriter, PreparedSegment, SegmentState, WriteBatch};
 

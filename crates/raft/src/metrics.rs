@@ -10,7 +10,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
-use crate::inner::NodeState;
+use crate::node::state::NodeState;
 
 /// A collector that reads a node's state on each scrape.
 #[derive(Debug)]

@@ -1,4 +1,26 @@
-//! The node's public handle: status queries and shutdown. See [`crate::start`] for startup.
+//! A Raft node. This file has its public handle: status queries and shutdown.
+//!
+//! - [`startup`], `recovery`, [`identity`], [`data_dir`]: open the data directory and start the node.
+//! - [`settings`], `timing`, `version`: settings, timeouts and feature levels.
+//! - `state`, `state_machine`, `clock`: the shared state, the apply path and the cluster time.
+//! - `compaction`, [`history_retention`]: background maintenance.
+//! - [`status`], [`alarms`], [`connection_limit`]: status reports, alarms and the connection limit.
+
+pub mod alarms;
+pub(crate) mod clock;
+mod compaction;
+pub mod connection_limit;
+pub mod data_dir;
+pub mod history_retention;
+pub mod identity;
+pub(crate) mod recovery;
+pub mod settings;
+pub mod startup;
+pub(crate) mod state;
+pub(crate) mod state_machine;
+pub mod status;
+pub(crate) mod timing;
+pub(crate) mod version;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,20 +30,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
+use quorate_core::long_poll::PollService;
 use quorate_core::naming::Registry;
-use quorate_core::poll::PollService;
 use quorate_core::store::Store;
 use quorate_core::subscribe::Subscribers;
 use quorate_core::time::MonotonicTime;
 use quorate_core::watch::{NotifyQueue, WatchIndex};
 use tokio::time::Instant;
 
-use crate::ask::PeerQueryHandler;
-use crate::inner::NodeState;
-use crate::instances::WorkAssignment;
-use crate::problem::{Alarm, AlarmKind};
-use crate::release::{FEATURE_LEVEL, RELEASE};
-use crate::status::{MemberStatus, Role, Status};
+use self::alarms::{Alarm, AlarmKind};
+use self::state::NodeState;
+use self::status::{MemberStatus, Role, Status};
+use self::version::{FEATURE_LEVEL, RELEASE};
+use crate::ephemeral::sync::WorkAssignment;
+use crate::peer::query::PeerQueryHandler;
 use crate::types::{Member, NodeId};
 
 pub use crate::peer::MAX_COMMAND_BYTES;

@@ -4,16 +4,27 @@
 //! Each call carries the cluster secret and the node IDs of both ends. The receiver rejects a
 //! mismatch, so that a node that took over an address is never mistaken for its predecessor.
 //! [`service`] is the receiving side.
+//!
+//! - `pool`, `connector`, `control`, `listen`: outgoing and incoming connections.
+//! - `tls`, [`certificates`]: encryption and peer authentication.
+//! - `heartbeat`, `latency`, `round_trips`, `append_timeout`, `stall_guard`: pacing and timeouts.
+//! - `snapshot`, [`query`]: snapshot transfer, and the server's queries to other nodes.
 
+mod append_timeout;
+pub mod certificates;
 pub(crate) mod codec;
+mod connector;
 pub(crate) mod control;
+mod heartbeat;
+mod latency;
 pub(crate) mod listen;
-mod patience;
-mod progress;
-mod route;
-pub(crate) mod secure;
+pub(crate) mod pool;
+pub mod query;
+mod round_trips;
 pub(crate) mod service;
 pub(crate) mod snapshot;
+mod stall_guard;
+pub(crate) mod tls;
 pub(crate) mod wire;
 pub(crate) mod wrong_port;
 
@@ -38,21 +49,21 @@ use tonic::transport::Endpoint;
 
 use crate::host::Host;
 use crate::log::{ExhaustedResource, SpaceLevel};
-use crate::met::{Incarnation, Incarnations};
+use crate::membership::disk_space::PeerDiskSpace;
+use crate::membership::incarnations::{Incarnation, Incarnations};
+use crate::node::timing::Timing;
 use crate::snapshot::{RaftSnapshot, SnapshotFile};
-use crate::spaces::PeerDiskSpace;
-use crate::timing::Timing;
 use crate::types::{Member, NodeId, TypeConfig, Vote};
+use append_timeout::{InflightAppends, RESPONSE_TIMEOUT};
 use codec::{
     MalformedMessage, append_reply_from_wire, append_to_wire, transfer_to_wire,
     vote_reply_from_wire, vote_request_to_wire,
 };
+use connector::PeerTransport;
 use control::ControlConnections;
-use patience::{InflightAppends, RESPONSE_TIMEOUT};
-use progress::StallGuard;
-use route::PeerTransport;
-use secure::PeerSecurity;
-use snapshot::underway::SnapshotTransfers;
+use snapshot::transfers::SnapshotTransfers;
+use stall_guard::StallGuard;
+use tls::PeerSecurity;
 use wire::peer_client::PeerClient;
 
 /// Metadata key of the cluster's secret.

@@ -1,4 +1,12 @@
 //! Reads with a consistency requirement: linearizable, or at a minimum revision.
+//!
+//! - [`read_index`]: gets a read index from the leader.
+//! - [`leader_check`]: confirms leadership with a quorum.
+//! - [`applied_index`]: waits until this node has applied an index.
+
+pub(crate) mod applied_index;
+pub(crate) mod leader_check;
+pub(crate) mod read_index;
 
 use quorate_core::time::Revision;
 use tokio::time::Instant;

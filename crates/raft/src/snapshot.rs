@@ -12,13 +12,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_core::crash;
-use quorate_core::removal::{discard, is_discarded};
+use quorate_core::failpoint;
+use quorate_core::file_io::slow_delete::{discard, is_discarded};
 use quorate_core::store::State;
-use quorate_core::store::dump::{self, SnapshotFileError};
+use quorate_core::store::snapshot::{self, SnapshotFileError};
 
 use crate::host::Host;
-use crate::members;
+use crate::membership::format;
 use crate::types::{LogId, SnapshotMeta, TypeConfig, log_id, term_of};
 
 /// An openraft snapshot whose data is a [`SnapshotFile`].
@@ -163,7 +163,7 @@ impl SnapshotDir {
     /// Fails if the directory cannot be read.
     pub(crate) fn newest_level(&self) -> io::Result<u32> {
         let newest = self.files()?.into_iter().next();
-        let header = newest.and_then(|(_, path)| dump::read_header(&path).ok());
+        let header = newest.and_then(|(_, path)| snapshot::read_header(&path).ok());
         Ok(header.map_or(0, |header| header.feature_level))
     }
 
@@ -173,7 +173,7 @@ impl SnapshotDir {
     /// Fails if the directory cannot be read.
     pub fn load_newest(&self) -> io::Result<Option<State>> {
         for (id, path) in self.files()? {
-            match dump::read(&path) {
+            match snapshot::read(&path) {
                 Ok((state, _)) => {
                     *self.verified.lock() = Some(id);
                     return Ok(Some(state));
@@ -200,9 +200,9 @@ impl SnapshotDir {
                 // Loading the state already found this file corrupt.
                 continue;
             }
-            match dump::read_header(&path) {
+            match snapshot::read_header(&path) {
                 Ok(header) => {
-                    let last_membership = members::decode_stored(&header.membership)?;
+                    let last_membership = format::decode_stored(&header.membership)?;
                     let meta = SnapshotMeta { last_log_id: Some(id), last_membership };
                     self.set_newest(meta, &path)?;
                     return Ok(());
@@ -220,7 +220,7 @@ impl SnapshotDir {
         let Some(id) = meta.last_log_id.filter(|id| Some(*id) > self.verified()) else {
             return true;
         };
-        match dump::verify(snapshot.path(), |bytes| self.throttle(host, bytes)) {
+        match snapshot::verify(snapshot.path(), |bytes| self.throttle(host, bytes)) {
             Ok(_) => {
                 self.mark_verified(id);
                 true
@@ -310,9 +310,9 @@ impl SnapshotDir {
         let temp_path = path.with_extension("tmp");
         let cluster = self.cluster_id.get().copied().unwrap_or_default();
         let throttle = |bytes| self.throttle(host, bytes);
-        let written = dump::write(state, cluster, &temp_path, throttle).and_then(|_| {
-            crash::point("snapshot-written");
-            dump::finish_rename(&temp_path, &path)
+        let written = snapshot::write(state, cluster, &temp_path, throttle).and_then(|_| {
+            failpoint::point("snapshot-written");
+            snapshot::finish_rename(&temp_path, &path)
         });
         if let Err(error) = written {
             drop(discard(&temp_path));
@@ -325,7 +325,7 @@ impl SnapshotDir {
         let file = self.set_newest(meta.clone(), &path)?;
         self.mark_verified(*id);
         self.prune();
-        crash::point("snapshot-pruned");
+        failpoint::point("snapshot-pruned");
         Ok(RaftSnapshot { meta, snapshot: file })
     }
 
@@ -336,7 +336,7 @@ impl SnapshotDir {
     pub fn install(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> io::Result<State> {
         let state = match &file.state {
             Some(state) => state.clone(),
-            None => dump::read(file.path()).map_err(into_io)?.0,
+            None => snapshot::read(file.path()).map_err(into_io)?.0,
         };
         let position = state.header().applied.map(|(term, index)| log_id(term, index));
         if position != meta.last_log_id {
@@ -346,13 +346,13 @@ impl SnapshotDir {
             ));
         }
         if let Some(id) = &meta.last_log_id {
-            crash::point("install-verified");
+            failpoint::point("install-verified");
             let path = self.dir.join(file_name(id));
-            dump::finish_rename(file.path(), &path).map_err(into_io)?;
+            snapshot::finish_rename(file.path(), &path).map_err(into_io)?;
             self.set_newest(meta.clone(), &path)?;
             self.mark_verified(*id);
             self.prune();
-            crash::point("install-named");
+            failpoint::point("install-named");
         }
         Ok(state)
     }
@@ -403,7 +403,7 @@ fn log_verification_error(id: &LogId, path: &Path, error: &SnapshotFileError) {
 
 /// Reads the state in a received file, and checks that it is intact and at `position`.
 fn read_verified(path: &Path, position: Option<LogId>) -> io::Result<State> {
-    let (state, _) = dump::read(path).map_err(into_io)?;
+    let (state, _) = snapshot::read(path).map_err(into_io)?;
     if state.header().applied.map(|(term, index)| log_id(term, index)) == position {
         Ok(state)
     } else {
@@ -458,7 +458,7 @@ impl IncomingSnapshot {
         self.size_bytes += chunk.len() as u64;
         // Flush each chunk, so that the final fsync is short.
         self.file.sync_data()?;
-        crash::point("install-chunk-written");
+        failpoint::point("install-chunk-written");
         Ok(self)
     }
 

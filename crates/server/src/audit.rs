@@ -1,11 +1,13 @@
 //! The audit log. Logins, denials and operator actions are written to files on the node that
 //! handled the request. Access control changes are written to the replicated state, in the same
-//! transaction as the change ([`trail`]). Both logs are hash chains ([`chain`]), and each node
+//! transaction as the change ([`replicated`]). Both logs are hash chains ([`chain`]), and each node
 //! replicates a checkpoint of its chain.
+//!
+//! [`writer`] appends to the node's files, and [`reader`] reads them.
 
 pub(crate) mod chain;
-pub(crate) mod files;
-pub(crate) mod trail;
+pub(crate) mod reader;
+pub(crate) mod replicated;
 mod writer;
 
 use std::path::PathBuf;
@@ -16,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use self::chain::ChainHead;
 use self::writer::{AuditWriter, WriterTask};
-use crate::clock;
+use crate::platform::clock;
 
 /// Capacity of the event queue. Further events are dropped and counted.
 const QUEUE_CAPACITY: usize = 4096;

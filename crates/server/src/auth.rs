@@ -5,26 +5,32 @@
 //!
 //! Users, roles and tokens are replicated KV entries. Any write to them invalidates the session
 //! cache, so a request that arrives after a change is applied is authorized against that change.
+//!
+//! - [`caller`], [`authorized`], [`policy`]: the caller, its authorized keys and the permission rules.
+//! - [`login`], [`passwords`], [`tokens`], [`request_signing`], [`oidc`], [`ldap`]: credentials.
+//! - [`records`], [`encryption`]: the stored records and their secrets.
+//! - [`cache`], [`connection_cache`]: caches of authenticated callers.
+//! - [`denial`], [`denials`], [`last_used`]: reasons for a denial, recent denials and last use.
 
+mod authorized;
+mod cache;
 mod caller;
-mod credential;
+mod connection_cache;
 mod denial;
-mod directory;
+mod denials;
 mod dn;
-pub(crate) mod issuers;
-mod known;
-mod last;
+mod encryption;
+mod last_used;
+mod ldap;
 mod login;
+mod nacos_token_key;
+pub(crate) mod oidc;
 mod passwords;
-mod proof;
+pub(crate) mod policy;
 pub(crate) mod records;
-mod refusals;
-pub(crate) mod rules;
-mod seal;
-pub(crate) mod signature;
-mod token_key;
+pub(crate) mod request_signing;
+mod session_lookup;
 pub(crate) mod tokens;
-mod uses;
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -38,31 +44,31 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use subtle::ConstantTimeEq;
 
+pub(crate) use self::authorized::{ActionMarker, Allowed, Read, Resource, Write};
 pub(crate) use self::caller::{
     Caller, Denied, MAX_AUTHOR_UNITS, RequestOrigin, RequiredAccess, Session,
 };
-pub(crate) use self::directory::{BindAccount, LdapSettings};
-pub(crate) use self::issuers::browser::{AuthorizationResponse, OidcLogin, OidcLoginError};
-pub(crate) use self::issuers::files::{ClientSecrets, IssuerFiles};
-pub(crate) use self::issuers::refresh::{RefreshFailures, RefreshOutcome};
-pub(crate) use self::last::LastCaller;
+pub(crate) use self::connection_cache::LastCaller;
+pub(crate) use self::denials::{DenialSummary, Denials, RECENT_MS};
+pub(crate) use self::ldap::{BindAccount, LdapSettings};
 pub(crate) use self::login::{Credentials, LoggedIn};
+pub(crate) use self::nacos_token_key::NacosTokenKey;
+pub(crate) use self::oidc::code_flow::{AuthorizationResponse, OidcLogin, OidcLoginError};
+pub(crate) use self::oidc::files::{ClientSecrets, IssuerFiles};
+pub(crate) use self::oidc::refresh::{RefreshFailures, RefreshOutcome};
 pub(crate) use self::passwords::{AuthUnavailable, MAX_PASSWORD_BYTES, is_hash};
-pub(crate) use self::proof::{ActionMarker, Allowed, Read, Resource, Write};
-pub(crate) use self::refusals::{DenialSummary, Denials, RECENT_MS};
-pub(crate) use self::rules::{Action, Area, ResourceKind, ResourcePath};
-pub(crate) use self::token_key::NacosTokenKey;
+pub(crate) use self::policy::{Action, Area, ResourceKind, ResourcePath};
 
-use self::directory::LdapClient;
-use self::issuers::{KEY_NOT_FOUND, OidcKeyCache};
-use self::known::SessionCache;
+use self::cache::SessionCache;
+use self::last_used::LastUsed;
+use self::ldap::LdapClient;
+use self::oidc::{KEY_NOT_FOUND, OidcKeyCache};
 use self::passwords::Passwords;
+use self::policy::PermissionSet;
 use self::records::{AuthMode, ModeRecord, Role, User};
-use self::rules::PermissionSet;
-use self::signature::NonceCache;
-use self::uses::LastUsed;
+use self::request_signing::NonceCache;
 use crate::audit::AuditLog;
-use crate::clock;
+use crate::platform::clock;
 
 /// Nacos's error text for an unknown user or a wrong password.
 const USER_NOT_FOUND: &str = "User not found! Please check user exist or password is right!";
@@ -266,7 +272,7 @@ impl Auth {
     /// Returns whether a request is signed with a cluster secret and is not a replay.
     pub(crate) fn verify_signature(
         &self,
-        request: &signature::SignedRequest<'_>,
+        request: &request_signing::SignedRequest<'_>,
         signature: &str,
     ) -> bool {
         let mut secrets = self.settings.secrets.iter();
@@ -276,7 +282,7 @@ impl Auth {
     /// Authenticates a request that is signed with a cluster secret.
     pub(crate) fn authenticate_signed(
         &self,
-        request: &signature::SignedRequest<'_>,
+        request: &request_signing::SignedRequest<'_>,
         signature: &str,
         origin: RequestOrigin<'_>,
     ) -> Caller {

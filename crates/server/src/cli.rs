@@ -1,24 +1,43 @@
-//! Parses the command line into an [`Invocation`]. The settings of `serve` are validated later, in
-//! `config.rs`, so that all invalid values are reported together.
+//! The command line. This file parses it into an [`Invocation`].
+//!
+//! A command's module executes it, and its `args` submodule defines and parses its arguments.
+//!
+//! - Data: [`config`], [`service`] and [`namespace`], which share [`data_command`],
+//!   [`resource_name`] and [`namespace_check`].
+//! - Administration: [`cluster`], [`backup`], [`health`], [`access`], [`audit`] and [`session`].
+//! - Migration: [`migrate`], which reads Nacos through [`nacos_client`] or [`mysql_dump`].
+//! - [`serve`]: the flags of `quorate serve`. [`crate::settings`] validates them later, so that all
+//!   invalid values are reported together.
+//! - Shared: [`client`] calls a node, [`output`] prints results, [`outcome`] sets the exit code,
+//!   [`args`] has common arguments, and [`shortcuts`] rewrites the arguments before parsing.
+#![expect(
+    clippy::indexing_slicing,
+    reason = "indexing a JSON value returns null for a missing key"
+)]
 
-mod access;
-mod arguments;
+pub(crate) mod access;
+mod args;
 mod audit;
-mod backup;
+pub(crate) mod backup;
+pub(crate) mod client;
 mod cluster;
-mod connection;
-mod data;
+mod config;
+pub(crate) mod data_command;
 mod health;
-mod import;
-mod migrate;
-mod output;
-mod profile;
+pub(crate) mod migrate;
+mod mysql_dump;
+mod nacos_client;
+mod namespace;
+mod namespace_check;
+mod outcome;
+pub(crate) mod output;
 #[cfg(test)]
 mod reference;
+mod resource_name;
 mod serve;
-mod session;
+mod service;
+pub(crate) mod session;
 mod shortcuts;
-mod transfer;
 
 use std::ffi::OsString;
 
@@ -26,14 +45,14 @@ use clap::error::ErrorKind;
 use clap::{ArgMatches, Command};
 use clap_complete::Shell;
 
-use crate::administer::ClusterCommand;
-use crate::administer::access::AccessTask;
-use crate::administer::backup::FileTask;
-use crate::administer::data::DataTask;
-use crate::administer::migrate::MigrateTask;
-use crate::administer::session::SessionTask;
-use crate::config::settings::{self, RawSettings, Setting};
-use crate::health::HealthCheck;
+use self::access::AccessTask;
+use self::backup::FileTask;
+use self::cluster::ClusterCommand;
+use self::data_command::DataTask;
+use self::health::HealthCheck;
+use self::migrate::MigrateTask;
+use self::session::SessionTask;
+use crate::settings::schema::{self, RawSettings, Setting};
 
 /// A parsed command line.
 #[derive(Debug)]
@@ -74,24 +93,25 @@ fn read(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl Fn(&str) -> Option<String>,
 ) -> Result<Invocation, clap::Error> {
-    let matches = output::parse(command(), &shortcuts::expand(arguments))?;
+    let matches = output::args::parse(command(), &shortcuts::expand(arguments))?;
     // clap has checked that there is a subcommand.
     let Some((name, flags)) = matches.subcommand() else {
         return Err(command().error(ErrorKind::MissingSubcommand, "see `quorate --help`"));
     };
     Ok(match name {
         "serve" => Invocation::Serve(collect_settings(flags, environment)),
-        "restore" | "check" => Invocation::Files(backup::task(name, flags, environment)),
+        "restore" | "check" => Invocation::Files(backup::args::task(name, flags, environment)),
         "completion" => Invocation::Complete(*flags.get_one("shell").unwrap_or(&Shell::Bash)),
         // A probe must not depend on the default profile.
         "health" if !flags.contains_id("profile") => {
-            Invocation::Health(health::task(flags, environment))
+            Invocation::Health(health::args::task(flags, environment))
         }
         _ => {
-            let profile = profile::load_selected(flags.get_one::<String>("profile"), &environment);
+            let profile =
+                client::profile::load_selected(flags.get_one::<String>("profile"), &environment);
             let mut profile = profile.map_err(|error| command().error(ErrorKind::Io, error))?;
-            profile::drop_inapplicable_credentials(&mut profile, flags, &environment);
-            remote(name, flags, |name| profile::variable(&profile, &environment, name))
+            client::profile::drop_inapplicable_credentials(&mut profile, flags, &environment);
+            remote(name, flags, |name| client::profile::variable(&profile, &environment, name))
         }
     })
 }
@@ -103,19 +123,21 @@ fn remote(
     environment: impl Fn(&str) -> Option<String>,
 ) -> Invocation {
     match name {
-        "backup" => Invocation::Files(backup::task(name, flags, environment)),
-        "health" => Invocation::Health(health::task(flags, environment)),
-        "cluster" | "status" => Invocation::Cluster(cluster::administration(flags, environment)),
+        "backup" => Invocation::Files(backup::args::task(name, flags, environment)),
+        "health" => Invocation::Health(health::args::task(flags, environment)),
+        "cluster" | "status" => {
+            Invocation::Cluster(cluster::args::administration(flags, environment))
+        }
         "login" | "logout" | "whoami" | "version" => {
-            Invocation::Session(session::task(name, flags, environment))
+            Invocation::Session(session::args::task(name, flags, environment))
         }
         "auth" | "user" | "role" | "token" | "issuer" => {
-            Invocation::Access(access::task(name, flags, environment))
+            Invocation::Access(access::args::task(name, flags, environment))
         }
-        "audit" => Invocation::Access(audit::task(flags, environment)),
-        "access" => Invocation::Access(import::task(flags, environment)),
-        "migrate" => Invocation::Migrate(migrate::task(flags, environment)),
-        _ => Invocation::Data(data::task(name, flags, environment)),
+        "audit" => Invocation::Access(audit::args::task(flags, environment)),
+        "access" => Invocation::Access(access::import::args::task(flags, environment)),
+        "migrate" => Invocation::Migrate(migrate::args::task(flags, environment)),
+        _ => Invocation::Data(data_command::args::task(name, flags, environment)),
     }
 }
 
@@ -130,7 +152,7 @@ fn collect_settings(
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
 ) -> RawSettings {
-    let file = settings::file_path(flags.get_one::<String>("config").cloned(), &environment);
+    let file = schema::file_path(flags.get_one::<String>("config").cloned(), &environment);
     let flag = |setting: &Setting| flags.get_one::<String>(setting.key).cloned();
     RawSettings::collect(flag, &environment, file.as_deref())
 }
@@ -148,16 +170,16 @@ fn command() -> Command {
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommand(serve::command())
-        .subcommands(data::commands())
-        .subcommand(health::command())
-        .subcommands(cluster::commands())
-        .subcommands(backup::commands())
-        .subcommands(access::commands())
-        .subcommand(audit::command())
-        .subcommand(migrate::command())
-        .subcommand(import::command())
-        .subcommands(session::commands());
-    output::with_output_flag(root)
+        .subcommands(data_command::args::commands())
+        .subcommand(health::args::command())
+        .subcommands(cluster::args::commands())
+        .subcommands(backup::args::commands())
+        .subcommands(access::args::commands())
+        .subcommand(audit::args::command())
+        .subcommand(migrate::args::command())
+        .subcommand(access::import::args::command())
+        .subcommands(session::args::commands());
+    output::args::with_output_flag(root)
 }
 
 #[cfg(test)]
@@ -165,7 +187,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::config::Settings;
+    use crate::settings::Settings;
 
     fn parse(words: &[&str], environment: &[(&str, &str)]) -> Result<Invocation, clap::Error> {
         let words = std::iter::once("quorate").chain(words.iter().copied()).map(OsString::from);
@@ -175,7 +197,7 @@ mod tests {
         })
     }
 
-    use crate::config::settings::default_value;
+    use crate::settings::schema::default_value;
 
     fn serve(words: &[&str], environment: &[(&str, &str)]) -> Settings {
         let invocation = parse(&[&["serve"], words].concat(), environment).expect("known flags");

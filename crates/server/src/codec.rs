@@ -1,11 +1,17 @@
-//! Parsers and formatters for the encodings that clients use. They do not depend on the rest of the
-//! server.
+//! Parsers and formatters. They do not depend on the rest of the server.
+//!
+//! - [`form`], [`lenient_json`], [`boolean`]: request parameters.
+//! - [`base64`], [`date`], [`format`](mod@format), [`encoding`]: Base64, dates, numbers and text files.
+//! - [`glob`], [`position`]: wildcard patterns and positions in text.
+//! - [`archive`]: Nacos's ZIP archives.
 
+pub(crate) mod archive;
 pub(crate) mod base64;
+pub(crate) mod boolean;
 pub(crate) mod date;
-pub(crate) mod digits;
-pub(crate) mod fields;
-pub(crate) mod flag;
-pub(crate) mod lines;
-pub(crate) mod pairs;
-pub(crate) mod pattern;
+pub(crate) mod encoding;
+pub(crate) mod form;
+pub(crate) mod format;
+pub(crate) mod glob;
+pub(crate) mod lenient_json;
+pub(crate) mod position;

@@ -1,37 +1,23 @@
 //! The protocol-independent operations. Each is a function that takes a typed request and returns a
-//! typed result or a [`OperationError`](crate::failure::OperationError).
+//! typed result or an error.
+//!
+//! - [`config`], [`naming`], [`namespace`], [`lock`]: the data that clients read and write.
+//! - [`access`]: changes to users, roles, tokens and the auth mode.
+//! - [`events`], [`overview`]: recent changes and totals.
+//! - [`error`], [`propose`], [`cancel`], [`peer_query`]: the error type, retries of conflicting
+//!   writes, cancellation of scans, and queries to other nodes.
 
 pub(crate) mod access;
-pub(crate) mod audit;
-pub(crate) mod bulk;
-pub(crate) mod capacity;
-pub(crate) mod catalog;
-pub(crate) mod changes;
-pub(crate) mod clients;
+pub(crate) mod cancel;
 pub(crate) mod config;
-pub(crate) mod counts;
-pub(crate) mod dry_run;
-pub(crate) mod edit;
-pub(crate) mod fetched;
-pub(crate) mod history;
-pub(crate) mod import;
-pub(crate) mod issuers;
-pub(crate) mod judging;
-pub(crate) mod lines;
-pub(crate) mod listen;
-pub(crate) mod listeners;
+pub(crate) mod error;
+pub(crate) mod events;
 pub(crate) mod lock;
-pub(crate) mod logins;
-pub(crate) mod mistyped;
 pub(crate) mod namespace;
 pub(crate) mod naming;
-pub(crate) mod news;
-pub(crate) mod requests;
-pub(crate) mod rewrite;
-pub(crate) mod search;
-pub(crate) mod upkeep;
-pub(crate) mod validation;
-pub(crate) mod waited;
+pub(crate) mod overview;
+pub(crate) mod peer_query;
+pub(crate) mod propose;
 
 /// A slice of a list, selected by offset.
 #[derive(Debug, Clone, PartialEq, Eq)]

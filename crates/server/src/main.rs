@@ -1,39 +1,28 @@
 //! The `quorate` binary: parses the command line, then runs a node or a CLI command.
+//!
+//! Each module imports only from those listed after it. `tests/tidy/layers.rs` checks this.
+//!
+//! - [`cli`]: the commands, each with its arguments and its execution.
+//! - [`daemon`]: startup and shutdown of `quorate serve`.
+//! - [`api`]: the HTTP, gRPC and DNS servers.
+//! - [`domain`]: protocol-independent operations and their background tasks.
+//! - [`settings`]: the node's flags, environment variables and settings file.
+//! - [`auth`]: authentication and authorization.
+//! - [`audit`]: the hash-chained audit log.
+//! - [`platform`]: TLS, outbound HTTP, the clock and resource limits.
+//! - [`telemetry`]: logging and metrics.
+//! - [`codec`]: parsers and formatters.
 
-mod access;
-mod administer;
-mod answers;
-mod app;
-mod archive;
-mod ask;
+mod api;
 mod audit;
-mod budget;
+mod auth;
 mod cli;
-mod client_log;
-mod clock;
-mod config;
-mod data_dir;
-mod dns;
-mod failure;
-mod founding;
-mod grpc;
-mod health;
-mod http;
-mod http_client;
-mod listeners;
-mod machine;
-mod metrics;
-mod naming;
-mod operations;
-mod parameters;
-mod rate;
-mod readiness;
-mod run;
-mod sockets;
-mod switches;
+mod codec;
+mod daemon;
+mod domain;
+mod platform;
+mod settings;
 mod telemetry;
-mod text;
-mod tls;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -41,8 +30,9 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
 use crate::cli::Invocation;
-use crate::config::Settings;
-use crate::run::ExitReason;
+use crate::daemon::startup::ExitReason;
+use crate::settings::Settings;
+use crate::settings::schema::default_value;
 
 /// Pending long polls use less memory with jemalloc than with the system allocator.
 #[global_allocator]
@@ -70,7 +60,9 @@ fn main() -> ExitCode {
 }
 
 fn serve(settings: Settings) -> ExitCode {
-    if let Err(error) = telemetry::install(&settings) {
+    if let Err(error) =
+        telemetry::logging::install(&settings.log, default_value("log"), settings.log_format)
+    {
         return exit_with_error(&format!("{error:#}"));
     }
     let result = tokio::runtime::Builder::new_multi_thread()
@@ -79,7 +71,7 @@ fn serve(settings: Settings) -> ExitCode {
         .build()
         .map_err(anyhow::Error::from)
         .and_then(|runtime| {
-            let result = runtime.block_on(run::run(settings));
+            let result = runtime.block_on(daemon::startup::run(settings));
             // `run` has awaited every task that matters, so leftover tasks must not delay the exit.
             runtime.shutdown_background();
             result

@@ -2,40 +2,44 @@
 //!
 //! Validation runs before the node opens a socket or creates a directory. It reads only the
 //! settings file and the secret and certificate files that the settings name.
+//!
+//! - [`schema`]: the list of settings, with their defaults.
+//! - [`file`](mod@file), [`reader`], [`source_names`]: read the values and name their source in errors.
+//! - [`endpoint`], [`units`], [`log`], [`secret`], [`proxies`], [`ldap`], [`oidc`]: parse the values.
 
-mod directory;
 pub(crate) mod endpoint;
 pub(crate) mod file;
-mod issuers;
+mod ldap;
 mod log;
-mod names;
+mod oidc;
 mod proxies;
-mod quantity;
 mod reader;
+pub(crate) mod schema;
 mod secret;
-pub(crate) mod settings;
+mod source_names;
+mod units;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use quorate_raft::trim::HistoryRetention;
+use quorate_raft::node::history_retention::HistoryRetention;
 use rustls::pki_types::CertificateDer;
 
 use self::endpoint::Endpoint;
-pub(crate) use self::log::{LogFormat, is_mistyped_level};
-pub(crate) use self::names::SettingNames;
 pub(crate) use self::proxies::ProxyHeader;
 use self::proxies::networks;
 use self::reader::SettingsReader;
+use self::schema::RawSettings;
 pub(crate) use self::secret::ClusterSecret;
-use self::settings::RawSettings;
-use crate::access::records::AuthMode;
-use crate::access::{IssuerFiles, LdapSettings, NacosTokenKey};
+pub(crate) use self::source_names::SettingNames;
 use crate::audit::AuditRetention;
-use crate::tls::Tls;
-use crate::tls::peers::PeerTls;
+use crate::auth::records::AuthMode;
+use crate::auth::{IssuerFiles, LdapSettings, NacosTokenKey};
+use crate::platform::tls::Tls;
+use crate::platform::tls::peers::PeerTls;
+use crate::telemetry::logging::LogFormat;
 
 /// Validated settings of this node. A port can be 0 until its listener is bound.
 #[derive(Debug)]
@@ -221,7 +225,7 @@ impl Settings {
             JoinOnly::Yes => true,
             JoinOnly::Unlisted => !peers.contains(&advertise),
         };
-        let auto_replace = reader.value("auto_replace", quantity::parse_bool).unwrap_or(true);
+        let auto_replace = reader.value("auto_replace", units::parse_bool).unwrap_or(true);
         let auto_replace_after = reader.duration("auto_replace_after", 1_000..=86_400_000, 30_000);
         let history = reader.history();
         reader.require_secret(&peer_listen, cluster_secret.as_ref());
@@ -236,7 +240,7 @@ impl Settings {
         let ldap = reader.ldap(&issuer_authorities);
         let log = reader
             .value("log", log::filter)
-            .unwrap_or_else(|| settings::default_value("log").to_owned());
+            .unwrap_or_else(|| schema::default_value("log").to_owned());
         let log_format = reader.value("log_format", log::parse_format).unwrap_or(LogFormat::Text);
         Self {
             data_dir,
@@ -300,7 +304,7 @@ fn initial_auth_mode(reader: &mut SettingsReader, cluster_lacks_secret: bool) ->
 const MIB: u64 = 1024 * 1024;
 
 fn audit_retention(reader: &mut SettingsReader) -> AuditRetention {
-    let files = reader.value("audit_files", |text| quantity::count(text, &(0..=10_000)));
+    let files = reader.value("audit_files", |text| units::count(text, &(0..=10_000)));
     let bytes = reader.size("audit_file_bytes", 64 * 1024..=1024 * MIB, 64 * MIB);
     AuditRetention { files: files.unwrap_or(8), bytes }
 }
@@ -315,7 +319,7 @@ impl LimitSettings {
             max_requests_per_address: reader.optional_limit("max_requests_per_address"),
             max_metadata: reader.optional_limit("max_metadata"),
             max_keys_per_poll: reader
-                .value("max_keys_per_poll", |text| quantity::count(text, &(1..=1_000_000)))
+                .value("max_keys_per_poll", |text| units::count(text, &(1..=1_000_000)))
                 .unwrap_or(10_000),
             form_body_max_bytes: to_usize(reader.size(
                 "form_body_max_bytes",
@@ -331,14 +335,14 @@ impl LimitSettings {
             poll_hold_min: reader.duration("poll_hold_min", 1..=60_000, 10_000),
             push_merge_window: reader.duration("push_merge_window", 1..=60_000, 100),
             held_back_percent: reader
-                .value("held_back_percent", |text| quantity::count(text, &(0..=100)))
+                .value("held_back_percent", |text| units::count(text, &(0..=100)))
                 .unwrap_or(50),
-            param_check: reader.value("param_check", quantity::parse_bool).unwrap_or(true),
+            param_check: reader.value("param_check", units::parse_bool).unwrap_or(true),
             compatibility_console: reader
-                .value("compatibility_console", quantity::parse_bool)
+                .value("compatibility_console", units::parse_bool)
                 .unwrap_or(true),
             compatibility_admin: reader
-                .value("compatibility_admin", quantity::parse_bool)
+                .value("compatibility_admin", units::parse_bool)
                 .unwrap_or(true),
         };
         reader.check_order(
@@ -393,7 +397,7 @@ impl RaftSettings {
 /// # Errors
 /// Returns a message with the valid range.
 pub(crate) fn probe_timeout(text: &str) -> Result<Duration, String> {
-    quantity::duration(text, &(Duration::from_millis(1)..=Duration::from_hours(1)))
+    units::duration(text, &(Duration::from_millis(1)..=Duration::from_hours(1)))
 }
 
 /// Parses a duration given to a CLI command.
@@ -401,7 +405,7 @@ pub(crate) fn probe_timeout(text: &str) -> Result<Duration, String> {
 /// # Errors
 /// Returns a message with the valid range.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    quantity::duration(text, &(Duration::from_secs(1)..=Duration::from_hours(366 * 24)))
+    units::duration(text, &(Duration::from_secs(1)..=Duration::from_hours(366 * 24)))
 }
 
 /// Value of the `join_only` setting.
@@ -417,7 +421,7 @@ fn join_only(text: &str) -> Result<JoinOnly, String> {
     if text.trim() == "unlisted" {
         return Ok(JoinOnly::Unlisted);
     }
-    let enabled = quantity::parse_bool(text)
+    let enabled = units::parse_bool(text)
         .map_err(|_| format!("{text:?}: expected true, false or unlisted"))?;
     Ok(if enabled { JoinOnly::Yes } else { JoinOnly::No })
 }

@@ -10,7 +10,7 @@ use bytes::{BufMut as _, Bytes};
 use prost::Message as _;
 use serde::Deserialize;
 
-use super::lane::RawConnection;
+use super::raw_connection::RawConnection;
 
 #[expect(unreachable_pub, reason = "generated")]
 mod wire {

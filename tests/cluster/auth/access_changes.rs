@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
+use super::authorization::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path};
 use crate::harness::{Cluster, Options, READY_TIMEOUT, wait_until};
-use crate::rights::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path};
-use crate::secret::secret_file;
+use crate::raft::cluster_secret::secret_file;
 
 #[tokio::test]
 async fn login_reports_ten_minute_ttl_to_java_clients() {

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
+use super::authorization::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path, log_in};
 use crate::harness::{READY_TIMEOUT, wait_until};
-use crate::rights::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path, log_in};
 
 /// Returns the user, action, resource and outcome of each audit record.
 async fn audit_records(auth_cluster: &AuthCluster, args: &[&str]) -> Vec<[String; 4]> {

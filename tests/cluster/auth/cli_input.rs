@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use crate::harness::{Cluster, Options, quorate_with};
-use crate::rights::{
+use super::authorization::{
     AuthCluster, FORBIDDEN, PASSWORD, SECRET, admin_command, admin_ok, config_path, log_in,
 };
+use crate::harness::{Cluster, Options, quorate_with};
 
 /// Returns the permissions that `role list` shows for a role.
 async fn permissions(cluster: &Cluster, role: &str) -> Vec<String> {

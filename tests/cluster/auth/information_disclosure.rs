@@ -4,12 +4,12 @@ use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
 
-use crate::dns::{dns_address, encode_query, query_udp};
+use super::authorization::{AuthCluster, FORBIDDEN, admin_ok, config_path};
+use crate::cli::migrate::{MigrationFixture, call, start_follow, stop_follow};
 use crate::harness::{
     Cluster, GrpcClient, Key, Options, READY_TIMEOUT, payload, wait_until, wait_until_eq,
 };
-use crate::migrate::{MigrationFixture, call, start_follow, stop_follow};
-use crate::rights::{AuthCluster, FORBIDDEN, admin_ok, config_path};
+use crate::naming::dns::{dns_address, encode_query, query_udp};
 
 const SECRET: &str = "hunter2";
 const RULES: &str = "/nacos/v1/cs/configs?dataId=validation.json&group=QUORATE";

@@ -9,8 +9,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
+use super::authorization::{AuthCluster, PASSWORD, UNAUTHENTICATED, admin_ok, config_path};
 use crate::harness::{Client, READY_TIMEOUT, TestResponse, wait_until, within};
-use crate::rights::{AuthCluster, PASSWORD, UNAUTHENTICATED, admin_ok, config_path};
 
 #[tokio::test]
 async fn unauthenticated_callers_use_bounded_resources() {

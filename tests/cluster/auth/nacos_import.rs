@@ -19,8 +19,8 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 
+use super::authorization::{AuthCluster, PASSWORD, admin_ok, config_path, log_in};
 use crate::harness::{Cluster, Options};
-use crate::rights::{AuthCluster, PASSWORD, admin_ok, config_path, log_in};
 
 /// A hash of the default password `nacos`.
 const DEFAULT_HASH: &str = "$2a$10$EuWPZHzz32dJN7jexM34MOeYirDdFAZm2kuWj7VEOJhhZkDrxfvUu";
@@ -268,8 +268,11 @@ async fn import_from_quorate_disables_users() {
     let wrong = home.path().join("wrong");
     std::fs::write(&wrong, "wrong").unwrap();
     let flags = ["--from", &url, "--user", "nacos", "--password-file", wrong.to_str().unwrap()];
-    let refused =
-        crate::rights::admin_command(&to, &[&["access", "import"], &flags[..]].concat()).await;
+    let refused = crate::auth::authorization::admin_command(
+        &to,
+        &[&["access", "import"], &flags[..]].concat(),
+    )
+    .await;
     assert!(refused.expect_failure().contains("403"));
 }
 

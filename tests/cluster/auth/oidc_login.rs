@@ -18,9 +18,9 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 
+use super::authorization::{AuthCluster, admin_ok, config_path};
+use super::oidc_tokens::Signer;
 use crate::harness::{GrpcClient, Options, READY_TIMEOUT, wait_until, within};
-use crate::issuers::Signer;
-use crate::rights::{AuthCluster, admin_ok, config_path};
 
 /// The mock provider's state.
 pub(crate) struct ProviderState {

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::harness::{CommandOutput, Options, READY_TIMEOUT, wait_until};
-use crate::issuers::{MockIssuer, Signer, get_with_bearer, with_claim};
-use crate::logins::{
+use super::authorization::{AuthCluster, admin_command, admin_ok, config_path};
+use super::oidc_login::{
     MockProvider, begin_login, finish_login, log_in, read_status, wait_until_denied,
 };
-use crate::rights::{AuthCluster, admin_command, admin_ok, config_path};
+use super::oidc_tokens::{MockIssuer, Signer, get_with_bearer, with_claim};
+use crate::harness::{CommandOutput, Options, READY_TIMEOUT, wait_until};
 
 /// Runs `issuer add` for the role `developer`. `flags` are separated by spaces.
 async fn add(auth_cluster: &AuthCluster, name: &str, url: &str, flags: &str) -> CommandOutput {

@@ -33,8 +33,8 @@ use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::TaskTracker;
 
+use super::authorization::{AuthCluster, FORBIDDEN, admin_command, admin_ok, config_path};
 use crate::harness::{GrpcClient, Options, READY_TIMEOUT, within};
-use crate::rights::{AuthCluster, FORBIDDEN, admin_command, admin_ok, config_path};
 
 /// An issuer's signing key.
 pub(crate) struct Signer {

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{GrpcClient, READY_TIMEOUT, quorate_with, wait_until, within};
-use crate::rights::{
+use super::authorization::{
     AuthCluster, FORBIDDEN, PASSWORD, UNAUTHENTICATED, admin_command, admin_ok, config_path, log_in,
 };
+use crate::harness::{GrpcClient, READY_TIMEOUT, quorate_with, wait_until, within};
 
 /// Returns the `PUT` path that changes a user's password.
 fn new_password(name: &str) -> String {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::authorization::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path, log_in};
 use crate::harness::{Client, Cluster, GrpcClient, Options, READY_TIMEOUT, wait_until, within};
-use crate::rights::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path, log_in};
 
 /// Waits until the server closes the connection.
 async fn wait_for_close(client: &mut GrpcClient) {

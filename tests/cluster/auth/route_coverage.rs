@@ -7,8 +7,8 @@ use serde_json::{Map, Value};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use super::authorization::{AuthCluster, FORBIDDEN, UNAUTHENTICATED, config_path};
 use crate::harness::{READY_TIMEOUT, within};
-use crate::rights::{AuthCluster, FORBIDDEN, UNAUTHENTICATED, config_path};
 
 /// Returns the method, path and required access of each route in `docs/routes.md`.
 pub(crate) fn routes() -> Vec<(String, String, String)> {

@@ -10,12 +10,12 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use crate::harness::{Cluster, GrpcClient, Options, READY_TIMEOUT, quorate, wait_until};
-use crate::rights::{
+use super::authorization::{
     AuthCluster, FORBIDDEN, PASSWORD, SECRET, admin_command, admin_ok, config_path, log_in,
 };
-use crate::routes::{routes, with_query};
-use crate::secret::secret_file;
+use super::route_coverage::{routes, with_query};
+use crate::harness::{Cluster, GrpcClient, Options, READY_TIMEOUT, quorate, wait_until};
+use crate::raft::cluster_secret::secret_file;
 
 /// Marker strings to search for: a wrong password, a new password and a config's content.
 const WRONG_PASSWORD: &str = "Wr0ng!marked";

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use crate::dns::{dns_address, encode_query, query_udp};
+use super::authorization::{AuthCluster, FORBIDDEN, admin_ok, config_path};
 use crate::harness::{Cluster, GrpcClient, Options, READY_TIMEOUT, wait_until, within};
-use crate::rights::{AuthCluster, FORBIDDEN, admin_ok, config_path};
+use crate::naming::dns::{dns_address, encode_query, query_udp};
 
 #[tokio::test]
 async fn tenants_are_isolated_in_every_api() {

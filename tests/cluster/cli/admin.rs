@@ -11,11 +11,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+use crate::auth::authorization::{AuthCluster, PASSWORD, SECRET, admin_ok};
 use crate::harness::{
     Cluster, CommandOutput, Key, Options, READY_TIMEOUT, cluster_command, cluster_status, quorate,
     quorate_with, wait_until,
 };
-use crate::rights::{AuthCluster, PASSWORD, SECRET, admin_ok};
 
 /// A user's shell, with its own home directory. `~` in a command line stands for that directory.
 struct Shell(TempDir);

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::Value;
 
+use super::migrate::start_mock_server;
 use crate::harness::{Cluster, CommandOutput, quorate_with};
-use crate::migrate::start_mock_server;
 
 /// A node and a CLI user with an empty home directory.
 struct CliSession {

@@ -7,8 +7,8 @@ use std::net::TcpListener;
 
 use serde_json::{Value, json};
 
+use crate::auth::authorization::AuthCluster;
 use crate::harness::{Cluster, CommandOutput, Options, READY_TIMEOUT, quorate_with, wait_until};
-use crate::rights::AuthCluster;
 
 /// Runs the CLI against one node, in an empty home directory.
 struct Cli {

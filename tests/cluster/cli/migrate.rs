@@ -155,9 +155,9 @@ async fn start_v2_proxy(upstream: &Client) -> String {
 #[tokio::test]
 async fn copy_reads_recorded_nacos_versions() {
     let releases = [
-        include_str!("recorded/nacos-1.4.8.json"),
-        include_str!("recorded/nacos-2.5.1.json"),
-        include_str!("recorded/nacos-3.0.3.json"),
+        include_str!("../recorded/nacos-1.4.8.json"),
+        include_str!("../recorded/nacos-2.5.1.json"),
+        include_str!("../recorded/nacos-3.0.3.json"),
     ];
     let mut migration = MigrationFixture::new().await;
     for (number, recorded) in (0..).zip(releases) {

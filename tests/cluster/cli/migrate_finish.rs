@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use super::migrate::{MigrationFixture, start_mock_server};
 use crate::harness::{Client, Key};
-use crate::migrate::{MigrationFixture, start_mock_server};
 
 #[tokio::test]
 #[ignore = "long: Nacos lists listeners slowly"]

@@ -1,7 +1,7 @@
 //! `quorate migrate follow` with configs that one cluster rejects.
 
+use super::migrate::{MigrationFixture, call, start_follow, stop_follow};
 use crate::harness::{Client, READY_TIMEOUT, wait_until};
-use crate::migrate::{MigrationFixture, call, start_follow, stop_follow};
 
 fn config(name: &str) -> String {
     format!("/nacos/v1/cs/configs?dataId={name}&group=G&tenant=qq")

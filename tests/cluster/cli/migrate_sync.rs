@@ -19,8 +19,8 @@ use tokio::net::TcpListener;
 use tokio::process::Child;
 use tokio_util::task::TaskTracker;
 
+use super::migrate::{MigrationFixture, call, follow_command, stop_follow};
 use crate::harness::{Client, READY_TIMEOUT, wait_until, within};
-use crate::migrate::{MigrationFixture, call, follow_command, stop_follow};
 
 const INSTANCE: &str = "/nacos/v1/ns/instance?serviceName=db&ip=127.0.0.1&ephemeral=false&port=";
 const INSTANCES: &str =

@@ -5,8 +5,8 @@ use std::io::Write;
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
+use crate::auth::authorization::{admin_command, admin_ok};
 use crate::harness::{Cluster, CommandOutput, Options};
-use crate::rights::{admin_command, admin_ok};
 
 const SEED: &str = "INSERT INTO `config_info` (data_id, group_id, content, gmt_create) \
     VALUES ('a', 'G', 'old', now());\n";

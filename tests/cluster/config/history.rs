@@ -3,8 +3,8 @@
 
 use serde_json::{Value, json};
 
-use crate::away::write_until_purged;
 use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, TestResponse, wait_until};
+use crate::raft::snapshot_catch_up::write_until_purged;
 
 /// Returns a key's history records from one node, newest first.
 async fn history(cluster: &Cluster, at: usize, key: &Key) -> Vec<Value> {

@@ -6,11 +6,11 @@ use quorate_core::content::Md5;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
+use super::long_poll::NOTIFY_TIMEOUT;
 use crate::harness::{
     Client, Cluster, GrpcClient, Key, ListenEntry, Options, READY_TIMEOUT, TestResponse,
     wait_until, wait_until_eq, within,
 };
-use crate::poll::NOTIFY_TIMEOUT;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 

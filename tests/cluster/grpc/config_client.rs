@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use quorate_core::content::Md5;
 use serde_json::json;
 
+use crate::config::long_poll::NOTIFY_TIMEOUT;
 use crate::harness::{
     Cluster, GrpcClient, GrpcMessage, Key, Options, READY_TIMEOUT, assert_holds, payload, within,
 };
-use crate::poll::NOTIFY_TIMEOUT;
 
 const CHANGED: &str = "ConfigChangeNotifyRequest";
 

@@ -4,11 +4,11 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use crate::config::long_poll::NOTIFY_TIMEOUT;
 use crate::harness::{
     Cluster, GrpcClient, GrpcMessage, Key, Options, READY_TIMEOUT, payload, wait_until,
     wait_until_eq, within,
 };
-use crate::poll::NOTIFY_TIMEOUT;
 
 const SYNC: &str = "ConfigFuzzyWatchSyncRequest";
 const CHANGE: &str = "ConfigFuzzyWatchChangeNotifyRequest";

@@ -4,8 +4,8 @@
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
+use crate::auth::authorization::{AuthCluster, FORBIDDEN, UNAUTHENTICATED};
 use crate::harness::{READY_TIMEOUT, wait_until};
-use crate::rights::{AuthCluster, FORBIDDEN, UNAUTHENTICATED};
 
 impl AuthCluster {
     /// Sends a GET request as `user` to node `at`, and returns the JSON body.
@@ -181,7 +181,7 @@ async fn check_clients(auth_cluster: &AuthCluster) {
 }
 
 async fn check_history(auth_cluster: &AuthCluster) {
-    let path = crate::rights::config_path("dev", "a");
+    let path = crate::auth::authorization::config_path("dev", "a");
     assert_eq!(auth_cluster.request_as("dev", "DELETE", &path).await.0, 200);
     let all = auth_cluster.get_json("dev", 0, "history").await;
     assert_eq!(column(&all, "records", "operation"), ["remove", "update", "create", "create"]);

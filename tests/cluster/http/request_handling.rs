@@ -12,11 +12,13 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Endpoint;
 use tonic_prost::ProstCodec;
 
+use crate::auth::authorization::{
+    AuthCluster, FORBIDDEN, SECRET, UNAUTHENTICATED, admin_ok, config_path,
+};
 use crate::harness::{
     Cluster, GrpcClient, Key, Options, READY_TIMEOUT, TestResponse, payload, quorate, wait_until,
     within,
 };
-use crate::rights::{AuthCluster, FORBIDDEN, SECRET, UNAUTHENTICATED, admin_ok, config_path};
 
 const CROSS_SITE_ORIGIN: (&str, &str) = ("Origin", "http://other.example");
 

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::auth::authorization::{AuthCluster, admin_ok, config_path};
 use crate::harness::{Cluster, GrpcClient, Options, READY_TIMEOUT, wait_until_eq, within};
-use crate::rights::{AuthCluster, admin_ok, config_path};
 
 const ACCESS: &str = "/quorate/v1/access";
 const ADD_ADMIN: &str = r#"{"addUser": {"name": "eve", "password": "x", "isAdmin": true}}"#;

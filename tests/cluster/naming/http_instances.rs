@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use crate::config::long_poll::NOTIFY_TIMEOUT;
 use crate::harness::{Cluster, GrpcClient, Options, READY_TIMEOUT, wait_until};
-use crate::poll::NOTIFY_TIMEOUT;
 
 /// A node waits this long for an unresponsive peer and then continues without it. A faster request
 /// therefore reached all nodes.

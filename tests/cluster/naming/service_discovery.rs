@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
+use super::http_instances::{hosts, instance_request};
+use crate::config::long_poll::NOTIFY_TIMEOUT;
 use crate::harness::{
     Cluster, GrpcClient, Options, READY_TIMEOUT, free_addresses, wait_until, within,
 };
-use crate::instances::{hosts, instance_request};
-use crate::poll::NOTIFY_TIMEOUT;
 
 const NOTIFY: &str = "NotifySubscriberRequest";
 /// Long enough for the instances of a failed node to expire.

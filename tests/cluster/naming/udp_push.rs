@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::net::UdpSocket;
 
+use crate::config::long_poll::NOTIFY_TIMEOUT;
 use crate::harness::{Cluster, GrpcClient, wait_until, within};
-use crate::poll::NOTIFY_TIMEOUT;
 
 /// A simulated Nacos 1.x naming client with its UDP socket.
 struct UdpClient {

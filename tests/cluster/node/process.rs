@@ -8,12 +8,12 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixDatagram};
 
-use crate::disk::SmallDisk;
+use crate::config::long_poll::{NOTIFY_TIMEOUT, hold_polls};
 use crate::harness::{
     Client, Cluster, Key, ListenEntry, Options, QUORATE, READY_TIMEOUT, assert_holds,
     free_addresses, signal, wait_until, within,
 };
-use crate::poll::{NOTIFY_TIMEOUT, hold_polls};
+use crate::storage::disk_faults::SmallDisk;
 
 fn quorate(arguments: &[&str]) -> Output {
     Command::new(QUORATE).args(arguments).output().expect("the binary runs")

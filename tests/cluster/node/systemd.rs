@@ -45,7 +45,7 @@ async fn postinst_bounds_wait_for_restart() {
     let home = tempfile::tempdir().unwrap();
     let directory = home.path().to_str().unwrap();
     let script =
-        include_str!("../../deploy/packages/postinst").replace("/run/systemd/system", directory);
+        include_str!("../../../deploy/packages/postinst").replace("/run/systemd/system", directory);
     for (restart, wait, code, warns) in
         [("exec sleep 60", 1, 0, true), ("true", 60, 0, false), ("exit 5", 60, 5, false)]
     {

@@ -23,10 +23,10 @@ use tokio_rustls::client::TlsStream;
 use tonic::codegen::Service;
 use tonic::transport::Endpoint;
 
+use crate::auth::authorization::UNAUTHENTICATED;
 use crate::harness::{
     Cluster, GrpcClient, Key, Options, READY_TIMEOUT, quorate, wait_until, within,
 };
-use crate::rights::UNAUTHENTICATED;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/tls").join(name)

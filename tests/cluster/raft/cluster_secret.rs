@@ -4,7 +4,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, Role, Writers, wait_until, within};
-use crate::tls::TlsClient;
+use crate::node::tls::TlsClient;
 
 /// Writes a secret derived from `name` to a file, and returns its path.
 pub(crate) fn secret_file(home: &tempfile::TempDir, name: &str) -> String {

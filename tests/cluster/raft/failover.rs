@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
 
+use crate::config::long_poll::{NOTIFY_TIMEOUT, POLL_TIMEOUT, hold_polls, poll_response};
 use crate::harness::{
     Cluster, Key, ListenEntry, ReadConsistency, TestRng, Writers, assert_holds, timed, wait_until,
     within,
 };
-use crate::poll::{NOTIFY_TIMEOUT, POLL_TIMEOUT, hold_polls, poll_response};
 
 /// Maximum response time of a write. The server's own deadline is 5 s.
 const MAX_WRITE_LATENCY: Duration = Duration::from_secs(6);

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use crate::disk::SmallDisk;
 use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, cluster_command, quorate, wait_until};
+use crate::storage::disk_faults::SmallDisk;
 
 const SECRET: &str = "a cluster secret for the give-up-data tests";
 

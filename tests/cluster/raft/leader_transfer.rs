@@ -4,10 +4,10 @@ use std::fs;
 
 use futures_util::future::join_all;
 
-use crate::disk::with_shim;
 use crate::harness::{
     Cluster, Key, Options, READY_TIMEOUT, cluster_command, cluster_status, wait_until,
 };
+use crate::storage::disk_faults::with_shim;
 
 /// A cluster of three in which one follower is down, with the same log as the other follower.
 struct Degraded {

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use crate::config::long_poll::NOTIFY_TIMEOUT;
 use crate::harness::{Cluster, GrpcClient, within};
-use crate::poll::NOTIFY_TIMEOUT;
 
 async fn grpc_lock_request(
     client: &mut GrpcClient,

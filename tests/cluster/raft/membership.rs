@@ -3,11 +3,11 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use crate::disk::SmallDisk;
 use crate::harness::{
     Cluster, Key, Options, READY_TIMEOUT, Writers, cluster_command, cluster_status, quorate,
     wait_until,
 };
+use crate::storage::disk_faults::SmallDisk;
 
 async fn wait_for_voters(cluster: &Cluster, at: usize, count: usize) {
     wait_until(&format!("{count} voters"), READY_TIMEOUT, async || {

@@ -13,12 +13,12 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::cluster_secret::secret_file;
+use crate::config::long_poll::{hold_polls, poll_response};
 use crate::harness::{
     Client, Cluster, Key, ListenEntry, Options, READY_TIMEOUT, ReadConsistency, Role,
     cluster_command, cluster_status, free_addresses, wait_until,
 };
-use crate::poll::{hold_polls, poll_response};
-use crate::secret::secret_file;
 
 /// Bootstrap and elections take many round trips, and split votes are common.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,7 +1,7 @@
 //! Server errors and warnings name their real cause.
 
+use super::cluster_secret::secret_file;
 use crate::harness::{Cluster, Options, READY_TIMEOUT, cluster_command, wait_until};
-use crate::secret::secret_file;
 
 const PEER_PORT: &str = "peer port (default 7848)";
 

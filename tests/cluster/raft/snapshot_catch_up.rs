@@ -8,13 +8,13 @@ use tokio::io::{AsyncReadExt, copy};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
-use crate::damage::files_under;
+use super::upgrade::old_binary;
+use crate::config::long_poll::{hold_polls, poll_response};
 use crate::harness::{
     Client, Cluster, Key, ListenEntry, Options, QUORATE, READY_TIMEOUT, RaftState, TestRng,
     wait_until,
 };
-use crate::poll::{hold_polls, poll_response};
-use crate::upgrade::old_binary;
+use crate::storage::corruption::files_under;
 
 /// More than the socket buffers and HTTP/2 windows of a paused process can hold.
 const BUFFERED_BYTES: usize = 24 * 1024 * 1024;

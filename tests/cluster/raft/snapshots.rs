@@ -4,11 +4,11 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::away::random_text;
-use crate::disk::SmallDisk;
+use super::snapshot_catch_up::random_text;
 use crate::harness::{
     Client, Cluster, Key, Options, READY_TIMEOUT, TestRng, cluster_status, timed, wait_until,
 };
+use crate::storage::disk_faults::SmallDisk;
 
 /// Publishes contents of 64 KiB. Four of them fill a segment of the small log.
 async fn publish_large(client: &Client, count: usize) {

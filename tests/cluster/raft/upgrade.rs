@@ -6,12 +6,12 @@ use std::process::Command;
 use quorate_raft::membership::FEATURE_LEVEL;
 use serde_json::Value;
 
+use super::cluster_secret::secret_file;
+use crate::auth::authorization::{PASSWORD, admin_ok, log_in};
 use crate::harness::{
     Client, Cluster, GrpcClient, Key, Options, READY_TIMEOUT, Writers, cluster_command,
     cluster_status, quorate, wait_until,
 };
-use crate::rights::{PASSWORD, admin_ok, log_in};
-use crate::secret::secret_file;
 
 /// Environment variable with the path of an earlier release's binary (`tests/upgrade/run` builds
 /// one).

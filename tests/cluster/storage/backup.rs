@@ -7,11 +7,11 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::away::random_text;
-use crate::disk::SmallDisk;
+use super::disk_faults::SmallDisk;
 use crate::harness::{
     Cluster, CommandOutput, Key, Options, QUORATE, READY_TIMEOUT, TestRng, Writers, quorate,
 };
+use crate::raft::snapshot_catch_up::random_text;
 
 pub(crate) async fn backup(cluster: &Cluster, at: usize, out: &Path) -> CommandOutput {
     let server = format!("http://{}", cluster.client(at).address());

@@ -5,10 +5,10 @@
 use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
-use crate::away::write_until_purged;
 use crate::harness::{
     Cluster, Key, Options, READY_TIMEOUT, Writers, cluster_status, quorate, wait_until,
 };
+use crate::raft::snapshot_catch_up::write_until_purged;
 
 const SIGABRT: i32 = 6;
 /// Long enough for a few hundred writes on a busy machine.

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use crate::backup::{backup, restore};
+use super::backup::{backup, restore};
 use crate::harness::{
     Client, Cluster, Key, Node, Options, READY_TIMEOUT, ReadConsistency, TestResponse, Writers,
     assert_holds, timed, wait_until,

@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tokio::net::TcpStream;
 
+use crate::auth::authorization::{AuthCluster, config_path};
 use crate::harness::{Client, Cluster, Key, Node, Options, READY_TIMEOUT, quorate, wait_until};
-use crate::rights::{AuthCluster, config_path};
 
 /// A file descriptor limit far below any system default.
 const FD_LIMIT: usize = 256;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::backup::{backup, restore, restore_with_bump};
+use super::backup::{backup, restore, restore_with_bump};
 use crate::harness::{Cluster, Key, Options};
 
 async fn lock_request(cluster: &Cluster, operation: &str, body: &Value) -> Value {

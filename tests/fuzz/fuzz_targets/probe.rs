@@ -5,14 +5,14 @@
 use libfuzzer_sys::fuzz_target;
 
 #[allow(dead_code, unfulfilled_lint_expectations, reason = "the server uses the rest")]
-#[path = "../../../crates/server/src/http/long_poll.rs"]
-mod long_poll;
+#[path = "../../../crates/server/src/codec/form.rs"]
+mod form;
 #[allow(dead_code, unfulfilled_lint_expectations, reason = "the server uses the rest")]
-#[path = "../../../crates/server/src/text/pairs.rs"]
-mod pairs;
+#[path = "../../../crates/server/src/api/http/nacos/config/listening_configs.rs"]
+mod listening_configs;
 /// Where the server has it.
-mod text {
-    pub(crate) use crate::pairs;
+mod codec {
+    pub(crate) use crate::form;
 }
 
-fuzz_target!(|bytes: &[u8]| long_poll::fuzz_probe(bytes));
+fuzz_target!(|bytes: &[u8]| listening_configs::fuzz_probe(bytes));

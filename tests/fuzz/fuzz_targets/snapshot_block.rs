@@ -4,4 +4,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|bytes: &[u8]| quorate_core::store::dump::fuzz_block(bytes));
+fuzz_target!(|bytes: &[u8]| quorate_core::store::snapshot::fuzz_block(bytes));

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::kind::history::HistoryPayload;
+use quorate_core::model::history::HistoryPayload;
 
 use crate::history::parse_value;
 use crate::world::World;

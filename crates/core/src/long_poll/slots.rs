@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use crate::kind::gray::ClientLabels;
+use crate::model::gray::ClientLabels;
 use crate::watch::{NIL, Notification, Slab, slot_bytes};
 
 /// Means no deadline. The last usable tick is `NEVER - 1`.

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::key::{DataId, Group, NamespaceId};
-use crate::kind::gray::PublishedVersions;
+use crate::model::gray::PublishedVersions;
 use crate::watch::NotifyQueue;
 
 fn key(number: usize) -> GroupKey {

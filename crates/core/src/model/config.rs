@@ -1,6 +1,6 @@
 //! The stored form of a config, and the apply logic for publishing and removing it.
 
-mod write;
+mod command;
 
 use bytes::Bytes;
 use prost::Message;
@@ -8,11 +8,11 @@ use triomphe::{Arc, ThinArc};
 
 use crate::content::{ContentType, Md5};
 use crate::key::GroupKey;
+use crate::proposal::{ExpectedMd5, Outcome, Presence, Reply, WriteSource};
+use crate::proto::{self, RecordError, encode_exact, md5_from_wire};
 use crate::time::{LogTime, Revision};
-use crate::wire::{self, RecordError, encode_exact, md5_from_wire};
-use crate::write::{ExpectedMd5, Outcome, Presence, Reply, WriteSource};
 
-pub use self::write::{ChangeItem, ConfigMetadata, Publish, Remove};
+pub use self::command::{ChangeItem, ConfigMetadata, Publish, Remove};
 
 /// Content of at least this size is copied before the store is locked. For smaller content, the
 /// extra lookup costs more than the copy.
@@ -73,7 +73,7 @@ impl AsRef<[u8]> for SharedContent {
 }
 
 impl ConfigEntry {
-    fn new(fixed: FixedFields, content: &[u8], detail: &wire::ConfigDetail) -> Self {
+    fn new(fixed: FixedFields, content: &[u8], detail: &proto::ConfigDetail) -> Self {
         let mut bytes = Vec::with_capacity(content.len() + detail.encoded_len());
         bytes.extend_from_slice(content);
         bytes.extend_from_slice(&detail.encode_to_vec());
@@ -148,7 +148,7 @@ impl ConfigEntry {
     pub fn detail(&self) -> StoredMetadata {
         // Decoding cannot fail: the bytes were encoded by `next` or validated when the row was
         // read.
-        let wire::ConfigDetail {
+        let proto::ConfigDetail {
             app,
             tags,
             description,
@@ -158,7 +158,7 @@ impl ConfigEntry {
             encrypted_data_key,
             writer_user,
             writer_ip,
-        } = wire::ConfigDetail::decode(self.parts().1).unwrap_or_default();
+        } = proto::ConfigDetail::decode(self.parts().1).unwrap_or_default();
         StoredMetadata {
             app,
             tags,
@@ -200,7 +200,7 @@ impl ConfigEntry {
             Some(before) if app.is_none() || tags.is_none() => before.detail(),
             _ => StoredMetadata::default(),
         };
-        let detail = wire::ConfigDetail {
+        let detail = proto::ConfigDetail {
             app: app.clone().unwrap_or(previous.app),
             tags: tags.clone().unwrap_or(previous.tags),
             description: description.clone(),
@@ -229,7 +229,11 @@ impl ConfigEntry {
 
     /// Fills in a prepared entry with the fields known only at apply time. Returns `None` if its
     /// metadata is stale, which happens when the config changed after the entry was prepared.
-    fn finish_prepared(mut self, fixed: &FixedFields, detail: &wire::ConfigDetail) -> Option<Self> {
+    fn finish_prepared(
+        mut self,
+        fixed: &FixedFields,
+        detail: &proto::ConfigDetail,
+    ) -> Option<Self> {
         let is_same = self.md5() == fixed.md5
             && self.fixed().content_bytes == fixed.content_bytes
             && self.parts().1 == detail.encode_to_vec();
@@ -244,7 +248,7 @@ impl ConfigEntry {
     }
 
     /// Converts the entry to its protobuf form.
-    pub(crate) fn to_wire(&self) -> wire::ConfigDatum {
+    pub(crate) fn to_wire(&self) -> proto::ConfigDatum {
         let (content, detail) = self.parts();
         let FixedFields {
             content_bytes: _,
@@ -256,7 +260,7 @@ impl ConfigEntry {
             modify_revision,
             modified,
         } = self.fixed();
-        wire::ConfigDatum {
+        proto::ConfigDatum {
             content: Bytes::copy_from_slice(content),
             md5: Bytes::copy_from_slice(&md5.0),
             content_type: u32::from(content_type.code()),
@@ -264,11 +268,11 @@ impl ConfigEntry {
             create_revision: create_revision.0,
             modify_revision: modify_revision.0,
             modified_ms: modified.0,
-            detail: wire::ConfigDetail::decode(detail).ok(),
+            detail: proto::ConfigDetail::decode(detail).ok(),
         }
     }
 
-    pub(crate) fn from_wire(entry: wire::ConfigDatum) -> Result<Self, RecordError> {
+    pub(crate) fn from_wire(entry: proto::ConfigDatum) -> Result<Self, RecordError> {
         let detail = entry.detail.ok_or(RecordError::Field("detail"))?;
         let fixed = FixedFields {
             content_bytes: content_bytes(&entry.content),
@@ -356,8 +360,8 @@ pub(crate) fn publish(
 
 /// Encodes a config as a row for the disk and snapshots.
 pub(crate) fn row(key: &GroupKey, entry: &ConfigEntry) -> Bytes {
-    encode_exact(&wire::Row {
-        row: Some(wire::row::Row::Config(wire::ConfigRow {
+    encode_exact(&proto::Row {
+        row: Some(proto::row::Row::Config(proto::ConfigRow {
             key: key.as_str().to_owned(),
             datum: Some(entry.to_wire()),
         })),
@@ -365,7 +369,7 @@ pub(crate) fn row(key: &GroupKey, entry: &ConfigEntry) -> Bytes {
 }
 
 /// Decodes a config from a row.
-pub(crate) fn from_row(row: wire::ConfigRow) -> Result<(GroupKey, ConfigEntry), RecordError> {
+pub(crate) fn from_row(row: proto::ConfigRow) -> Result<(GroupKey, ConfigEntry), RecordError> {
     let key = GroupKey::from_record(&row.key)?;
     let entry = ConfigEntry::from_wire(row.datum.ok_or(RecordError::Field("datum"))?)?;
     Ok((key, entry))

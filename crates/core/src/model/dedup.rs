@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::proposal::{Outcome, ProposalId, Reply};
+use crate::proto::{self, RecordError, encode_exact};
 use crate::time::Revision;
-use crate::wire::{self, RecordError, encode_exact};
-use crate::write::{Outcome, ProposalId, Reply};
 
 /// Maximum cached replies per origin. A node has fewer proposals than this in flight.
 pub const MAX_REPLIES: usize = 4096;
@@ -97,24 +97,24 @@ pub(crate) const fn superseded(revision: Revision) -> Reply {
 
 pub(crate) fn row(id: u64, origin: &DedupWindow) -> Bytes {
     let DedupWindow { nonce, floor, last_revision, replies } = origin;
-    let replies = wire::OriginReplies {
+    let replies = proto::OriginReplies {
         nonce: *nonce,
         floor: *floor,
         seen: last_revision.0,
         replies: replies
             .iter()
-            .map(|(sequence, reply)| wire::KeptReply {
+            .map(|(sequence, reply)| proto::KeptReply {
                 sequence: *sequence,
                 reply: Some((*reply).into()),
             })
             .collect(),
     };
-    encode_exact(&wire::Row {
-        row: Some(wire::row::Row::Origin(wire::OriginRow { origin: id, replies: Some(replies) })),
+    encode_exact(&proto::Row {
+        row: Some(proto::row::Row::Origin(proto::OriginRow { origin: id, replies: Some(replies) })),
     })
 }
 
-pub(crate) fn from_row(row: wire::OriginRow) -> Result<(u64, DedupWindow), RecordError> {
+pub(crate) fn from_row(row: proto::OriginRow) -> Result<(u64, DedupWindow), RecordError> {
     let stored = row.replies.ok_or(RecordError::Field("replies"))?;
     let mut replies = BTreeMap::new();
     for cached in stored.replies {
@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(origin.len(), MAX_REPLIES);
         assert_eq!(origin.admit(id(1, 10, 1), Revision(1)), DedupResult::Superseded);
         let row = row(7, &origin);
-        let wire::Row { row: Some(wire::row::Row::Origin(row)) } =
+        let proto::Row { row: Some(proto::row::Row::Origin(row)) } =
             prost::Message::decode(row).unwrap()
         else {
             panic!("expected an origin row")

@@ -4,7 +4,7 @@
 //! A gray release has a name, a rule that selects clients, and a priority. A client receives the
 //! matching release with the highest priority. Ties are broken by name.
 
-mod write;
+mod command;
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use bytes::Bytes;
 
 use crate::content::Md5;
 use crate::key::GroupKey;
+use crate::proposal::{ExpectedMd5, Outcome, Reply, WriteSource};
+use crate::proto::{self, RecordError, encode_exact, md5_from_wire};
 use crate::time::{LogTime, Revision};
-use crate::wire::{self, RecordError, encode_exact, md5_from_wire};
-use crate::write::{ExpectedMd5, Outcome, Reply, WriteSource};
 
-pub use self::write::{PublishGray, RemoveGray};
+pub use self::command::{PublishGray, RemoveGray};
 
 /// Maximum number of gray releases per config (`nacos.config.gray.version.max.count`).
 pub const MAX_GRAY_RELEASES: usize = 10;
@@ -195,8 +195,8 @@ impl GrayRelease {
         self.withdrawn_by.is_none()
     }
 
-    pub(crate) fn to_wire(&self) -> wire::GrayDatum {
-        wire::GrayDatum {
+    pub(crate) fn to_wire(&self) -> proto::GrayDatum {
+        proto::GrayDatum {
             name: self.name.to_string(),
             rule_kind: match self.rule {
                 GrayRule::Beta(_) => 0,
@@ -218,7 +218,7 @@ impl GrayRelease {
         }
     }
 
-    pub(crate) fn from_wire(gray: wire::GrayDatum) -> Result<Self, RecordError> {
+    pub(crate) fn from_wire(gray: proto::GrayDatum) -> Result<Self, RecordError> {
         let expression = gray.expression.into_boxed_str();
         Ok(Self {
             name: gray.name.into_boxed_str(),
@@ -384,9 +384,9 @@ pub(crate) fn publish(
     (Some(Arc::new(gray)), reply)
 }
 
-fn gray_row(key: &GroupKey, gray: wire::GrayDatum) -> Bytes {
-    encode_exact(&wire::Row {
-        row: Some(wire::row::Row::Gray(wire::GrayRow {
+fn gray_row(key: &GroupKey, gray: proto::GrayDatum) -> Bytes {
+    encode_exact(&proto::Row {
+        row: Some(proto::row::Row::Gray(proto::GrayRow {
             key: key.as_str().to_owned(),
             gray: Some(gray),
         })),
@@ -399,7 +399,7 @@ pub(crate) fn row(key: &GroupKey, gray: &GrayRelease) -> Bytes {
 }
 
 /// Decodes a gray release from a row.
-pub(crate) fn from_row(row: wire::GrayRow) -> Result<(GroupKey, GrayRelease), RecordError> {
+pub(crate) fn from_row(row: proto::GrayRow) -> Result<(GroupKey, GrayRelease), RecordError> {
     let key = GroupKey::from_record(&row.key)?;
     Ok((key, GrayRelease::from_wire(row.gray.ok_or(RecordError::Field("gray"))?)?))
 }
@@ -456,7 +456,7 @@ mod tests {
         let key = GroupKey::from_record("n\u{2}g\u{2}d").unwrap();
         for rule in [GrayRule::Beta("1,2".into()), GrayRule::Tag("t".into())] {
             let gray = gray(rule, "c");
-            let wire::Row { row: Some(wire::row::Row::Gray(found)) } =
+            let proto::Row { row: Some(proto::row::Row::Gray(found)) } =
                 prost::Message::decode(row(&key, &gray)).unwrap()
             else {
                 panic!("expected a gray release row")

@@ -15,9 +15,9 @@ use super::config::ConfigEntry;
 use super::gray::GrayRelease;
 use crate::content::Md5;
 use crate::key::GroupKey;
+use crate::proposal::{Cause, WriteSource};
+use crate::proto::{self, RecordError, encode_exact};
 use crate::time::{LogTime, Revision};
-use crate::wire::{self, RecordError, encode_exact};
-use crate::write::{Cause, WriteSource};
 
 /// Maximum history entries per config, including those of its gray releases. The oldest is evicted.
 pub const MAX_VERSIONS: usize = 100;
@@ -134,13 +134,13 @@ pub struct HistoryRecord {
 }
 
 impl HistoryRecord {
-    fn to_wire(&self) -> wire::HistoryRow {
+    fn to_wire(&self) -> proto::HistoryRow {
         let (formal, gray) = match &self.payload {
             HistoryPayload::Formal(config) => (Some(config.to_wire()), None),
             HistoryPayload::Gray(payload) => (None, Some(payload.to_wire())),
         };
         let (cause, cause_of) = self.cause.code();
-        wire::HistoryRow {
+        proto::HistoryRow {
             id: self.id,
             key: self.key.as_str().to_owned(),
             operation: self.operation.code(),
@@ -215,32 +215,32 @@ pub struct TrimHistory {
 }
 
 impl TrimHistory {
-    pub(crate) const fn to_wire(self) -> wire::TrimHistory {
+    pub(crate) const fn to_wire(self) -> proto::TrimHistory {
         let Self { before, versions, limit } = self;
-        wire::TrimHistory { before_ms: before.0, versions, limit }
+        proto::TrimHistory { before_ms: before.0, versions, limit }
     }
 
-    pub(crate) const fn from_wire(trim: wire::TrimHistory) -> Self {
-        let wire::TrimHistory { before_ms, versions, limit } = trim;
+    pub(crate) const fn from_wire(trim: proto::TrimHistory) -> Self {
+        let proto::TrimHistory { before_ms, versions, limit } = trim;
         Self { before: LogTime(before_ms), versions, limit }
     }
 }
 
 /// Encodes a history entry as a row.
 pub(crate) fn row(history: &HistoryRecord) -> Bytes {
-    encode_exact(&wire::Row { row: Some(wire::row::Row::History(history.to_wire())) })
+    encode_exact(&proto::Row { row: Some(proto::row::Row::History(history.to_wire())) })
 }
 
 /// Decodes a history entry from the bytes of a row.
 pub(crate) fn decode(row: Bytes) -> Result<HistoryRecord, RecordError> {
-    match wire::Row::decode(row)?.row {
-        Some(wire::row::Row::History(row)) => from_row(row),
+    match proto::Row::decode(row)?.row {
+        Some(proto::row::Row::History(row)) => from_row(row),
         _ => Err(RecordError::UnknownKind),
     }
 }
 
 /// Decodes a history entry from a parsed row.
-pub(crate) fn from_row(row: wire::HistoryRow) -> Result<HistoryRecord, RecordError> {
+pub(crate) fn from_row(row: proto::HistoryRow) -> Result<HistoryRecord, RecordError> {
     let payload = match (row.formal, row.gray) {
         (Some(config), None) => HistoryPayload::Formal(ConfigEntry::from_wire(config)?),
         (None, Some(gray)) => HistoryPayload::Gray(Arc::new(GrayRelease::from_wire(gray)?)),

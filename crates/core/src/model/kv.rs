@@ -8,8 +8,8 @@ use bytes::Bytes;
 
 use crate::content::Md5;
 use crate::naming::ServiceKey;
+use crate::proto::{self, RecordError, encode_exact};
 use crate::time::{MonotonicTime, Revision};
-use crate::wire::{self, RecordError, encode_exact};
 
 /// Minimum feature level for KV commands.
 pub const LEVEL: u32 = 4;
@@ -250,7 +250,7 @@ impl KvOp {
     }
 }
 
-pub(crate) fn write_to_wire(write: &KvOp) -> wire::CellWrite {
+pub(crate) fn write_to_wire(write: &KvOp) -> proto::CellWrite {
     let KvOp { key, precondition, mutation } = write;
     let (precondition, expected_revision) = match precondition {
         Precondition::Any => (0, 0),
@@ -264,7 +264,7 @@ pub(crate) fn write_to_wire(write: &KvOp) -> wire::CellWrite {
         Mutation::Put { value, ttl_ms } => (1, value.clone(), *ttl_ms),
         Mutation::Delete => (2, Bytes::new(), None),
     };
-    wire::CellWrite {
+    proto::CellWrite {
         table: key.table as u32,
         name: key.name.to_string(),
         expected: precondition,
@@ -275,7 +275,7 @@ pub(crate) fn write_to_wire(write: &KvOp) -> wire::CellWrite {
     }
 }
 
-pub(crate) fn write_from_wire(write: wire::CellWrite) -> Result<KvOp, RecordError> {
+pub(crate) fn write_from_wire(write: proto::CellWrite) -> Result<KvOp, RecordError> {
     let revision = Revision(write.expected_revision);
     let precondition = match write.expected {
         0 => Precondition::Any,
@@ -301,8 +301,8 @@ pub(crate) fn write_from_wire(write: wire::CellWrite) -> Result<KvOp, RecordErro
 /// Encodes a KV entry as a row.
 pub(crate) fn row(key: &KvKey, entry: &KvEntry) -> Bytes {
     let KvEntry { value, create_revision, modify_revision, modified, expires } = entry;
-    encode_exact(&wire::Row {
-        row: Some(wire::row::Row::Cell(wire::CellRow {
+    encode_exact(&proto::Row {
+        row: Some(proto::row::Row::Cell(proto::CellRow {
             table: key.table as u32,
             name: key.name.to_string(),
             value: value.clone(),
@@ -315,7 +315,7 @@ pub(crate) fn row(key: &KvKey, entry: &KvEntry) -> Bytes {
 }
 
 /// Decodes a KV entry from a row.
-pub(crate) fn from_row(row: wire::CellRow) -> Result<(KvKey, KvEntry), RecordError> {
+pub(crate) fn from_row(row: proto::CellRow) -> Result<(KvKey, KvEntry), RecordError> {
     let key = KvKey { table: Table::from_code(row.table)?, name: row.name.into() };
     let entry = KvEntry {
         value: Bytes::copy_from_slice(&row.value),

@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use crate::content::Md5;
 use crate::key::NamespaceId;
+use crate::proto::{self, RecordError, encode_exact};
 use crate::time::{LogTime, Revision};
-use crate::wire::{self, RecordError, encode_exact};
 
 /// Maximum number of namespaces.
 pub const MAX_NAMESPACES: usize = 10_000;
@@ -69,9 +69,9 @@ pub struct SetNamespace {
 }
 
 impl SetNamespace {
-    pub(crate) fn to_wire(&self) -> wire::SetNamespace {
+    pub(crate) fn to_wire(&self) -> proto::SetNamespace {
         let Self { id, name, description, is_new } = self;
-        wire::SetNamespace {
+        proto::SetNamespace {
             id: id.as_str().to_owned(),
             name: name.clone(),
             description: description.clone(),
@@ -79,8 +79,8 @@ impl SetNamespace {
         }
     }
 
-    pub(crate) fn from_wire(set: wire::SetNamespace) -> Result<Self, RecordError> {
-        let wire::SetNamespace { id, name, description, mode } = set;
+    pub(crate) fn from_wire(set: proto::SetNamespace) -> Result<Self, RecordError> {
+        let proto::SetNamespace { id, name, description, mode } = set;
         Ok(Self { id: NamespaceId::parse(&id)?, name, description, is_new: mode == 0 })
     }
 }
@@ -95,12 +95,12 @@ pub struct RemoveNamespace {
 }
 
 impl RemoveNamespace {
-    pub(crate) fn to_wire(&self) -> wire::RemoveNamespace {
-        wire::RemoveNamespace { id: self.id.as_str().to_owned(), force: self.force }
+    pub(crate) fn to_wire(&self) -> proto::RemoveNamespace {
+        proto::RemoveNamespace { id: self.id.as_str().to_owned(), force: self.force }
     }
 
-    pub(crate) fn from_wire(remove: wire::RemoveNamespace) -> Result<Self, RecordError> {
-        let wire::RemoveNamespace { id, force } = remove;
+    pub(crate) fn from_wire(remove: proto::RemoveNamespace) -> Result<Self, RecordError> {
+        let proto::RemoveNamespace { id, force } = remove;
         Ok(Self { id: NamespaceId::parse(&id)?, force })
     }
 }
@@ -108,8 +108,8 @@ impl RemoveNamespace {
 /// Encodes a namespace as a row.
 pub(crate) fn row(namespace: &Namespace) -> Bytes {
     let Namespace { id, name, description, create_revision, modify_revision, modified } = namespace;
-    encode_exact(&wire::Row {
-        row: Some(wire::row::Row::Namespace(wire::NamespaceRow {
+    encode_exact(&proto::Row {
+        row: Some(proto::row::Row::Namespace(proto::NamespaceRow {
             id: id.as_str().to_owned(),
             name: name.to_string(),
             description: description.to_string(),
@@ -121,7 +121,7 @@ pub(crate) fn row(namespace: &Namespace) -> Bytes {
 }
 
 /// Decodes a namespace from a row.
-pub(crate) fn from_row(row: wire::NamespaceRow) -> Result<Namespace, RecordError> {
+pub(crate) fn from_row(row: proto::NamespaceRow) -> Result<Namespace, RecordError> {
     Ok(Namespace {
         id: NamespaceId::parse(&row.id)?,
         name: row.name.into_boxed_str(),

@@ -1,16 +1,16 @@
 //! The registry of ephemeral instances on all nodes.
 //!
 //! A record is owned by the node that received the registration. Each node has one record set that
-//! only it modifies, and receives the other nodes' sets as deltas ([`set`]). The view of a service
+//! only it modifies, and receives the other nodes' sets as deltas ([`node_records`]). The view of a service
 //! merges all sets ([`view`]). The newest registration at each address wins, so the result is the
 //! same however often a client moved between nodes. [`liveness`] handles heartbeats and expiry, and
-//! [`silent`] handles the records of unreachable nodes.
+//! [`orphans`] handles the records of unreachable nodes.
 
+mod codec;
 pub mod liveness;
-pub mod set;
-pub mod silent;
+pub mod node_records;
+pub mod orphans;
 mod view;
-mod wire;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
@@ -23,8 +23,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use self::set::{NodeRecords, SetId, SyncState};
-use self::silent::SweepProgress;
+use self::node_records::{NodeRecords, SetId, SyncState};
+use self::orphans::SweepProgress;
 pub use self::view::{ServiceCounts, ServiceView};
 use super::instance::{Instance, InstanceAddress, Metadata};
 use super::key::{ClientId, ServiceKey};

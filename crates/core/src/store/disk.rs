@@ -5,17 +5,17 @@
 //! when its queue is full, and never for a rebuild. A directory that fails to open or does not
 //! match its header is moved aside and rebuilt. A full disk suspends only this store.
 
-pub(super) mod folder;
-pub(super) mod past;
+pub(super) mod directory;
+pub(super) mod history;
 mod queue;
 mod rebuild;
 mod rows;
 mod scan;
-mod tree;
+mod sled_tree;
 mod writer;
 
 #[cfg(test)]
-pub(super) mod sample;
+pub(super) mod fixtures;
 #[cfg(test)]
 mod tests;
 
@@ -32,8 +32,8 @@ use tokio::sync::oneshot;
 use self::queue::Message;
 use self::writer::{DiskWriter, WriterShared};
 use super::{RowChange, State, Store};
-use crate::files;
-use crate::wire::RecordError;
+use crate::file_io;
+use crate::proto::RecordError;
 
 /// Tuning options of the on-disk store.
 #[derive(Debug, Clone)]
@@ -145,7 +145,7 @@ impl StorageError {
     fn is_resource_exhausted(&self) -> bool {
         let (Self::Io(error) | Self::Sled(sled::Error::Io(error))) = self else { return false };
         matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-            || files::is_fd_exhausted(error)
+            || file_io::is_fd_exhausted(error)
     }
 }
 
@@ -163,7 +163,7 @@ impl DiskStore {
     /// # Errors
     /// Returns any I/O error.
     pub fn prepare_dir(parent: &Path) -> io::Result<PathBuf> {
-        folder::prepare_dir(parent)
+        directory::prepare_dir(parent)
     }
 
     /// Records `owner` as the store's owner, and discards the store if it belonged to another node.
@@ -172,13 +172,13 @@ impl DiskStore {
     /// # Errors
     /// Returns any I/O error.
     pub fn claim_ownership(dir: &Path, owner: &str) -> io::Result<()> {
-        folder::claim_ownership(dir, owner)
+        directory::claim_ownership(dir, owner)
     }
 
     /// Returns the store's directory within `parent`, without changing anything on disk.
     #[must_use]
     pub fn store_dir(parent: &Path) -> PathBuf {
-        folder::store_dir(parent)
+        directory::store_dir(parent)
     }
 
     /// Moves `parent` to `target`. If it is a symlink or a mount point, discards its contents
@@ -187,22 +187,22 @@ impl DiskStore {
     /// # Errors
     /// Returns any I/O error.
     pub fn move_away(parent: &Path, target: &Path) -> io::Result<()> {
-        folder::move_away(parent, target)
+        directory::move_away(parent, target)
     }
 
     /// Loads the directory into memory and closes it. Blocks.
     #[must_use]
     pub fn load(dir: &Path, options: &DiskOptions) -> LoadResult {
-        let loaded = tree::catch_sled_panic(|| {
-            folder::finish_swap(dir)?;
-            if folder::is_absent(dir)? {
+        let loaded = sled_tree::catch_sled_panic(|| {
+            directory::finish_swap(dir)?;
+            if directory::is_absent(dir)? {
                 return Ok(None);
             }
-            if !folder::record_open_attempt(dir)? {
+            if !directory::record_open_attempt(dir)? {
                 return Err(StorageError::OpenInterrupted);
             }
-            let state = tree::catch_sled_panic(|| scan::read(dir, options));
-            folder::clear_open_attempts(dir)?;
+            let state = sled_tree::catch_sled_panic(|| scan::read(dir, options));
+            directory::clear_open_attempts(dir)?;
             state.map(Some)
         });
         match loaded {
@@ -220,7 +220,7 @@ impl DiskStore {
     /// # Errors
     /// Returns any I/O error.
     pub fn quarantine(dir: &Path) -> io::Result<PathBuf> {
-        folder::quarantine(dir)
+        directory::quarantine(dir)
     }
 
     /// Starts the writer thread, which opens or creates the directory. If that fails, the store

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::disk::past::{FileRecord, RecordLocation};
+use super::disk::history::{FileRecord, RecordLocation};
 use crate::key::GroupKey;
-use crate::kind::history::{self, HistoryRecord, Operation};
+use crate::model::history::{self, HistoryRecord, Operation};
 use crate::time::{LogTime, Revision};
 
 /// An error while reading a history entry's payload.

@@ -24,8 +24,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::State;
+use crate::proto::{self, RecordError};
 use crate::time::Revision;
-use crate::wire::{self, RecordError};
 
 pub use read::{fuzz_block, read, read_header, verify};
 pub use write::{finish_rename, write};
@@ -59,8 +59,8 @@ pub struct SnapshotFileHeader {
 
 impl SnapshotFileHeader {
     fn decode(bytes: Bytes) -> Result<Self, RecordError> {
-        let wire::SnapshotHeader { cluster_id, store_header } = prost::Message::decode(bytes)?;
-        let header: wire::StoreHeader = prost::Message::decode(store_header.clone())?;
+        let proto::SnapshotHeader { cluster_id, store_header } = prost::Message::decode(bytes)?;
+        let header: proto::StoreHeader = prost::Message::decode(store_header.clone())?;
         Ok(Self {
             cluster_id,
             applied: header.has_applied.then_some((header.applied_term, header.applied_index)),

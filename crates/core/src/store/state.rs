@@ -1,10 +1,10 @@
 //! The replicated state: its maps, header, hash and row encoding. Submodules apply commands, index
 //! the history, diff two states, and rebuild a state from rows.
 
+mod apply;
 mod build;
-mod difference;
-mod execute;
-mod past;
+mod diff;
+mod history;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -13,19 +13,19 @@ use bytes::Bytes;
 use imbl::OrdMap;
 
 pub use self::build::StateBuilder;
-use self::past::HistoryIndex;
+use self::history::HistoryIndex;
 use crate::command::{ChangeEvent, Command, Proposal, Reply, TrimHistory};
 use crate::content::Md5;
 use crate::key::{Group, GroupKey, NamespaceId};
-use crate::kind::cell::{self, KvEntry, KvKey, Table};
-use crate::kind::cluster::ClusterMetadata;
-use crate::kind::config::{self, ConfigEntry, PreparedConfigs};
-use crate::kind::gray::{self, GrayRelease, GrayReleases, PublishedVersions};
-use crate::kind::namespace::{self, Namespace};
-use crate::kind::origin::{self, DedupResult, DedupWindow, MAX_ORIGINS};
+use crate::model::cluster::ClusterMetadata;
+use crate::model::config::{self, ConfigEntry, PreparedConfigs};
+use crate::model::dedup::{self, DedupResult, DedupWindow, MAX_ORIGINS};
+use crate::model::gray::{self, GrayRelease, GrayReleases, PublishedVersions};
+use crate::model::kv::{self, KvEntry, KvKey, Table};
+use crate::model::namespace::{self, Namespace};
+use crate::proto::{self, encode_exact};
 use crate::store::{HistoryEntry, HistoryReadError};
 use crate::time::{self, LogTime, MonotonicTime, Revision, Timestamp};
-use crate::wire::{self, encode_exact};
 
 /// From this revision on, a cluster that has configs is considered to be in use.
 const NEW_CLUSTER_MAX_REVISION: Revision = Revision(100);
@@ -319,7 +319,7 @@ impl State {
         buffer.extend_from_slice(&self.header.revision.0.to_be_bytes());
         buffer.extend_from_slice(&self.header.time.0.to_be_bytes());
         for (id, origin) in &self.origins {
-            buffer.extend_from_slice(&origin::row(*id, origin));
+            buffer.extend_from_slice(&dedup::row(*id, origin));
         }
         self.header.cluster.hash_into(&mut buffer);
         if self.has_monotonic_time() {
@@ -377,7 +377,7 @@ impl State {
             DedupResult::Apply => self.execute(revision, &proposal.command, &mut prepared_configs),
             DedupResult::Duplicate(reply) => Applied { reply, ..Applied::default() },
             DedupResult::Superseded => {
-                Applied { reply: origin::superseded(revision), ..Applied::default() }
+                Applied { reply: dedup::superseded(revision), ..Applied::default() }
             }
         };
         if dedup_result == DedupResult::Apply
@@ -455,7 +455,7 @@ impl State {
     pub fn header_record(&self) -> Bytes {
         let StateHeader { applied, revision, time, monotonic, membership, cluster } = &self.header;
         let (term, index) = applied.unwrap_or_default();
-        encode_exact(&wire::StoreHeader {
+        encode_exact(&proto::StoreHeader {
             applied_term: term,
             applied_index: index,
             has_applied: applied.is_some(),
@@ -485,12 +485,12 @@ impl State {
     /// Encodes all rows except the history.
     pub(super) fn rows_without_history(&self) -> impl Iterator<Item = Bytes> {
         let configs = self.configs.iter().map(|(key, entry)| config::row(key, entry));
-        let origins = self.origins.iter().map(|(id, origin)| origin::row(*id, origin));
+        let origins = self.origins.iter().map(|(id, origin)| dedup::row(*id, origin));
         let grays = self.grays.iter().flat_map(|(key, gray_releases)| {
             gray_releases.iter().map(move |gray| gray::row(key, gray))
         });
         let namespaces = self.namespaces.values().map(|namespace| namespace::row(namespace));
-        let kv_entries = self.kv_entries.iter().map(|(key, kv_entry)| cell::row(key, kv_entry));
+        let kv_entries = self.kv_entries.iter().map(|(key, kv_entry)| kv::row(key, kv_entry));
         configs.chain(origins).chain(grays).chain(namespaces).chain(kv_entries)
     }
 }

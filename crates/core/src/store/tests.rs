@@ -1,26 +1,26 @@
 //! Tests of apply against a model, replica determinism, and row round trips.
 
-mod cells;
-mod drafts;
-mod past;
-mod steps;
-mod stored;
-mod times;
+mod clock_skew;
+mod golden;
+mod history;
+mod kv;
+mod pagination;
+mod prepared;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::disk::sample::read_history;
+use super::disk::fixtures::read_history;
 use super::{State, StateBuilder, Store};
+use crate::codec::{decode_proposal, encode_command, encode_proposal};
 use crate::command::{
     Cause, ChangeItem, Command, ConfigMetadata, ExpectedMd5, Outcome, Presence, Proposal,
     ProposalId, Publish, Remove, TrimHistory, WriteSource,
 };
 use crate::content::{ContentType, Md5};
 use crate::key::GroupKey;
-use crate::record::{decode_proposal, encode_command, encode_proposal};
 use crate::time::{LogTime, Revision, Timestamp};
 
 fn key(number: u8) -> GroupKey {
@@ -96,12 +96,14 @@ fn proposals(steps: &[Step]) -> Vec<Proposal> {
                 1 => Command::RetireNodes { nodes: vec![u64::from(*number), 1] },
                 _ => Command::Checkpoint,
             },
-            Step::Gray(number, content) => past::gray(number % 6, past::rule(*number), content),
-            Step::RemoveGray(number) => {
-                past::remove_gray(number % 6, &past::rule(*number).release_name())
+            Step::Gray(number, content) => {
+                history::gray(number % 6, history::rule(*number), content)
             }
-            Step::Namespace(number) => past::namespace(*number),
-            Step::Kv(number) => cells::arbitrary_command(*number),
+            Step::RemoveGray(number) => {
+                history::remove_gray(number % 6, &history::rule(*number).release_name())
+            }
+            Step::Namespace(number) => history::namespace(*number),
+            Step::Kv(number) => kv::arbitrary_command(*number),
             Step::Trim(number) => Command::TrimHistory(TrimHistory {
                 before: LogTime(1000 + u64::from(number % 3)),
                 versions: u32::from(*number),

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::feed::KeyFeed;
 use super::{ClientMd5, RETAINED_CAPACITY, SHARDS, WaiterId, WatchIndex};
 use crate::key::GroupKey;
-use crate::kind::gray::{ClientLabels, PublishedVersions};
+use crate::model::gray::{ClientLabels, PublishedVersions};
 
 /// Listeners visited per lock acquisition before the dispatcher yields. This takes a few
 /// microseconds; woken waiters need the same lock to unregister.

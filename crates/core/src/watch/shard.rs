@@ -13,7 +13,7 @@ use super::slab::{NIL, Slab, slot_bytes};
 use super::{ClientMd5, WaiterId};
 use crate::content::Md5;
 use crate::key::GroupKey;
-use crate::kind::gray::PublishedVersions;
+use crate::model::gray::PublishedVersions;
 
 /// Bits of an entry ID. The highest ID means "none".
 const ENTRY_BITS: u32 = 20;

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::key::{DataId, Group, NamespaceId};
-use crate::kind::gray::PublishedVersions;
+use crate::model::gray::PublishedVersions;
 
 fn key(number: usize) -> GroupKey {
     let data_id = DataId::parse(&format!("d{number}")).expect("valid");

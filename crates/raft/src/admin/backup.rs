@@ -1,5 +1,5 @@
 //! Backups. A backup is a snapshot that includes every write acknowledged before the request. It is
-//! retained under its own name for the client to download. See [`crate::restore`] for restoring
+//! retained under its own name for the client to download. See [`crate::admin::restore`] for restoring
 //! one.
 
 use std::fs::{self, File};
@@ -7,12 +7,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_core::files::read_range;
-use quorate_core::removal;
+use quorate_core::file_io::{read_range, slow_delete};
 use tokio::time::Instant;
 
-use crate::inner::NodeState;
 use crate::node::Node;
+use crate::node::state::NodeState;
 
 /// Maximum number of retained backups. A new backup evicts the oldest.
 const MAX_BACKUPS: usize = 2;
@@ -47,7 +46,7 @@ pub enum BackupError {
 
 /// Discards the backups that an earlier process retained.
 pub(crate) fn discard_leftovers(dir: &Path) -> io::Result<()> {
-    removal::discard(dir)
+    slow_delete::discard(dir)
 }
 
 impl Node {
@@ -81,7 +80,7 @@ impl Node {
             return Err(BackupError::NotFound(name.to_owned()));
         }
         let length = length.min(MAX_CHUNK_BYTES);
-        let read = move || read_range(&removal::open(&path)?, offset, length);
+        let read = move || read_range(&slow_delete::open(&path)?, offset, length);
         let read = tokio::task::spawn_blocking(read).await;
         match read.map_err(io::Error::other)? {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -95,12 +94,12 @@ impl Node {
 /// Copies a file atomically.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let temp_path = to.with_extension("tmp");
-    let copied = removal::open(from)
+    let copied = slow_delete::open(from)
         .and_then(|mut from| io::copy(&mut from, &mut File::create(&temp_path)?))
         .and_then(|_| fs::rename(&temp_path, to));
     copied.inspect_err(|_| {
         // The next start deletes any leftover.
-        drop(removal::discard(&temp_path));
+        drop(slow_delete::discard(&temp_path));
     })
 }
 
@@ -129,11 +128,11 @@ impl NodeState {
     fn prune_backups(&self, newest: &Path) -> io::Result<()> {
         let mut others: Vec<PathBuf> = fs::read_dir(&self.backups)?
             .filter_map(|entry| entry.ok().map(|entry| entry.path()))
-            .filter(|path| path != newest && !removal::is_discarded(path))
+            .filter(|path| path != newest && !slow_delete::is_discarded(path))
             .collect();
         // Names sort by term and index.
         others.sort();
         let excess = others.len().saturating_sub(MAX_BACKUPS - 1);
-        others.iter().take(excess).try_for_each(|path| removal::discard(path))
+        others.iter().take(excess).try_for_each(|path| slow_delete::discard(path))
     }
 }

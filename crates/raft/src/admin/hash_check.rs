@@ -7,10 +7,10 @@ use quorate_core::time::Revision;
 use tokio::time::Instant;
 
 use crate::error::ProposeError;
-use crate::machine::Replica;
 use crate::node::Node;
+use crate::node::state_machine::Replica;
+use crate::peer::pool::PeerPool;
 use crate::peer::wire;
-use crate::peers::PeerPool;
 use crate::types::{Member, NodeId};
 
 /// Time that a member has to apply the compared revision.

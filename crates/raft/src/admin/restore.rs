@@ -16,17 +16,18 @@ use std::time::SystemTime;
 
 use openraft::storage::RaftLogStorage;
 use openraft::vote::RaftLeaderId;
-use quorate_core::crash;
-use quorate_core::files::{LOST_AND_FOUND, is_empty_dir};
-use quorate_core::store::dump::{self, SnapshotFileError};
+use quorate_core::failpoint;
+use quorate_core::file_io::{LOST_AND_FOUND, is_empty_dir};
+use quorate_core::store::snapshot::{self, SnapshotFileError};
 use quorate_core::store::{State, Store};
 
 use crate::host::Host;
-use crate::identity::{Identity, IdentityError, RESTORE_MARKER, has_interrupted_restore};
 use crate::log::{LogError, LogOptions, LogStore};
-use crate::members;
+use crate::membership::format;
+use crate::node::identity::{Identity, IdentityError, RESTORE_MARKER, has_interrupted_restore};
+use crate::node::recovery;
+use crate::node::startup::StartError;
 use crate::snapshot::file_name;
-use crate::start::{self, StartError};
 use crate::types::{LogId, Member, Membership, StoredMembership, Vote, log_id, revision_of};
 
 /// Highest revision that a restore may raise to. It leaves 10^15 writes below 2^53, above which many
@@ -141,7 +142,7 @@ fn failed(operation: &'static str) -> impl FnOnce(io::Error) -> RestoreError {
 /// # Errors
 /// [`RestoreError::Backup`] if the file is unreadable or corrupt.
 pub fn read(backup: &Path) -> Result<State, RestoreError> {
-    Ok(dump::read(backup)?.0)
+    Ok(snapshot::read(backup)?.0)
 }
 
 /// Entries allowed in an empty data directory: the file system's `lost+found`, and the lock file of
@@ -169,7 +170,7 @@ pub async fn restore(
         return Err(RestoreError::RevisionTooHigh { revision, amount });
     }
     let is_new = !data_dir.exists();
-    let _lock = start::lock(data_dir)?;
+    let _lock = recovery::lock(data_dir)?;
     // A node may have been started there while the backup was read.
     check_empty(data_dir)?;
     // A revision is a log index, so the new log starts that much later.
@@ -236,7 +237,7 @@ fn remove_restored_dirs(data_dir: &Path) -> io::Result<()> {
 /// the node ID and the cluster ID.
 async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), RestoreError> {
     Identity::begin_restoring(dir)?;
-    crash::point("restore-begun");
+    failpoint::point("restore-begun");
     remove_restored_dirs(dir).map_err(failed("delete the files of an interrupted restore"))?;
     // JSON and the peer protocol treat 0 as "none".
     let random_id =
@@ -247,7 +248,7 @@ async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), Res
     let membership = Membership::new(vec![BTreeSet::from([node_id])], nodes)
         .map_err(|error| failed("create the single-node membership")(io::Error::other(error)))?;
     let stored = StoredMembership::new(Some(last), membership);
-    let store = Store::new(state.clone().with_membership(members::encode_stored(&stored).into()));
+    let store = Store::new(state.clone().with_membership(format::encode_stored(&stored).into()));
     store.apply().set_applied(last.leader_id.term, last.index, revision_of(last.index));
     let state = store.snapshot();
 
@@ -255,8 +256,8 @@ async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), Res
     fs::create_dir_all(&snapshots).map_err(failed("create the snapshot directory"))?;
     let path = snapshots.join(file_name(&last));
     let tmp = path.with_extension("tmp");
-    dump::write(&state, cluster_id, &tmp, |_| Ok(()))?;
-    dump::finish_rename(&tmp, &path)?;
+    snapshot::write(&state, cluster_id, &tmp, |_| Ok(()))?;
+    snapshot::finish_rename(&tmp, &path)?;
 
     let (mut log, handle) = LogStore::open(&dir.join("raft"), LogOptions::default())?;
     let vote =
@@ -269,9 +270,9 @@ async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), Res
         .map_err(|error| failed("close the Raft log")(io::Error::other(error)))?;
     // Make all other names durable before the identity, which makes the directory usable.
     sync(dir).map_err(failed("sync the data directory"))?;
-    crash::point("restore-built");
+    failpoint::point("restore-built");
     Identity::end_restoring(dir, node_id, cluster_id)?;
-    crash::point("restore-ended");
+    failpoint::point("restore-ended");
     Ok((node_id, cluster_id))
 }
 
@@ -297,7 +298,7 @@ mod tests {
         let store = Store::default();
         store.apply().set_applied(3, 7, Revision(8));
         let path = temp_dir.join("backup");
-        dump::write(&store.snapshot(), 1, &path, |_| Ok(())).unwrap();
+        snapshot::write(&store.snapshot(), 1, &path, |_| Ok(())).unwrap();
         path
     }
 

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use quorate_core::store::disk::{DiskOptions, DiskStore, LoadResult};
-use quorate_core::store::dump;
+use quorate_core::store::snapshot;
 
-use crate::identity::{Identity, IdentityError, has_interrupted_restore};
 use crate::log::{self, LogError};
+use crate::node::identity::{Identity, IdentityError, has_interrupted_restore};
 use crate::snapshot::SnapshotDir;
 use crate::types::{LogId, log_id, term_of};
 
@@ -113,7 +113,7 @@ fn snapshots(dir: &Path, findings: &mut Findings) -> Option<LogId> {
     };
     let mut newest = None;
     for (id, path) in files {
-        match dump::read(&path) {
+        match snapshot::read(&path) {
             Ok((state, info)) => {
                 newest = newest.max(Some(id));
                 findings.intact.push(format!(

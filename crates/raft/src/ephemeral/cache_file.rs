@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use quorate_core::content::Md5;
 use quorate_core::naming::Registry;
-use quorate_core::naming::registry::set::{Delta, SetId};
+use quorate_core::naming::registry::node_records::{Delta, SetId};
 use tokio::time::{Instant, sleep};
 
-use super::InstanceSync;
-use crate::identity::write_durably;
+use super::sync::InstanceSync;
+use crate::node::identity::write_durably;
 
 /// Minimum interval between writes. The file is written only after a change.
 const MIN_SAVE_INTERVAL: Duration = Duration::from_secs(1);

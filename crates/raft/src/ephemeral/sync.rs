@@ -4,8 +4,6 @@
 //! carry the heartbeats that this node received for the peer's clients. A peer that does not
 //! respond is marked unreachable, and its clients move to the node that they contact next.
 
-mod known;
-
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,18 +15,18 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_core::naming::Registry;
 use quorate_core::naming::registry::RecordVersion;
-use quorate_core::naming::registry::set::{Delta, SetId};
-use quorate_core::naming::registry::silent::OrphanPolicy;
+use quorate_core::naming::registry::node_records::{Delta, SetId};
+use quorate_core::naming::registry::orphans::OrphanPolicy;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::clock::ClusterClock;
 use crate::host::Host;
-use crate::machine::Replica;
-use crate::peers::PeerPool;
+use crate::node::clock::ClusterClock;
+use crate::node::state_machine::Replica;
+use crate::peer::pool::PeerPool;
 use crate::types::{Member, NodeId};
 
 /// Interval at which the member list and instance expiry are checked.
@@ -95,15 +93,15 @@ struct Silent {
 /// The replicator of ephemeral instances, and its sync status.
 pub(crate) struct InstanceSync {
     peers: Arc<PeerPool>,
-    registry: Arc<Registry>,
-    clock: Arc<ClusterClock>,
+    pub(super) registry: Arc<Registry>,
+    pub(super) clock: Arc<ClusterClock>,
     tasks: TaskTracker,
-    stop: CancellationToken,
+    pub(super) stop: CancellationToken,
     /// The directory of the instance cache file.
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     orphan_protect_percent: usize,
     /// Whether the initial sync has finished or timed out.
-    initial_sync: watch::Sender<bool>,
+    pub(super) initial_sync: watch::Sender<bool>,
     /// Whether this node has synced with all peers, or has been ready for `INITIAL_SYNC_TIMEOUT`.
     is_synced: AtomicBool,
     /// Whether this node has received the sets of a peer that kept running.
@@ -148,7 +146,7 @@ impl InstanceSync {
         }
     }
 
-    fn host(&self) -> &Host {
+    pub(super) fn host(&self) -> &Host {
         &self.peers.local.credentials.host
     }
 

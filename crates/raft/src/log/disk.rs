@@ -8,7 +8,7 @@ use std::sync::Arc;
 #[cfg(test)]
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_core::files;
+use quorate_core::file_io;
 
 use crate::host::Host;
 
@@ -45,7 +45,7 @@ impl LogDisk {
     /// # Errors
     /// Returns the file system's error.
     pub(super) fn with_open_dir(mut self, dir: &Path) -> io::Result<Self> {
-        self.dir = Some(Arc::new(files::retry_on_fd_exhaustion(|| File::open(dir))?));
+        self.dir = Some(Arc::new(file_io::retry_on_fd_exhaustion(|| File::open(dir))?));
         Ok(self)
     }
 
@@ -87,5 +87,5 @@ impl LogDisk {
 /// Returns whether the error is a lack of disk space or file descriptors, which may be temporary.
 pub(super) fn is_resource_exhausted(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-        || files::is_fd_exhausted(error)
+        || file_io::is_fd_exhausted(error)
 }

@@ -10,8 +10,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_core::crash;
-use quorate_core::removal;
+use quorate_core::failpoint;
+use quorate_core::file_io::slow_delete;
 
 use super::LogError;
 use super::disk::{self, LogDisk};
@@ -246,7 +246,7 @@ impl PreallocatorState {
             let wrap = |e| (path.clone(), "delete the purged segment", e);
             let bytes = segment.file.metadata().map_err(wrap)?.len();
             self.disk.host.remove(&path).map_err(wrap)?;
-            crash::point("log-purge-deleted");
+            failpoint::point("log-purge-deleted");
             // Sync each deletion, so that a crash never leaves a gap in the segment numbers.
             self.disk.sync_dir(&self.dir).await.map_err(wrap)?;
             self.metrics.disk_bytes.dec_by(i64::try_from(bytes).unwrap_or(i64::MAX));
@@ -258,7 +258,8 @@ impl PreallocatorState {
                 if is_awaited { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
             };
             if let Some(segment) = Arc::into_inner(segment)
-                && let Err(error) = removal::truncate_in_steps(&segment.file, bytes, &mut throttle)
+                && let Err(error) =
+                    slow_delete::truncate_in_steps(&segment.file, bytes, &mut throttle)
             {
                 tracing::debug!(%error, "stopped freeing a purged segment gradually; freeing the rest at once");
             }

@@ -12,7 +12,7 @@ use bytes::{Buf, Bytes};
 use openraft::EntryPayload;
 use openraft::alias::{CommittedLeaderIdOf, LeaderIdOf};
 
-use crate::members;
+use crate::membership::format;
 use crate::types::{Entry, LogId, LogIndex, Record, TypeConfig, Vote};
 
 /// Size of a record header.
@@ -170,7 +170,7 @@ impl<'a> PendingRecord<'a> {
             EntryPayload::Blank => (BLANK, Payload::Borrowed(&[])),
             EntryPayload::Normal(Record(bytes)) => (NORMAL, Payload::Borrowed(bytes)),
             EntryPayload::Membership(members) => {
-                (MEMBERSHIP, Payload::Owned(members::encode(members)))
+                (MEMBERSHIP, Payload::Owned(format::encode(members)))
             }
         };
         let LogId { leader_id, index } = entry.log_id;
@@ -273,7 +273,7 @@ pub(super) fn entry(log_id: LogId, payload: &[u8]) -> Result<Entry, &'static str
         BLANK => return Err("blank entry has a payload"),
         NORMAL => EntryPayload::Normal(Record(Bytes::copy_from_slice(body))),
         MEMBERSHIP => {
-            EntryPayload::Membership(members::decode(body).map_err(|_| "invalid membership entry")?)
+            EntryPayload::Membership(format::decode(body).map_err(|_| "invalid membership entry")?)
         }
         _ => return Err("unknown entry type"),
     };

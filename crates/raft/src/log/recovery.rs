@@ -12,7 +12,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_core::files::read_into;
+use quorate_core::file_io::read_into;
 
 use super::disk::LogDisk;
 use super::record::{

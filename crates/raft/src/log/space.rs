@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
-use quorate_core::files::is_fd_exhausted;
+use quorate_core::file_io::is_fd_exhausted;
 use tokio::time::Instant;
 
 /// Without a next segment, one part in this many of the current segment is reserved for control

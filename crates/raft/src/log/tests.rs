@@ -16,9 +16,9 @@ use super::*;
 use crate::types::{Entry, Record, TypeConfig};
 
 mod crash;
+mod golden;
 mod model;
-mod stored;
-mod suite;
+mod openraft_suite;
 
 type Flushed = <OneshotOf<TypeConfig> as Oneshot>::Receiver<io::Result<()>>;
 

@@ -11,14 +11,14 @@ use std::time::Instant;
 
 use futures_util::FutureExt;
 use openraft::storage::IOFlushed;
-use quorate_core::crash;
+use quorate_core::failpoint;
 use tokio::sync::oneshot;
 
 use super::disk::{self, LogDisk};
+use super::preallocate::{DISK_FULL_RETRY_DELAY, Preallocator};
 use super::queue::LogOperation;
 use super::record::{PendingRecord, RECORD_HEADER_BYTES, RecordKind};
 use super::segment::{HEADER_BYTES, PreallocatedFile, Segment, SegmentHeader};
-use super::spare::{DISK_FULL_RETRY_DELAY, Preallocator};
 use super::state::{EntryLocation, Placement};
 use super::{LogError, SharedLog};
 use crate::types::{LogId, LogIndex, TypeConfig, Vote};
@@ -134,7 +134,7 @@ impl LogWriter {
             self.batch.changes.iter().any(|change| matches!(change, Placement::TruncateFrom(_)));
         self.write().await?;
         if truncates {
-            crash::point("log-truncate-written");
+            failpoint::point("log-truncate-written");
         }
         let emptied = if std::mem::take(&mut self.batch.may_free) {
             self.shared.state.lock().take_emptied()
@@ -147,7 +147,7 @@ impl LogWriter {
         }
         self.batch.needs_sync = false;
         if !emptied.is_empty() {
-            crash::point("log-purge-recorded");
+            failpoint::point("log-purge-recorded");
         }
         self.preallocator.delete_later(emptied);
         self.finish();
@@ -277,7 +277,7 @@ impl LogWriter {
         seal.encode_into(&mut self.batch.buffer, self.segment.seed, synced);
         self.write().await?;
         self.sync().await?;
-        crash::point("log-roll-sealed");
+        failpoint::point("log-roll-sealed");
         self.install(&preallocated).await
     }
 
@@ -293,9 +293,9 @@ impl LogWriter {
         self.retry("write", || self.disk.write_at(&segment.file, &bytes, 0)).await?;
         self.disk.sync(&segment.file).await.map_err(wrap("fsync"))?;
         self.retry("rename", || self.disk.host.rename(&preallocated.path, &segment.path)).await?;
-        crash::point("log-roll-named");
+        failpoint::point("log-roll-named");
         self.disk.sync_dir(&self.dir).await.map_err(wrap("fsync the directory of"))?;
-        crash::point("log-roll-done");
+        failpoint::point("log-roll-done");
         let offset = bytes.len() as u64;
         self.shared.state.lock().add_segment(Arc::clone(&segment));
         self.preallocator.request(segment.header.sequence + 1);

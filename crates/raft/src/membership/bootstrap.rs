@@ -13,12 +13,12 @@ use openraft::errors::{InitializeError, RaftError};
 
 use super::LocalNode;
 use super::join::JoinObstacle;
-use crate::identity::{Identity, IdentityError, JoinTarget};
-use crate::inner::NodeState;
+use crate::node::alarms::{Alarm, AlarmKind, join_names};
+use crate::node::identity::{Identity, IdentityError, JoinTarget};
+use crate::node::state::NodeState;
 use crate::peer::codec::member_from_wire;
 use crate::peer::wire::HelloReply;
 use crate::peer::wrong_port;
-use crate::problem::{Alarm, AlarmKind, join_names};
 use crate::types::{Member, NodeId};
 
 const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(200);

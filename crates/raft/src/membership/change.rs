@@ -13,10 +13,10 @@ use openraft::{ChangeMembers, ServerState};
 use quorate_core::command::Command;
 use tokio::time::Instant;
 
-use super::introductions::explain_failed_hello;
-use crate::inner::NodeState;
-use crate::leader::Leader;
+use super::handshake::state::explain_failed_hello;
+use super::leader::Leader;
 use crate::node::Node;
+use crate::node::state::NodeState;
 use crate::peer::codec::member_from_wire;
 use crate::peer::wire;
 use crate::types::{Member, NodeId, StoredMembership};

@@ -24,7 +24,7 @@ impl From<MembershipChange> for wire::administer_request::Change {
 
 impl From<wire::administer_request::Change> for MembershipChange {
     fn from(change: wire::administer_request::Change) -> Self {
-        use wire::administer_request::Change as In;
+        use crate::peer::wire::administer_request::Change as In;
         match change {
             In::Add(wire::Add { address, stays_learner }) => Self::Add { address, stays_learner },
             In::Remove(wire::Remove { ids }) => Self::Remove { ids: ids.into_iter().collect() },
@@ -36,7 +36,7 @@ impl From<wire::administer_request::Change> for MembershipChange {
 
 impl From<ChangeOutcome> for wire::AdministerReply {
     fn from(outcome: ChangeOutcome) -> Self {
-        use wire::administer_reply::Result as Out;
+        use crate::peer::wire::administer_reply::Result as Out;
         let result = match outcome {
             ChangeOutcome::Applied(description) => Out::Done(description),
             ChangeOutcome::Rejected(reason) => Out::Refused(reason),

@@ -7,6 +7,8 @@
 //! serving, because the other nodes came later. An outdated list is not a conflict, since former
 //! members are recorded in `node.json`.
 
+pub(super) mod state;
+
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -16,12 +18,12 @@ use tokio::time::Instant;
 
 use super::MembershipError;
 use super::change::LOCK_TIMEOUT;
-use super::heard::{PeerInfo, PeerStatus};
-use super::introductions::explain_failed_hello;
-use crate::identity::{Identity, IdentityError, JoinTarget, KnownPeers};
-use crate::inner::NodeState;
+use super::handshake::state::explain_failed_hello;
+use super::peer_status::{PeerInfo, PeerStatus};
 use crate::node::Node;
-use crate::problem::{Alarm, AlarmKind, join_names};
+use crate::node::alarms::{Alarm, AlarmKind, join_names};
+use crate::node::identity::{Identity, IdentityError, JoinTarget, KnownPeers};
+use crate::node::state::NodeState;
 use crate::types::{Member, NodeId};
 
 /// Time that a node waits for peers started at the same time before it serves alone.

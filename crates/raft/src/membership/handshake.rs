@@ -4,6 +4,8 @@
 //! A node accepts no entries, snapshots or votes from a process until it has sent that process a
 //! hello, which gives the process the chance to reject this node.
 
+pub(super) mod state;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,15 +16,15 @@ use openraft::async_runtime::watch::WatchReceiver;
 use quorate_core::time::Revision;
 use tokio::time::{Instant, sleep_until};
 
-use super::decide::ServingSince;
-use super::introductions::peer_hello_from_wire;
-use crate::clock::ClockReading;
-use crate::inner::NodeState;
-use crate::met::{Admission, PeerHello, duplicate_id_message};
+use self::state::peer_hello_from_wire;
+use super::conflict::ServingSince;
+use super::incarnations::{Admission, PeerHello, duplicate_id_message};
+use crate::node::alarms::{Alarm, AlarmKind};
+use crate::node::clock::ClockReading;
+use crate::node::state::NodeState;
+use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::member_to_wire;
 use crate::peer::wire;
-use crate::problem::{Alarm, AlarmKind};
-use crate::release::{FEATURE_LEVEL, RELEASE};
 use crate::types::{LogId, NodeId};
 
 /// Timeout of the hello that checks whether a node's previous incarnation is still running.

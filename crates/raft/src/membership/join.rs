@@ -1,16 +1,16 @@
 //! Joining a cluster. An empty node sends a request, the leader adds it as a learner, and
-//! [`super::tend`] promotes it to voter once it has caught up.
+//! [`super::reconcile`] promotes it to voter once it has caught up.
 
 use std::time::Duration;
 
 use super::MembershipChange;
 use super::change::ChangeOutcome;
-use super::introductions::peer_hello_from_wire;
-use crate::inner::NodeState;
+use super::handshake::state::peer_hello_from_wire;
+use crate::node::alarms::Alarm;
+use crate::node::state::NodeState;
+use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{member_from_wire, member_to_wire};
 use crate::peer::{client, wire};
-use crate::problem::Alarm;
-use crate::release::{FEATURE_LEVEL, RELEASE};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 

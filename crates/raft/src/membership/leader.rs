@@ -13,9 +13,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::incarnations::Incarnations;
 use crate::log::LogStore;
-use crate::machine::Raft;
-use crate::met::Incarnations;
+use crate::node::state_machine::Raft;
 use crate::types::{LogIndex, Member, NodeId, Vote};
 
 /// Poll interval of a leader that no majority has acknowledged yet. The passing of time raises no

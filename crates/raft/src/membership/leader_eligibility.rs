@@ -14,9 +14,9 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
-use crate::inner::NodeState;
 use crate::log::{ExhaustedResource, SpaceLevel};
-use crate::problem::{Alarm, AlarmKind};
+use crate::node::alarms::{Alarm, AlarmKind};
+use crate::node::state::NodeState;
 use crate::types::{LogId, LogIndex, NodeId};
 
 /// Interval of the eligibility check. A stalled disk raises no event, so it must be polled.

@@ -1,14 +1,14 @@
 //! Monitors the members for alarm conditions: no leader, an unreachable member, or a cluster secret
-//! mismatch. [`crate::problem`] raises and logs the alarms.
+//! mismatch. [`crate::node::alarms`] raises and logs the alarms.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::heard::UnauthenticatedPeer;
-use crate::inner::NodeState;
-use crate::problem::{Alarm, AlarmKind, join_names};
+use super::peer_status::UnauthenticatedPeer;
+use crate::node::alarms::{Alarm, AlarmKind, join_names};
+use crate::node::state::NodeState;
 use crate::types::{Member, NodeId};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use openraft::ChangeMembers;
 use quorate_core::command::Command;
-use quorate_core::kind::cell::AUTH_LEVEL;
+use quorate_core::model::kv::AUTH_LEVEL;
 use quorate_core::time::Revision;
 use tokio::time::Instant;
 
 use super::change::ChangeOutcome;
-use crate::inner::NodeState;
-use crate::problem::{Alarm, AlarmKind};
-use crate::release::FEATURE_LEVEL;
+use crate::node::alarms::{Alarm, AlarmKind};
+use crate::node::state::NodeState;
+use crate::node::version::FEATURE_LEVEL;
 use crate::types::{Member, NodeId, StoredMembership};
 
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);

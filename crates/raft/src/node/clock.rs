@@ -1,9 +1,9 @@
 //! The timestamps of log entries: a date for display, and monotonic cluster time for expiry.
 //!
-//! Monotonic cluster time follows the monotonic clock ([`steady`]). The date is the wall-clock time
+//! Monotonic cluster time follows the monotonic clock ([`monotonic`]). The date is the wall-clock time
 //! that most members agree on. A node whose wall clock is wrong is outvoted and logs an error.
 
-mod steady;
+mod monotonic;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,8 +18,8 @@ use quorate_core::time::{self, LogTime, MAX_SKEW_MS, MonotonicTime, Timestamp, W
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use self::steady::MonotonicClock;
-pub(crate) use self::steady::{ClockReading, StampedEntry};
+use self::monotonic::MonotonicClock;
+pub(crate) use self::monotonic::{ClockReading, StampedEntry};
 use crate::types::NodeId;
 
 /// 2025-01-01. A clock that shows an earlier date has never been set.

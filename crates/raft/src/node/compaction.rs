@@ -6,15 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::files::is_fd_exhausted;
-use quorate_core::removal;
+use quorate_core::file_io::{is_fd_exhausted, slow_delete};
 use tokio::time::Instant;
 
-use crate::config::NodeSettings;
-use crate::inner::NodeState;
+use super::alarms::{Alarm, AlarmKind};
+use super::settings::NodeSettings;
+use super::state::NodeState;
+use super::state_machine::build;
 use crate::log::{LOCK_FILE, SpaceLevel};
-use crate::machine::build;
-use crate::problem::{Alarm, AlarmKind};
 use crate::snapshot::BuildFailures;
 use crate::types::{LogIndex, log_id};
 
@@ -223,7 +222,7 @@ impl NodeState {
                     let is_stopping = inner.stop.is_cancelled();
                     if is_stopping { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
                 };
-                dirs.iter().try_for_each(|dir| removal::delete_discarded(dir, &mut throttle))
+                dirs.iter().try_for_each(|dir| slow_delete::delete_discarded(dir, &mut throttle))
             };
             match self.host().run_blocking(delete_discarded_files).await.flatten() {
                 Ok(()) => has_failed = false,

@@ -128,7 +128,7 @@ fn move_contents(dir: &Path, aside: &Path, name: &str) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::files::LOST_AND_FOUND;
+    use quorate_core::file_io::LOST_AND_FOUND;
 
     use super::*;
 

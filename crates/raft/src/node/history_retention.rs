@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::command::{Command, TrimHistory};
-use quorate_core::kind::history;
+use quorate_core::model::history;
 use quorate_core::time::{LogTime, MAX_SKEW_MS};
 use tokio::time::Instant;
 
-use crate::inner::NodeState;
+use super::state::NodeState;
 
 const TRIM_INTERVAL: Duration = Duration::from_mins(1);
 /// Interval at which the leader compares the history's size with its limit.

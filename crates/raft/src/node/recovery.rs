@@ -8,15 +8,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use quorate_core::removal;
+use quorate_core::file_io::slow_delete;
 use quorate_core::store::State;
 use quorate_core::store::disk::{DiskOptions, DiskStore, LoadResult};
 
-use crate::config::NodeSettings;
-use crate::identity::{Identity, IdentityError};
-use crate::layout::SecretSource;
+use super::data_dir::SecretSource;
+use super::identity::{Identity, IdentityError};
+use super::settings::NodeSettings;
+use super::version::FEATURE_LEVEL;
 use crate::log::{LogError, LogHandle, LogOptions, LogStore};
-use crate::release::FEATURE_LEVEL;
 use crate::snapshot::SnapshotDir;
 use crate::types::{LogId, log_id};
 
@@ -137,7 +137,7 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
     for dir in [&snapshot_dir, &settings.data_dir] {
         settings.host.sync_dir(dir).map_err(io_error("fsync the snapshot directory"))?;
     }
-    crate::backup::discard_leftovers(&settings.data_dir.join("backup"))
+    crate::admin::backup::discard_leftovers(&settings.data_dir.join("backup"))
         .map_err(io_error("delete leftover backup files"))?;
     let sled_root = settings.data_dir.join("sled");
     // The store is only a copy, possibly on a separate disk that is full, broken or unmounted. The
@@ -212,7 +212,7 @@ fn load_state(
         // syncing yet.
         for dir_name in ["", "snapshot", "sled"] {
             if let Err(error) =
-                removal::delete_discarded(&settings.data_dir.join(dir_name), &mut || Ok(()))
+                slow_delete::delete_discarded(&settings.data_dir.join(dir_name), &mut || Ok(()))
             {
                 tracing::warn!(%error, "failed to delete discarded files");
             }
@@ -238,7 +238,7 @@ fn load_state(
             let moved = if is_corrupt {
                 DiskStore::quarantine(sled).map(drop)
             } else {
-                removal::discard(sled)
+                slow_delete::discard(sled)
             };
             if let Err(error) = moved {
                 // The store stays suspended until it can be rebuilt.
@@ -265,15 +265,15 @@ mod tests {
     use openraft::storage::{IOFlushed, RaftLogStorage};
     use prometheus_client::registry::Registry;
     use quorate_core::command::{Command, Proposal, ProposalId};
-    use quorate_core::poll::PollLimits;
+    use quorate_core::long_poll::PollLimits;
     use quorate_core::store::Store;
     use quorate_core::time::{Revision, Timestamp, WallClock};
 
     use super::*;
     use crate::host::Host;
-    use crate::members;
+    use crate::membership::format;
     use crate::node::Node;
-    use crate::room::ConnectionLimiter;
+    use crate::node::connection_limit::ConnectionLimiter;
     use crate::snapshot::file_name;
     use crate::types::{Entry, Member, StoredMembership};
 
@@ -285,7 +285,7 @@ mod tests {
             join_only: false,
             command: "quorate cluster".to_owned(),
             auto_replace: false,
-            history: crate::trim::HistoryRetention::default(),
+            history: crate::node::history_retention::HistoryRetention::default(),
             auto_replace_after: Duration::ZERO,
             secrets: Vec::new(),
             certificates: None,
@@ -313,14 +313,14 @@ mod tests {
             let id = ProposalId { origin: 1, nonce: 1, sequence: 1, floor: 0 };
             let command = Command::RaiseLevel { level };
             apply.proposal(Revision(2), &Proposal { id, time: Timestamp::at(1), command });
-            let members = members::encode_stored(&StoredMembership::default());
+            let members = format::encode_stored(&StoredMembership::default());
             apply.set_membership(members.into());
             apply.set_applied(1, 1, Revision(2));
         }
         let dir = temp_dir.path().join("snapshot");
         std::fs::create_dir_all(&dir).unwrap();
         let path = dir.join(file_name(&log_id(1, 1)));
-        quorate_core::store::dump::write(&store.snapshot(), 1, &path, |_| Ok(())).unwrap();
+        quorate_core::store::snapshot::write(&store.snapshot(), 1, &path, |_| Ok(())).unwrap();
         temp_dir
     }
 

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_core::poll::PollLimits;
+use quorate_core::long_poll::PollLimits;
 use quorate_core::time::WallClock;
 
-use crate::certificates::Certificates;
+use super::history_retention::HistoryRetention;
 use crate::host::Host;
-use crate::trim::HistoryRetention;
+use crate::peer::certificates::Certificates;
 use crate::types::Member;
 
 /// The startup settings of a node.

@@ -1,7 +1,5 @@
 //! Node startup: opens and reconciles the data directory, and then starts Raft.
 
-mod open;
-
 use std::io;
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -10,9 +8,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
-use quorate_core::kind::cell::AUTH_LEVEL;
+use quorate_core::long_poll::PollService;
+use quorate_core::model::kv::AUTH_LEVEL;
 use quorate_core::naming;
-use quorate_core::poll::PollService;
 use quorate_core::store::Store;
 use quorate_core::subscribe::{AllWaiters, Subscribers};
 use quorate_core::time::Revision;
@@ -24,43 +22,43 @@ use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 use tonic::codegen::{Service as _, http};
 
-pub use self::open::StartError;
-pub(crate) use self::open::lock;
-use self::open::{Opened, io_error, open};
-use crate::ask::QueryHandlerSlot;
-use crate::clock::ClusterClock;
-use crate::config::NodeSettings;
-use crate::followed::LeaderCheck;
-use crate::forward::Forwarder;
+use super::Node;
+use super::alarms::Alarms;
+use super::clock::ClusterClock;
+use super::compaction::Maintenance;
+use super::connection_limit::ConnectionLimiter;
+use super::identity::Identity;
+pub use super::recovery::StartError;
+use super::recovery::{Opened, io_error, open};
+use super::settings::NodeSettings;
+use super::state::NodeState;
+use super::state_machine::{Checkpoints, Raft, Replica, StateMachine};
+use super::timing::Timing;
+use crate::ephemeral::sync::InstanceSync;
 use crate::host::Host;
-use crate::identity::Identity;
-use crate::inner::NodeState;
-use crate::instances::InstanceSync;
-use crate::leader;
 use crate::log::LogStore;
-use crate::machine::{Checkpoints, Raft, Replica, StateMachine};
-use crate::maintain::Maintenance;
-use crate::membership::{ConflictState, Handshakes, LocalNode, PeerStatuses, ReconcileSettings};
-use crate::met::Incarnation;
+use crate::membership::incarnations::Incarnation;
+use crate::membership::{
+    ConflictState, Handshakes, LocalNode, PeerStatuses, ReconcileSettings, leader,
+};
 use crate::metrics::NodeMetrics;
-use crate::node::Node;
-use crate::offer;
 use crate::peer::listen::incoming;
-use crate::peer::secure::PeerSecurity;
+use crate::peer::pool::PeerPool;
+use crate::peer::query::QueryHandlerSlot;
 use crate::peer::service::PeerService;
 use crate::peer::snapshot::receiver::SnapshotReceiver;
+use crate::peer::tls::PeerSecurity;
 use crate::peer::wire::peer_server::PeerServer;
 use crate::peer::{
     CONNECTION_WINDOW_BYTES, Credentials, MAX_MESSAGE_BYTES, Network, STREAM_WINDOW_BYTES,
 };
-use crate::peers::PeerPool;
-use crate::pending::PendingProposals;
-use crate::problem::Alarms;
-use crate::progress::AppliedIndex;
-use crate::read_index::ReadIndex;
-use crate::room::ConnectionLimiter;
-use crate::timing::Timing;
+use crate::read::applied_index::AppliedIndex;
+use crate::read::leader_check::LeaderCheck;
+use crate::read::read_index::ReadIndex;
 use crate::types::{LogId, NodeId, log_id};
+use crate::write::batch;
+use crate::write::forward::Forwarder;
+use crate::write::pending::PendingProposals;
 
 /// Idle time before a peer connection is pinged, and time to wait for the response before closing
 /// it.
@@ -273,7 +271,7 @@ async fn assemble(
         local,
         peers,
         identity: tokio::sync::Mutex::new(identity),
-        proposal_queue: offer::start(&host, &tasks, &runtime, raft.clone(), stop.clone()),
+        proposal_queue: batch::start(&host, &tasks, &runtime, raft.clone(), stop.clone()),
         raft,
         log: handle,
         snapshot_transfers: network.snapshot_transfers,

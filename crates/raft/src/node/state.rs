@@ -1,5 +1,5 @@
 //! The components of a node, and the queries that span several of them. Operations on them are in
-//! the module of their subject, such as [`crate::propose`]. No component refers back to the whole
+//! the module of their subject, such as [`crate::write::propose`]. No component refers back to the whole
 //! node.
 
 use std::fmt;
@@ -11,7 +11,7 @@ use openraft::Instant as _;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
-use quorate_core::poll::PollService;
+use quorate_core::long_poll::PollService;
 use quorate_core::subscribe::Subscribers;
 use quorate_core::watch::WatchIndex;
 use tokio::sync::watch;
@@ -19,25 +19,25 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::ask::QueryHandlerSlot;
-use crate::forward::Forwarder;
+use super::alarms::Alarms;
+use super::identity::Identity;
+use super::state_machine::{Raft, Replica};
+use super::timing::Timing;
+use crate::ephemeral::sync::InstanceSync;
 use crate::host::Host;
-use crate::identity::Identity;
-use crate::instances::InstanceSync;
-use crate::leader::{Leader, LeaderContact};
 use crate::log::{LogHandle, SpaceLevel};
-use crate::machine::{Raft, Replica};
+use crate::membership::disk_space::PeerDiskSpace;
+use crate::membership::leader::{Leader, LeaderContact};
 use crate::membership::{ConflictState, Handshakes, LocalNode, PeerStatuses};
-use crate::offer::ProposalQueue;
 use crate::peer::control::ControlConnections;
+use crate::peer::pool::PeerPool;
+use crate::peer::query::QueryHandlerSlot;
 use crate::peer::snapshot::receiver::SnapshotReceiver;
-use crate::peer::snapshot::underway::SnapshotTransfers;
-use crate::peers::PeerPool;
-use crate::problem::Alarms;
-use crate::read_index::ReadIndex;
-use crate::spaces::PeerDiskSpace;
-use crate::timing::Timing;
+use crate::peer::snapshot::transfers::SnapshotTransfers;
+use crate::read::read_index::ReadIndex;
 use crate::types::{LogIndex, NodeId};
+use crate::write::batch::ProposalQueue;
+use crate::write::forward::Forwarder;
 
 /// Maximum number of committed entries that a ready node may have left to apply.
 const READY_LAG_ENTRIES: u64 = 1000;

@@ -14,25 +14,25 @@ use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use parking_lot::Mutex;
+use quorate_core::codec::decode_proposal;
 use quorate_core::command::{ChangeEvent, Command, ProposalId, Reply};
-use quorate_core::crash;
+use quorate_core::failpoint;
 use quorate_core::naming::Registry;
-use quorate_core::record::decode_proposal;
 use quorate_core::store::disk::{Batch, DiskStore};
 use quorate_core::store::{Apply, PreparedProposal, RowChange, State, Store};
 use quorate_core::time::Revision;
 use quorate_core::watch::NotifyQueue;
 use tokio::time::Instant;
 
-use crate::clock::{ClusterClock, StampedEntry};
+use super::clock::{ClusterClock, StampedEntry};
 use crate::host::Host;
-use crate::members;
-use crate::pending::PendingProposals;
-use crate::progress::AppliedIndex;
+use crate::membership::format;
+use crate::read::applied_index::AppliedIndex;
 use crate::snapshot::{RaftSnapshot, SnapshotDir, SnapshotFile};
 use crate::types::{
     Entry, LogId, Record, SnapshotMeta, StoredMembership, TypeConfig, log_id, revision_of, term_of,
 };
+use crate::write::pending::PendingProposals;
 
 /// The openraft node, with this crate's types.
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
@@ -96,7 +96,7 @@ fn prepare(store: &Store, entry: Entry) -> io::Result<(LogId, PreparedEntry)> {
         }
         EntryPayload::Membership(membership) => {
             let stored = StoredMembership::new(Some(entry.log_id), membership);
-            PreparedEntry::Members(members::encode_stored(&stored).into())
+            PreparedEntry::Members(format::encode_stored(&stored).into())
         }
     };
     Ok((entry.log_id, prepared))
@@ -229,7 +229,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    /// [`crate::maintain`] builds the snapshots, so that a full disk is not fatal. Unless forced,
+    /// [`crate::node::compaction`] builds the snapshots, so that a full disk is not fatal. Unless forced,
     /// this builder only hands openraft an existing snapshot.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotFileBuilder> {
         let is_built = self.0.snapshots.current().is_some();
@@ -294,7 +294,7 @@ impl StateMachine {
                 replica.pending.applied(id, reply);
             }
         }
-        crash::point("install-replaced");
+        failpoint::point("install-replaced");
         replica.disk.rebuild(&replica.store).await;
     }
 }
@@ -305,7 +305,7 @@ pub(crate) fn position(state: &State) -> io::Result<(Option<LogId>, StoredMember
     let members = if header.membership.is_empty() {
         StoredMembership::default()
     } else {
-        members::decode_stored(&header.membership)?
+        format::decode_stored(&header.membership)?
     };
     Ok((header.applied.map(|(term, index)| log_id(term, index)), members))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_core::store::Fingerprint;
 
-use crate::problem::Alarm;
+use super::alarms::Alarm;
 use crate::types::{LogIndex, Member, NodeId};
 
 /// A node's Raft role.
@@ -91,15 +91,15 @@ mod tests {
     use std::time::Duration;
 
     use prometheus_client::registry::Registry;
-    use quorate_core::poll::PollLimits;
+    use quorate_core::long_poll::PollLimits;
 
     use crate::host::Host;
     use crate::node::Node;
-    use crate::room::ConnectionLimiter;
+    use crate::node::connection_limit::ConnectionLimiter;
     use quorate_core::time::WallClock;
 
-    use crate::config::NodeSettings;
-    use crate::trim::HistoryRetention;
+    use crate::node::history_retention::HistoryRetention;
+    use crate::node::settings::NodeSettings;
     use crate::types::Member;
 
     /// Regression test: `status` deadlocked when it borrowed the leader twice with a leader change

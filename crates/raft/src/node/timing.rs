@@ -12,7 +12,7 @@ pub(crate) struct Timing {
 
 impl Timing {
     /// Returns openraft's `heartbeat_interval`. openraft also uses it as the timeout of a heartbeat,
-    /// so it is as long as openraft allows, and [`crate::heartbeat`] sets the actual pace.
+    /// so it is as long as openraft allows, and [`crate::peer::heartbeat`] sets the actual pace.
     pub(crate) fn heartbeat_timeout(self) -> Duration {
         self.election_min.saturating_sub(Duration::from_millis(1))
     }

@@ -8,7 +8,7 @@ use openraft::vote::RaftLeaderId;
 
 use super::wire;
 use crate::log::{ExhaustedResource, SpaceLevel};
-use crate::members;
+use crate::membership::format;
 use crate::types::{Entry, LogId, Member, Record, TypeConfig, Vote, log_id, term_of};
 
 /// A peer message in which the named field is missing or invalid.
@@ -58,7 +58,7 @@ fn entry_to_wire(entry: Entry) -> wire::Entry {
         EntryPayload::Blank => wire::entry::Payload::Blank(true),
         EntryPayload::Normal(Record(bytes)) => wire::entry::Payload::Record(bytes),
         EntryPayload::Membership(membership) => {
-            wire::entry::Payload::Membership(members::encode(&membership).into())
+            wire::entry::Payload::Membership(format::encode(&membership).into())
         }
     };
     wire::Entry { id: Some(log_id_to_wire(&entry.log_id)), payload: Some(payload) }
@@ -73,7 +73,7 @@ fn entry_from_wire(entry: wire::Entry) -> Result<Entry, MalformedMessage> {
             EntryPayload::Normal(Record(Bytes::copy_from_slice(&bytes)))
         }
         wire::entry::Payload::Membership(json) => EntryPayload::Membership(
-            members::decode(&json).map_err(|_| MalformedMessage("membership"))?,
+            format::decode(&json).map_err(|_| MalformedMessage("membership"))?,
         ),
     };
     Ok(Entry { log_id, payload })

@@ -13,7 +13,7 @@ use tonic::codegen::{BoxFuture, Service, StdError, http};
 use tonic::transport::channel::ResponseFuture;
 use tonic::transport::{Channel, Error};
 
-use super::secure::PeerConnectError;
+use super::tls::PeerConnectError;
 use super::{WRONG_SECRET, wrong_port};
 use crate::host::Simulation;
 

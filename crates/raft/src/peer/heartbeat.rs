@@ -13,7 +13,7 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::inner::NodeState;
+use crate::node::state::NodeState;
 
 /// A voter counts as reached for this long after its last response to a ping, which is sent once a
 /// second. Shorter than the default grace period, so a cut link never starts a suspension.

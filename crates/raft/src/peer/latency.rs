@@ -9,10 +9,10 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::inner::NodeState;
-use crate::peer::wire;
-use crate::problem::{Alarm, join_names};
-use crate::timing::Timing;
+use super::wire;
+use crate::node::alarms::{Alarm, join_names};
+use crate::node::state::NodeState;
+use crate::node::timing::Timing;
 use crate::types::NodeId;
 
 const PING_INTERVAL: Duration = Duration::from_secs(1);

@@ -13,9 +13,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-use super::secure::{self, PeerConnectError, TLS_HANDSHAKE_BYTE};
-use crate::inner::NodeState;
-use crate::room::{ConnectionClass, ConnectionLimiter, ConnectionPermit, accept};
+use super::tls::{self, PeerConnectError, TLS_HANDSHAKE_BYTE};
+use crate::node::connection_limit::{ConnectionClass, ConnectionLimiter, ConnectionPermit, accept};
+use crate::node::state::NodeState;
 
 /// Timeout for the first byte of a connection.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -78,7 +78,7 @@ impl AcceptedStream {
                     inner.record_secret_mismatch(None, Some(from.ip().to_canonical()));
                     return None;
                 }
-                secure::Stream::Left(stream)
+                tls::Stream::Left(stream)
             }
             Some(security) => match security.accept(stream).await {
                 Ok(stream) => stream,
@@ -102,7 +102,7 @@ impl AcceptedStream {
 /// An accepted peer connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    stream: secure::Stream,
+    stream: tls::Stream,
     from: SocketAddr,
     /// The connection permit, released when the stream closes.
     _permit: ConnectionPermit,

@@ -8,11 +8,11 @@ use std::sync::{Arc, OnceLock};
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 
-use crate::machine::Raft;
+use super::round_trips::RoundTrips;
+use super::{Client, client};
 use crate::membership::LocalNode;
-use crate::met::Incarnations;
-use crate::peer::{Client, client};
-use crate::round_trips::RoundTrips;
+use crate::membership::incarnations::Incarnations;
+use crate::node::state_machine::Raft;
 use crate::types::{Member, Membership, NodeId};
 
 /// This node's view of its peers, and its connections to them.

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
-use crate::peer::wire;
-use crate::peers::PeerPool;
+use super::pool::PeerPool;
+use super::wire;
 use crate::types::{Member, NodeId};
 
 /// A handler for queries from other nodes.

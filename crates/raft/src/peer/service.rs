@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use openraft::raft::VoteResponse;
+use quorate_core::codec::decode_proposal;
 use quorate_core::command::ProposalId;
-use quorate_core::record::decode_proposal;
 use quorate_core::time::Revision;
 use subtle::ConstantTimeEq;
 use tokio::sync::mpsc;
@@ -24,17 +24,17 @@ use super::{
     ADDRESS_KEY, CLUSTER_KEY, FROM_KEY, HANDSHAKE_REQUIRED, INCARNATION_KEY, SECRET_KEY, TO_KEY,
     WRONG_SECRET, snapshot, wire,
 };
-use crate::inner::NodeState;
 use crate::log::ExhaustedResource;
-use crate::met::Incarnation;
-use crate::pending::AttemptError;
+use crate::membership::incarnations::Incarnation;
+use crate::node::state::NodeState;
 use crate::types::{NodeId, TypeConfig};
+use crate::write::pending::AttemptError;
 
 /// Maximum number of rejections queued for one follower.
-const REJECTION_QUEUE_CAPACITY: usize = quorate_core::kind::origin::MAX_REPLIES;
+const REJECTION_QUEUE_CAPACITY: usize = quorate_core::model::dedup::MAX_REPLIES;
 
 /// Entries are rejected when the disk has spent this long on one batch. The leader resends them
-/// after its longer timeout (`peer/patience.rs`), and they must not pile up here.
+/// after its longer timeout (`peer/append_timeout.rs`), and they must not pile up here.
 const REJECT_ENTRIES_AFTER: Duration = Duration::from_secs(5);
 /// After a stall this long, heartbeats are rejected too, because they also wait for the disk.
 const REJECT_HEARTBEATS_AFTER: Duration = Duration::from_secs(60);

@@ -3,10 +3,10 @@
 //! total duration.
 
 mod install;
+mod legacy;
 pub(crate) mod receiver;
 mod sender;
-mod stream;
-pub(crate) mod underway;
+pub(crate) mod transfers;
 
 use std::fs::File;
 use std::io;
@@ -15,15 +15,14 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use openraft::errors::{NetworkError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
-use quorate_core::files::read_range;
-use quorate_core::removal;
+use quorate_core::file_io::{read_range, slow_delete};
 use tonic::{Code, Status};
 
+pub(super) use self::legacy::receive;
 use self::sender::{PutFuture, SnapshotSender};
-pub(super) use self::stream::receive;
 use super::codec::{MalformedMessage, log_id_from_wire, log_id_to_wire, vote_to_wire};
 use super::{HANDSHAKE_REQUIRED, PeerConnection, wire};
-use crate::members;
+use crate::membership::format;
 use crate::snapshot::RaftSnapshot;
 use crate::types::{SnapshotMeta, TypeConfig, Vote};
 
@@ -41,7 +40,7 @@ fn header_to_wire(vote: &Vote, snapshot: &RaftSnapshot) -> wire::SnapshotHead {
     wire::SnapshotHead {
         vote: Some(vote_to_wire(vote)),
         last_log_id: snapshot.meta.last_log_id.as_ref().map(log_id_to_wire),
-        membership: members::encode_stored(&snapshot.meta.last_membership).into(),
+        membership: format::encode_stored(&snapshot.meta.last_membership).into(),
         size_bytes: snapshot.snapshot.size_bytes(),
     }
 }
@@ -49,7 +48,7 @@ fn header_to_wire(vote: &Vote, snapshot: &RaftSnapshot) -> wire::SnapshotHead {
 fn meta_from_wire(header: &wire::SnapshotHead) -> Result<SnapshotMeta, MalformedMessage> {
     Ok(SnapshotMeta {
         last_log_id: header.last_log_id.map(log_id_from_wire),
-        last_membership: members::decode_stored(&header.membership)
+        last_membership: format::decode_stored(&header.membership)
             .map_err(|_| MalformedMessage("membership"))?,
     })
 }
@@ -103,13 +102,13 @@ pub(super) async fn send(
         );
         let path = snapshot.snapshot.path().to_owned();
         // The open file stays intact until the transfer ends, even if the snapshot is discarded.
-        let file = Arc::new(host.run_blocking(move || removal::open(&path)).await??);
+        let file = Arc::new(host.run_blocking(move || slow_delete::open(&path)).await??);
         let mut sender = SnapshotSender::new(&host, Arc::clone(&file), header.clone(), &hold);
         match sender.run(|message| put_chunk(connection, message)).await {
             Err(status) if status.code() == Code::Unimplemented => {
                 let client =
                     connection.client().map_err(|error| Status::unavailable(error.to_string()))?;
-                stream::send(client, &host, file, header, &hold).await
+                legacy::send(client, &host, file, header, &hold).await
             }
             sent => sent,
         }

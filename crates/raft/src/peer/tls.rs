@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use hyper_util::rt::TokioIo;
-use quorate_core::kind::cell::AUTH_LEVEL;
+use quorate_core::model::kv::AUTH_LEVEL;
 use quorate_core::store::Store;
 use rustls::client::AlwaysResolvesClientRawPublicKeys;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -32,8 +32,8 @@ use tokio_util::either::Either;
 use tonic::codegen::http::Uri;
 use tonic::codegen::{BoxFuture, Service};
 
+use super::certificates::{self, Certificates};
 use super::wrong_port;
-use crate::certificates::{self, Certificates};
 
 /// Timeout of a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

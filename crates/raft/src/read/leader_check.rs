@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::peer::fetch_vote_term;
-use crate::peers::PeerPool;
+use crate::peer::pool::PeerPool;
 use crate::types::{Member, NodeId};
 
 /// Timeout of one response on a local network.

@@ -8,11 +8,11 @@ use openraft::ReadPolicy;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::followed::LeaderCheck;
-use crate::leader::Leader;
-use crate::machine::Raft;
+use super::leader_check::LeaderCheck;
+use crate::membership::leader::Leader;
+use crate::node::state_machine::Raft;
+use crate::peer::pool::PeerPool;
 use crate::peer::{Client, wire};
-use crate::peers::PeerPool;
 use crate::types::{LogIndex, term_of};
 
 /// Timeout of one request to the leader, which may have stopped and been replaced.

@@ -11,7 +11,7 @@ use crate::types::StoredMembership;
 fn at(index: u64) -> (State, SnapshotMeta) {
     let (store, last_membership) = (Store::default(), StoredMembership::default());
     let mut apply = store.apply();
-    apply.set_membership(members::encode_stored(&last_membership).into());
+    apply.set_membership(format::encode_stored(&last_membership).into());
     apply.set_applied(1, index, Revision(index + 1));
     drop(apply);
     (store.snapshot(), SnapshotMeta { last_log_id: Some(log_id(1, index)), last_membership })
@@ -88,7 +88,7 @@ fn old_and_temporary_files_are_discarded() {
         (2, 2, 2),
         "{discarded:?}"
     );
-    quorate_core::removal::delete_discarded(temp_dir.path(), &mut || Ok(())).unwrap();
+    quorate_core::file_io::slow_delete::delete_discarded(temp_dir.path(), &mut || Ok(())).unwrap();
     assert_eq!(names(), (vec![], kept));
 }
 

@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::error::ProposeError;
 use crate::host::Host;
-use crate::machine::Raft;
+use crate::node::state_machine::Raft;
 use crate::peer::MAX_COMMAND_BYTES;
 use crate::types::{Record, TypeConfig, WriteResponder};
 

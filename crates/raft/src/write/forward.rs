@@ -15,15 +15,15 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::leader::Leader;
+use super::pending::{AttemptError, AttemptId};
 use crate::log::ExhaustedResource;
-use crate::machine::Replica;
+use crate::membership::leader::Leader;
+use crate::node::state_machine::Replica;
 use crate::peer::{Credentials, client, wire};
-use crate::pending::{AttemptError, AttemptId};
 use crate::types::NodeId;
 
 /// Capacity of a stream's queue, equal to the limit on proposals in flight.
-const QUEUE_CAPACITY: usize = quorate_core::kind::origin::MAX_REPLIES;
+const QUEUE_CAPACITY: usize = quorate_core::model::dedup::MAX_REPLIES;
 /// Maximum number of proposals in one message.
 const MAX_BATCH_PROPOSALS: usize = 256;
 /// Size at which a message is sent without adding more commands.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use quorate_core::command::{ProposalId, Reply};
-use quorate_core::kind::origin::MAX_REPLIES;
+use quorate_core::model::dedup::MAX_REPLIES;
 use tokio::sync::mpsc;
 
 use crate::error::ProposeError;

@@ -10,20 +10,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::errors::ClientWriteError;
+use quorate_core::codec::{encode_command, encode_proposal};
 use quorate_core::command::{Command, Outcome, ProposalId, Reply};
-use quorate_core::record::{encode_command, encode_proposal};
 use quorate_core::time::Revision;
 use tokio::time::Instant;
 
+use super::batch::QueuedProposal;
+use super::pending::{AttemptError, PendingProposal, Signal};
 use crate::error::ProposeError;
-use crate::fitness::WriteCapacity;
-use crate::inner::NodeState;
-use crate::leader::Leader;
 use crate::log::ExhaustedResource;
+use crate::membership::leader::Leader;
+use crate::membership::leader_eligibility::WriteCapacity;
 use crate::node::Node;
-use crate::offer::QueuedProposal;
+use crate::node::state::NodeState;
 use crate::peer::MAX_COMMAND_BYTES;
-use crate::pending::{AttemptError, PendingProposal, Signal};
 use crate::types::Record;
 
 /// Delay before retrying a rejected attempt.
@@ -212,7 +212,7 @@ impl Attempts {
         match self.last_error {
             Some(AttemptError::NoSpace(resource)) => resource.into(),
             Some(AttemptError::Overloaded) => {
-                ProposeError::Overloaded { limit: quorate_core::kind::origin::MAX_REPLIES }
+                ProposeError::Overloaded { limit: quorate_core::model::dedup::MAX_REPLIES }
             }
             Some(AttemptError::NotLeader | AttemptError::LinkLost) | None => ProposeError::NoLeader,
         }

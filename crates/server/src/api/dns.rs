@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_raft::room::{ConnectionClass, accept};
+use quorate_raft::node::connection_limit::{ConnectionClass, accept};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
@@ -22,8 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::names::{NameResolver, StaleIndex};
-use crate::app::App;
-use crate::listeners::DnsSockets;
+use super::state::App;
 
 /// Maximum size of a query, which holds little more than a short name.
 const MAX_QUERY_BYTES: usize = 4096;
@@ -62,6 +61,13 @@ impl DnsServer {
         self.app.metrics.dns_responses.inc();
         Some(response)
     }
+}
+
+/// The UDP and TCP sockets for DNS, which share a port.
+#[derive(Debug)]
+pub(crate) struct DnsSockets {
+    pub(crate) udp: UdpSocket,
+    pub(crate) tcp: TcpListener,
 }
 
 /// Serves DNS until `stop` is canceled.

@@ -2,22 +2,22 @@
 //! routes the two RPC methods to [`unary`] and [`stream`].
 //!
 //! Client state belongs to the TCP connection: all its streams share the first setup, and the state
-//! is removed when the connection closes. [`serving`] drives one connection over [`http2`].
+//! is removed when the connection closes. [`driver`] drives one connection over [`http2`].
 
-mod clients;
+mod client_admin;
 mod config;
 mod connection;
-mod fuzzy;
+mod driver;
+mod fuzzy_watch;
 mod http2;
-mod inbound;
 mod lock;
+mod message_reader;
 mod naming;
 mod outbox;
-mod serving;
+mod payload;
 mod status;
 mod stream;
 mod unary;
-mod wire;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_raft::room::{ConnectionClass, ConnectionPermit, accept};
+use quorate_raft::node::connection_limit::{ConnectionClass, ConnectionPermit, accept};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -35,14 +35,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::connection::{Connection, Setup, SetupResult};
-use self::fuzzy::FuzzyPatterns;
-use self::lock::waiting::{self, LockWaitQueue};
+use self::driver::ConnectionDriver;
+use self::fuzzy_watch::FuzzyPatterns;
+use self::lock::wait_queue::{self, LockWaitQueue};
 use self::naming::DisconnectedClients;
 use self::outbox::ConnectionHealth;
 use self::outbox::topic::Module;
-use self::serving::ConnectionDriver;
-use crate::app::App;
-use crate::tls::{AcceptedStream, Protocol};
+use super::state::App;
+use crate::platform::tls::{AcceptedStream, Protocol};
 
 /// Interval of the maintenance pass over all connections.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -189,9 +189,9 @@ impl Server {
 pub(crate) async fn serve(listener: TcpListener, server: Server, stop: CancellationToken) {
     let tasks = TaskTracker::new();
     tasks.spawn(run_maintenance(server.clone(), stop.clone()));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(waiting::notify_waiters(server.clone())));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(wait_queue::notify_waiters(server.clone())));
     for module in [Module::Config, Module::Naming] {
-        let feed = fuzzy::feed(server.clone(), module);
+        let feed = fuzzy_watch::feed(server.clone(), module);
         tasks.spawn(stop.clone().run_until_cancelled_owned(feed));
     }
     let local_port = listener.local_addr().map_or(0, |address| address.port());

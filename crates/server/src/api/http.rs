@@ -1,48 +1,31 @@
-//! The HTTP server. [`connection`] accepts connections, [`table`] finds a request's route, [`gate`]
+//! The HTTP server. [`connection`] accepts connections, [`routes`] finds a request's route, [`auth`]
 //! authenticates and authorizes the caller, and [`dispatch`] calls the handler.
 //!
 //! The server has its own accept loop over hyper's `http1`. That keeps waiting long polls cheap,
 //! and is the only way to get a header timeout and a connection limit.
+//!
+//! [`nacos`] has the handlers of the Nacos API, and [`native`] those of `/quorate/v1`.
 
-mod answering;
-mod audit;
-mod audited;
+mod audit_hook;
+mod audit_subject;
+mod auth;
 mod body;
-mod caller;
-mod changes;
-mod check;
-mod client;
-mod cluster;
+mod client_address;
 mod connection;
 mod console;
-mod context;
+mod context_path;
 mod credentials;
 mod denial;
 mod dispatch;
-mod envelope;
 mod forwarded;
-mod gate;
-mod gone;
-mod large;
-mod locks;
-mod login;
-mod long_poll;
-mod manage;
-mod members;
-mod naming;
-mod options;
-mod probe;
-mod raft;
+mod health;
+mod nacos;
+mod native;
+mod parse_errors;
+mod request_context;
 mod response;
-mod rights;
-mod route;
-mod subject;
-mod table;
-mod targets;
-mod unreadable;
-mod users;
-mod v1;
-mod v3;
-mod views;
+mod response_budget;
+mod response_future;
+mod routes;
 
 pub(crate) use self::connection::serve;

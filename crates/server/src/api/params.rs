@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{GroupKey, KeyPart, NamespaceId, is_key_character};
-use quorate_core::kind::gray::TAG_PREFIX;
+use quorate_core::model::gray::TAG_PREFIX;
 
 /// A parameter check: the name in error texts, the limit in UTF-16 units, and the valid characters.
 pub(crate) struct ParamRule {

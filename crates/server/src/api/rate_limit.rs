@@ -8,8 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::access::Caller;
-use crate::sockets::network;
+use crate::auth::Caller;
+use crate::platform::fd_limit::network;
 
 /// The error message for a rate-limited request.
 pub(crate) const RATE_LIMITED: &str =

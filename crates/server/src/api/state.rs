@@ -7,23 +7,23 @@ use std::time::Duration;
 use ipnet::IpNet;
 use prometheus_client::registry::Registry;
 use quorate_raft::node::Node;
-use quorate_raft::room::ConnectionLimiter;
+use quorate_raft::node::connection_limit::ConnectionLimiter;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::TaskTracker;
 
-use crate::access::{self, Auth, AuthState};
+use super::rate_limit::RateLimiters;
 use crate::audit::{Actor, AuditLog};
-use crate::budget::Budget;
-use crate::config::ProxyHeader;
-use crate::metrics::Metrics;
-use crate::naming::{Naming, NamingSettings};
-use crate::operations::access::AccessTransaction;
-use crate::operations::fetched::ReadTracker;
-use crate::operations::waited::{CancelGuard, Cancellation};
-use crate::rate::RateLimiters;
-use crate::switches::SwitchCache;
-use crate::tls::Tls;
+use crate::auth::{self, Auth, AuthState};
+use crate::domain::access::transaction::AccessTransaction;
+use crate::domain::cancel::{CancelGuard, Cancellation};
+use crate::domain::config::poll_switches::SwitchCache;
+use crate::domain::config::read_tracker::ReadTracker;
+use crate::domain::naming::state::{Naming, NamingSettings};
+use crate::platform::memory_budget::Budget;
+use crate::platform::tls::Tls;
+use crate::settings::ProxyHeader;
+use crate::telemetry::metrics::Metrics;
 
 /// Maximum number of concurrent searches, as in Nacos (`nacos.config.search.max_capacity`).
 const MAX_SEARCHES: usize = 4;
@@ -145,7 +145,7 @@ impl App {
         (limits, http): (Limits, HttpSettings),
         metrics: Arc<Metrics>,
         registry: Arc<Registry>,
-        (auth, audit, cluster_secrets): (access::AuthSettings, Arc<AuditLog>, Vec<String>),
+        (auth, audit, cluster_secrets): (auth::AuthSettings, Arc<AuditLog>, Vec<String>),
         (self_ip, naming): (&str, NamingSettings),
     ) -> Self {
         let auth = Auth::new(node.clone(), auth, Arc::clone(&audit));

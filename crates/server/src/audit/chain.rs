@@ -7,7 +7,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::AuditRecord;
-use crate::text::digits::hex;
+use crate::codec::format::hex;
 
 const LINE_PREFIX: &str = "{\"chain\":\"";
 const DIGEST_DIGITS: usize = 64;
@@ -78,7 +78,7 @@ pub(super) mod tests {
     use super::super::{Actor, AuditEvent};
     use super::*;
 
-    pub(in super::super) fn record(time_ms: u64, user: &str) -> AuditRecord {
+    pub(in crate::audit) fn record(time_ms: u64, user: &str) -> AuditRecord {
         let actor = Actor { user: user.to_owned(), ..Actor::default() };
         let event = AuditEvent { actor, action: "login".to_owned(), ..AuditEvent::default() };
         AuditRecord { time_ms, node: "1".to_owned(), event, count: 1 }

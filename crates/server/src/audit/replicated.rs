@@ -3,7 +3,7 @@
 //! forks.
 
 use bytes::Bytes;
-use quorate_core::kind::cell::{KvKey, KvOp, Mutation, Precondition, Table};
+use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
 use quorate_core::store::State;
 
 use super::AuditRecord;

@@ -10,8 +10,8 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{mpsc, oneshot};
 
 use super::chain::{self, ChainHead};
-use super::{Actor, AuditEvent, AuditRecord, AuditRetention, Outcome, files};
-use crate::clock;
+use super::{Actor, AuditEvent, AuditRecord, AuditRetention, Outcome, reader};
+use crate::platform::clock;
 
 /// Maximum number of distinct events per minute. Further events are aggregated.
 const MAX_DISTINCT_EVENTS: usize = 10_000;
@@ -152,7 +152,7 @@ impl RotatingLog {
     /// Opens the newest file and truncates it after its last complete line.
     fn open(&mut self) -> io::Result<(File, u64)> {
         fs::create_dir_all(&self.directory)?;
-        let files = files::list(&self.directory)?;
+        let files = reader::list(&self.directory)?;
         let Some((_, path)) = files.last() else {
             self.head = ChainHead::default();
             return Ok((self.create_file(1)?, 0));
@@ -175,9 +175,9 @@ impl RotatingLog {
 
     /// Creates a file, and deletes the oldest files beyond the limit.
     fn create_file(&self, number: u64) -> io::Result<File> {
-        let path = files::path(&self.directory, number);
+        let path = reader::path(&self.directory, number);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-        let files = files::list(&self.directory)?;
+        let files = reader::list(&self.directory)?;
         for (_, old) in files.iter().rev().skip(self.retention.files) {
             fs::remove_file(old)?;
         }
@@ -224,7 +224,7 @@ fn tail(file: &mut File) -> io::Result<(u64, Option<String>)> {
 mod tests {
     use super::super::chain::ChainCheck;
     use super::super::chain::tests::record;
-    use super::super::{AuditFilter, files};
+    use super::super::{AuditFilter, reader};
     use super::*;
 
     const ALL: AuditFilter = AuditFilter { since_ms: 0, user: None, is_refused: false };
@@ -235,7 +235,7 @@ mod tests {
     }
 
     fn users(directory: &Path) -> Vec<String> {
-        let (found, _) = files::newest(directory, &ALL, 99).unwrap();
+        let (found, _) = reader::newest(directory, &ALL, 99).unwrap();
         found.into_iter().map(|record| record.event.actor.user).collect()
     }
 
@@ -243,16 +243,16 @@ mod tests {
     fn log_resumes_after_last_complete_line() {
         let temp_dir = tempfile::tempdir().unwrap();
         let at = temp_dir.path().join("audit");
-        assert_eq!(files::check(&at, None).unwrap().records, 0);
+        assert_eq!(reader::check(&at, None).unwrap().records, 0);
         log(&at, 2, 1 << 20).append(&record(1, "a")).unwrap();
-        let path = files::path(&at, 1);
+        let path = reader::path(&at, 1);
         // Simulate a crash in the middle of a write.
         let mut file = OpenOptions::new().append(true).open(&path).unwrap();
         file.write_all(b"{\"chain\":\"half").unwrap();
         assert_eq!(users(&at), ["a"]);
         log(&at, 2, 1 << 20).append(&record(2, "b")).unwrap();
         assert_eq!(users(&at), ["a", "b"]);
-        assert_eq!(files::check(&at, None).unwrap(), ChainCheck { records: 2, fault: None });
+        assert_eq!(reader::check(&at, None).unwrap(), ChainCheck { records: 2, fault: None });
     }
 
     #[test]
@@ -262,14 +262,14 @@ mod tests {
         for number in 0..9 {
             first.append(&record(number, &number.to_string())).unwrap();
         }
-        assert_eq!(files::list(temp_dir.path()).unwrap().len(), 2);
+        assert_eq!(reader::list(temp_dir.path()).unwrap().len(), 2);
         let before = users(temp_dir.path());
         assert!(before.len() < 9 && before.last().unwrap() == "8", "{before:?}");
         // Simulate a stop after a file is created but before its first record.
         drop(first.create_file(10).unwrap());
         log(temp_dir.path(), 3, 500).append(&record(9, "9")).unwrap();
-        assert_eq!(files::check(temp_dir.path(), None).unwrap().fault, None);
-        let (found, is_truncated) = files::newest(temp_dir.path(), &ALL, 1).unwrap();
+        assert_eq!(reader::check(temp_dir.path(), None).unwrap().fault, None);
+        let (found, is_truncated) = reader::newest(temp_dir.path(), &ALL, 1).unwrap();
         assert!(is_truncated && found.len() == 1 && found[0].event.actor.user == "9");
     }
 
@@ -296,22 +296,22 @@ mod tests {
             log.append(&record(1, user)).unwrap();
         }
         let end = log.sync().unwrap();
-        assert_eq!(files::check(temp_dir.path(), Some(&end)).unwrap().fault, None);
-        let path = files::path(temp_dir.path(), 1);
+        assert_eq!(reader::check(temp_dir.path(), Some(&end)).unwrap().fault, None);
+        let path = reader::path(temp_dir.path(), 1);
         let text = fs::read_to_string(&path).unwrap();
         // Remove the newest records, then the oldest, then rewrite the whole chain.
         fs::write(&path, text.lines().take(1).map(|line| format!("{line}\n")).collect::<String>())
             .unwrap();
-        let error = files::check(temp_dir.path(), Some(&end)).unwrap().fault.unwrap();
+        let error = reader::check(temp_dir.path(), Some(&end)).unwrap().fault.unwrap();
         assert!(error.contains("records 2 to 3 are missing"), "{error}");
         fs::write(&path, text.lines().skip(2).map(|line| format!("{line}\n")).collect::<String>())
             .unwrap();
-        let error = files::check(temp_dir.path(), Some(&end)).unwrap().fault.unwrap();
+        let error = reader::check(temp_dir.path(), Some(&end)).unwrap().fault.unwrap();
         assert!(error.ends_with("records 1 to 2 are missing"), "{error}");
         fs::remove_file(&path).unwrap();
         let mut anew = RotatingLog { head: ChainHead::default(), file: None, ..log };
         ["a", "x", "c"].iter().for_each(|user| anew.append(&record(1, user)).unwrap());
-        let error = files::check(temp_dir.path(), Some(&end)).unwrap().fault.unwrap();
+        let error = reader::check(temp_dir.path(), Some(&end)).unwrap().fault.unwrap();
         assert!(error.contains("line 3") && error.contains("replicated checkpoint"), "{error}");
     }
 
@@ -328,14 +328,14 @@ mod tests {
         writer.record_event(7, record(0, "b").event);
         writer.write_repeats();
         writer.write_repeats();
-        let (found, _) = files::newest(temp_dir.path(), &ALL, 99).unwrap();
+        let (found, _) = reader::newest(temp_dir.path(), &ALL, 99).unwrap();
         let seen: Vec<_> = found.iter().map(|it| (&*it.event.actor.user, it.count)).collect();
         assert_eq!(seen, [("a", 1), ("b", 1), ("a", 4)]);
         for number in 0..MAX_DISTINCT_EVENTS {
             writer.record_event(7, record(0, &number.to_string()).event);
         }
         writer.write_repeats();
-        let (found, _) = files::newest(temp_dir.path(), &ALL, usize::MAX).unwrap();
+        let (found, _) = reader::newest(temp_dir.path(), &ALL, usize::MAX).unwrap();
         let others = found.iter().filter(|it| it.event.resource == "(others)");
         assert_eq!(others.map(|it| it.count).sum::<u64>(), 2);
         // Denials cannot crowd out other events.
@@ -345,7 +345,7 @@ mod tests {
             let event = record(0, &number.to_string()).event;
             writer.record_event(7, AuditEvent { outcome: Outcome::Refused, ..event });
         }
-        let (found, _) = files::newest(temp_dir.path(), &ALL, usize::MAX).unwrap();
+        let (found, _) = reader::newest(temp_dir.path(), &ALL, usize::MAX).unwrap();
         assert_eq!(found.len() - before, MAX_DISTINCT_DENIALS + 1);
     }
 }

@@ -5,7 +5,7 @@ use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 
 use super::Session;
-use super::rules::PermissionSet;
+use super::policy::PermissionSet;
 
 /// Maximum number of entries in each map.
 const MAX_ENTRIES: usize = 100_000;

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use super::authorized::{ActionMarker, Allowed, Resource};
 use super::denial::{DenialReason, MissingPermission};
-use super::proof::{ActionMarker, Allowed, Resource};
-use super::refusals::Denials;
-use super::rules::{Action, Area, PermissionSet, ResourcePath};
+use super::denials::Denials;
+use super::policy::{Action, Area, PermissionSet, ResourcePath};
 
 /// Maximum number of groups for which one list request records a denial.
 const MAX_RECORDED_GROUPS: usize = 100;

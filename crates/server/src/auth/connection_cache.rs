@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use subtle::ConstantTimeEq;
 
 use super::{Auth, Caller, Credentials, RequestOrigin};
-use crate::clock;
+use crate::platform::clock;
 
 /// Maximum cached size of the token and client name. OIDC tokens are larger and are not cached.
 const MAX_CACHED_BYTES: usize = 512;

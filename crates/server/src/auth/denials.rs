@@ -9,9 +9,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::rules::Action;
-use crate::audit::{Actor, AuditEvent, AuditFilter, AuditLog, Outcome, files};
-use crate::clock;
+use super::policy::Action;
+use crate::audit::{Actor, AuditEvent, AuditFilter, AuditLog, Outcome, reader};
+use crate::platform::clock;
 
 /// Maximum number of distinct summaries.
 const MAX_SUMMARIES: usize = 10_000;
@@ -116,7 +116,7 @@ impl Denials {
             return Ok(rows);
         }
         let filter = AuditFilter { since_ms, user: None, is_refused: true };
-        let (found, _) = files::newest(&self.audit.directory, &filter, MAX_SUMMARIES)?;
+        let (found, _) = reader::newest(&self.audit.directory, &filter, MAX_SUMMARIES)?;
         for record in found.into_iter().filter(|record| record.time_ms < self.started_ms) {
             let AuditEvent { actor, action, resource, .. } = record.event;
             // Skip failed logins, which the audit log also contains.

@@ -4,7 +4,7 @@
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use aws_lc_rs::hmac;
 
-use crate::text::base64;
+use crate::codec::base64;
 
 fn key(secret: &str) -> Option<RandomizedNonceKey> {
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());

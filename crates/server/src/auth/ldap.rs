@@ -24,11 +24,11 @@ use self::account::AccountStatus;
 use self::search::{LdapRequestError, Membership, Searcher};
 use self::tokens::{LdapTokens, TokenSubject};
 use super::dn::{is_dn, normalize};
-use super::issuers::{GROUPS, LDAP_ISSUER};
+use super::oidc::{GROUPS, LDAP_ISSUER};
 use super::passwords::PasswordTag;
 use super::{Auth, AuthUnavailable, records};
-use crate::text::pattern::matches;
-use crate::tls::explain_handshake_error;
+use crate::codec::glob::matches;
+use crate::platform::tls::explain_handshake_error;
 
 /// Time limit for all LDAP requests about one user. Nacos clients give up on a login after three seconds.
 const TIMEOUT: Duration = Duration::from_millis(2500);

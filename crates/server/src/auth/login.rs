@@ -9,8 +9,8 @@ use quorate_core::store::State;
 
 use super::records::{self, Salts, User};
 use super::tokens::{self, Claims, SigningKey};
-use super::{Auth, AuthUnavailable, PLACEHOLDER_TOKEN, SessionResult, USER_NOT_FOUND, directory};
-use crate::clock;
+use super::{Auth, AuthUnavailable, PLACEHOLDER_TOKEN, SessionResult, USER_NOT_FOUND, ldap};
+use crate::platform::clock;
 
 /// The credentials that a request carries.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -154,7 +154,7 @@ impl Auth {
         let ttl = self.settings.token_ttl.as_secs();
         let exp = clock::unix_ms() / 1000 + ttl;
         let key = self.signing_keys(&snapshot.state).into_iter().next();
-        let sub = directory::user_name(&cid).unwrap_or_else(|| name.to_owned());
+        let sub = ldap::user_name(&cid).unwrap_or_else(|| name.to_owned());
         let claims = Claims { sub, exp, cid };
         let token = key.and_then(|key| key.sign(&claims));
         let is_admin = session.permissions.is_admin();

@@ -6,7 +6,7 @@ use std::fmt;
 use std::slice::from_ref;
 
 use super::tokens::{self, Claims, SigningKey};
-use crate::text::base64;
+use crate::codec::base64;
 
 /// Minimum key length, as in Nacos.
 const MIN_KEY_BYTES: usize = 32;

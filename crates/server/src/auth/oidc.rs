@@ -2,14 +2,14 @@
 //! only from issuer URLs that an operator has configured, never from a URL in a token. Cached keys
 //! stay valid for a day if the provider is unavailable.
 
-pub(super) mod browser;
-mod fetch;
+mod claims;
+pub(super) mod code_flow;
+mod discovery;
 pub(super) mod files;
 mod groups;
+mod http_client;
 mod parameters;
-mod place;
 pub(super) mod refresh;
-mod said;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -31,12 +31,12 @@ use serde_json::Value;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use self::browser::{MAX_CODE_EXCHANGES, OidcLoginError};
-use self::fetch::{Discovery, Keys};
+pub(super) use self::claims::IssuerClaims;
+use self::code_flow::{MAX_CODE_EXCHANGES, OidcLoginError};
+use self::discovery::{Discovery, Keys};
 use self::files::IssuerFiles;
+pub(crate) use self::http_client::ProviderUrl;
 pub(crate) use self::parameters::RESERVED_PARAMETERS;
-pub(crate) use self::place::ProviderUrl;
-pub(super) use self::said::IssuerClaims;
 use super::records::{self, Issuer};
 use super::{Auth, AuthUnavailable};
 
@@ -243,7 +243,7 @@ impl OidcKeyCache {
         if let Some(discovery) = discovery() {
             return Ok(discovery);
         }
-        let result = self.fetch_keys(issuer, browser::PROVIDER_TIMEOUT).await;
+        let result = self.fetch_keys(issuer, code_flow::PROVIDER_TIMEOUT).await;
         discovery().ok_or_else(|| {
             let last_error = self.cache.lock().get(issuer).map(|cache| cache.last_error.clone());
             // If the fetch was rate limited, report the error of the previous one.
@@ -318,7 +318,7 @@ impl OidcKeyCache {
     }
 
     async fn fetch_provider(&self, issuer: Box<str>) {
-        let fetched = fetch::fetch_keys_and_metadata(&issuer, &self.files, FETCH_TIMEOUT).await;
+        let fetched = discovery::fetch_keys_and_metadata(&issuer, &self.files, FETCH_TIMEOUT).await;
         if let Err(error) = &fetched {
             self.failures.inc();
             tracing::warn!(%issuer, %error, "cannot fetch OIDC signing keys; cached keys stay valid for 24 hours");

@@ -15,7 +15,7 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
-use crate::sockets::network;
+use crate::platform::fd_limit::network;
 
 /// The bcrypt cost that Nacos uses, so that hashes are interchangeable.
 const COST: u32 = 10;

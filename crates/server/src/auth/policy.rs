@@ -9,7 +9,7 @@ use std::fmt;
 
 use quorate_core::key::PUBLIC_NAMESPACE;
 
-use crate::text::pattern::matches;
+use crate::codec::glob::matches;
 
 /// An action that a permission can grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -441,5 +441,5 @@ impl PermissionSet {
 
 // The path is explicit because the benchmarks include this file by its path.
 #[cfg(test)]
-#[path = "rules/tests.rs"]
+#[path = "policy/tests.rs"]
 mod tests;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::key::PUBLIC_NAMESPACE;
-use quorate_core::kind::cell::{self, KvKey, Table};
+use quorate_core::model::kv::{self, KvKey, Table};
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 use serde::de::DeserializeOwned;
@@ -32,7 +32,7 @@ impl AuthMode {
     }
 }
 
-/// The value of [`cell::AUTH_MODE_KEY`]. `mode` is `None` until a mode is set.
+/// The value of [`kv::AUTH_MODE_KEY`]. `mode` is `None` until a mode is set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct ModeRecord {
     pub(crate) mode: Option<AuthMode>,
@@ -253,7 +253,7 @@ pub(crate) fn issuer_key(name: &str) -> KvKey {
 }
 
 pub(crate) fn mode_key() -> KvKey {
-    KvKey::new(Table::Access, cell::AUTH_MODE_KEY)
+    KvKey::new(Table::Access, kv::AUTH_MODE_KEY)
 }
 
 pub(crate) fn salts_key() -> KvKey {

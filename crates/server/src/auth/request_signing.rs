@@ -7,8 +7,8 @@ use aws_lc_rs::{digest, hmac};
 use parking_lot::Mutex;
 
 use super::tokens::random_id;
-use crate::clock;
-use crate::text::digits::hex;
+use crate::codec::format::hex;
+use crate::platform::clock;
 
 /// The scheme in the `Authorization` header.
 pub(crate) const SCHEME: &str = "Quorate ";

@@ -1,14 +1,14 @@
 //! Resolves tokens and credential IDs to sessions against one snapshot of the access records.
 
-use quorate_core::kind::cell::KvEntry;
+use quorate_core::model::kv::KvEntry;
 use quorate_core::store::State;
 use subtle::ConstantTimeEq;
 
-use super::issuers::IssuerClaims;
+use super::oidc::IssuerClaims;
 use super::records::{self, ApiToken, User};
 use super::tokens::{self, Claims};
 use super::{Auth, AuthSnapshot, Session, USER_NOT_FOUND};
-use crate::clock;
+use crate::platform::clock;
 
 /// The credential ID used for tokens that Nacos issued, which carry none.
 const NACOS_CREDENTIAL_ID: &str = "nacos-token";

@@ -1,5 +1,8 @@
 //! Runs `quorate user`, `role`, `token`, `issuer`, `auth` and `audit`.
 
+pub(super) mod args;
+pub(crate) mod import;
+
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -8,14 +11,15 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use self::import::ImportTask;
+use super::audit;
 use super::client::{ApiClient, ConnectOptions};
-use super::data::saved;
-use super::import::ImportTask;
+use super::config::text_file;
+use super::outcome::{CommandOutput, parse_response, run_command};
+use super::output::{self, print_error, row, table};
 use super::session::Identity;
-use super::show::{self, print_error, row, table};
-use super::{CommandOutput, audit, parse_response, run_command};
-use crate::text::date::iso8601;
-use crate::text::pairs::encoded;
+use crate::codec::date::iso8601;
+use crate::codec::form::encoded;
 
 /// The source of a password.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -180,7 +184,7 @@ async fn apply(
         return Err(not_found);
     }
     let warnings = response["warnings"].as_array().into_iter().flatten();
-    let mut warnings: Vec<_> = warnings.map(show::text).collect();
+    let mut warnings: Vec<_> = warnings.map(output::text).collect();
     warnings.extend(revocation_notice(&body));
     if let Some(resource) = body["grant"]["resource"].as_str() {
         warnings.extend(unknown_namespace(server, resource).await);
@@ -192,7 +196,7 @@ async fn apply(
         _ if is_json => format!("{response:#}\n"),
         // Scripts capture the token, so it is the only output.
         Some(secret) => format!("{secret}\n"),
-        None => format!("{}\n{}", show::escape_control_chars(&success), redirect_uris(&body)),
+        None => format!("{}\n{}", output::escape_control_chars(&success), redirect_uris(&body)),
     })
 }
 
@@ -286,7 +290,7 @@ fn text_of(response: &Value, shown: AccessListing) -> String {
             rows.extend(all("users").iter().map(|it| {
                 let (admin, disabled) =
                     (yes_or_dash(&it["isAdmin"]), yes_or_dash(&it["isDisabled"]));
-                let name = show::text(&it["name"]);
+                let name = output::text(&it["name"]);
                 row([
                     &name,
                     admin,
@@ -299,15 +303,15 @@ fn text_of(response: &Value, shown: AccessListing) -> String {
         AccessListing::Roles => {
             rows.push(row(["ROLE", "RESOURCE", "ACTIONS"]));
             for role in all("roles") {
-                let name = show::text(&role["name"]);
+                let name = output::text(&role["name"]);
                 let permissions = role["permissions"].as_array().cloned().unwrap_or_default();
                 if permissions.is_empty() {
                     rows.push(row([&*name, "-", "-"]));
                 }
                 rows.extend(permissions.iter().map(|it| {
                     let note = if it["isUnderstood"] == true { "" } else { " (grants nothing)" };
-                    let resource = format!("{}{note}", show::text(&it["resource"]));
-                    row([&*name, &resource, &show::text(&it["action"])])
+                    let resource = format!("{}{note}", output::text(&it["resource"]));
+                    row([&*name, &resource, &output::text(&it["action"])])
                 }));
             }
         }
@@ -322,7 +326,7 @@ fn text_of(response: &Value, shown: AccessListing) -> String {
                 } else {
                     date(&it["until"], 1000)
                 };
-                let (id, name) = (show::text(&it["id"]), show::text(&it["name"]));
+                let (id, name) = (output::text(&it["id"]), output::text(&it["name"]));
                 row([id, name, roles, expires, date(&it["used"], 1000)])
             }));
         }
@@ -330,9 +334,9 @@ fn text_of(response: &Value, shown: AccessListing) -> String {
             rows.push(row(["ISSUER", "URL", "AUDIENCE", "CLAIMS", "ROLES", "LOGIN"]));
             rows.extend(all("issuers").iter().map(|it| {
                 let [name, url, audience] =
-                    ["name", "url", "audience"].map(|key| show::text(&it[key]));
+                    ["name", "url", "audience"].map(|key| output::text(&it[key]));
                 let claims = it["claims"].as_object().into_iter().flatten();
-                let claims = claims.map(|(name, want)| format!("{name}={}", show::text(want)));
+                let claims = claims.map(|(name, want)| format!("{name}={}", output::text(want)));
                 let claims = claims.collect::<Vec<_>>().join(",");
                 let login = if it["isForLogin"] == true { "console" } else { "" };
                 row([&*name, &url, &audience, &claims, &join_values(&it["roles"]), login])
@@ -345,7 +349,7 @@ fn text_of(response: &Value, shown: AccessListing) -> String {
             let keys = ["user", "address", "client", "resource", "action", "count", "reason"];
             rows.extend(all("refusals").iter().map(|it| {
                 let text_or_dash = |key: &str| {
-                    let text = show::text(&it[key]);
+                    let text = output::text(&it[key]);
                     if text.is_empty() { "-".to_owned() } else { text }
                 };
                 let mut cells = vec![date(&it["lastMs"], 1)];
@@ -355,7 +359,7 @@ fn text_of(response: &Value, shown: AccessListing) -> String {
         }
         AccessListing::Status => {
             rows.push(row(["mode", response["mode"].as_str().unwrap_or("not set")]));
-            rows.push(row(["effect", &*show::text(&response["here"])]));
+            rows.push(row(["effect", &*output::text(&response["here"])]));
             for key in ["users", "roles", "tokens"] {
                 rows.push(row([key, &*all(key).len().to_string()]));
             }
@@ -368,7 +372,7 @@ fn text_of(response: &Value, shown: AccessListing) -> String {
 pub(super) fn read_password(password: Password) -> Result<Option<String>, String> {
     let text = match password {
         Password::Generated => return Ok(None),
-        Password::OfFile(path) => saved::read(&path, None)?,
+        Password::OfFile(path) => text_file::read(&path, None)?,
         Password::Asked => {
             let first = prompt_without_echo("Password: ")?;
             if std::io::stdin().is_terminal() && prompt_without_echo("Confirm password: ")? != first

@@ -2,7 +2,7 @@
 
 use clap::{Arg, ArgAction, ArgMatches};
 
-use crate::administer::access::Password;
+use super::access::Password;
 
 pub(super) fn option(
     key: &'static str,

@@ -1,9 +1,11 @@
 //! Formats the results of `quorate audit` and `quorate audit verify`.
 
+pub(super) mod args;
+
 use serde_json::Value;
 
-use super::show::{escape_control_chars, row, table, text};
-use crate::text::date::iso8601;
+use super::output::{escape_control_chars, row, table, text};
+use crate::codec::date::iso8601;
 
 fn array_items<'a>(response: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> {
     response[key].as_array().into_iter().flatten()

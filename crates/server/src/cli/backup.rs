@@ -1,5 +1,7 @@
 //! `quorate backup`, `restore` and `check`: backup files and the data directories of stopped nodes.
 
+pub(super) mod args;
+
 use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -7,13 +9,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::SystemTime;
 
-use quorate_raft::restore::RevisionBump;
+use quorate_raft::admin::restore::RevisionBump;
 use serde_json::{Value, json};
 
 use super::client::{ApiClient, ConnectOptions};
-use super::{CommandOutput, parse_response, run_command, show};
-use crate::data_dir::permissions;
-use crate::text::digits::hex;
+use super::outcome::{CommandOutput, parse_response, run_command};
+use super::output;
+use crate::codec::format::hex;
+use crate::daemon::data_dir::permissions;
 
 /// Size of each download request.
 const PART_BYTES: u64 = 4 << 20;
@@ -58,7 +61,7 @@ impl FileTask {
             let text = if self.is_json {
                 format!("{json:#}\n")
             } else {
-                show::escape_control_chars(&text)
+                output::escape_control_chars(&text)
             };
             Ok(CommandOutput { text, is_success: healthy })
         })
@@ -125,7 +128,7 @@ fn verify_backup(file: &Path, name: &Path) -> Result<BackupOutput, String> {
     let failed = |error: &dyn std::error::Error| {
         format!("backup {name} failed verification: {}", chain(error))
     };
-    let state = quorate_raft::restore::read(file).map_err(|error| failed(&error))?;
+    let state = quorate_raft::admin::restore::read(file).map_err(|error| failed(&error))?;
     let size = file.metadata().map_err(|error| failed(&error))?.len();
     let (revision, configs) = (state.header().revision.0, state.config_count());
     let hash = hex(&state.hash());
@@ -142,10 +145,10 @@ fn verify_backup(file: &Path, name: &Path) -> Result<BackupOutput, String> {
 async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<BackupOutput, String> {
     permissions::restrict_if_empty(data_dir);
     let bump = bump.map_or_else(|| RevisionBump::ToTime(SystemTime::now()), RevisionBump::By);
-    let restored = quorate_raft::restore::restore(from, data_dir, bump).await;
+    let restored = quorate_raft::admin::restore::restore(from, data_dir, bump).await;
     let restored = restored.map_err(|error| chain(&error))?;
     if restored.is_clock_unusable {
-        show::print_error(&format!(
+        output::print_error(&format!(
             "warning: the system clock is wrong or behind the backup's revision, so the revision \
              was raised by {} instead; if this backup was restored before, restore it with a \
              larger --bump-revision",
@@ -171,7 +174,8 @@ async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<Back
 }
 
 fn check(data_dir: &Path) -> Result<BackupOutput, String> {
-    let findings = quorate_raft::verify::verify(data_dir).map_err(|error| error.to_string())?;
+    let findings = quorate_raft::admin::verify_data_dir::verify(data_dir)
+        .map_err(|error| error.to_string())?;
     let mut text = String::new();
     for (label, lines) in [
         ("ok", &findings.intact),

@@ -1,5 +1,12 @@
 //! The CLI's API client: authenticates requests and fails over between the nodes of a cluster.
 
+pub(super) mod args;
+pub(super) mod denial;
+pub(crate) mod endpoints;
+mod mount;
+pub(super) mod profile;
+pub(super) mod saved_logins;
+
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -12,20 +19,19 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
+use self::denial::{CredentialKind, Denial};
+use self::endpoints::{ServerEndpoint, ServerEndpoints};
+use self::mount::{DEFAULT_CONTEXT, MountError};
 use super::access::prompt_without_echo;
-use super::data::saved;
-use super::denial::{CredentialKind, Denial};
-use super::endpoints::{ServerEndpoint, ServerEndpoints};
-use super::logins;
-use super::mount::{self, DEFAULT_CONTEXT, MountError};
-use crate::access::{PLACEHOLDER_TOKEN, signature};
-use crate::config::ClusterSecret;
-use crate::data_dir::OPERATOR_KEY;
-use crate::http_client::{
+use super::config::text_file;
+use crate::auth::{PLACEHOLDER_TOKEN, request_signing};
+use crate::codec::form::encoded;
+use crate::daemon::data_dir::OPERATOR_KEY;
+use crate::platform::http_client::{
     HttpClient, HttpClientOptions, HttpError, HttpRequest, ProxySettings, Url,
 };
-use crate::text::pairs::encoded;
-use crate::tls::files::{authorities, client_config, with_client_certificate};
+use crate::platform::tls::files::{authorities, client_config, with_client_certificate};
+use crate::settings::ClusterSecret;
 
 /// Timeouts with a single node. The request timeout exceeds the node's own deadline for a write, so
 /// that the node's error response arrives.
@@ -185,7 +191,7 @@ impl ApiClient {
             return Ok(server);
         }
         let token = match token_file {
-            Some(path) => Some(saved::read(path.as_ref(), None)?),
+            Some(path) => Some(text_file::read(path.as_ref(), None)?),
             None => token.clone(),
         };
         let mut token = token.map(|token| ClientCredentials::Token(token.trim().to_owned()));
@@ -193,7 +199,7 @@ impl ApiClient {
             && connect_options.allows_saved_login
             && let Some(file) = &connect_options.logins_file
         {
-            let login = logins::find(file, &server.endpoints.urls());
+            let login = saved_logins::find(file, &server.endpoints.urls());
             let login = login.map_err(|error| format!("{error:#}"))?;
             token =
                 login.map(|it| ClientCredentials::SavedLogin { user: it.user, token: it.token });
@@ -532,8 +538,11 @@ impl ApiClient {
                 let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
                 let path = &format!("{}{query}", url.path());
                 let OutgoingRequest { method, body, .. } = message;
-                let request = signature::SignedRequest { method: method.as_str(), path, body };
-                signature::sign(secret.as_bytes(), &request).map(Some).map_err(HttpError::Setup)
+                let request =
+                    request_signing::SignedRequest { method: method.as_str(), path, body };
+                request_signing::sign(secret.as_bytes(), &request)
+                    .map(Some)
+                    .map_err(HttpError::Setup)
             }
             (None, None) => Ok(None),
         }

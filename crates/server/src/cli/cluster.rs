@@ -1,25 +1,6 @@
-//! The CLI commands that call a node's HTTP API. This file runs `quorate cluster` and turns results
-//! into output and exit codes.
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexing a JSON value returns null for a missing key"
-)]
+//! Runs `quorate cluster` and `quorate status`.
 
-pub(crate) mod access;
-mod audit;
-pub(crate) mod backup;
-pub(crate) mod client;
-pub(crate) mod data;
-mod denial;
-pub(crate) mod endpoints;
-pub(crate) mod import;
-mod logins;
-pub(crate) mod migrate;
-mod mount;
-mod nacos;
-pub(crate) mod session;
-pub(crate) mod show;
-mod tables;
+pub(super) mod args;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -27,8 +8,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use self::client::{ApiClient, ApiResponse, ConnectOptions};
-use crate::parameters::with_valid_characters;
+use super::client::{ApiClient, ConnectOptions};
+use super::outcome::{CommandOutput, parse_response, run_command};
+use super::output;
 
 /// Interval between status requests while a node catches up.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -91,21 +73,21 @@ impl ClusterCommand {
         match &self.action {
             ClusterAction::Status => {
                 let status = self.best_status(&server).await?;
-                Ok(self.format_output(&status, show::status))
+                Ok(self.format_output(&status, output::status))
             }
             ClusterAction::Join { address, give_up_data, timeout } => {
                 let request = json!({"address": address, "giveUpData": give_up_data});
                 let response = post(&server, "/quorate/v1/cluster/join", &request).await?;
                 wait_until_joined(&server, &response["clusterId"], *timeout).await?;
-                Ok(self.format_output(&response, show::format_join))
+                Ok(self.format_output(&response, output::format_join))
             }
             ClusterAction::Keep => {
                 let response = post(&server, "/quorate/v1/cluster/keep", &Value::Null).await?;
-                Ok(self.format_output(&response, show::format_done))
+                Ok(self.format_output(&response, output::format_done))
             }
             ClusterAction::Add { address, learner, timeout } => {
                 let response = add_member(&server, address, *learner, *timeout).await?;
-                Ok(self.format_output(&response, show::format_done))
+                Ok(self.format_output(&response, output::format_done))
             }
             ClusterAction::Remove { members, if_present } => {
                 let status = status(&server).await?;
@@ -120,10 +102,10 @@ impl ClusterCommand {
                 if ids.is_empty() {
                     let response =
                         json!({"done": "nothing to do: none of these nodes is a member"});
-                    return Ok(self.format_output(&response, show::format_done));
+                    return Ok(self.format_output(&response, output::format_done));
                 }
                 let response = change_membership(&server, &json!({"remove": ids})).await?;
-                Ok(self.format_output(&response, show::format_done))
+                Ok(self.format_output(&response, output::format_done))
             }
             ClusterAction::Replace { old, new, timeout } => {
                 let status = status(&server).await?;
@@ -131,26 +113,29 @@ impl ClusterCommand {
                     json!({"old": find_member(&status, old)?, "new": find_member(&status, new)?});
                 let response =
                     replace_voter(&server, &json!({"replace": request}), *timeout).await?;
-                Ok(self.format_output(&response, show::format_done))
+                Ok(self.format_output(&response, output::format_done))
             }
             ClusterAction::TransferLeader { to, from_self } => {
                 let status = status(&server).await?;
                 if *from_self && status["leader"] != status["nodeId"] {
                     let response = json!({"done": "nothing to do: this node is not the leader"});
-                    return Ok(self.format_output(&response, show::format_done));
+                    return Ok(self.format_output(&response, output::format_done));
                 }
                 let to = to.as_deref().map(|to| find_member(&status, to)).transpose()?;
                 let response = change_membership(&server, &json!({"transfer": {"to": to}})).await?;
-                Ok(self.format_output(&response, show::format_done))
+                Ok(self.format_output(&response, output::format_done))
             }
             ClusterAction::Snapshot => {
                 let response = post(&server, "/quorate/v1/cluster/snapshot", &Value::Null).await?;
-                Ok(self.format_output(&response, show::format_snapshot))
+                Ok(self.format_output(&response, output::format_snapshot))
             }
             ClusterAction::Check => {
                 let checked = post(&server, "/quorate/v1/cluster/check", &Value::Null).await?;
                 let is_success = checked["healthy"] == true;
-                Ok(CommandOutput { is_success, ..self.format_output(&checked, show::format_check) })
+                Ok(CommandOutput {
+                    is_success,
+                    ..self.format_output(&checked, output::format_check)
+                })
             }
         }
     }
@@ -191,54 +176,7 @@ impl ClusterCommand {
     }
 }
 
-/// Exit code of a comparison that could not be made.
-const EXIT_COMPARISON_ERROR: u8 = 2;
-/// Exit code of any other failure.
-const EXIT_FAILURE: u8 = 1;
-
-/// Runs `command`, prints its output or error, and returns exit code 0 or 1.
-fn run_command(
-    command: impl Future<Output = Result<impl Into<CommandOutput>, String>>,
-) -> ExitCode {
-    run_command_with_code(command, EXIT_FAILURE)
-}
-
-/// Runs `command`, prints its output or error, and returns exit code `error_code` on an error.
-fn run_command_with_code(
-    command: impl Future<Output = Result<impl Into<CommandOutput>, String>>,
-    error_code: u8,
-) -> ExitCode {
-    let result = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| error.to_string())
-        .and_then(|runtime| runtime.block_on(command));
-    match result.map(Into::into) {
-        Ok(CommandOutput { text, is_success }) => {
-            show::print(&text);
-            if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-        }
-        Err(why) => {
-            show::print_error(&why);
-            ExitCode::from(error_code)
-        }
-    }
-}
-
-/// The output of a command that ran to completion.
-struct CommandOutput {
-    text: String,
-    /// False if the command found a problem or a difference, which makes the exit code 1.
-    is_success: bool,
-}
-
-impl From<String> for CommandOutput {
-    fn from(text: String) -> Self {
-        Self { text, is_success: true }
-    }
-}
-
-async fn status(server: &ApiClient) -> Result<Value, String> {
+pub(super) async fn status(server: &ApiClient) -> Result<Value, String> {
     parse_response(&server.get("/quorate/v1/cluster").await?)
 }
 
@@ -248,37 +186,6 @@ async fn post(server: &ApiClient, path: &str, body: &Value) -> Result<Value, Str
 
 async fn change_membership(server: &ApiClient, request: &Value) -> Result<Value, String> {
     post(server, "/quorate/v1/cluster/change", request).await
-}
-
-/// Returns the JSON body of a successful response, or the error message of any other.
-fn parse_response(response: &ApiResponse) -> Result<Value, String> {
-    let body: Value = match serde_json::from_slice(&response.body) {
-        Ok(body) => body,
-        Err(_) => match std::str::from_utf8(&response.body) {
-            // Nacos's parameter checks and a node that is not ready respond with one line of text.
-            Ok(text)
-                if matches!(response.status, 400 | 429 | 503)
-                    && text.trim().lines().count() == 1 =>
-            {
-                json!(text.trim())
-            }
-            _ => {
-                let status = response.status;
-                return Err(format!(
-                    "unexpected response with status {status} and no JSON body; check that --server is \
-                     Quorate's HTTP address, including the path prefix of any reverse proxy"
-                ));
-            }
-        },
-    };
-    if response.status == 200 {
-        return Ok(body);
-    }
-    // Nacos routes put the details in `data` and a generic reason in `message`.
-    let detail = ["data", "message", "error"].iter().find_map(|key| body[*key].as_str());
-    let message = detail.or(body.as_str()).unwrap_or_default();
-    let message = with_valid_characters(message.trim().to_owned());
-    Err(format!("{message} ({})", response.status))
 }
 
 /// Returns the node ID of the member that has this ID or peer address.
@@ -338,7 +245,7 @@ async fn add_member(
     })?;
     // The leader's response describes only the first step, in which every node is a learner.
     if !is_learner && !before.is_ok_and(|status| find_member(&status, &name).is_ok()) {
-        let (id, peer) = (show::text(&member["id"]), show::text(&member["peer"]));
+        let (id, peer) = (output::text(&member["id"]), output::text(&member["peer"]));
         response["done"] = format!("added {id} at {peer} as a voter").into();
     }
     Ok(response)
@@ -360,7 +267,7 @@ async fn replace_voter(
                     return Err(format!("{error}; waited {timeout:?} (--timeout)"));
                 }
                 if pause == POLL_INTERVAL {
-                    show::print_error("waiting for the learner to catch up");
+                    output::print_error("waiting for the learner to catch up");
                 }
                 tokio::time::sleep_until(deadline.min(Instant::now() + pause)).await;
                 pause = MAX_REPLACE_PAUSE.min(pause * 2);
@@ -397,6 +304,7 @@ async fn wait_until_joined(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::client::ApiResponse;
 
     #[test]
     fn find_member_accepts_id_or_address() {

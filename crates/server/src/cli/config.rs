@@ -1,20 +1,32 @@
 //! `quorate config`: reads, lists, deletes and watches configurations.
 
+pub(super) mod args;
+mod diff;
+mod directory;
+mod edit;
+pub(super) mod gray;
+mod history;
+mod import_formats;
+pub(super) mod metadata;
+mod publishing;
+pub(super) mod rollback;
+pub(super) mod text_file;
+pub(crate) mod transfer;
+
 use std::path::PathBuf;
 
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
-use super::about::{FileMetadata, content_type_for};
-use super::difference::unified_diff;
-use super::name::ResourceName;
-use super::publishing::{self, PublishTask};
-use super::{
-    CommandContext, CommandOutput, format_time, namespace_check, past, pluralize, truncation_note,
-};
-use crate::administer::parse_response;
-use crate::administer::show::{row, table, text};
-use crate::text::pairs::encoded;
+use self::diff::unified_diff;
+use self::metadata::{FileMetadata, content_type_for};
+use self::publishing::PublishTask;
+use super::data_command::{CommandContext, format_time, pluralize, truncation_note};
+use super::namespace_check;
+use super::outcome::{CommandOutput, parse_response};
+use super::output::{row, table, text};
+use super::resource_name::ResourceName;
+use crate::codec::form::encoded;
 
 /// Content above this size may not fit in the socket buffers, so the server can interrupt its upload.
 const LARGE_CONTENT_BYTES: usize = 64 << 10;
@@ -55,26 +67,26 @@ pub(crate) enum DiffTarget {
 }
 
 /// The current version of a configuration, or `Null` if it does not exist.
-pub(in crate::administer) struct CurrentConfig(Value);
+pub(super) struct CurrentConfig(Value);
 
 impl CurrentConfig {
     /// Wraps the configuration details that a server returned.
-    pub(in crate::administer) const fn new(response: Value) -> Self {
+    pub(super) const fn new(response: Value) -> Self {
         Self(response)
     }
 
-    pub(in crate::administer) fn text(&self, key: &str) -> Option<&str> {
+    pub(super) fn text(&self, key: &str) -> Option<&str> {
         self.0[key].as_str()
     }
 
     /// Returns the MD5 of the stored content.
-    pub(in crate::administer) fn md5(&self) -> Option<String> {
+    pub(super) fn md5(&self) -> Option<String> {
         let computed = || Some(Md5::compute(self.content()?.as_bytes()).to_string());
         self.text("md5").filter(|it| !it.is_empty()).map(str::to_owned).or_else(computed)
     }
 
     /// Returns true if a Nacos plugin decrypted the content, which then no longer matches its data key.
-    pub(in crate::administer) fn is_decrypted(&self) -> bool {
+    pub(super) fn is_decrypted(&self) -> bool {
         let has_key = self.text("encryptedDataKey").is_some_and(|it| !it.is_empty());
         let content_md5 =
             self.content().map(|content| Md5::compute(content.as_bytes()).to_string());
@@ -82,16 +94,13 @@ impl CurrentConfig {
     }
 
     /// Returns the content, or `None` if the configuration does not exist.
-    pub(in crate::administer) fn content(&self) -> Option<&str> {
+    pub(super) fn content(&self) -> Option<&str> {
         self.text("content")
     }
 }
 
 impl CommandContext {
-    pub(in crate::administer) async fn fetch_current(
-        &self,
-        name: &ResourceName,
-    ) -> Result<CurrentConfig, String> {
+    pub(super) async fn fetch_current(&self, name: &ResourceName) -> Result<CurrentConfig, String> {
         let query = name.v3_query("dataId");
         let details = self.get(&format!("/v3/console/cs/config?{query}")).await?["data"].take();
         if details.is_null() {
@@ -109,7 +118,7 @@ impl CommandContext {
     }
 
     /// Commits `changes` atomically. With `wait_for_listeners`, also waits for listeners to receive them.
-    pub(in crate::administer) async fn commit_changes(
+    pub(super) async fn commit_changes(
         &self,
         changes: &[Value],
         wait_for_listeners: bool,
@@ -188,7 +197,7 @@ impl CommandContext {
 }
 
 /// Builds a compare-and-set publish that replaces `current`. Metadata not set in `metadata` is kept.
-pub(in crate::administer) fn publish(
+pub(super) fn publish(
     name: &ResourceName,
     content: &str,
     metadata: &FileMetadata,
@@ -210,7 +219,7 @@ pub(in crate::administer) fn publish(
 }
 
 /// Returns true if a publish would change neither the content nor the metadata.
-pub(in crate::administer) fn is_up_to_date(
+pub(super) fn is_up_to_date(
     content: &str,
     metadata: &FileMetadata,
     current: &CurrentConfig,
@@ -226,7 +235,7 @@ impl ConfigTask {
         let text = match self {
             Self::List { query, limit } => list(ctx, &query, limit).await?,
             Self::Get { name, revision: Some(revision) } => {
-                let content = past::content_at(ctx, &ctx.name(&name)?, revision).await?;
+                let content = history::content_at(ctx, &ctx.name(&name)?, revision).await?;
                 ctx.format_result(&json!({"revision": revision, "content": content}), content)
             }
             Self::Get { name, revision: None } => {
@@ -238,7 +247,9 @@ impl ConfigTask {
             Self::Edit { name, is_confirmed } => {
                 publishing::edit_and_publish(ctx, &ctx.name(&name)?, is_confirmed).await?
             }
-            Self::Diff { name, target } => return past::diff(ctx, &ctx.name(&name)?, target).await,
+            Self::Diff { name, target } => {
+                return history::diff(ctx, &ctx.name(&name)?, target).await;
+            }
             Self::History { name, group, only_deleted, limit } => {
                 let filter = match (name, group) {
                     (Some(name), _) => format!("{}&", ctx.name(&name)?.query("dataId")),
@@ -248,7 +259,7 @@ impl ConfigTask {
                     (None, None) => ctx.namespace_query(),
                 };
                 let deleted = if only_deleted { "removed=true&" } else { "" };
-                past::history(ctx, &format!("{filter}{deleted}"), limit).await?
+                history::history(ctx, &format!("{filter}{deleted}"), limit).await?
             }
             Self::Search { text, group, limit } => {
                 search(ctx, &text, group.as_deref(), limit).await?

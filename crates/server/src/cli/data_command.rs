@@ -1,22 +1,7 @@
-//! Runs `quorate config`, `service`, `namespace` and `apply` against the HTTP API of a node.
+//! Dispatches `quorate config`, `service`, `namespace` and `apply`, and provides the request helpers
+//! that they share.
 
-mod about;
-mod apply;
-mod config;
-mod difference;
-mod edit;
-mod exports;
-mod folder;
-mod gray;
-mod name;
-mod namespace;
-mod namespace_check;
-mod past;
-mod publishing;
-mod rollback;
-pub(super) mod saved;
-mod service;
-pub(crate) mod transfer;
+pub(super) mod args;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -26,30 +11,25 @@ use anyhow::Context as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-pub(crate) use self::about::FileMetadata;
-pub(crate) use self::config::{ConfigTask, ContentSource, DiffTarget};
-pub(crate) use self::gray::{GrayAction, GrayTarget, GrayTask};
-pub(crate) use self::namespace::NamespaceTask;
-pub(crate) use self::publishing::PublishTask;
-pub(crate) use self::rollback::{RollbackSelector, RollbackTask};
-pub(crate) use self::service::{InstanceChange, Registration, ServiceTask};
-
-pub(super) use self::apply::{row_matches, split_batches};
-pub(super) use self::config::{CurrentConfig, is_up_to_date, publish};
-pub(super) use self::name::{ResourceName, check_content};
-
 use super::client::{ApiClient, ConnectOptions};
-use super::show::print_error;
-use super::{
+use super::config::gray::{GrayAction, GrayTask};
+use super::config::rollback::RollbackTask;
+use super::config::{ConfigTask, DiffTarget, text_file, transfer};
+use super::namespace::NamespaceTask;
+use super::namespace_check;
+use super::outcome::{
     CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, parse_response, run_command_with_code,
 };
-use crate::text::date::iso8601;
-use crate::text::pairs::encoded;
+use super::output::print_error;
+use super::resource_name::ResourceName;
+use super::service::ServiceTask;
+use crate::codec::date::iso8601;
+use crate::codec::form::encoded;
 
 /// The default namespace.
 pub(super) const DEFAULT_NAMESPACE: &str = "public";
 /// The largest page size that every list route accepts.
-const PAGE_SIZE: usize = 200;
+pub(super) const PAGE_SIZE: usize = 200;
 
 /// Delay before a watch retries a failed request.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -69,12 +49,12 @@ impl DataCommand {
     /// Returns true if the command reads content from standard input.
     fn reads_input(&self) -> bool {
         if let Self::Config(ConfigTask::Publish(task)) = self {
-            return saved::is_stdin(&task.source.file);
+            return text_file::is_stdin(&task.source.file);
         }
         matches!(self,
             Self::Config(ConfigTask::Diff { target: DiffTarget::File(source), .. })
             | Self::Gray(GrayTask { action: GrayAction::Start { source, .. }, .. })
-            if saved::is_stdin(&source.file))
+            if text_file::is_stdin(&source.file))
     }
 
     async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput, String> {
@@ -139,26 +119,26 @@ impl DataTask {
 
 impl CommandContext {
     /// Parses the name of a configuration, applying `--namespace`.
-    fn name(&self, text: &str) -> Result<ResourceName, String> {
+    pub(super) fn name(&self, text: &str) -> Result<ResourceName, String> {
         ResourceName::parse(text, self.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE))
     }
 
     /// Returns the query parameter that limits a list to `--namespace`, or "".
-    fn namespace_query(&self) -> String {
+    pub(super) fn namespace_query(&self) -> String {
         self.namespace.as_ref().map_or_else(String::new, |it| format!("namespace={}&", encoded(it)))
     }
 
-    async fn get(&self, path: &str) -> Result<Value, String> {
+    pub(super) async fn get(&self, path: &str) -> Result<Value, String> {
         parse_response(&self.server.get(path).await?)
     }
 
     /// Sends a GET request and deserializes the response.
-    async fn fetch<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
+    pub(super) async fn fetch<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
         let body = self.get(path).await.map_err(anyhow::Error::msg)?;
         serde_json::from_value(body).with_context(|| format!("unexpected response to GET {path}"))
     }
 
-    async fn post(&self, path: &str, body: &Value) -> Result<Value, String> {
+    pub(super) async fn post(&self, path: &str, body: &Value) -> Result<Value, String> {
         parse_response(&self.server.post(path, body).await?)
     }
 
@@ -174,7 +154,7 @@ impl CommandContext {
     }
 
     /// Like [`Self::rows`], but filters by group for the routes that cannot.
-    async fn rows_in_group(
+    pub(super) async fn rows_in_group(
         &self,
         path: &str,
         key: &str,
@@ -210,7 +190,7 @@ impl CommandContext {
     /// Prints the result of `render` now and after each relevant event, until the process is
     /// interrupted or stdout is closed. An event that cannot name what changed lists `kind` in its
     /// `stale_kinds` field.
-    async fn watch(
+    pub(super) async fn watch(
         &self,
         is_relevant: impl Fn(&Value) -> bool,
         kind: &str,
@@ -252,28 +232,32 @@ impl CommandContext {
     }
 
     /// Returns `result` as JSON with `--json`, and `message` otherwise.
-    fn format_result(&self, result: &Value, message: String) -> String {
+    pub(super) fn format_result(&self, result: &Value, message: String) -> String {
         if self.is_json { format!("{result:#}\n") } else { message }
     }
 
     /// Returns `rows` as JSON with `--json`, and as a table otherwise.
-    fn format_rows(&self, rows: &[Value], table: impl FnOnce(&[Value]) -> String) -> String {
+    pub(super) fn format_rows(
+        &self,
+        rows: &[Value],
+        table: impl FnOnce(&[Value]) -> String,
+    ) -> String {
         if self.is_json { format!("{:#}\n", json!(rows)) } else { table(rows) }
     }
 }
 
 /// Formats a timestamp in milliseconds since the Unix epoch.
-fn format_time(ms: &Value) -> String {
+pub(super) fn format_time(ms: &Value) -> String {
     iso8601(ms.as_u64().unwrap_or_default())
 }
 
 /// Returns the note that follows a truncated list, or "".
-const fn truncation_note(is_truncated: bool) -> &'static str {
+pub(super) const fn truncation_note(is_truncated: bool) -> &'static str {
     if is_truncated { "the list is truncated: raise --limit to see more rows\n" } else { "" }
 }
 
 /// Formats a count with its noun, such as "1 client" or "2 clients".
-fn pluralize(count: impl TryInto<u64>, noun: &str) -> String {
+pub(super) fn pluralize(count: impl TryInto<u64>, noun: &str) -> String {
     let count = count.try_into().unwrap_or(u64::MAX);
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

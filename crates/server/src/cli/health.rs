@@ -3,6 +3,8 @@
 //! Like a kubelet probe, the request ignores proxy variables, because it tests the node and not the
 //! route to it. It carries no credentials, and only the response headers are read.
 
+pub(super) mod args;
+
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -14,10 +16,10 @@ use rustls::ClientConfig;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::administer::client::ConnectOptions;
-use crate::administer::endpoints::{ServerEndpoint, ServerEndpoints, node_addresses};
-use crate::administer::show;
-use crate::http_client::{
+use super::client::ConnectOptions;
+use super::client::endpoints::{ServerEndpoint, ServerEndpoints, node_addresses};
+use super::output;
+use crate::platform::http_client::{
     HttpClient, HttpClientOptions, HttpError, HttpRequest, HttpResponse, ProxySettings, Url,
 };
 
@@ -62,11 +64,15 @@ impl HealthCheck {
         });
         let ready = nodes.iter().all(|node| node.ready);
         if self.is_json {
-            show::print(&format!("{:#}\n", json!({"ready": ready, "nodes": nodes})));
+            output::print(&format!("{:#}\n", json!({"ready": ready, "nodes": nodes})));
         } else {
             for node in &nodes {
                 // The exit code carries the result even if standard error is closed.
-                drop(writeln!(io::stderr().lock(), "{}", show::escape_control_chars(&node.text())));
+                drop(writeln!(
+                    io::stderr().lock(),
+                    "{}",
+                    output::escape_control_chars(&node.text())
+                ));
             }
         }
         if ready { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -3,20 +3,21 @@
 //! `copy` writes an [`inventory`] of Nacos to Quorate. `follow` runs one [`pass`] after another, in which
 //! [`sync`] applies a three-way [`decision`] to each [`item`]. Both maintain the [`baseline`].
 
+pub(super) mod args;
 mod baseline;
+mod clusters;
 mod copy;
 mod database;
 mod decision;
+mod ephemeral_instances;
 mod follow;
 mod inventory;
 mod item;
 mod log;
-mod mirror;
 mod pass;
 mod progress;
 mod report;
 mod services;
-mod sides;
 mod sync;
 mod verify;
 
@@ -31,19 +32,20 @@ pub(crate) use self::inventory::MigrationScope;
 pub(crate) use self::sync::SyncOptions;
 
 use self::baseline::{Baseline, state_name};
+use self::clusters::PerSide;
 use self::copy::Copier;
 use self::inventory::Inventory;
 use self::report::CopyReport;
-use self::sides::PerSide;
 use self::verify::Verification;
 use super::access::Password;
+use super::access::import::credentials;
 use super::client::{ApiClient, ConnectOptions};
-use super::data::ResourceName;
-use super::import::credentials;
-use super::nacos::{NAMESPACES, NacosApiError, NacosClient};
-use super::show::print_error;
-use super::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code, tables};
-use crate::access::rules::RULES_GROUP;
+use super::mysql_dump;
+use super::nacos_client::{NAMESPACES, NacosApiError, NacosClient};
+use super::outcome::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code};
+use super::output::print_error;
+use super::resource_name::ResourceName;
+use crate::auth::policy::RULES_GROUP;
 
 /// Concurrent requests to one cluster.
 const CONCURRENCY: usize = 16;
@@ -185,7 +187,7 @@ impl MigrateTask {
 
     async fn migrate_tables(&self, admin: &ApiClient, paths: &[PathBuf]) -> Result<CommandOutput> {
         let mut source =
-            Inventory::from_tables(tables::all(paths).map_err(Error::msg)?, &self.selection);
+            Inventory::from_tables(mysql_dump::all(paths).map_err(Error::msg)?, &self.selection);
         let quorate = NacosClient::open_quorate(admin.duplicate()).await?;
         let baseline = readable_baseline(&quorate).await?.unwrap_or_default();
         // A dump on its own is a one-time import. It is part of a migration only if one has been started.

@@ -3,19 +3,19 @@
 //! `docs/reference/sql-import.md` lists the supported inputs.
 
 mod batch;
-mod dump;
 mod file;
 mod merge;
+mod sql;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 
-use super::nacos::ColumnValues;
-use super::show::print_error;
-use dump::schema::{Dump, NacosTable, SqlRow, TableData};
+use super::nacos_client::ColumnValues;
+use super::output::print_error;
 use merge::Merged;
+use sql::schema::{Dump, NacosTable, SqlRow, TableData};
 
 const NO_TABLES: &str = "no Nacos tables found. Expected SQL with tables such as config_info, or \
                          the output of mysql --batch with its header line";
@@ -105,7 +105,7 @@ fn add_file<'a>(merged: &mut Merged<'a>, input: &'a Input) -> anyhow::Result<()>
     }
     let dump = match batch::identify(&bytes) {
         Some(kind) => single_table(kind, batch::parse(&bytes, kind.signature)?),
-        None => dump::read(&bytes)?,
+        None => sql::read(&bytes)?,
     };
     drop(bytes);
     if dump.tables.is_empty() {

@@ -27,7 +27,7 @@ pub(super) use self::session::{NacosLogin, NacosTransport};
 
 use self::session::{Body, NacosSession, error_message};
 use super::client::{ApiClient, ApiResponse, FORM, OutgoingRequest};
-use crate::text::pairs::encoded;
+use crate::codec::form::encoded;
 
 /// The names of the two clusters in messages.
 pub(super) const NACOS: &str = "Nacos";

@@ -1,11 +1,14 @@
 //! `quorate namespace`: lists, creates, renames and deletes namespaces.
 
+pub(super) mod args;
+
 use serde_json::Value;
 
-use super::{CommandContext, DEFAULT_NAMESPACE, namespace_check};
-use crate::administer::parse_response;
-use crate::administer::show::{row, table, text};
-use crate::text::pairs::encoded;
+use super::data_command::{CommandContext, DEFAULT_NAMESPACE};
+use super::namespace_check;
+use super::outcome::parse_response;
+use super::output::{row, table, text};
+use crate::codec::form::encoded;
 
 /// A `namespace` subcommand. `name` is the display name.
 #[derive(Debug, Clone)]
@@ -20,10 +23,7 @@ pub(crate) enum NamespaceTask {
 const PATH: &str = "/v3/console/core/namespace";
 
 impl NamespaceTask {
-    pub(in crate::administer) async fn perform(
-        self,
-        ctx: &CommandContext,
-    ) -> Result<String, String> {
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String, String> {
         match self {
             Self::List => Ok(ctx.format_rows(&all(ctx).await?, listed)),
             Self::Get { id } => {

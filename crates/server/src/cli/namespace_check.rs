@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use super::{CommandContext, DEFAULT_NAMESPACE};
-use crate::administer::show::print_error;
-use crate::parameters;
-use crate::text::pairs::{Form, FormParams, encoded};
+use super::data_command::{CommandContext, DEFAULT_NAMESPACE};
+use super::output::print_error;
+use crate::api::params;
+use crate::codec::form::{Form, FormParams, encoded};
 
 #[derive(Default)]
 struct SeenNamespaces {
@@ -71,7 +71,7 @@ pub(super) fn note_query(path: &str) {
 }
 
 fn is_valid(id: &str) -> bool {
-    parameters::NAMESPACE.check(id).is_ok()
+    params::NAMESPACE.check(id).is_ok()
 }
 
 /// Checks the namespaces noted so far. Commands that wait for the user or for events call this early.

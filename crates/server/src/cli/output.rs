@@ -1,5 +1,7 @@
 //! Terminal output: tables, error messages, and the results of the cluster commands.
 
+pub(super) mod args;
+
 use std::io::Write as _;
 
 use serde_json::Value;

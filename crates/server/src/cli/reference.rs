@@ -2,8 +2,9 @@
 
 use clap::{Arg, Command};
 
+use super::client::args as client_args;
+use super::command;
 use super::shortcuts::SHORTCUTS;
-use super::{command, connection};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/cli.md");
 
@@ -16,7 +17,7 @@ This page lists every `quorate` command. For an introduction, see the [command l
 ";
 
 fn is_common(arg: &Arg) -> bool {
-    arg.get_help_heading() == Some(connection::HEADING)
+    arg.get_help_heading() == Some(client_args::HEADING)
         || ["json", "output"].contains(&arg.get_id().as_str())
 }
 

@@ -3,21 +3,21 @@
 
 use std::fmt;
 
-use crate::text::pairs::encoded;
+use crate::codec::form::encoded;
 
 /// The default group.
 pub(super) const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
 
 /// The full name of a configuration or a service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::administer) struct ResourceName {
-    pub(in crate::administer) namespace: String,
-    pub(in crate::administer) group: String,
-    pub(in crate::administer) name: String,
+pub(super) struct ResourceName {
+    pub(super) namespace: String,
+    pub(super) group: String,
+    pub(super) name: String,
 }
 
 impl ResourceName {
-    pub(in crate::administer) fn new(namespace: &str, group: &str, name: &str) -> Self {
+    pub(super) fn new(namespace: &str, group: &str, name: &str) -> Self {
         let [namespace, group, name] = [namespace, group, name].map(str::to_owned);
         Self { namespace, group, name }
     }
@@ -26,7 +26,7 @@ impl ResourceName {
     ///
     /// # Errors
     /// The text has too many parts, or a blank one.
-    pub(in crate::administer) fn parse(text: &str, namespace: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str, namespace: &str) -> Result<Self, String> {
         let parsed = match text.split('/').collect::<Vec<_>>()[..] {
             [name] => Self::new(namespace, DEFAULT_GROUP, name),
             [group, name] => Self::new(namespace, group, name),
@@ -53,7 +53,7 @@ impl ResourceName {
     }
 
     /// Returns the query parameters for a Quorate route. `name` is the parameter for the last part.
-    pub(in crate::administer) fn query(&self, name: &str) -> String {
+    pub(super) fn query(&self, name: &str) -> String {
         let [namespace, group, value] =
             [&self.namespace, &self.group, &self.name].map(|it| encoded(it));
         format!("namespace={namespace}&group={group}&{name}={value}")
@@ -83,10 +83,7 @@ impl fmt::Display for ResourceName {
 ///
 /// # Errors
 /// The content is blank.
-pub(in crate::administer) fn check_content(
-    name: &ResourceName,
-    content: &str,
-) -> Result<(), String> {
+pub(super) fn check_content(name: &ResourceName, content: &str) -> Result<(), String> {
     if content.trim().is_empty() {
         return Err(format!("{name} is empty: a configuration must have content"));
     }

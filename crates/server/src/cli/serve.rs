@@ -2,7 +2,7 @@
 
 use clap::{Arg, ArgAction, Command};
 
-use crate::config::settings::{SETTINGS, Setting};
+use crate::settings::schema::{SETTINGS, Setting};
 
 /// Settings that `-h` shows. `--help` shows all settings.
 const COMMON_SETTINGS: [&str; 11] = [

@@ -1,18 +1,19 @@
 //! `quorate service`: lists services, and registers and changes their instances.
 
+pub(super) mod args;
+
 use std::collections::BTreeMap;
 
 use quorate_core::naming::DEFAULT_CLUSTER;
 use serde_json::{Value, json};
 
-use super::name::ResourceName;
-use super::{
-    CommandContext, CommandOutput, DEFAULT_NAMESPACE, namespace_check, pluralize, truncation_note,
-};
-use crate::administer::client::ApiResponse;
-use crate::administer::parse_response;
-use crate::administer::show::{print_error, row, table, text};
-use crate::text::pairs::encoded;
+use super::client::ApiResponse;
+use super::data_command::{CommandContext, DEFAULT_NAMESPACE, pluralize, truncation_note};
+use super::namespace_check;
+use super::outcome::{CommandOutput, parse_response};
+use super::output::{print_error, row, table, text};
+use super::resource_name::ResourceName;
+use crate::codec::form::encoded;
 
 /// A `service` subcommand. Names have the form `[[NAMESPACE/]GROUP/]SERVICE`.
 #[derive(Debug, Clone)]

@@ -1,5 +1,7 @@
 //! `quorate login`, `logout`, `whoami` and `version`.
 
+pub(super) mod args;
+
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
@@ -9,14 +11,15 @@ use anyhow::{Context as _, Error, bail};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::client::denial::CredentialKind;
+use super::client::endpoints::ServerEndpoints;
+use super::client::saved_logins::{self, SavedLogin};
 use super::client::{ApiClient, ConnectOptions};
-use super::denial::CredentialKind;
-use super::endpoints::ServerEndpoints;
-use super::logins::{self, SavedLogin};
-use super::show::{escape_control_chars, print_error, row, table};
-use super::{parse_response, run_command, status};
-use crate::clock;
-use crate::text::date::iso8601;
+use super::cluster::status;
+use super::outcome::{parse_response, run_command};
+use super::output::{escape_control_chars, print_error, row, table};
+use crate::codec::date::iso8601;
+use crate::platform::clock;
 
 /// A command about the CLI's own identity.
 #[derive(Debug)]
@@ -90,7 +93,7 @@ impl SessionTask {
             );
         };
         let login = SavedLogin { servers, user: user.clone(), token: issued.access_token };
-        logins::save(file, login)?;
+        saved_logins::save(file, login)?;
         if self.connect_options.token.is_some() || self.connect_options.token_file.is_some() {
             print_error(
                 "warning: a token from a flag, the environment or the profile takes precedence over \
@@ -107,7 +110,8 @@ impl SessionTask {
 
     fn log_out(&self, all: bool) -> anyhow::Result<String> {
         let servers = ServerEndpoints::parse(&self.connect_options.server)?.urls();
-        let deleted = logins::delete(self.logins_file()?, |login| all || login.overlaps(&servers))?;
+        let deleted =
+            saved_logins::delete(self.logins_file()?, |login| all || login.overlaps(&servers))?;
         let deleted: Vec<_> = deleted.iter().map(|login| login.servers.join(",")).collect();
         Ok(if self.is_json {
             format!("{:#}\n", json!({"loggedOut": deleted}))

@@ -3,7 +3,7 @@
 
 use std::ffi::OsString;
 
-use super::connection::server_flags;
+use super::client::args::server_flags;
 
 /// Alternative spellings and the commands that they stand for.
 pub(super) const SHORTCUTS: &[(&[&str], &[&str])] = &[

@@ -5,11 +5,11 @@
 // The paths are explicit because the fuzz target includes this file.
 #[path = "archive/entries.rs"]
 mod entries;
-#[path = "archive/scalar.rs"]
-mod scalar;
 #[cfg(test)]
 #[path = "archive/tests.rs"]
 mod tests;
+#[path = "archive/yaml_scalar.rs"]
+mod yaml_scalar;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -370,9 +370,9 @@ fn append_metadata(item: &ArchiveItem, into: &mut String) {
         ("group", group),
         ("type", kind),
     ];
-    into.extend(["- appName: ", scalar::to_yaml(app).as_ref(), "\n"]);
+    into.extend(["- appName: ", yaml_scalar::to_yaml(app).as_ref(), "\n"]);
     for (name, value) in fields.into_iter().filter(|(_, value)| !value.is_empty()) {
-        into.extend(["  ", name, ": ", scalar::to_yaml(value).as_ref(), "\n"]);
+        into.extend(["  ", name, ": ", yaml_scalar::to_yaml(value).as_ref(), "\n"]);
     }
 }
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use quorate_core::time::Revision;
 use tokio::time::{Instant, sleep};
 
-use crate::access::AuthState;
-use crate::access::records::AuthMode;
-use crate::app::App;
+use crate::api::state::App;
 use crate::audit::Actor;
-use crate::config::file;
-use crate::operations::access::{self, AccessChangeError, AccessTransaction};
-use crate::operations::judging;
+use crate::auth::AuthState;
+use crate::auth::records::AuthMode;
+use crate::codec::encoding;
+use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
+use crate::domain::access::{mode, users};
 
 /// Timeout of one attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -72,13 +72,13 @@ async fn bootstrap(app: &App, settings: AuthBootstrapSettings) {
         );
     }
     let Some(path) = password_file else {
-        if app.auth.auth_state() == AuthState::Enforcing && !access::has_admin(&app.node) {
+        if app.auth.auth_state() == AuthState::Enforcing && !users::has_admin(&app.node) {
             tracing::warn!(fix = ADVICE, "no administrator exists");
         }
         return;
     };
     let mut last_error = None;
-    while !access::has_admin(&app.node) {
+    while !users::has_admin(&app.node) {
         match create_first_admin(app, &path).await {
             Ok(_) => {}
             Err(reason) => {
@@ -106,7 +106,7 @@ async fn initialize_mode(app: &App, mode: AuthMode, password_file: Option<&Path>
     let node = &app.node;
     let mut is_admin_created = false;
     loop {
-        let is_new = judging::is_mode_unset(node);
+        let is_new = mode::is_mode_unset(node);
         if !is_new && (app.auth.auth_state() != AuthState::Pending || node.feature_level() > 1) {
             return;
         }
@@ -124,7 +124,7 @@ async fn initialize_mode(app: &App, mode: AuthMode, password_file: Option<&Path>
         if is_new && (is_admin_created || password_file.is_none()) {
             let actor = actor();
             let transaction = AccessTransaction { deadline, ..app.access_transaction(&actor) };
-            match judging::set_mode(transaction, mode, true).await {
+            match mode::set_mode(transaction, mode, true).await {
                 Ok(()) => {
                     tracing::info!(mode = %mode.as_str(), "access control initialized");
                     return;
@@ -146,19 +146,19 @@ fn actor() -> Actor {
 async fn create_first_admin(app: &App, path: &Path) -> Result<bool, AccessChangeError> {
     let rejection =
         |reason: String| AccessChangeError::Invalid(format!("{}: {reason}", path.display()));
-    let password = file::password(path).map_err(AccessChangeError::Invalid)?;
+    let password = encoding::password(path).map_err(AccessChangeError::Invalid)?;
     let actor = actor();
     let transaction = AccessTransaction {
         deadline: Instant::now() + ATTEMPT_TIMEOUT,
         ..app.access_transaction(&actor)
     };
-    let done = access::create_first_admin(transaction, &password);
+    let done = users::create_first_admin(transaction, &password);
     let is_first = done.await.map_err(|error| match error {
         AccessChangeError::Invalid(text) => rejection(text),
         AccessChangeError::Busy | AccessChangeError::Failed(_) => error,
     })?;
     if is_first {
-        tracing::info!(user = access::FIRST_ADMIN, password_file = %path.display(), "initial administrator created");
+        tracing::info!(user = users::FIRST_ADMIN, password_file = %path.display(), "initial administrator created");
     }
     Ok(is_first)
 }

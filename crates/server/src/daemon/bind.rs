@@ -8,20 +8,14 @@ use quorate_raft::node::Node;
 use quorate_raft::types::{Member, NodeId};
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
-use crate::config::endpoint::Endpoint;
-use crate::config::{SettingNames, Settings};
+use crate::api::dns::DnsSockets;
+use crate::settings::endpoint::Endpoint;
+use crate::settings::{SettingNames, Settings};
 
 /// Accept queue length, sized for many clients that reconnect at once.
 const BACKLOG: u32 = 4096;
 /// Maximum time that startup waits for the member list.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The UDP and TCP sockets for DNS, which share a port.
-#[derive(Debug)]
-pub(crate) struct DnsSockets {
-    pub(crate) udp: UdpSocket,
-    pub(crate) tcp: TcpListener,
-}
 
 /// The node's listening sockets.
 pub(crate) struct Listeners {
@@ -158,7 +152,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::settings::RawSettings;
+    use crate::settings::schema::RawSettings;
 
     async fn bind(http: SocketAddr) -> Result<Listeners, String> {
         let flag = |key| (key == "http_listen").then(|| http.to_string());

@@ -10,8 +10,8 @@ use std::path::Path;
 
 use rustix::fs::{Access, access};
 
-use crate::access::tokens::random_string;
-use crate::config::Settings;
+use crate::auth::tokens::random_string;
+use crate::settings::Settings;
 
 /// The entries that must be writable. Others are ignored, such as the root-owned `lost+found` of a
 /// new disk.

@@ -1,19 +1,20 @@
-//! Handlers for the peer queries that other nodes send to this node ([`ask`](crate::ask)).
+//! Handlers for the peer queries that other nodes send to this node ([`ask`](crate::domain::peer_query)).
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::GrayRule;
+use quorate_core::model::gray::GrayRule;
 use quorate_core::time::Revision;
-use quorate_raft::ask::{PeerQueryHandler, QueryFuture};
 use quorate_raft::node::Node;
+use quorate_raft::peer::query::{PeerQueryHandler, QueryFuture};
 
-use crate::ask::{Load, PeerQuery};
-use crate::grpc::Server;
-use crate::machine;
-use crate::operations::{audit, clients, listeners};
+use crate::api::grpc::Server;
+use crate::domain::access::audit;
+use crate::domain::config::{listener_clients, listeners};
+use crate::domain::peer_query::{Load, PeerQuery};
+use crate::platform::cpu_stats;
 
 /// The peer query handler of this node.
 pub(crate) struct ServerQueryHandler {
@@ -66,7 +67,7 @@ async fn handle(
             serde_json::to_vec(&listeners::affected_local(node, &key(config_key)?, md5, rule))
         }
         PeerQuery::ClientsOfKey { key: config_key, most: max } => {
-            serde_json::to_vec(&clients::list_local(node, &key(config_key)?, max))
+            serde_json::to_vec(&listener_clients::list_local(node, &key(config_key)?, max))
         }
         PeerQuery::ClientMetrics { ip, key } => {
             serde_json::to_vec(&server.client_metrics(&ip, key.as_deref()).await)
@@ -119,7 +120,7 @@ fn load(node: &Node, server: &Server) -> Load {
         node: status.id,
         address: local.map(|local| local.member.http.clone()).unwrap_or_default(),
         connections: server.count(),
-        load: machine::load().to_string(),
+        load: cpu_stats::load().to_string(),
         cpu: server.app().naming.cpu.utilization(),
     }
 }

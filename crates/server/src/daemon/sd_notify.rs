@@ -5,7 +5,7 @@ use std::time::Duration;
 use sd_notify::{NotifyState, notify};
 use tokio::time::sleep;
 
-use crate::app::App;
+use crate::api::state::App;
 
 /// Polling interval. Readiness depends on several conditions and has no event of its own.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -10,33 +10,38 @@ use anyhow::Context;
 use futures_util::FutureExt;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
-use quorate_core::poll::PollLimits;
+use quorate_core::long_poll::PollLimits;
 use quorate_core::time::WallClock;
-use quorate_raft::config::NodeSettings;
 use quorate_raft::host::Host;
-use quorate_raft::identity::write_durably;
 use quorate_raft::node::Node;
-use quorate_raft::room::ConnectionLimiter;
+use quorate_raft::node::connection_limit::ConnectionLimiter;
+use quorate_raft::node::identity::write_durably;
+use quorate_raft::node::settings::NodeSettings;
 use quorate_raft::types::Member;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::access;
-use crate::access::tokens::random_string;
-use crate::answers::ServerQueryHandler;
-use crate::app::{self, App};
+use super::bind::{self, Listeners};
+use super::peer_query_handler::ServerQueryHandler;
+use super::{auth_bootstrap, data_dir, sd_notify};
+use crate::api::state::{self, App};
+use crate::api::{dns, grpc, http};
 use crate::audit::{AuditEvent, AuditLog};
-use crate::config::settings::unknown_variables;
-use crate::config::{ClusterSecret, RaftSettings, Settings};
-use crate::listeners::{self, Listeners};
-use crate::metrics::Metrics;
-use crate::naming::reach::HealthCheckPolicy;
-use crate::naming::{self, forget, probe, subscribe, udp};
-use crate::operations::{audit, lock, logins, news, upkeep};
-use crate::tls::expiry::ExpiryMonitor;
-use crate::{clock, data_dir, dns, founding, grpc, http, readiness, sockets};
+use crate::auth;
+use crate::auth::tokens::random_string;
+use crate::domain::access::{audit, maintenance, oidc_refresh};
+use crate::domain::naming::health_check::allowlist::HealthCheckPolicy;
+use crate::domain::naming::{
+    health_check, metadata_gc, state as naming_state, subscribe, udp_push,
+};
+use crate::domain::{events, lock};
+use crate::platform::tls::expiry::ExpiryMonitor;
+use crate::platform::{clock, fd_limit};
+use crate::settings::schema::unknown_variables;
+use crate::settings::{ClusterSecret, RaftSettings, Settings};
+use crate::telemetry::metrics::Metrics;
 
 /// Timeout for a graceful shutdown, after which the process exits anyway.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(9);
@@ -84,9 +89,9 @@ struct Ports {
 /// # Errors
 /// Startup failed, or the node had a fatal error.
 pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
-    crate::parameters::set_ascii_names_only(settings.limits.param_check);
+    crate::api::params::set_ascii_names_only(settings.limits.param_check);
     let limiter =
-        sockets::connection_limiter(sockets::raise_file_limit(), segments(&settings.raft));
+        fd_limit::connection_limiter(fd_limit::raise_file_limit(), segments(&settings.raft));
     let connections = limiter.client_limit();
     data_dir::prepare(&settings)?;
     let listeners = Listeners::bind(&settings).await?;
@@ -104,7 +109,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     let Listeners { http, grpc, peer, dns } = listeners;
     let at = (http.local_addr()?, grpc.local_addr()?, peer.local_addr()?);
     let node = Node::start(raft_settings, peer.into_std()?, limiter.clone(), &mut registry).await?;
-    if let Err(error) = listeners::check_reachable(&settings, &node).await {
+    if let Err(error) = bind::check_reachable(&settings, &node).await {
         node.stop().await;
         return Err(error);
     }
@@ -140,21 +145,21 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     if let Some(dns) = dns {
         tasks.spawn(dns::serve(dns, app.clone(), tasks.clone(), stop.clone()));
     }
-    tasks.spawn(stop.clone().run_until_cancelled_owned(probe::run(
+    tasks.spawn(stop.clone().run_until_cancelled_owned(health_check::run(
         Arc::clone(&app.naming),
         connections,
         tasks.clone(),
     )));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(forget::run(Arc::clone(&app.naming))));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(metadata_gc::run(Arc::clone(&app.naming))));
     spawn_certificate_reload(&settings, &expiry, &tasks, &stop);
     tasks.spawn(http::serve(http, app.clone(), stop.clone()));
     tasks.spawn(grpc::serve(grpc, server, stop.clone()));
-    let first = founding::AuthBootstrapSettings {
+    let first = auth_bootstrap::AuthBootstrapSettings {
         mode: settings.auth,
         password_file: settings.first_password_file.clone(),
     };
-    tasks.spawn(stop.clone().run_until_cancelled_owned(founding::run(app.clone(), first)));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(readiness::notify_when_ready(app.clone())));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(auth_bootstrap::run(app.clone(), first)));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(sd_notify::notify_when_ready(app.clone())));
     write_ports(&settings.data_dir, &ports);
     app.audit.record(started());
     let data_dir = std::path::absolute(&settings.data_dir)?;
@@ -168,9 +173,9 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         failure = node.failed() => Err(failure),
     };
     if end == Ok(ExitReason::Restart) {
-        readiness::notify_restart();
+        sd_notify::notify_restart();
     } else {
-        readiness::notify_stopping();
+        sd_notify::notify_stopping();
     }
     let stopped =
         tokio::time::timeout(SHUTDOWN_TIMEOUT, stop_all(&app, &stop, &tasks, end.is_ok()));
@@ -179,7 +184,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     }
     // A signal received during shutdown cancels the restart.
     if end == Ok(ExitReason::Restart) && signals.recv().now_or_never().is_some() {
-        readiness::notify_stopping();
+        sd_notify::notify_stopping();
         end = Ok(ExitReason::Signal);
     }
     end.map_err(|failure| anyhow::anyhow!("node stopped after a fatal error: {failure}"))
@@ -188,16 +193,17 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
 /// Starts the maintenance and notification tasks, which run until `stop` is canceled.
 fn spawn_background_tasks(app: &App, tasks: &TaskTracker, stop: &CancellationToken) {
     tasks.spawn(
-        stop.clone().run_until_cancelled_owned(naming::run_maintenance(Arc::clone(&app.naming))),
+        stop.clone()
+            .run_until_cancelled_owned(naming_state::run_maintenance(Arc::clone(&app.naming))),
     );
     tasks.spawn(
         stop.clone()
             .run_until_cancelled_owned(subscribe::run_notifications(Arc::clone(&app.naming))),
     );
     tasks.spawn(
-        stop.clone().run_until_cancelled_owned(news::run_polling(Arc::clone(&app.naming.events))),
+        stop.clone().run_until_cancelled_owned(events::run_polling(Arc::clone(&app.naming.events))),
     );
-    tasks.spawn(stop.clone().run_until_cancelled_owned(udp::run(Arc::clone(&app.naming))));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(udp_push::run(Arc::clone(&app.naming))));
     tasks.spawn(stop.clone().run_until_cancelled_owned(lock::run_sweeper(app.node.clone())));
     tasks.spawn(stop.clone().run_until_cancelled_owned(audit::run_checkpoints(
         app.node.clone(),
@@ -316,9 +322,9 @@ fn segments(raft: &RaftSettings) -> u64 {
     (bytes / raft.segment_bytes.max(1)).saturating_add(3)
 }
 
-fn limits(settings: &Settings, limiter: ConnectionLimiter) -> app::Limits {
+fn limits(settings: &Settings, limiter: ConnectionLimiter) -> state::Limits {
     let limits = &settings.limits;
-    app::Limits {
+    state::Limits {
         connection_limiter: limiter,
         header_timeout: settings.http_idle_timeout,
         body_timeout: BODY_TIMEOUT,
@@ -336,8 +342,8 @@ fn limits(settings: &Settings, limiter: ConnectionLimiter) -> app::Limits {
     }
 }
 
-fn http_settings(settings: &Settings) -> app::HttpSettings {
-    app::HttpSettings {
+fn http_settings(settings: &Settings) -> state::HttpSettings {
+    state::HttpSettings {
         context_path: settings.context_path.clone(),
         trusted_proxies: settings.trusted_proxies.clone(),
         client_address_header: settings.client_address_header,
@@ -345,9 +351,9 @@ fn http_settings(settings: &Settings) -> app::HttpSettings {
     }
 }
 
-fn naming_settings(settings: &Settings, ports: &Ports) -> naming::NamingSettings {
+fn naming_settings(settings: &Settings, ports: &Ports) -> naming_state::NamingSettings {
     let limits = &settings.limits;
-    naming::NamingSettings {
+    naming_state::NamingSettings {
         merge_window: limits.push_merge_window,
         deadline: limits.proposal_deadline,
         health_check_policy: HealthCheckPolicy {
@@ -363,8 +369,8 @@ async fn run_auth_tasks(app: App) {
     tokio::join!(
         app.auth.run_oidc_key_fetches(),
         app.auth.run_ldap_rechecks(),
-        logins::run_revalidation(&app.node, &app.auth),
-        upkeep::run_maintenance(&app.node, &app.auth),
+        oidc_refresh::run_revalidation(&app.node, &app.auth),
+        maintenance::run_maintenance(&app.node, &app.auth),
     );
 }
 
@@ -409,7 +415,7 @@ async fn auth_settings(
     settings: &Settings,
     node: &Node,
     (issuer_failures, password_checks): (Counter, Counter),
-) -> access::AuthSettings {
+) -> auth::AuthSettings {
     let failed = |error: std::io::Error| {
         tracing::warn!(%error, "cannot store a key in the data directory; using a temporary key until restart");
         random_string(43).unwrap_or_default()
@@ -436,7 +442,7 @@ async fn auth_settings(
              logged in to Quorate"
         );
     }
-    access::AuthSettings {
+    auth::AuthSettings {
         is_exposed: settings.is_exposed(),
         waits_for_mode: settings.is_exposed() || settings.auth.is_some(),
         was_created_with_auth: node.was_created_with_auth().await,

@@ -1,27 +1,42 @@
 //! Publishes, reads and deletes single configs.
 
+pub(crate) mod bulk;
+pub(crate) mod capacity;
+pub(crate) mod changes;
+pub(crate) mod content_search;
+pub(crate) mod dry_run;
+pub(crate) mod history;
+pub(crate) mod list;
+pub(crate) mod listener_clients;
+pub(crate) mod listeners;
+pub(crate) mod long_poll;
+pub(crate) mod poll_switches;
+pub(crate) mod read_tracker;
+pub(crate) mod request;
+pub(crate) mod search;
+pub(crate) mod validation;
+
 use quorate_core::command::{
     Command, ConfigMetadata, ExpectedMd5, KEEP_TYPE_LEVEL, Outcome, Presence, Remove, RemoveGray,
     Reply, WriteSource,
 };
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
-use quorate_core::kind::config::ConfigEntry;
-use quorate_core::kind::gray::{ClientLabels, GrayRule, PublishedVersions};
+use quorate_core::model::config::ConfigEntry;
+use quorate_core::model::gray::{ClientLabels, GrayRule, PublishedVersions};
 use quorate_core::store::{ResolvedConfig, State};
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::listeners::{AwaitedListeners, DeliveryReport, Wait};
-pub(crate) use super::requests::{
+use self::listeners::{AwaitedListeners, DeliveryReport, Wait};
+pub(crate) use self::request::{
     PublishRequest, clone_metadata, from_archive_item, into_change_items, read_metadata, rule,
     stored_metadata, to_archive_item,
 };
-use super::rewrite::compare_and_set;
-use super::{capacity, validation};
-use crate::access::{Allowed, MAX_AUTHOR_UNITS, Read, Write};
-use crate::failure::{OperationError, Subject};
+use super::error::{OperationError, Subject};
+use super::propose::compare_and_set;
+use crate::auth::{Allowed, MAX_AUTHOR_UNITS, Read, Write};
 
 /// The consistency level of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -4,7 +4,7 @@ use std::fmt;
 
 use hyper::StatusCode;
 use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::kind::gray::MAX_GRAY_RELEASES;
+use quorate_core::model::gray::MAX_GRAY_RELEASES;
 use quorate_core::naming::ServiceKey;
 use quorate_core::time::Revision;
 use quorate_raft::error::{ProposeError, ReadError};

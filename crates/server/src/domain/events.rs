@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_core::key::GroupKey;
-use quorate_core::kind::history;
-use quorate_core::kind::namespace::Namespace;
+use quorate_core::model::history;
+use quorate_core::model::namespace::Namespace;
 use quorate_core::naming::ServiceKey;
-use quorate_core::naming::registry::set::SetId;
+use quorate_core::naming::registry::node_records::SetId;
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
@@ -23,7 +23,7 @@ use quorate_raft::types::NodeId;
 use tokio::sync::watch;
 use tokio::time::interval;
 
-use crate::access::{Action, Area, Caller};
+use crate::auth::{Action, Area, Caller};
 
 /// Interval between checks for changes, which also limits how often a page is woken.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);

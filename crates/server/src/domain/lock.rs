@@ -9,17 +9,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::command::{Command, Reply};
 use quorate_core::key::PUBLIC_NAMESPACE;
-use quorate_core::kind::cell::{KvEntry, KvKey, KvOp, Mutation, Precondition, Table};
+use quorate_core::model::kv::{KvEntry, KvKey, KvOp, Mutation, Precondition, Table};
 use quorate_core::store::State;
 use quorate_core::time::{MonotonicTime, Revision};
 use quorate_raft::node::Node;
-use quorate_raft::status::Role;
+use quorate_raft::node::status::Role;
 use tokio::time::{Instant, sleep};
 
 use super::config::propose;
-use crate::access::rules::LOCK_GROUP;
-use crate::access::{Allowed, Resource, ResourceKind, ResourcePath, Write};
-use crate::failure::{OperationError, Subject};
+use super::error::{OperationError, Subject};
+use crate::auth::policy::LOCK_GROUP;
+use crate::auth::{Allowed, Resource, ResourceKind, ResourcePath, Write};
 
 /// Maximum lease time (`nacos.lock.max_expire_time`).
 pub(crate) const MAX_TTL: Duration = Duration::from_mins(30);

@@ -9,10 +9,10 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
+use super::cancel::Cancellation;
 use super::config::propose;
-use super::waited::Cancellation;
-use crate::access::{Action, Area, Caller};
-use crate::failure::{OperationError, Subject};
+use super::error::{OperationError, Subject};
+use crate::auth::{Action, Area, Caller};
 
 /// A namespace as it appears in listings.
 #[derive(Debug, Clone, PartialEq, Eq)]

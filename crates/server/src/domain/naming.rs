@@ -1,24 +1,36 @@
 //! Protocol-independent operations on services and instances. Ephemeral instances go to this node's
 //! registry and are visible at once. Everything else is replicated as KV entries.
+//!
+//! - [`instances`], [`services`], [`batch_update`], [`health`], [`switches`]: the operations.
+//! - [`search`], [`publishers`], [`service_info`]: queries and cached instance lists.
+//! - [`records`]: the replicated records.
+//! - [`state`]: the state of the background tasks, which are [`subscribe`], [`udp_push`],
+//!   [`health_check`] and [`metadata_gc`].
 
-pub(crate) mod agreed;
-pub(crate) mod clients;
-pub(crate) mod found;
+pub(crate) mod batch_update;
 pub(crate) mod health;
+pub(crate) mod health_check;
 pub(crate) mod instances;
+pub(crate) mod metadata_gc;
+pub(crate) mod publishers;
+pub(crate) mod records;
+pub(crate) mod search;
+pub(crate) mod service_info;
 pub(crate) mod services;
-pub(crate) mod several;
+pub(crate) mod state;
+pub(crate) mod subscribe;
 pub(crate) mod switches;
+pub(crate) mod udp_push;
 
 use hyper::StatusCode;
 use quorate_core::command::{Command, Reply};
-use quorate_core::kind::cell::KvOp;
+use quorate_core::model::kv::KvOp;
 use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::config::propose;
-use crate::failure::{OperationError, Subject};
+use super::error::{OperationError, Subject};
 
 /// The reason a naming operation failed.
 #[derive(Debug, thiserror::Error)]

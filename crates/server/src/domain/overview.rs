@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use quorate_raft::node::Node;
 
+use super::cancel::Cancellation;
 use super::namespace;
-use super::naming::{agreed, services};
-use super::waited::Cancellation;
-use crate::access::Caller;
+use super::naming::{records, services};
+use crate::auth::Caller;
 
 /// The counts for one namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(crate) fn count(node: &Node, caller: &Caller, cancellation: &Cancellation) -
     let mut counts = Counts { configs: configs.values().sum(), ..Counts::default() };
     let mut services_in: BTreeMap<String, usize> = BTreeMap::new();
     for key in cancellation.until_canceled(services::all(node, caller, None, cancellation)) {
-        let instances = agreed::snapshot(node, &key).instances;
+        let instances = records::snapshot(node, &key).instances;
         counts.services += 1;
         counts.instances += instances.len();
         counts.healthy_instances += instances.iter().filter(|it| it.healthy).count();

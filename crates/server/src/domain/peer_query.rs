@@ -9,16 +9,16 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
 use crate::audit::AuditFilter;
-use crate::machine;
+use crate::platform::cpu_stats;
 
 /// A query to a peer. Config keys are in their stored form.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum PeerQuery {
-    /// Returns [`crate::operations::listeners::ClientHashes`] by address.
+    /// Returns [`crate::domain::config::listeners::ClientHashes`] by address.
     ListenersOfKey(String),
-    /// Returns [`crate::operations::listeners::ClientHashes`] by key.
+    /// Returns [`crate::domain::config::listeners::ClientHashes`] by key.
     ListenersOfIp(String),
-    /// Returns [`crate::operations::listeners::ListenerCounts`] for each key.
+    /// Returns [`crate::domain::config::listeners::ListenerCounts`] for each key.
     CountListeners(Vec<String>),
     /// Like `CountListeners`, but first waits until listeners have been notified of `revision`.
     CountListenersAt {
@@ -27,7 +27,7 @@ pub(crate) enum PeerQuery {
         /// The revision to wait for.
         revision: u64,
     },
-    /// Returns the [`crate::operations::listeners::ListenerCounts`] for a dry run.
+    /// Returns the [`crate::domain::config::listeners::ListenerCounts`] for a dry run.
     AffectedListeners {
         key: String,
         /// MD5 of the new content.
@@ -35,7 +35,7 @@ pub(crate) enum PeerQuery {
         /// Kind and expression of a gray release's rule.
         rule: Option<(String, String)>,
     },
-    /// Returns [`crate::operations::clients::ListenerList`].
+    /// Returns [`crate::domain::config::listener_clients::ListenerList`].
     ClientsOfKey {
         key: String,
         /// Maximum number of clients to list.
@@ -91,7 +91,7 @@ pub(crate) struct Load {
     /// The host's one-minute load average.
     pub(crate) load: String,
     /// The host's CPU utilization, from 0 to 1.
-    #[serde(default = "machine::unknown")]
+    #[serde(default = "cpu_stats::unknown")]
     pub(crate) cpu: f64,
 }
 

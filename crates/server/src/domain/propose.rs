@@ -2,14 +2,14 @@
 //! retries until the deadline.
 
 use quorate_core::command::Command;
-use quorate_core::kind::cell::KvOp;
+use quorate_core::model::kv::KvOp;
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::config::propose;
-use crate::failure::{OperationError, Subject};
+use super::error::{OperationError, Subject};
 
 /// Atomically commits the writes that `decide` derives from the state, and returns its result with
 /// the revision. If there are no writes, nothing is proposed.

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use quorate_raft::room::ConnectionLimiter;
+use quorate_raft::node::connection_limit::ConnectionLimiter;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// File descriptors reserved for the log, the store, snapshots, listeners and outgoing connections.

@@ -24,8 +24,8 @@ pub(crate) use self::rejection::explain_handshake_error;
 
 use self::expiry::ExpiryMonitor;
 use self::files::{TlsFileError, TlsFiles, TlsPaths};
-use crate::metrics::Metrics;
-use crate::sockets::is_localhost;
+use super::fd_limit::is_localhost;
+use crate::telemetry::metrics::Metrics;
 
 /// Timeout for the first byte, and separately for the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

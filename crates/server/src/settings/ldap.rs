@@ -7,9 +7,10 @@ use hyper::Uri;
 use rustls::pki_types::CertificateDer;
 
 use super::reader::SettingsReader;
-use super::{file, quantity};
-use crate::access::{BindAccount, LdapSettings};
-use crate::tls::files::client_config;
+use super::units;
+use crate::auth::{BindAccount, LdapSettings};
+use crate::codec::encoding;
+use crate::platform::tls::files::client_config;
 
 const URL: &str = "ldap_url";
 const USER_ATTRIBUTE: &str = "ldap_user_attribute";
@@ -26,7 +27,7 @@ impl SettingsReader {
         let revalidation_interval = self.duration("ldap_ask_every", 1_000..=86_400_000, 300_000);
         let user_attribute = self.value(USER_ATTRIBUTE, |text| Ok(text.trim().to_owned()));
         let group_base = self.value("ldap_group_base", parse_dn);
-        let depth = |text: &str| quantity::count(text, &(0..=MAX_NESTED_GROUP_DEPTH));
+        let depth = |text: &str| units::count(text, &(0..=MAX_NESTED_GROUP_DEPTH));
         let nested_group_depth = self.value("ldap_nested_group_depth", depth).unwrap_or(0);
         if let Some(name) = user_attribute.as_ref().filter(|name| !is_attribute_name(name)) {
             self.reject(USER_ATTRIBUTE, &format!("{name:?} is not an attribute name, such as uid"));
@@ -137,7 +138,7 @@ fn is_attribute_name(text: &str) -> bool {
 }
 
 fn password(path: &str) -> Result<(PathBuf, String), String> {
-    let text = file::password(path.as_ref())?;
+    let text = encoding::password(path.as_ref())?;
     if text.is_empty() { Err(format!("{path} is empty")) } else { Ok((path.into(), text)) }
 }
 

@@ -1,26 +1,6 @@
 //! The `log` and `log_format` settings.
 
-use tracing::level_filters::LevelFilter;
-
-/// Format of log lines.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LogFormat {
-    /// Human-readable text.
-    Text,
-    /// One JSON object per line.
-    Json,
-}
-
-/// Returns whether a filter contains neither a level nor one of Quorate's targets. A misspelled
-/// level such as `warning` parses as a target, which would disable all logging.
-pub(crate) fn is_mistyped_level(filter: &str) -> bool {
-    !filter.split(',').map(str::trim).any(|part| {
-        let is_level = part.parse::<LevelFilter>().is_ok();
-        let is_target =
-            ["quorate", "openraft", "config-"].iter().any(|name| part.starts_with(name));
-        is_level || is_target || part.contains(['=', '[', ':'])
-    })
-}
+use crate::telemetry::logging::LogFormat;
 
 pub(super) fn filter(text: &str) -> Result<String, String> {
     match tracing_subscriber::EnvFilter::try_new(text) {
@@ -43,6 +23,7 @@ pub(super) fn parse_format(text: &str) -> Result<LogFormat, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::telemetry::logging::is_mistyped_level;
 
     #[test]
     fn mistyped_level_is_detected_but_accepted() {

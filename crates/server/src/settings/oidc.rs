@@ -6,8 +6,8 @@ use std::sync::Arc;
 use rustls::pki_types::CertificateDer;
 
 use super::reader::SettingsReader;
-use crate::access::{ClientSecrets, IssuerFiles};
-use crate::tls::files;
+use crate::auth::{ClientSecrets, IssuerFiles};
+use crate::platform::tls::files;
 
 impl SettingsReader {
     /// Reads both files. Returns the CA certificates as they are at startup, and the reloadable state.

@@ -6,16 +6,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::kind::history;
-use quorate_raft::trim::HistoryRetention;
+use quorate_core::model::history;
+use quorate_raft::node::history_retention::HistoryRetention;
 
 use super::endpoint::Endpoint;
-use super::names::SettingNames;
-use super::settings::RawSettings;
-use super::{ClusterSecret, JoinOnly, quantity};
-use crate::tls::Tls;
-use crate::tls::files::{CLIENT_SETTINGS, PEER_SETTINGS, TlsFileError, TlsPaths};
-use crate::tls::peers::PeerTls;
+use super::schema::RawSettings;
+use super::source_names::SettingNames;
+use super::{ClusterSecret, JoinOnly, units};
+use crate::platform::tls::Tls;
+use crate::platform::tls::files::{CLIENT_SETTINGS, PEER_SETTINGS, TlsFileError, TlsPaths};
+use crate::platform::tls::peers::PeerTls;
 
 /// Takes values from [`RawSettings`]. An invalid value is recorded and replaced by the default, so
 /// that validation can continue.
@@ -59,12 +59,12 @@ impl SettingsReader {
         allowed: RangeInclusive<u64>,
         default: u64,
     ) -> u64 {
-        self.value(key, |text| quantity::size_bytes(text, &allowed)).unwrap_or(default)
+        self.value(key, |text| units::size_bytes(text, &allowed)).unwrap_or(default)
     }
 
     /// Reads a limit for which 0 means unlimited.
     pub(super) fn optional_limit(&mut self, key: &'static str) -> Option<usize> {
-        let count = self.value(key, |text| quantity::count(text, &(0..=10_000_000)));
+        let count = self.value(key, |text| units::count(text, &(0..=10_000_000)));
         count.filter(|count| *count > 0)
     }
 
@@ -77,7 +77,7 @@ impl SettingsReader {
     ) -> Duration {
         let (min, max) = allowed.into_inner();
         let allowed = Duration::from_millis(min)..=Duration::from_millis(max);
-        self.value(key, |text| quantity::duration(text, &allowed))
+        self.value(key, |text| units::duration(text, &allowed))
             .unwrap_or(Duration::from_millis(default))
     }
 
@@ -105,7 +105,7 @@ impl SettingsReader {
     /// derived. `listen_all` affects only the first.
     pub(super) fn http_listen(&mut self) -> (Endpoint, Endpoint) {
         let default = Endpoint::loopback(8848);
-        let all = self.value("listen_all", quantity::parse_bool).unwrap_or(false);
+        let all = self.value("listen_all", units::parse_bool).unwrap_or(false);
         match self.value("http_listen", Endpoint::parse) {
             Some(http) => (http.clone(), http),
             None if all && self.are_valid(&["http_listen"]) => (Endpoint::wildcard(8848), default),
@@ -254,7 +254,7 @@ impl SettingsReader {
         let HistoryRetention { max_age: keep, versions } = HistoryRetention::default();
         let default = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
         let keep = self.duration("history_keep", 60_000..=87_600 * 3_600_000, default);
-        let configured = self.value("history_versions", |text| quantity::count(text, &(1..=max)));
+        let configured = self.value("history_versions", |text| units::count(text, &(1..=max)));
         let versions = configured.and_then(|count| u32::try_from(count).ok()).unwrap_or(versions);
         HistoryRetention { max_age: keep, versions }
     }

@@ -1,10 +1,10 @@
 //! Collects the raw values of the settings from flags, environment variables and the file.
 //!
-//! [`SETTINGS`] defines the settings, and `config.rs` validates their values.
+//! [`SETTINGS`] defines the settings, and the parent module validates their values.
 
-mod catalog;
+pub(crate) mod catalog;
 #[cfg(test)]
-mod documents;
+mod generated_docs;
 mod spelling;
 
 use std::collections::BTreeMap;

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use super::file::decode_text;
-use crate::access::NacosTokenKey;
+use crate::auth::NacosTokenKey;
+use crate::codec::encoding::decode_text;
 
 /// The secret that all nodes share. `Debug` redacts it.
 #[derive(Clone)]

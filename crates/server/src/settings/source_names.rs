@@ -1,6 +1,6 @@
 //! Names each setting as the user set it: as a flag, an environment variable or a file key.
 
-use super::settings::flag_name;
+use super::schema::flag_name;
 
 /// Source names of the settings that were set.
 #[derive(Debug, Clone, Default)]

@@ -1,9 +1,9 @@
 //! Tests of settings validation and its error messages.
 
 mod certificates;
-mod named;
+mod setting_names;
 
-use super::settings::SETTINGS;
+use super::schema::SETTINGS;
 use super::*;
 
 /// Validates settings that are given as flags and their values.
@@ -56,8 +56,8 @@ fn secret_file(content: &[u8]) -> tempfile::NamedTempFile {
 fn defaults_match_catalog() {
     let settings = settings(&[]).unwrap();
     let written = |key| SETTINGS.iter().find(|setting| setting.key == key).unwrap().default;
-    let size = |key| quantity::size_bytes(written(key), &(0..=u64::MAX)).unwrap();
-    let time = |key| quantity::duration(written(key), &(Duration::ZERO..=Duration::MAX)).unwrap();
+    let size = |key| units::size_bytes(written(key), &(0..=u64::MAX)).unwrap();
+    let time = |key| units::duration(written(key), &(Duration::ZERO..=Duration::MAX)).unwrap();
     assert_eq!(settings.data_dir.to_str(), Some(written("data_dir")));
     assert_eq!(settings.http_listen.to_string(), written("http_listen"));
     assert_eq!((settings.log.as_str(), settings.log_format), (written("log"), LogFormat::Text));

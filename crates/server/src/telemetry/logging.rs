@@ -7,9 +7,7 @@ use parking_lot::Mutex;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
-use crate::client_log;
-use crate::config::settings::default_value;
-use crate::config::{LogFormat, Settings, is_mistyped_level};
+use super::{client_log, legacy_targets};
 
 /// Targets that are disabled unless the filter names them. The client log and the persistence trace
 /// write a line per request, so a global level does not enable them.
@@ -37,17 +35,37 @@ struct Levels {
     reload: Reload,
 }
 
-/// Installs the global subscriber, which writes to stdout with the configured filter.
+/// Format of log lines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LogFormat {
+    /// Human-readable text.
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
+/// Returns whether a filter contains neither a level nor one of Quorate's targets. A misspelled
+/// level such as `warning` parses as a target, which would disable all logging.
+pub(crate) fn is_mistyped_level(filter: &str) -> bool {
+    !filter.split(',').map(str::trim).any(|part| {
+        let is_level = part.parse::<LevelFilter>().is_ok();
+        let is_target =
+            ["quorate", "openraft", "config-"].iter().any(|name| part.starts_with(name));
+        is_level || is_target || part.contains(['=', '[', ':'])
+    })
+}
+
+/// Installs the global subscriber, which writes to stdout with the filter `log`. If `log` has a
+/// mistyped level, `default_log` applies as well.
 ///
 /// # Errors
 /// A subscriber is already installed, or the filter is invalid.
-pub(crate) fn install(node_settings: &Settings) -> anyhow::Result<()> {
-    let (log, is_mistyped) = (&node_settings.log, is_mistyped_level(&node_settings.log));
-    let settings =
-        if is_mistyped { format!("{},{log}", default_value("log")) } else { log.clone() };
+pub(crate) fn install(log: &str, default_log: &str, format: LogFormat) -> anyhow::Result<()> {
+    let is_mistyped = is_mistyped_level(log);
+    let settings = if is_mistyped { format!("{default_log},{log}") } else { log.to_owned() };
     let filter = EnvFilter::try_new(filter(&settings, &BTreeMap::new()))?;
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false);
-    let (installed, reload): (_, Reload) = match node_settings.log_format {
+    let (installed, reload): (_, Reload) = match format {
         LogFormat::Text => {
             let builder = builder.with_filter_reloading();
             let handle = builder.reload_handle();
@@ -81,12 +99,12 @@ fn modules(log: &str) -> &'static [&'static str] {
         "core-raft" | "naming-raft" => &["quorate_raft", "openraft"],
         _ if log.starts_with("naming-") => &[
             "quorate_core::naming",
-            "quorate_raft::instances",
-            concat!(env!("CARGO_CRATE_NAME"), "::naming"),
+            "quorate_raft::ephemeral",
+            concat!(env!("CARGO_CRATE_NAME"), "::domain::naming"),
         ],
         _ if log.starts_with("config-") => &["quorate_core", env!("CARGO_CRATE_NAME")],
         "core" | "core-auth" | "core-cluster" | "core-distro" => &["quorate_raft"],
-        _ if log.starts_with("remote") => &[concat!(env!("CARGO_CRATE_NAME"), "::grpc")],
+        _ if log.starts_with("remote") => &[concat!(env!("CARGO_CRATE_NAME"), "::api::grpc")],
         _ => &[],
     }
 }
@@ -112,12 +130,20 @@ pub(crate) fn set_level(log: &str, level: &str) -> Result<(), String> {
 fn filter(settings: &str, overrides: &BTreeMap<&'static str, LevelFilter>) -> String {
     let off = OFF_UNLESS_NAMED.iter().map(|module| format!("{module}=off,"));
     let overrides = overrides.iter().map(|(module, level)| format!(",{module}={level}"));
-    off.chain([settings.to_owned()]).chain(overrides).collect()
+    legacy_targets::translate(
+        &off.chain([settings.to_owned()]).chain(overrides).collect::<String>(),
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn filter_translates_earlier_module_paths() {
+        let filter = filter("warn,quorate::grpc=debug", &BTreeMap::new());
+        assert!(filter.split(',').any(|part| part == "quorate::api::grpc=debug"), "{filter}");
+    }
 
     #[test]
     fn runtime_levels_override_settings() {

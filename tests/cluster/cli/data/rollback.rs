@@ -3,8 +3,8 @@
 use serde_json::json;
 
 use super::Cli;
+use crate::auth::authorization::{AuthCluster, admin_ok};
 use crate::harness::Cluster;
-use crate::rights::{AuthCluster, admin_ok};
 
 /// Writes `content` to each `NAMESPACE/GROUP/DATA-ID` in one revision, and returns that revision.
 async fn apply(cli: &Cli, names: &[&str], content: &str) -> u64 {

@@ -8,8 +8,8 @@ use super::{
     Follow, LOGIN, NAMESPACES, assert_both, assert_contents, config, content, full_pass, publish,
     publish_beta, with_faults,
 };
+use crate::cli::migrate::{MigrationFixture, call};
 use crate::harness::{Client, READY_TIMEOUT, quorate_with, within};
-use crate::migrate::{MigrationFixture, call};
 
 #[tokio::test]
 async fn follow_keeps_listed_configs_when_reads_report_them_missing() {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::{LARGE_BYTES, SmallDisk, on_small_disks};
+use crate::config::long_poll::{hold_polls, poll_response};
 use crate::harness::{
     Cluster, Key, ListenEntry, Options, READY_TIMEOUT, ReadConsistency, timed, wait_until,
 };
-use crate::poll::{hold_polls, poll_response};
 
 /// Fills every disk, and waits until every node rejects writes at once.
 async fn fill_all(disks: &[SmallDisk], cluster: &Cluster) {

@@ -4,10 +4,10 @@ use bytes::Bytes;
 
 use crate::content::{ContentType, Md5};
 use crate::key::GroupKey;
-use crate::wire::{self, RecordError, md5_from_wire};
-use crate::write::{
+use crate::proposal::{
     Cause, ExpectedMd5, Presence, WriteSource, expected_from_wire, expected_to_wire,
 };
+use crate::proto::{self, RecordError, md5_from_wire};
 
 /// The config metadata in a publish command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -55,7 +55,7 @@ pub struct Publish {
 }
 
 impl Publish {
-    pub(crate) fn to_wire(&self) -> wire::PublishConfig {
+    pub(crate) fn to_wire(&self) -> proto::PublishConfig {
         let Self { key, content, md5, content_type, metadata, source, expected, presence, cause } =
             self;
         let (cause, cause_of) = cause.code();
@@ -69,7 +69,7 @@ impl Publish {
             encrypted_data_key,
             keeps_type,
         } = metadata.clone();
-        wire::PublishConfig {
+        proto::PublishConfig {
             key: key.as_str().to_owned(),
             content: content.clone(),
             md5: Bytes::copy_from_slice(&md5.0),
@@ -92,7 +92,7 @@ impl Publish {
         }
     }
 
-    pub(crate) fn from_wire(publish: wire::PublishConfig) -> Result<Self, RecordError> {
+    pub(crate) fn from_wire(publish: proto::PublishConfig) -> Result<Self, RecordError> {
         Ok(Self {
             key: GroupKey::from_record(&publish.key)?,
             content: publish.content,
@@ -138,10 +138,10 @@ impl Remove {
         Self { key, source, expected: None, presence: Presence::Any, cause: Cause::Publish }
     }
 
-    pub(crate) fn to_wire(&self) -> wire::RemoveConfig {
+    pub(crate) fn to_wire(&self) -> proto::RemoveConfig {
         let Self { key, source, expected, presence, cause } = self;
         let (cause, cause_of) = cause.code();
-        wire::RemoveConfig {
+        proto::RemoveConfig {
             key: key.as_str().to_owned(),
             writer_user: source.user.clone(),
             writer_ip: source.ip.clone(),
@@ -152,7 +152,7 @@ impl Remove {
         }
     }
 
-    pub(crate) fn from_wire(remove: wire::RemoveConfig) -> Result<Self, RecordError> {
+    pub(crate) fn from_wire(remove: proto::RemoveConfig) -> Result<Self, RecordError> {
         Ok(Self {
             key: GroupKey::from_record(&remove.key)?,
             source: WriteSource { user: remove.writer_user, ip: remove.writer_ip },
@@ -183,17 +183,17 @@ impl ChangeItem {
         }
     }
 
-    pub(crate) fn to_wire(&self) -> wire::ChangeItem {
-        use wire::change_item::Item;
+    pub(crate) fn to_wire(&self) -> proto::ChangeItem {
+        use crate::proto::change_item::Item;
         let item = match self {
             Self::Publish(publish) => Item::Publish(publish.to_wire()),
             Self::Remove(remove) => Item::Remove(remove.to_wire()),
         };
-        wire::ChangeItem { item: Some(item) }
+        proto::ChangeItem { item: Some(item) }
     }
 
-    pub(crate) fn from_wire(item: wire::ChangeItem) -> Result<Self, RecordError> {
-        use wire::change_item::Item;
+    pub(crate) fn from_wire(item: proto::ChangeItem) -> Result<Self, RecordError> {
+        use crate::proto::change_item::Item;
         Ok(match item.item.ok_or(RecordError::UnknownKind)? {
             Item::Publish(publish) => Self::Publish(Publish::from_wire(publish)?),
             Item::Remove(remove) => Self::Remove(Remove::from_wire(remove)?),

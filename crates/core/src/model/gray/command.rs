@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::{GrayRule, rule_from_wire};
 use crate::content::Md5;
 use crate::key::GroupKey;
-use crate::wire::{self, RecordError, md5_from_wire};
-use crate::write::{ExpectedMd5, WriteSource, expected_from_wire, expected_to_wire};
+use crate::proposal::{ExpectedMd5, WriteSource, expected_from_wire, expected_to_wire};
+use crate::proto::{self, RecordError, md5_from_wire};
 
 /// A command that creates or replaces a gray release.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,9 +30,9 @@ pub struct PublishGray {
 }
 
 impl PublishGray {
-    pub(crate) fn to_wire(&self) -> wire::PublishGray {
+    pub(crate) fn to_wire(&self) -> proto::PublishGray {
         let Self { key, rule, content, md5, app, encrypted_data_key, source, expected } = self;
-        wire::PublishGray {
+        proto::PublishGray {
             key: key.as_str().to_owned(),
             rule_kind: match rule {
                 GrayRule::Beta(_) => 0,
@@ -49,7 +49,7 @@ impl PublishGray {
         }
     }
 
-    pub(crate) fn from_wire(publish: wire::PublishGray) -> Result<Self, RecordError> {
+    pub(crate) fn from_wire(publish: proto::PublishGray) -> Result<Self, RecordError> {
         Ok(Self {
             key: GroupKey::from_record(&publish.key)?,
             rule: rule_from_wire(publish.rule_kind, publish.expression.into_boxed_str())?,
@@ -76,9 +76,9 @@ pub struct RemoveGray {
 }
 
 impl RemoveGray {
-    pub(crate) fn to_wire(&self) -> wire::RemoveGray {
+    pub(crate) fn to_wire(&self) -> proto::RemoveGray {
         let Self { key, name, source } = self;
-        wire::RemoveGray {
+        proto::RemoveGray {
             key: key.as_str().to_owned(),
             name: name.clone(),
             writer_user: source.user.clone(),
@@ -86,7 +86,7 @@ impl RemoveGray {
         }
     }
 
-    pub(crate) fn from_wire(remove: wire::RemoveGray) -> Result<Self, RecordError> {
+    pub(crate) fn from_wire(remove: proto::RemoveGray) -> Result<Self, RecordError> {
         Ok(Self {
             key: GroupKey::from_record(&remove.key)?,
             name: remove.name,

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
-use super::set::{Delta, SetId};
+use super::node_records::{Delta, SetId};
 use super::{RecordData, Registration};
 use crate::naming::instance::{Instance, InstanceAddress, InstanceId, Metadata};
 use crate::naming::key::{ClientId, ServiceKey};
-use crate::wire::RecordError;
+use crate::proto::RecordError;
 
 /// The generated messages.
 #[expect(unreachable_pub, reason = "generated")]

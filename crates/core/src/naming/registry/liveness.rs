@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::set::{SetId, SyncState};
+use super::node_records::{SetId, SyncState};
 use super::{RecordData, Registration, Registry, RegistryState};
 use crate::naming::instance::{Instance, InstanceAddress, Metadata};
 use crate::naming::key::{ClientId, ServiceKey};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::liveness::HeartbeatTimeouts;
-use super::set::{NodeRecords, SetId, SyncState};
+use super::node_records::{NodeRecords, SetId, SyncState};
 use super::{RecordData, RecordState, Registration, Registry, RegistryState};
 use crate::naming::instance::InstanceAddress;
 use crate::naming::key::{ClientId, ServiceKey};

@@ -6,8 +6,8 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::liveness::HeartbeatResult;
-use super::set::Delta;
-use super::silent::OrphanPolicy;
+use super::node_records::Delta;
+use super::orphans::OrphanPolicy;
 use super::*;
 
 const ORPHAN_POLICY: OrphanPolicy = OrphanPolicy {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::set::SetId;
+use super::node_records::SetId;
 use super::{RecordData, RecordState, Registration, Registry, RegistryState};
 use crate::naming::instance::{Instance, InstanceAddress};
 use crate::naming::key::{ClientId, ServiceKey};

@@ -6,9 +6,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::crash;
-use crate::files::{LOST_AND_FOUND, retry_on_fd_exhaustion};
-use crate::removal::{discard, is_discarded};
+use crate::failpoint;
+use crate::file_io::slow_delete::{discard, is_discarded};
+use crate::file_io::{LOST_AND_FOUND, retry_on_fd_exhaustion};
 
 /// Number of corrupt directories kept for diagnosis.
 const MAX_QUARANTINED: usize = 2;
@@ -122,9 +122,9 @@ pub(super) fn swap_in(dir: &Path) -> io::Result<()> {
     if dir.exists() {
         fs::rename(dir, retired(dir))?;
     }
-    crash::point("store-rebuild-old-moved");
+    failpoint::point("store-rebuild-old-moved");
     fs::rename(rebuild_dir(dir), dir)?;
-    crash::point("store-rebuild-named");
+    failpoint::point("store-rebuild-named");
     sync_parent(dir)?;
     remove(&retired(dir))
 }
@@ -288,7 +288,7 @@ pub(super) fn clear_open_attempts(dir: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::removal::tests::names;
+    use crate::file_io::slow_delete::tests::names;
 
     #[test]
     fn prepare_dir_migrates_layout_of_earlier_release() {

@@ -12,9 +12,9 @@ use crate::command::{
 };
 use crate::content::{ContentType, Md5};
 use crate::key::{GroupKey, NamespaceId};
-use crate::kind::cell::{KvKey, KvOp, Mutation, Precondition, Table};
-use crate::kind::gray::GrayRule;
-use crate::kind::history::HistoryRecord;
+use crate::model::gray::GrayRule;
+use crate::model::history::HistoryRecord;
+use crate::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
 use crate::store::{State, Store};
 use crate::time::{LogTime, Revision, Timestamp};
 

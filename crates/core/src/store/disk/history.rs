@@ -13,8 +13,8 @@
 //! that a tombstone never precedes a copy of its entry, so tombstones can be dropped with their
 //! file.
 
-mod part;
-mod spool;
+mod appender;
+mod record;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
@@ -22,13 +22,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub(in crate::store) use self::part::{FileRecord, RecordLocation};
-use self::part::{HistoryFile, RecordReader};
-pub(in crate::store) use self::spool::HistoryAppender;
-use super::{StorageError, folder};
-use crate::crash;
-use crate::files::retry_on_fd_exhaustion;
-use crate::kind::history;
+pub(in crate::store) use self::appender::HistoryAppender;
+pub(in crate::store) use self::record::{FileRecord, RecordLocation};
+use self::record::{HistoryFile, RecordReader};
+use super::{StorageError, directory};
+use crate::failpoint;
+use crate::file_io::retry_on_fd_exhaustion;
+use crate::model::history;
 use crate::store::HistoryEntry;
 
 const FILE_NAME: &str = "history";
@@ -142,7 +142,7 @@ impl HistoryFiles {
         applied: Option<u64>,
         records: Vec<Arc<HistoryEntry>>,
     ) -> Result<Self, StorageError> {
-        folder::remove_file(&dir.join(LEGACY_TEMP_FILE))?;
+        directory::remove_file(&dir.join(LEGACY_TEMP_FILE))?;
         let (mut live, mut live_bytes) = (BTreeMap::new(), 0);
         let mut existing: BTreeMap<u32, Arc<HistoryFile>> = BTreeMap::new();
         // Loading already validated everything up to the last live record.
@@ -279,10 +279,10 @@ impl HistoryFiles {
             .checked_add(1)
             .ok_or(StorageError::Malformed("history: the file number overflowed"))?;
         let next = HistoryAppender::create(&file_path(&self.dir, number), number)?;
-        folder::sync_dir(&self.dir)?;
+        directory::sync_dir(&self.dir)?;
         let previous = std::mem::replace(&mut self.newest, next);
         self.older.push_back((previous.file, previous.end));
-        crash::point("history-rolled");
+        failpoint::point("history-rolled");
         Ok(())
     }
 
@@ -326,7 +326,7 @@ impl HistoryFiles {
         let is_empty = to_copy.len() == 0;
         self.to_copy = Some(to_copy);
         self.commit()?;
-        crash::point("history-copied");
+        failpoint::point("history-copied");
         Ok(is_empty)
     }
 
@@ -339,9 +339,9 @@ impl HistoryFiles {
     pub(super) fn drop_oldest(&mut self) -> Result<(), StorageError> {
         self.to_copy = None;
         if let Some((file, bytes)) = self.older.pop_front() {
-            folder::remove_file(&file_path(&self.dir, file.number))?;
+            directory::remove_file(&file_path(&self.dir, file.number))?;
             self.unlinked.push((file, bytes));
-            crash::point("history-deleted");
+            failpoint::point("history-deleted");
         }
         Ok(())
     }
@@ -357,7 +357,7 @@ impl HistoryFiles {
         let unreferenced = self.unlinked.iter().position(|(file, _)| Arc::strong_count(file) == 1);
         let Some(at) = unreferenced else { return Ok(false) };
         let (file, bytes) = self.unlinked.swap_remove(at);
-        let remaining = bytes.saturating_sub(folder::TRUNCATE_STEP_BYTES);
+        let remaining = bytes.saturating_sub(directory::TRUNCATE_STEP_BYTES);
         if remaining > 0 {
             file.file.set_len(remaining)?;
             self.unlinked.push((file, remaining));

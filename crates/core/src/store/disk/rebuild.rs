@@ -4,10 +4,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::tree::SledTree;
+use super::sled_tree::SledTree;
 use super::writer::{MergedBatch, WriterShared};
-use super::{DiskOptions, StorageError, folder, rows};
-use crate::crash;
+use super::{DiskOptions, StorageError, directory, rows};
+use crate::failpoint;
 use crate::store::{State, Store};
 
 /// Bytes written between pauses. This limits a rebuild to 50 MiB/s, so that it does not stall Raft
@@ -35,9 +35,9 @@ pub(super) fn rebuild(
     shared: &WriterShared,
 ) -> Result<(SledTree, State), StorageError> {
     // The old directory is stale or corrupt, and it may be filling the disk, so delete it first.
-    folder::remove_slowly(dir, PAUSE)?;
-    let new_dir = folder::rebuild_dir(dir);
-    folder::remove(&new_dir)?;
+    directory::remove_slowly(dir, PAUSE)?;
+    let new_dir = directory::rebuild_dir(dir);
+    directory::remove(&new_dir)?;
     let tree = SledTree::create(&new_dir, options)?;
     let mut state = store.snapshot();
     let next_record = state.all_history().next_back().map_or(0, |entry| entry.id + 1);
@@ -55,8 +55,8 @@ pub(super) fn rebuild(
     }
     tree.sync(&new_dir)?;
     let history = tree.into_history();
-    crash::point("store-rebuild-written");
-    folder::swap_in(dir)?;
+    failpoint::point("store-rebuild-written");
+    directory::swap_in(dir)?;
     let tree = SledTree::open(dir, options, |_| Ok(history.moved_to(dir)))?;
     Ok((tree, state))
 }
@@ -100,7 +100,7 @@ impl Rebuild<'_> {
             if bytes >= BYTES_PER_PAUSE {
                 bytes = 0;
                 self.tree.commit_staged(std::mem::take(&mut batch))?;
-                crash::point("store-rebuild-half");
+                failpoint::point("store-rebuild-half");
                 self.pause()?;
             }
         }

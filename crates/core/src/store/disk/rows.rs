@@ -14,10 +14,10 @@ use prost::Message as _;
 
 use super::StorageError;
 use crate::key::GroupKey;
-use crate::kind::cell::{self, KvKey};
-use crate::kind::{config, gray, namespace, origin};
+use crate::model::kv::{self, KvKey};
+use crate::model::{config, dedup, gray, namespace};
+use crate::proto::{self, RecordError};
 use crate::store::RowChange;
-use crate::wire::{self, RecordError};
 
 /// The version of this layout.
 pub(super) const FORMAT: u32 = 1;
@@ -103,12 +103,12 @@ pub(super) fn key_for_change(change: &RowChange) -> Vec<u8> {
 pub(super) fn encode_change(change: &RowChange) -> (Vec<u8>, Option<Bytes>) {
     let row = match change {
         RowChange::Config(key, value) => value.as_ref().map(|value| config::row(key, value)),
-        RowChange::Origin(id, value) => value.as_ref().map(|value| origin::row(*id, value)),
+        RowChange::Origin(id, value) => value.as_ref().map(|value| dedup::row(*id, value)),
         RowChange::Gray(key, _, value) => value.as_ref().map(|value| gray::row(key, value)),
         // History is not stored in sled.
         RowChange::History(..) => None,
         RowChange::Namespace(_, value) => value.as_ref().map(|value| namespace::row(value)),
-        RowChange::Kv(key, value) => value.as_ref().map(|value| cell::row(key, value)),
+        RowChange::Kv(key, value) => value.as_ref().map(|value| kv::row(key, value)),
     };
     (key_for_change(change), row)
 }
@@ -279,19 +279,19 @@ fn insert(
 
 /// Returns the sled key for an encoded row.
 pub(super) fn key_for_row(row: Bytes) -> Result<Vec<u8>, StorageError> {
-    let row = wire::Row::decode(row).map_err(RecordError::from)?;
+    let row = proto::Row::decode(row).map_err(RecordError::from)?;
     match row.row.ok_or(RecordError::UnknownKind)? {
-        wire::row::Row::Config(row) => {
+        proto::row::Row::Config(row) => {
             Ok(config_key(&GroupKey::from_record(&row.key).map_err(RecordError::from)?))
         }
-        wire::row::Row::Origin(row) => Ok(origin_key(row.origin)),
-        wire::row::Row::Gray(row) => {
+        proto::row::Row::Origin(row) => Ok(origin_key(row.origin)),
+        proto::row::Row::Gray(row) => {
             let key = GroupKey::from_record(&row.key).map_err(RecordError::from)?;
             let name = row.gray.ok_or(RecordError::Field("gray"))?.name;
             Ok(gray_key(&key, &name))
         }
-        wire::row::Row::History(row) => Ok(history_key(row.id)),
-        wire::row::Row::Namespace(row) => Ok(namespace_key(&row.id)),
-        wire::row::Row::Cell(row) => Ok(kv_key(&cell::from_row(row)?.0)),
+        proto::row::Row::History(row) => Ok(history_key(row.id)),
+        proto::row::Row::Namespace(row) => Ok(namespace_key(&row.id)),
+        proto::row::Row::Cell(row) => Ok(kv_key(&kv::from_row(row)?.0)),
     }
 }

@@ -12,8 +12,8 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::rows::{self, Body, EntryValue, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
-use super::tree::{decode_applied_index, open_db, read_header};
-use super::{DiskOptions, StorageError, past};
+use super::sled_tree::{decode_applied_index, open_db, read_header};
+use super::{DiskOptions, StorageError, history};
 use crate::store::{State, StateBuilder};
 
 /// Minimum and maximum size of a slice, in bytes.
@@ -61,7 +61,7 @@ pub(super) fn read_sliced(
     if totals != expected {
         return Err(StorageError::Malformed("totals"));
     }
-    for entry in past::read(dir, decode_applied_index(&header)?)?.into_values() {
+    for entry in history::read(dir, decode_applied_index(&header)?)?.into_values() {
         builder.history(entry);
     }
     Ok(builder.finish(&header)?)

@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use prost::Message as _;
 
-use super::past::HistoryFiles;
+use super::history::HistoryFiles;
 use super::rows::{self, FORMAT, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
 use super::writer::MergedBatch;
-use super::{DiskOptions, StorageError, folder};
-use crate::crash;
+use super::{DiskOptions, StorageError, directory};
 use crate::store::{HistoryEntry, RowChange, State};
-use crate::wire;
+use crate::{failpoint, proto};
 
 /// Interval of sled's background flush.
 const FLUSH_EVERY_MS: u64 = 500;
@@ -184,7 +183,7 @@ impl SledTree {
             self.db.flush()?;
             self.log.sync_data()?;
             self.history_files.sync()?;
-            crash::point("history-durable");
+            failpoint::point("history-durable");
             self.history_files.drop_oldest()?;
         }
         Ok(())
@@ -195,13 +194,13 @@ impl SledTree {
         self.db.flush()?;
         self.log.sync_data()?;
         // Also sync the other files and the directory entries.
-        Ok(folder::sync_tree(dir)?)
+        Ok(directory::sync_tree(dir)?)
     }
 }
 
 pub(super) fn open_db(dir: &Path, options: &DiskOptions) -> Result<sled::Db, StorageError> {
     if dir.exists() {
-        folder::remove_generating(dir)?;
+        directory::remove_generating(dir)?;
     }
     let config = sled::Config::new()
         .path(dir)
@@ -240,6 +239,6 @@ pub(super) fn read_header(db: &sled::Db) -> Result<HeaderRow, StorageError> {
 
 pub(super) fn decode_applied_index(header: &[u8]) -> Result<Option<u64>, StorageError> {
     let header =
-        wire::StoreHeader::decode(header).map_err(|_| StorageError::Malformed("header"))?;
+        proto::StoreHeader::decode(header).map_err(|_| StorageError::Malformed("header"))?;
     Ok(header.has_applied.then_some(header.applied_index))
 }

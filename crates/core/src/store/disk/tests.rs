@@ -1,9 +1,9 @@
-//! Tests of the on-disk store: round trips, disk failures and invalid directories. See [`damage`]
-//! for crashes and corruption, [`past`] for history, and [`cleaning`] for history compaction.
+//! Tests of the on-disk store: round trips, disk failures and invalid directories. See [`corruption`]
+//! for crashes and corruption, [`history`] for history, and [`compaction`] for history compaction.
 
-mod cleaning;
-mod damage;
-mod past;
+mod compaction;
+mod corruption;
+mod history;
 mod zero_bytes;
 
 use std::fs;
@@ -14,12 +14,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use proptest::prelude::*;
 
+use super::fixtures::{BatchSource, assert_same, command, key, noise, publish, remove};
 use super::rebuild::write_diff;
-use super::sample::{BatchSource, assert_same, command, key, noise, publish, remove};
-use super::tree::{SledTree, catch_sled_panic};
-use super::{DiskError, DiskOptions, DiskStore, LoadResult, folder, scan};
+use super::sled_tree::{SledTree, catch_sled_panic};
+use super::{DiskError, DiskOptions, DiskStore, LoadResult, directory, scan};
 use crate::command::Command;
-use crate::removal;
+use crate::file_io::slow_delete;
 use crate::store::State;
 
 fn options() -> DiskOptions {
@@ -342,13 +342,13 @@ fn interrupted_swaps_are_finished() {
         let temp_dir = tempfile::tempdir().unwrap();
         let dir = temp_dir.path().join("sled");
         for name in left {
-            let path = folder::sibling(&dir, name);
+            let path = directory::sibling(&dir, name);
             fs::create_dir(&path).unwrap();
             fs::write(path.join("name"), name).unwrap();
         }
-        folder::finish_swap(&dir).unwrap();
+        directory::finish_swap(&dir).unwrap();
         assert_eq!(fs::read_to_string(dir.join("name")).unwrap(), want, "{left:?}");
-        removal::delete_discarded(temp_dir.path(), &mut || Ok(())).unwrap();
+        slow_delete::delete_discarded(temp_dir.path(), &mut || Ok(())).unwrap();
         assert_eq!(fs::read_dir(temp_dir.path()).unwrap().count(), 1, "{left:?}");
     }
 }
@@ -362,7 +362,7 @@ fn quarantine_keeps_newest_two_copies() {
         let target = DiskStore::quarantine(&dir).unwrap();
         assert_eq!(target, temp_dir.path().join(format!("sled.bad.{round}")));
     }
-    removal::delete_discarded(temp_dir.path(), &mut || Ok(())).unwrap();
+    slow_delete::delete_discarded(temp_dir.path(), &mut || Ok(())).unwrap();
     let mut names: Vec<_> =
         fs::read_dir(temp_dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     names.sort();
@@ -375,7 +375,7 @@ fn store_is_unusable_after_repeated_interrupted_opens() {
     let dir = temp_dir.path().join("sled");
     run(async { write_commands(&dir, (0..10).map(nth_command).collect()).await });
     for _ in 0..3 {
-        assert!(folder::record_open_attempt(&dir).unwrap());
+        assert!(directory::record_open_attempt(&dir).unwrap());
     }
     assert!(matches!(DiskStore::load(&dir, &options()), LoadResult::Unusable { .. }));
     DiskStore::quarantine(&dir).unwrap();

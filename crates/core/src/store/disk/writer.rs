@@ -13,12 +13,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::past::HistoryFiles;
+use super::history::HistoryFiles;
 use super::queue::{Message, Queue, QueuePermit};
 use super::rebuild::{rebuild, write_diff};
-use super::tree::{CompactionNeed, SledTree, catch_sled_panic, decode_applied_index};
-use super::{Batch, DiskError, DiskOptions, StorageError, change_bytes, folder, rows};
-use crate::crash;
+use super::sled_tree::{CompactionNeed, SledTree, catch_sled_panic, decode_applied_index};
+use super::{Batch, DiskError, DiskOptions, StorageError, change_bytes, directory, rows};
+use crate::failpoint;
 use crate::store::{HistoryEntry, RowChange, Store};
 
 /// Time without a batch after which the disk is considered idle.
@@ -186,17 +186,17 @@ impl DiskWriter {
 
     fn start(&mut self, history: Vec<Arc<HistoryEntry>>) {
         let opened = catch_sled_panic(|| {
-            if folder::is_absent(&self.dir)? {
+            if directory::is_absent(&self.dir)? {
                 let built = rebuild(&self.dir, &self.options, &Store::default(), &self.shared);
                 return built.map(|(tree, _)| tree);
             }
-            if !folder::record_open_attempt(&self.dir)? {
+            if !directory::record_open_attempt(&self.dir)? {
                 return Err(StorageError::OpenInterrupted);
             }
             let tree = SledTree::open(&self.dir, &self.options, |applied| {
                 HistoryFiles::open(&self.dir, self.options.history_file_bytes, applied, history)
             });
-            folder::clear_open_attempts(&self.dir)?;
+            directory::clear_open_attempts(&self.dir)?;
             tree
         });
         self.install_tree(opened);
@@ -244,7 +244,7 @@ impl DiskWriter {
         });
         match written {
             Ok(()) => {
-                crash::point("store-batch-written");
+                failpoint::point("store-batch-written");
                 let applied = tree.applied();
                 self.set_written_index(applied);
             }

@@ -13,9 +13,9 @@ use super::{
     BLOCK_BYTES, END_MAGIC, MAGIC, MAX_ROW_BYTES, SnapshotFileError, SnapshotFileHeader,
     SnapshotFileInfo, State, VERSION,
 };
-use crate::files::retry_on_fd_exhaustion;
+use crate::file_io::retry_on_fd_exhaustion;
+use crate::proto::RecordError;
 use crate::store::StateBuilder;
-use crate::wire::RecordError;
 
 /// Maximum size of the header block. The membership takes a few kilobytes.
 const MAX_HEADER_BYTES: usize = 16 * 1024 * 1024;

@@ -9,9 +9,9 @@ use super::{
     BLOCK_BYTES, END_MAGIC, MAX_ROW_BYTES, SnapshotFileError, finish_rename, fuzz_block, read,
     read_header, verify, write,
 };
-use crate::removal;
+use crate::file_io::slow_delete;
 use crate::store::State;
-use crate::store::disk::sample::{assert_same, command, noise, publish, state_after};
+use crate::store::disk::fixtures::{assert_same, command, noise, publish, state_after};
 
 fn snapshot_bytes(state: &State) -> Vec<u8> {
     let temp_dir = tempfile::tempdir().unwrap();
@@ -164,7 +164,7 @@ fn write_fails_on_full_disk() {
     let path = temp_dir.path().join("a.snap");
     std::os::unix::fs::symlink("/dev/full", &path).unwrap();
     assert!(matches!(write(&small(), 1, &path, |_| Ok(())), Err(SnapshotFileError::Io { .. })));
-    removal::delete_discarded(temp_dir.path(), &mut || Ok(())).unwrap();
+    slow_delete::delete_discarded(temp_dir.path(), &mut || Ok(())).unwrap();
     assert_eq!(fs::read_dir(temp_dir.path()).unwrap().count(), 0);
 }
 

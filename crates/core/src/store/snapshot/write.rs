@@ -12,11 +12,11 @@ use super::{
     BLOCK_BYTES, END_MAGIC, MAGIC, MAX_ROW_BYTES, SnapshotFileError, SnapshotFileHeader,
     SnapshotFileInfo, State, VERSION, block,
 };
-use crate::crash;
-use crate::files::retry_on_fd_exhaustion;
-use crate::removal::discard;
-use crate::store::disk::folder;
-use crate::wire::{self, encode_exact};
+use crate::failpoint;
+use crate::file_io::retry_on_fd_exhaustion;
+use crate::file_io::slow_delete::discard;
+use crate::proto::{self, encode_exact};
+use crate::store::disk::directory;
 
 /// The fastest zstd level, because the writer may share two cores with the entire server.
 const ZSTD_LEVEL: i32 = 1;
@@ -55,8 +55,8 @@ pub fn write(
 /// Returns [`SnapshotFileError::Io`] if the rename or the directory sync fails.
 pub fn finish_rename(tmp: &Path, path: &Path) -> Result<(), SnapshotFileError> {
     fs::rename(tmp, path).map_err(SnapshotFileError::io(path, "rename to"))?;
-    crash::point("snapshot-named");
-    folder::sync_parent(path).map_err(SnapshotFileError::io(path, "sync the directory of"))
+    failpoint::point("snapshot-named");
+    directory::sync_parent(path).map_err(SnapshotFileError::io(path, "sync the directory of"))
 }
 
 struct SnapshotFileWriter<P> {
@@ -86,8 +86,10 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
     }
 
     fn state(mut self, state: &State, cluster_id: u64) -> io::Result<SnapshotFileInfo> {
-        let header =
-            encode_exact(&wire::SnapshotHeader { cluster_id, store_header: state.header_record() });
+        let header = encode_exact(&proto::SnapshotHeader {
+            cluster_id,
+            store_header: state.header_record(),
+        });
         let file_header = SnapshotFileHeader::decode(header.clone()).map_err(io::Error::other)?;
         self.out.extend_from_slice(&MAGIC);
         self.out.extend_from_slice(&VERSION.to_le_bytes());

@@ -11,14 +11,14 @@ use crate::command::{
     RemoveNamespace, Reply, SetNamespace, TrimHistory, WriteSource,
 };
 use crate::key::GroupKey;
-use crate::kind::cell::{
+use crate::model::cluster::ClusterMetadata;
+use crate::model::config::{self, ConfigEntry, PreparedConfigs};
+use crate::model::gray::{self, GrayReleases};
+use crate::model::history::{self, HistoryPayload, HistoryRecord, Operation};
+use crate::model::kv::{
     AUTH_MODE_KEY, AUTH_MODE_UNSET, KvKey, KvOp, MAX_KV_ENTRIES, Mutation, Precondition, Table,
 };
-use crate::kind::cluster::ClusterMetadata;
-use crate::kind::config::{self, ConfigEntry, PreparedConfigs};
-use crate::kind::gray::{self, GrayReleases};
-use crate::kind::history::{self, HistoryPayload, HistoryRecord, Operation};
-use crate::kind::namespace::{MAX_NAMESPACES, Namespace};
+use crate::model::namespace::{MAX_NAMESPACES, Namespace};
 use crate::store::HistoryEntry;
 use crate::time::{LogTime, Revision};
 

@@ -9,14 +9,14 @@ use std::sync::Arc;
 
 use super::{DigestSum, State, StateHeader};
 use crate::key::GroupKey;
-use crate::kind::cluster::ClusterMetadata;
-use crate::kind::config::{self, ConfigEntry};
-use crate::kind::gray::{self, GrayReleases};
-use crate::kind::{cell, history, namespace, origin};
+use crate::model::cluster::ClusterMetadata;
+use crate::model::config::{self, ConfigEntry};
+use crate::model::gray::{self, GrayReleases};
+use crate::model::{dedup, history, kv, namespace};
+use crate::proto::{self, RecordError};
 use crate::store::HistoryEntry;
-use crate::store::disk::past::HistoryAppender;
+use crate::store::disk::history::HistoryAppender;
 use crate::time::{self, LogTime, MonotonicTime, Revision};
-use crate::wire::{self, RecordError};
 
 /// A builder that loads a state row by row.
 #[derive(Debug, Default)]
@@ -74,19 +74,19 @@ impl StateBuilder {
     /// # Errors
     /// Returns [`RecordError`] if the row is malformed or unknown to this release.
     pub fn row(&mut self, bytes: Bytes) -> Result<(), RecordError> {
-        let row = wire::Row::decode(bytes)?;
+        let row = proto::Row::decode(bytes)?;
         match row.row.ok_or(RecordError::UnknownKind)? {
-            wire::row::Row::Config(row) => {
+            proto::row::Row::Config(row) => {
                 let (key, entry) = config::from_row(row)?;
                 let digest = entry.digest(&key);
                 self.state.config_hash = self.state.config_hash.wrapping_add(digest);
                 self.configs.push((key, entry));
             }
-            wire::row::Row::Origin(row) => {
-                let (id, origin) = origin::from_row(row)?;
+            proto::row::Row::Origin(row) => {
+                let (id, origin) = dedup::from_row(row)?;
                 self.state.origins.insert(id, Arc::new(origin));
             }
-            wire::row::Row::Gray(row) => {
+            proto::row::Row::Gray(row) => {
                 let (key, gray) = gray::from_row(row)?;
                 self.state.extra.add(gray.digest(&key));
                 let existing = self.state.grays.get(&key);
@@ -94,17 +94,17 @@ impl StateBuilder {
                     self.state.grays.insert(key, releases);
                 }
             }
-            wire::row::Row::Namespace(row) => {
+            proto::row::Row::Namespace(row) => {
                 let namespace = namespace::from_row(row)?;
                 self.state.extra.add(namespace.digest());
                 self.state.namespaces.insert(namespace.id.clone(), Arc::new(namespace));
             }
-            wire::row::Row::Cell(row) => {
-                let (key, kv_entry) = cell::from_row(row)?;
+            proto::row::Row::Cell(row) => {
+                let (key, kv_entry) = kv::from_row(row)?;
                 self.state.extra.add(kv_entry.digest(&key));
                 self.state.kv_entries.insert(key, Arc::new(kv_entry));
             }
-            wire::row::Row::History(row) => {
+            proto::row::Row::History(row) => {
                 let history_entry = self.history(HistoryEntry::in_memory(history::from_row(row)?));
                 self.spool(&history_entry);
             }
@@ -121,7 +121,7 @@ impl StateBuilder {
             tracing::warn!(%error, "cannot flush the temporary history file; keeping the newest history in memory");
         }
         self.state.configs = build_packed_map(self.configs);
-        let header = wire::StoreHeader::decode(header)?;
+        let header = proto::StoreHeader::decode(header)?;
         let has_monotonic_time = header.feature_level >= time::LEVEL;
         self.state.header = StateHeader {
             applied: header.has_applied.then_some((header.applied_term, header.applied_index)),

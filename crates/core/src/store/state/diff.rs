@@ -7,7 +7,7 @@ use imbl::ordmap::DiffItem;
 
 use super::{RowChange, State};
 use crate::key::GroupKey;
-use crate::kind::gray::{GrayRelease, GrayReleases};
+use crate::model::gray::{GrayRelease, GrayReleases};
 use crate::store::HistoryEntry;
 
 /// Returns the key of a diff item and its value in the newer map.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use crate::key::GroupKey;
-use crate::kind::history::{MAX_VERSIONS, TrimHistory};
+use crate::model::history::{MAX_VERSIONS, TrimHistory};
 use crate::store::HistoryEntry;
 use crate::time::LogTime;
 

@@ -1,7 +1,7 @@
 //! Tests with wrong wall clocks. Expiry must depend only on monotonic cluster time.
 
 use super::*;
-use crate::kind::cell::{KvKey, KvOp, Mutation, Precondition, Table};
+use crate::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
 use crate::time::{LEVEL, MAX_SKEW_MS, MonotonicTime};
 
 const HOUR: u64 = 3_600_000;
@@ -93,7 +93,7 @@ fn monotonic_time_follows_wall_clock_below_its_level() {
     assert!(!fixture.try_lock(BASE_TIME - HOUR, 8));
     assert_eq!(fixture.state.header().monotonic, MonotonicTime(BASE_TIME));
     // The header must match that of releases without monotonic cluster time.
-    let header: crate::wire::StoreHeader =
+    let header: crate::proto::StoreHeader =
         prost::Message::decode(fixture.state.header_record()).unwrap();
     assert_eq!((header.time_ms, header.steady_ms), (BASE_TIME, 0));
     assert_eq!(fixture.reload().header(), fixture.state.header());

@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 
+use crate::codec::{decode_proposal, encode_command, encode_proposal, encode_reply};
 use crate::command::{
     Cause, ChangeItem, Command, ConfigMetadata, ExpectedMd5, Presence, Proposal, ProposalId,
     Publish, PublishGray, Remove, RemoveGray, RemoveNamespace, SetNamespace, TrimHistory,
@@ -15,11 +16,10 @@ use crate::command::{
 };
 use crate::content::{ContentType, Md5};
 use crate::key::{GroupKey, NamespaceId};
-use crate::kind::cell::{KvKey, KvOp, Mutation, Precondition, Table};
-use crate::kind::gray::GrayRule;
-use crate::kind::history::MAX_VERSIONS;
-use crate::record::{decode_proposal, encode_command, encode_proposal, encode_reply};
-use crate::store::disk::past::FileRecord;
+use crate::model::gray::GrayRule;
+use crate::model::history::MAX_VERSIONS;
+use crate::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
+use crate::store::disk::history::FileRecord;
 use crate::store::{State, StateBuilder};
 use crate::time::{LogTime, MonotonicTime, Revision, Timestamp};
 

@@ -4,8 +4,8 @@
 use super::*;
 use crate::command::{PublishGray, RemoveGray, RemoveNamespace, SetNamespace};
 use crate::key::NamespaceId;
-use crate::kind::gray::{ClientLabels, GrayRule, MAX_GRAY_RELEASES};
-use crate::kind::history::{MAX_VERSIONS, Operation};
+use crate::model::gray::{ClientLabels, GrayRule, MAX_GRAY_RELEASES};
+use crate::model::history::{MAX_VERSIONS, Operation};
 
 pub(super) fn rule(number: u8) -> GrayRule {
     match number % 4 {
@@ -139,7 +139,7 @@ fn history_evicts_oldest_by_count_and_age() {
 
 #[test]
 fn history_evicts_oldest_by_total_size() {
-    use crate::kind::history::MAX_BYTES;
+    use crate::model::history::MAX_BYTES;
     let mut fixture = HistoryFixture::new();
     // All gray releases share one content buffer, which keeps this test's memory low.
     let command = gray(1, rule(0), &"x".repeat(32 * 1024 * 1024));
@@ -158,7 +158,7 @@ fn history_size_counts_gray_address_lists() {
     for _ in 0..10 {
         fixture.apply(gray(1, GrayRule::Beta("10.0.0.1,".repeat(7000).into()), "x"));
     }
-    let each = 63_000 + 1 + crate::kind::history::OVERHEAD_BYTES;
+    let each = 63_000 + 1 + crate::model::history::OVERHEAD_BYTES;
     assert_eq!(fixture.state.history_bytes(), 10 * each);
     assert_eq!(fixture.state.history_excess(10 * each, 1000), None);
     assert_eq!(fixture.state.history_excess(0, 3).map(|trim| trim.limit), Some(3));
@@ -175,7 +175,7 @@ fn history_size_counts_gray_address_lists() {
 /// Released versions do not count address lists in apply, and replicas must stay identical.
 #[test]
 fn apply_evicts_no_history_for_gray_address_lists() {
-    use crate::kind::history::{MAX_BYTES, OVERHEAD_BYTES};
+    use crate::model::history::{MAX_BYTES, OVERHEAD_BYTES};
     let mut fixture = HistoryFixture::new();
     let content = "x".repeat(usize::try_from(MAX_BYTES / 64 - OVERHEAD_BYTES).unwrap());
     let command = gray(1, rule(0), &content);

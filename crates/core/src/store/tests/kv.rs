@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::command::Outcome;
-use crate::kind::cell::{AUTH_MODE_KEY, KvKey, KvOp, Mutation, Precondition, Table};
+use crate::model::kv::{AUTH_MODE_KEY, KvKey, KvOp, Mutation, Precondition, Table};
 use crate::time::MonotonicTime;
 
 fn key(name: &str) -> KvKey {

@@ -1,4 +1,4 @@
-//! This node's state in a cluster ID conflict. [`super::decide`] detects and resolves conflicts.
+//! This node's state in a cluster ID conflict. [`super`] detects and resolves conflicts.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -26,7 +26,7 @@ impl ConflictState {
     }
 
     /// Returns whether this node is leaving its cluster.
-    pub(super) fn is_leaving(&self) -> bool {
+    pub(in crate::membership) fn is_leaving(&self) -> bool {
         self.is_leaving.load(Ordering::SeqCst)
     }
 

@@ -1,4 +1,4 @@
-//! This node's identity in handshakes, and the record of completed handshakes. [`super::hello`]
+//! This node's identity in handshakes, and the record of completed handshakes. [`super`]
 //! schedules them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::Notified, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::met::{Incarnation, PeerHello};
+use crate::membership::incarnations::{Incarnation, PeerHello};
+use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_from_wire, member_to_wire};
 use crate::peer::{Credentials, client, wire, wrong_port};
-use crate::release::{FEATURE_LEVEL, RELEASE};
 use crate::types::{LogId, Member, NodeId};
 
 /// Maximum number of callers queued for a hello.
@@ -93,7 +93,11 @@ impl LocalNode {
 
 /// Explains to an operator why a hello to `address` failed. `remedy` applies if the node is
 /// unreachable.
-pub(super) fn explain_failed_hello(address: &str, status: &tonic::Status, remedy: &str) -> String {
+pub(in crate::membership) fn explain_failed_hello(
+    address: &str,
+    status: &tonic::Status,
+    remedy: &str,
+) -> String {
     let use_peer_port = wrong_port::REMEDY;
     if wrong_port::is_cause_of(status) {
         format!("{address} is not a peer port: {use_peer_port}")

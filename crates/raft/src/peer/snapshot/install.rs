@@ -7,10 +7,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Status;
 
+use super::Prefix;
 use super::receiver::{ReceiveAction, SnapshotChunk, storage_error_status};
-use super::{Prefix, wire};
-use crate::inner::NodeState;
+use crate::node::state::NodeState;
 use crate::peer::codec::vote_to_wire;
+use crate::peer::wire;
 use crate::snapshot::RaftSnapshot;
 use crate::types::{SnapshotMeta, Vote};
 

@@ -7,17 +7,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use quorate_core::files::read_range;
+use quorate_core::file_io::read_range;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::underway::{LogRetentionGuard, STALL_TIMEOUT};
-use super::{meta_from_wire, wire};
+use super::meta_from_wire;
+use super::transfers::{LogRetentionGuard, STALL_TIMEOUT};
 use crate::host::Host;
-use crate::peer::Client;
 use crate::peer::codec::vote_from_wire;
+use crate::peer::{Client, wire};
 use crate::snapshot::{IncomingSnapshot, RaftSnapshot, SnapshotDir};
 use crate::types::Vote;
 

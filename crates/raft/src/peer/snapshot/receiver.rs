@@ -10,14 +10,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_core::crash;
-use quorate_core::removal::discard;
+use quorate_core::failpoint;
+use quorate_core::file_io::slow_delete::discard;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{Prefix, meta_from_wire, wire};
+use super::{Prefix, meta_from_wire};
 use crate::peer::codec::{MalformedMessage, vote_from_wire};
+use crate::peer::wire;
 use crate::snapshot::SnapshotDir;
 use crate::types::{LogId, SnapshotMeta, Vote};
 
@@ -111,7 +112,7 @@ impl Partial {
         // Flush each chunk, so that the final sync is short.
         self.file.sync_data()?;
         self.received = self.received.extended_by(bytes);
-        crash::point("install-chunk-written");
+        failpoint::point("install-chunk-written");
         Ok(())
     }
 

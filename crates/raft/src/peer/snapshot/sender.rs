@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use quorate_core::files::read_range;
+use quorate_core::file_io::read_range;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
-use super::underway::{LogRetentionGuard, STALL_TIMEOUT};
-use super::{Prefix, wire};
+use super::Prefix;
+use super::transfers::{LogRetentionGuard, STALL_TIMEOUT};
 use crate::host::Host;
 use crate::peer::codec::vote_from_wire;
+use crate::peer::wire;
 use crate::types::Vote;
 
 /// The peer's pending response to one chunk.

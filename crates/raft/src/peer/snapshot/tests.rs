@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
 use super::receiver::{ReceiveAction, SnapshotChunk, SnapshotReceiver};
-use super::underway::SnapshotTransfers;
+use super::transfers::SnapshotTransfers;
 use super::*;
 use crate::host::Host;
 use crate::snapshot::SnapshotDir;
@@ -156,7 +156,7 @@ impl Peer {
 
     /// Returns the names of all files.
     fn files(&self) -> Vec<String> {
-        removal::delete_discarded(self.temp_dir.path(), &mut || Ok(())).unwrap();
+        slow_delete::delete_discarded(self.temp_dir.path(), &mut || Ok(())).unwrap();
         let entries = std::fs::read_dir(self.temp_dir.path()).unwrap();
         entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
     }

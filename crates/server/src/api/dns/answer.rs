@@ -9,13 +9,13 @@ use hickory_proto::op::{Edns, Header, Message, MessageType, OpCode, Query, Respo
 use hickory_proto::rr::rdata::{A, AAAA, SOA, SRV};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable, BinEncoder};
-use quorate_core::naming::listing::InstanceFilter;
+use quorate_core::naming::filter::InstanceFilter;
 use quorate_core::naming::{Instance, ServiceKey};
 
 use super::names::{NameResolver, Resolution, StaleIndex, address_name};
-use crate::access::{Allowed, Caller, Read};
-use crate::app::App;
-use crate::operations::naming::services;
+use crate::api::state::App;
+use crate::auth::{Allowed, Caller, Read};
+use crate::domain::naming::services;
 
 /// TTL of positive and negative responses, in seconds.
 const TTL: u32 = 5;

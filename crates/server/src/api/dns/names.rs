@@ -19,15 +19,15 @@ use std::time::Duration;
 use hickory_proto::rr::Name;
 use parking_lot::Mutex;
 use quorate_core::key::PUBLIC_NAMESPACE;
-use quorate_core::kind::cell::SEPARATOR;
+use quorate_core::model::kv::SEPARATOR;
 use quorate_core::naming::ServiceKey;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::access::{Action, Caller, Resource, ResourceKind, ResourcePath};
-use crate::app::{App, ScanError};
-use crate::operations::naming::services;
-use crate::operations::waited::Cancellation;
+use crate::api::state::{App, ScanError};
+use crate::auth::{Action, Caller, Resource, ResourceKind, ResourcePath};
+use crate::domain::cancel::Cancellation;
+use crate::domain::naming::services;
 
 /// Minimum age of the index before a miss rebuilds it. A new service resolves immediately with its
 /// exact spelling, and after this time in any letter case.

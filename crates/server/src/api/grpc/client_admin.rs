@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::Server;
 use super::connection::Connection;
-use super::wire::{JsonObject, push};
+use super::payload::{JsonObject, push};
 
 /// Timeout for a client's response.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);

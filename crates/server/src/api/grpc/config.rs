@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_core::command::{ConfigMetadata, ExpectedMd5, WriteSource};
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::{ClientLabels, GrayRule};
+use quorate_core::model::gray::{ClientLabels, GrayRule};
 use quorate_core::store::ResolvedConfig;
 use quorate_core::subscribe::Subscriber as _;
 use quorate_core::watch::ClientMd5;
@@ -16,14 +16,14 @@ use quorate_raft::node::Node;
 
 use super::connection::Connection;
 use super::outbox::{TENANT_ABSENT, TENANT_NAMED};
+use super::payload::{GrpcError, JsonObject};
 use super::unary::{HandlerOutput, RequestContext, off_thread};
-use super::wire::{GrpcError, JsonObject};
-use crate::access::{Allowed, Caller, Read, Resource as _};
-use crate::failure::OperationError;
-use crate::operations::config::{self, PublishRequest};
-use crate::parameters;
-use crate::text::fields::{JsonError, JsonFields};
-use crate::text::pairs::encoded;
+use crate::api::params;
+use crate::auth::{Allowed, Caller, Read, Resource as _};
+use crate::codec::form::encoded;
+use crate::codec::lenient_json::{JsonError, JsonFields};
+use crate::domain::config::{self, PublishRequest};
+use crate::domain::error::OperationError;
 
 const NOT_FOUND: u64 = 300;
 const NOT_MODIFIED: u64 = 304;
@@ -58,9 +58,9 @@ impl SentKey {
     /// Runs the parameter check and returns the key.
     fn key(&self) -> Result<GroupKey, GrpcError> {
         let tenant = self.tenant.as_deref().unwrap_or_default();
-        parameters::check_key_parts(tenant, &self.data_id, &self.group)
+        params::check_key_parts(tenant, &self.data_id, &self.group)
             .map_err(|reason| GrpcError::new(INVALID, format!("Param check invalid:{reason}")))?;
-        parameters::key(tenant, &self.data_id, &self.group)
+        params::key(tenant, &self.data_id, &self.group)
             .map_err(|reason| GrpcError::new(INVALID, reason))
     }
 }
@@ -209,9 +209,9 @@ fn read_publish(
     let write_source = write_source(connection, caller, text("src_user")?);
     let checked = || {
         let key = sent_key.key()?;
-        parameters::content(&content).map_err(|reason| GrpcError::new(INVALID, reason))?;
+        params::content(&content).map_err(|reason| GrpcError::new(INVALID, reason))?;
         if let Some(tag) = &tag {
-            parameters::tag(tag).map_err(|reason| GrpcError::new(FAILED, reason))?;
+            params::tag(tag).map_err(|reason| GrpcError::new(FAILED, reason))?;
         }
         Ok(caller.authorize(key)?)
     };

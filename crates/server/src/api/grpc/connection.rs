@@ -1,7 +1,7 @@
 //! The state of one client's TCP connection: its setup, its listeners and its last activity. All of
 //! it is removed when the connection closes.
 
-mod holder;
+mod auth;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use std::task::{Context, Waker};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::ClientLabels;
+use quorate_core::model::gray::ClientLabels;
 use quorate_core::naming::ClientId;
 use quorate_core::subscribe::Subscriber;
 use quorate_core::watch::{ClientMd5, ListenerId, Notification, WaiterId};
@@ -21,13 +21,13 @@ use quorate_raft::node::Node;
 use tokio::sync::Notify;
 use tokio::time::{Duration, Instant, timeout};
 
-pub(super) use self::holder::RevokedResource;
+pub(super) use self::auth::RevokedResource;
 
-use self::holder::ConnectionAuth;
+use self::auth::ConnectionAuth;
 use super::naming::ConnectionServices;
 use super::outbox::Outbox;
-use crate::access::{LastCaller, RequestOrigin};
-use crate::clock;
+use crate::auth::{LastCaller, RequestOrigin};
+use crate::platform::clock;
 
 /// Maximum number of keys that one connection may listen to. Clients spread more than 3000 over
 /// several connections.

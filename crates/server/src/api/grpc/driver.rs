@@ -18,12 +18,12 @@ use tokio::time::{Duration, Instant, timeout};
 
 use super::connection::Connection;
 use super::http2::{ErrorCode, Event, Http2, Message, RequestHeaders};
-use super::inbound::MessageReader;
+use super::message_reader::MessageReader;
+use super::payload::{GrpcError, Payload};
 use super::status::{GrpcCode, Status};
 use super::stream::PushStream;
-use super::wire::{GrpcError, Payload};
 use super::{Server, unary};
-use crate::budget::{Budget, BudgetPermit};
+use crate::platform::memory_budget::{Budget, BudgetPermit};
 
 /// Size of one socket read. A maximum-size frame nearly fits.
 const READ_BYTES: usize = 16 * 1024;

@@ -1,6 +1,6 @@
 //! Fuzzy watch of configs and services. Each written key is matched against this node's few watched
 //! patterns. The pending notifications of each watcher are kept with its connection
-//! ([`FuzzySync`](super::outbox::matching::FuzzySync)).
+//! ([`FuzzySync`](super::outbox::fuzzy_sync::FuzzySync)).
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,15 +14,15 @@ use quorate_raft::node::Node;
 use super::Server;
 use super::connection::Connection;
 use super::outbox::PatternKey;
-use super::outbox::matching::MAX_MATCHES;
+use super::outbox::fuzzy_sync::MAX_MATCHES;
 use super::outbox::topic::{Module, Topic};
+use super::payload::{GrpcError, JsonObject};
 use super::unary::{HandlerOutput, RequestContext};
-use super::wire::{GrpcError, JsonObject};
-use crate::access::Caller;
-use crate::naming::Naming;
-use crate::operations::naming::services;
-use crate::operations::{config, search};
-use crate::text::fields::{JsonError, JsonFields};
+use crate::auth::Caller;
+use crate::codec::lenient_json::{JsonError, JsonFields};
+use crate::domain::config::{self, search};
+use crate::domain::naming::services;
+use crate::domain::naming::state::Naming;
 
 /// Maximum number of patterns per node and module (`nacos.config.fuzzy.watch.max.pattern.count`).
 const MAX_PATTERNS: usize = 20;

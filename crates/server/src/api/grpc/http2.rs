@@ -5,8 +5,6 @@
 //! keeping the connection has no benefit. The memory and work that a client can cause are bounded.
 
 // The paths are explicit because tests/fuzz includes this file.
-#[path = "http2/answers.rs"]
-mod answers;
 #[path = "http2/frame.rs"]
 mod frame;
 #[path = "http2/hpack.rs"]
@@ -15,6 +13,8 @@ mod hpack;
 mod huffman;
 #[path = "http2/message.rs"]
 mod message;
+#[path = "http2/send.rs"]
+mod send;
 #[cfg(test)]
 #[path = "http2/tests.rs"]
 mod tests;

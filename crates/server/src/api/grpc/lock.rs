@@ -4,23 +4,23 @@
 //! can release it. The other types belong to their owner, and waiting clients are notified when the
 //! lock is free.
 
-pub(super) mod waiting;
+pub(super) mod wait_queue;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use self::waiting::Waiter;
+use self::wait_queue::Waiter;
 use super::Server;
 use super::connection::Connection;
+use super::payload::{GrpcError, JsonObject};
 use super::unary::{HandlerOutput, RequestContext};
-use super::wire::{GrpcError, JsonObject};
-use crate::access::{Allowed, Write};
-use crate::failure::OperationError;
-use crate::operations::lock::owned::{self, LockKind};
-use crate::operations::lock::{self, LockName, MAX_TTL, Owner};
-use crate::text::fields::{JsonError, JsonFields};
+use crate::auth::{Allowed, Write};
+use crate::codec::lenient_json::{JsonError, JsonFields};
+use crate::domain::error::OperationError;
+use crate::domain::lock::owned::{self, LockKind};
+use crate::domain::lock::{self, LockName, MAX_TTL, Owner};
 
 /// The lock type without an owner.
 const PLAIN: &str = "NACOS_LOCK";

@@ -7,9 +7,9 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use flate2::read::GzDecoder;
 use prost::Message as _;
 
+use super::payload::Payload;
 use super::status::{GrpcCode, Status};
-use super::wire::Payload;
-use crate::budget::{Budget, BudgetPermit};
+use crate::platform::memory_budget::{Budget, BudgetPermit};
 
 /// Maximum message size, as in Nacos. A config of 10 MiB does not quite fit.
 const MAX_MESSAGE: usize = 10 * 1024 * 1024;
@@ -144,7 +144,7 @@ mod tests {
     use flate2::write::GzEncoder;
 
     use super::*;
-    use crate::grpc::wire::{JsonObject, encode_response};
+    use crate::api::grpc::payload::{JsonObject, encode_response};
 
     fn budget() -> Budget {
         Budget::new(1 << 20)

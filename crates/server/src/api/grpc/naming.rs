@@ -6,24 +6,24 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::naming::filter::InstanceFilter;
 use quorate_core::naming::instance::weight;
-use quorate_core::naming::listing::InstanceFilter;
 use quorate_core::naming::{ClientId, Instance, InstanceAddress, InstanceId, Metadata, ServiceKey};
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::Server;
 use super::connection::{Connection, RevokedResource};
+use super::payload::{GrpcError, JsonObject};
 use super::stream::truncate;
 use super::unary::{HandlerOutput, RequestContext};
-use super::wire::{GrpcError, JsonObject};
-use crate::access::{Allowed, Caller, Read, Write};
-use crate::naming::info::ListFormat;
-use crate::naming::subscribe::{ServiceListener, Subscriber};
-use crate::operations::naming::instances::StaleOverrides;
-use crate::operations::naming::{NamingError, instances, services};
-use crate::parameters::naming as check;
-use crate::text::fields::{JsonError, JsonFields};
+use crate::api::params::naming as check;
+use crate::auth::{Allowed, Caller, Read, Write};
+use crate::codec::lenient_json::{JsonError, JsonFields};
+use crate::domain::naming::instances::{self, StaleOverrides};
+use crate::domain::naming::service_info::ListFormat;
+use crate::domain::naming::subscribe::{ServiceListener, Subscriber};
+use crate::domain::naming::{NamingError, services};
 
 /// Maximum number of services that one connection may register with, or subscribe to.
 const MAX_SERVICES: usize = 100_000;

@@ -6,7 +6,7 @@
 //! notification that arrives while they listen or read. A client that neither listens to the key
 //! again nor reads it is notified again.
 
-pub(super) mod matching;
+pub(super) mod fuzzy_sync;
 pub(super) mod topic;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,11 +20,11 @@ use quorate_core::naming::ServiceKey;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use self::matching::FuzzySync;
+use self::fuzzy_sync::FuzzySync;
 use self::topic::{Module, Topic};
 
 use super::http2::Message;
-use super::wire::{JsonObject, push};
+use super::payload::{JsonObject, push};
 
 /// Timeout for the acknowledgment of a notification.
 const ACK_TIMEOUT: Duration = Duration::from_secs(3);

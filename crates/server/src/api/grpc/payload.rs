@@ -4,11 +4,11 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use prost::{encode_length_delimiter, length_delimiter_len};
 
 use super::http2::Message;
-use crate::access::Denied;
-use crate::budget::COUNTED_BYTES;
+use crate::auth::Denied;
+use crate::platform::memory_budget::COUNTED_BYTES;
 
 #[expect(unreachable_pub, reason = "generated")]
-mod generated {
+pub(crate) mod generated {
     include!(concat!(env!("OUT_DIR"), "/_.rs"));
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use quorate_core::kind::gray::ClientLabels;
+use quorate_core::model::gray::ClientLabels;
 use quorate_core::naming::ServiceKey;
 use tokio::time::Instant;
 
@@ -15,11 +15,11 @@ use super::http2::Message;
 use super::naming::ConnectionServices;
 use super::outbox::PushSource;
 use super::outbox::topic::Topic;
+use super::payload::{JsonObject, Payload, parts, push};
 use super::status::{GrpcCode, Status};
-use super::wire::{JsonObject, Payload, parts, push};
-use super::{Server, fuzzy};
-use crate::naming::info::ListFormat;
-use crate::text::fields::{JsonError, JsonFields};
+use super::{Server, fuzzy_watch};
+use crate::codec::lenient_json::{JsonError, JsonFields};
+use crate::domain::naming::service_info::ListFormat;
 
 /// The server side of a bidirectional stream.
 pub(super) struct PushStream {
@@ -171,7 +171,7 @@ struct PushLookup<'a> {
 
 impl PushSource for PushLookup<'_> {
     fn exists(&self, topic: &Topic) -> bool {
-        fuzzy::exists(&self.server.app.node, topic)
+        fuzzy_watch::exists(&self.server.app.node, topic)
     }
 
     fn info(&self, service: &ServiceKey) -> Option<Bytes> {

@@ -6,17 +6,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Server;
-use super::config::ConfigQuery;
+use super::config::{self, ConfigQuery};
 use super::connection::Connection;
 use super::http2::Message;
 use super::outbox::topic::Module;
-use super::wire::{GrpcError, JsonObject, Payload, encode_response, parts};
-use super::{config, fuzzy, lock, naming};
-use crate::access::{Action, AuthState, AuthUnavailable, Caller, Credentials, RequiredAccess};
-use crate::budget::{BudgetPermit, COUNTED_BYTES};
-use crate::rate::RATE_LIMITED;
-use crate::text::fields::{JsonError, JsonFields};
+use super::payload::{GrpcError, JsonObject, Payload, encode_response, parts};
+use super::{Server, fuzzy_watch, lock, naming};
+use crate::api::rate_limit::RATE_LIMITED;
+use crate::auth::{Action, AuthState, AuthUnavailable, Caller, Credentials, RequiredAccess};
+use crate::codec::lenient_json::{JsonError, JsonFields};
+use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 
 /// Delay of overload responses, which keeps clients from retrying in a tight loop.
 const THROTTLE: Duration = Duration::from_secs(1);
@@ -348,10 +347,10 @@ async fn handle(context: RequestContext<'_>, kind: RequestKind, fields: JsonFiel
         RequestKind::ConfigRemove => Box::pin(config::remove(context, &fields)).await,
         RequestKind::ConfigListen => config::listen(context, &fields),
         RequestKind::ConfigFuzzyWatch => {
-            Box::pin(fuzzy::watch(context, Module::Config, &fields)).await
+            Box::pin(fuzzy_watch::watch(context, Module::Config, &fields)).await
         }
         RequestKind::NamingFuzzyWatch => {
-            Box::pin(fuzzy::watch(context, Module::Naming, &fields)).await
+            Box::pin(fuzzy_watch::watch(context, Module::Naming, &fields)).await
         }
         RequestKind::Instance => Box::pin(naming::handle_instance(context, &fields)).await,
         RequestKind::Instances => Box::pin(naming::handle_batch(context, &fields)).await,

@@ -5,20 +5,20 @@ use std::sync::Arc;
 
 use hyper::Request;
 
-use super::caller;
-use super::client::Client;
-use super::cluster::ClusterRoute;
-use super::manage::{ConfigOperation, ConfigRoute};
-use super::naming::{NamingOperation, NamingRoute};
+use super::audit_subject::{AuditSubject, FailedMarker};
+use super::client_address;
+use super::nacos::admin::{ConfigOperation, ConfigRoute};
+use super::nacos::naming::{NamingOperation, NamingRoute};
+use super::native::cluster::ClusterRoute;
+use super::native::queries::ViewRoute;
+use super::request_context::Client;
 use super::response::Response;
-use super::route::HandlerId;
-use super::subject::{AuditSubject, FailedMarker};
-use super::table::RouteSpec;
-use super::views::ViewRoute;
-use crate::access::{Action, Area, Denied, RequiredAccess};
-use crate::app::App;
+use super::routes::RouteSpec;
+use super::routes::handler::HandlerId;
+use crate::api::state::App;
 use crate::audit::{AuditEvent, AuditLog, Outcome};
-use crate::operations::audit;
+use crate::auth::{Action, Area, Denied, RequiredAccess};
+use crate::domain::access::audit;
 
 /// Returns whether the route is an administrative action that the config history does not cover.
 /// Access control changes write their own audit records.
@@ -65,7 +65,7 @@ impl AuditGuard {
     /// Starts the audit event. Returns `None` if the request is not audited.
     pub(super) fn start<B>(app: &App, client: &Client, request: &Request<B>) -> Option<Self> {
         client.is_audited.then(|| {
-            let actor = caller::actor(app, client, request.headers());
+            let actor = client_address::actor(app, client, request.headers());
             let action = format!("{} {}", request.method(), request.uri().path());
             let (resource, outcome) = (String::new(), Outcome::Unfinished);
             let event = Some(AuditEvent { actor, action, resource, outcome });

@@ -4,9 +4,9 @@ use hyper::http::request::Parts;
 use serde_json::Value;
 
 use super::body;
-use super::client::Client;
+use super::request_context::Client;
 use super::response::Response;
-use crate::text::pairs::FormParams;
+use crate::codec::form::FormParams;
 
 /// The parameters that identify a request's resource. No others are recorded, because they may hold
 /// config content, passwords or tokens.

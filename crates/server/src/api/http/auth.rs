@@ -13,22 +13,22 @@ use hyper::body::{Body, Frame, SizeHint};
 use hyper::header::{CONNECTION, HeaderMap, HeaderValue, USER_AGENT};
 use hyper::{Request, StatusCode};
 
-use super::answering::ResponseFuture;
-use super::audited::{AuditGuard, is_audited, is_replicated};
-use super::client::Client;
+use super::audit_hook::{AuditGuard, is_audited, is_replicated};
+use super::request_context::Client;
 use super::response::{
     EarlyResponse, Response, STARTING, set_retry_after, unavailable, with_cause,
 };
-use super::table::RouteSpec;
-use super::{body, caller, credentials, denial, dispatch};
-use crate::access::{
+use super::response_future::ResponseFuture;
+use super::routes::RouteSpec;
+use super::{body, client_address, credentials, denial, dispatch};
+use crate::api::rate_limit::RATE_LIMITED;
+use crate::api::state::App;
+use crate::auth::{
     AuthState, AuthUnavailable, Caller, Credentials, Denied, LastCaller, RequestOrigin,
-    RequiredAccess, signature,
+    RequiredAccess, request_signing,
 };
-use crate::app::App;
-use crate::budget::BudgetPermit;
-use crate::rate::RATE_LIMITED;
-use crate::text::pairs::FormParams;
+use crate::codec::form::FormParams;
+use crate::platform::memory_budget::BudgetPermit;
 
 /// A request body that is still streaming, or that was buffered to find the credentials in it.
 pub(super) enum RequestBody<B> {
@@ -79,7 +79,7 @@ pub(super) fn authenticate_and_serve<B>(
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    let address = caller::verified_address(app, request.headers(), peer);
+    let address = client_address::verified_address(app, request.headers(), peer);
     if route_spec.required_access != RequiredAccess::Public
         && !app.rate_limiter.allows_address(address)
     {
@@ -158,9 +158,9 @@ fn origin<'a>(
     let is_operator =
         matches!(credentials, Credentials::Token(token) if app.auth.is_operator(token));
     RequestOrigin {
-        address: caller::verified_address(app, headers, peer),
-        client: caller::header(headers, &USER_AGENT).unwrap_or_default(),
-        is_local: is_operator && caller::is_local(headers, peer),
+        address: client_address::verified_address(app, headers, peer),
+        client: client_address::header(headers, &USER_AGENT).unwrap_or_default(),
+        is_local: is_operator && client_address::is_local(headers, peer),
     }
 }
 
@@ -196,7 +196,7 @@ where
     let headers = request.headers();
     let caller = if let Some(credentials) = credentials::signature(request.headers()) {
         let uri = request.uri();
-        let signed = signature::SignedRequest {
+        let signed = request_signing::SignedRequest {
             method: request.method().as_str(),
             path: uri.path_and_query().map_or("/", |path| path.as_str()),
             body: &bytes,
@@ -275,7 +275,7 @@ fn serve<B>(
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    let address = caller::verified_address(app, request.headers(), peer);
+    let address = client_address::verified_address(app, request.headers(), peer);
     let client = Client { peer, address, caller, is_audited: is_audited(route_spec) };
     let Some(audit_guard) = AuditGuard::start(app, &client, &request) else {
         return dispatch::serve(app, client, route_spec, request);

@@ -10,10 +10,10 @@ use hyper::header::{CONTENT_TYPE, HeaderMap};
 use tokio::time::{Instant, timeout_at};
 
 use super::response::{EarlyResponse, error_page, failed};
-use crate::app::App;
-use crate::budget::{Budget, BudgetPermit};
-use crate::failure::OperationError;
-use crate::text::pairs::Form;
+use crate::api::state::App;
+use crate::codec::form::Form;
+use crate::domain::error::OperationError;
+use crate::platform::memory_budget::{Budget, BudgetPermit};
 
 /// Maximum total time to receive a body, even if data keeps arriving.
 const MAX_BODY_TIME: Duration = Duration::from_mins(10);

@@ -5,14 +5,14 @@ use std::net::IpAddr;
 
 use hyper::Uri;
 use hyper::header::{HOST, HeaderMap, HeaderName, HeaderValue, ORIGIN, USER_AGENT};
-use quorate_core::kind::gray::ClientLabels;
+use quorate_core::model::gray::ClientLabels;
 
-use super::client::Client;
 use super::forwarded::{FORWARDED_FOR, REAL_IP, is_forwarded};
-use crate::app::App;
+use super::request_context::Client;
+use crate::api::state::App;
 use crate::audit::Actor;
-use crate::sockets::is_localhost;
-use crate::text::digits;
+use crate::codec::format;
+use crate::platform::fd_limit::is_localhost;
 
 static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 static VIPSERVER_TAG: HeaderName = HeaderName::from_static("vipserver-tag");
@@ -36,7 +36,7 @@ pub(crate) fn ip(headers: &HeaderMap, peer: IpAddr) -> Cow<'_, str> {
     };
     first(&FORWARDED_FOR)
         .or_else(|| first(&REAL_IP))
-        .map_or_else(|| Cow::Owned(digits::address(peer)), Cow::Borrowed)
+        .map_or_else(|| Cow::Owned(format::address(peer)), Cow::Borrowed)
 }
 
 /// Returns the address for audit records and limits, which the client cannot choose.

@@ -12,7 +12,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::Service;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use quorate_raft::room::{ConnectionClass, ConnectionPermit, accept};
+use quorate_raft::node::connection_limit::{ConnectionClass, ConnectionPermit, accept};
 use rustix::net::sockopt::set_tcp_user_timeout;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -21,14 +21,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, info};
 
-use super::answering::ResponseFuture;
 use super::dispatch::{handle, handle_overflow};
+use super::parse_errors::ErrorBodyStream;
 use super::response::Response;
-use super::unreadable::ErrorBodyStream;
-use crate::access::LastCaller;
-use crate::app::App;
-use crate::metrics::Metrics;
-use crate::tls::{AcceptedStream, Protocol};
+use super::response_future::ResponseFuture;
+use crate::api::state::App;
+use crate::auth::LastCaller;
+use crate::platform::tls::{AcceptedStream, Protocol};
+use crate::telemetry::metrics::Metrics;
 
 /// Grace period for in-flight requests at shutdown. Waiting long polls end immediately.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(6);

@@ -13,7 +13,7 @@ use hyper::header::{
     HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH, LOCATION, REFERRER_POLICY, VARY,
 };
 
-use super::caller::header;
+use super::client_address::header;
 use super::response::{Response, TEXT, error_page, respond};
 
 /// URL path of the console.

@@ -8,8 +8,8 @@ use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Request, Uri};
 
 use super::response::{ErrorPageMark, Response, body_bytes};
-use super::route::HandlerId;
-use super::{console, table};
+use super::routes::handler::HandlerId;
+use super::{console, routes};
 
 /// The default context path of Nacos clients. The route table always uses this one.
 pub(super) const DEFAULT_CONTEXT_PATH: &str = "/nacos";
@@ -80,7 +80,7 @@ pub(super) fn restore_path(response: Response, inner: &str, requested: &str) -> 
 pub(super) fn hint(context: &str, method: &Method, path: &str) -> String {
     let path = path.strip_prefix("/-").unwrap_or(path);
     let inner = path.find("/v").and_then(|at| path.get(at..)).unwrap_or_default();
-    let is_known = table::find(method, &format!("{DEFAULT_CONTEXT_PATH}{inner}"), None).route
+    let is_known = routes::find(method, &format!("{DEFAULT_CONTEXT_PATH}{inner}"), None).route
         != HandlerId::Unknown;
     let context = if context.is_empty() { "/" } else { context };
     if path.contains("//") {

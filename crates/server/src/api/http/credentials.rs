@@ -5,11 +5,11 @@ use std::borrow::Cow;
 use hyper::Request;
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName};
 
-use super::caller::header;
-use crate::access::Credentials;
-use crate::access::signature::SCHEME;
-use crate::text::base64;
-use crate::text::pairs::{FormParams, decode};
+use super::client_address::header;
+use crate::auth::Credentials;
+use crate::auth::request_signing::SCHEME;
+use crate::codec::base64;
+use crate::codec::form::{FormParams, decode};
 
 static TOKEN: HeaderName = HeaderName::from_static("accesstoken");
 static NAME: HeaderName = HeaderName::from_static("username");

@@ -4,8 +4,8 @@ use hyper::StatusCode;
 use hyper::header::HeaderName;
 
 use super::response::{Response, error_page, value};
-use crate::access::Denied;
-use crate::text::pairs::encode;
+use crate::auth::Denied;
+use crate::codec::form::encode;
 
 static DENIED: HeaderName = HeaderName::from_static("quorate-denied");
 

@@ -8,21 +8,21 @@ use hyper::header::ALLOW;
 use hyper::http::request::Parts;
 use hyper::{Method, Request, StatusCode};
 
-use super::answering::ResponseFuture;
-use super::client::Client;
-use super::gate::{self, RequestBody};
+use super::auth::{self, RequestBody};
+use super::nacos::config::{v1, v3};
+use super::nacos::{admin, cluster_nodes, legacy_raft, login, naming, prometheus_sd, users};
+use super::native::{access, audit, changes, cluster, locks, oidc_login, queries};
+use super::request_context::Client;
 use super::response::{
     Response, STARTING, TEXT, default_to_no_store, error_page, respond, set_retry_after,
     unavailable, value,
 };
-use super::route::HandlerId;
-use super::table::{self, RouteSpec};
-use super::{
-    audit, body, caller, changes, cluster, console, context, gone, large, locks, login, manage,
-    members, naming, probe, raft, rights, targets, users, v1, v3, views,
-};
-use crate::access::LastCaller;
-use crate::app::App;
+use super::response_future::ResponseFuture;
+use super::routes::handler::HandlerId;
+use super::routes::{self, RouteSpec, deprecated};
+use super::{body, client_address, console, context_path, health, response_budget};
+use crate::api::state::App;
+use crate::auth::LastCaller;
 
 /// Handles one request from `peer`.
 pub(super) fn handle<B>(
@@ -35,14 +35,14 @@ where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     super::forwarded::normalize(&mut request, peer, &app.http);
-    if app.http.context_path == context::DEFAULT_CONTEXT_PATH {
+    if app.http.context_path == context_path::DEFAULT_CONTEXT_PATH {
         return handle_canonical(app, peer, last, request);
     }
     let requested = request.uri().path().to_owned();
-    context::rewrite_request(&app.http.context_path, &mut request);
+    context_path::rewrite_request(&app.http.context_path, &mut request);
     let inner = request.uri().path().to_owned();
     let future = handle_canonical(app, peer, last, request);
-    future.map(move |response| context::restore_path(response, &inner, &requested))
+    future.map(move |response| context_path::restore_path(response, &inner, &requested))
 }
 
 /// Handles a request whose path has been rewritten to the default context path.
@@ -56,11 +56,11 @@ where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     let (method, uri) = (request.method(), request.uri());
-    let spec = table::find(method, uri.path(), uri.query());
+    let spec = routes::find(method, uri.path(), uri.query());
     if let Some(rejection) = reject_early(app, peer, spec, &request) {
         return respond_now(app, spec, rejection);
     }
-    gate::authenticate_and_serve(app, peer, last, spec, request.map(RequestBody::Streaming))
+    auth::authenticate_and_serve(app, peer, last, spec, request.map(RequestBody::Streaming))
 }
 
 /// Calls the handler for a request that passed the route's authorization check.
@@ -73,13 +73,13 @@ pub(super) fn serve<B>(
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    if let Some(deprecated) = gone::reject_if_disabled(app, spec.switch, request.uri().path()) {
-        return respond_now(app, spec, deprecated);
+    if let Some(response) = deprecated::reject_if_disabled(app, spec.switch, request.uri().path()) {
+        return respond_now(app, spec, response);
     }
     match spec.route {
         HandlerId::ConfigAdmin(route) => {
             let (parts, body) = request.into_parts();
-            respond_later(app, spec, manage::handle(app.clone(), client, route, parts, body))
+            respond_later(app, spec, admin::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Publish | HandlerId::Remove => {
             let (parts, body) = request.into_parts();
@@ -107,11 +107,11 @@ where
             let (parts, body) = request.into_parts();
             respond_later(app, spec, locks::handle(app.clone(), client.caller, route, parts, body))
         }
-        HandlerId::Targets => respond_later(
-            app,
-            spec,
-            targets::handle(app.clone(), client.caller, request.uri().path().to_owned()),
-        ),
+        HandlerId::Targets => {
+            let future =
+                prometheus_sd::handle(app.clone(), client.caller, request.uri().path().to_owned());
+            respond_later(app, spec, future)
+        }
         HandlerId::Naming(route) => {
             let (parts, body) = request.into_parts();
             let request = naming::NamingRequest::new(app.clone(), client, route, parts);
@@ -130,7 +130,7 @@ where
         }
         HandlerId::Access(route) => {
             let (parts, body) = request.into_parts();
-            respond_later(app, spec, rights::handle(app.clone(), client, route, parts, body))
+            respond_later(app, spec, access::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Audit(route) => {
             let (parts, _) = request.into_parts();
@@ -138,11 +138,11 @@ where
         }
         HandlerId::View(route) => {
             let (parts, body) = request.into_parts();
-            respond_later(app, spec, views::handle(app.clone(), client, route, parts, body))
+            respond_later(app, spec, queries::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Events => {
             let (parts, _) = request.into_parts();
-            respond_later(app, spec, views::events::handle(app.clone(), client.caller, &parts))
+            respond_later(app, spec, queries::events::handle(app.clone(), client.caller, &parts))
         }
         HandlerId::Login => {
             let (parts, body) = request.into_parts();
@@ -150,11 +150,8 @@ where
         }
         HandlerId::Oidc(route) => {
             let (parts, body) = request.into_parts();
-            respond_later(
-                app,
-                spec,
-                login::browser::handle(app.clone(), client.peer, route, parts, body),
-            )
+            let future = oidc_login::handle(app.clone(), client.peer, route, parts, body);
+            respond_later(app, spec, future)
         }
         HandlerId::Readiness(_)
         | HandlerId::Liveness(_)
@@ -172,7 +169,8 @@ where
             respond_now(app, spec, serve_immediate(app, &client, spec.route, &request))
         }
         HandlerId::RaftDatum => {
-            respond_later(app, spec, raft::datum(app.clone(), client.caller, request.uri().clone()))
+            let future = legacy_raft::datum(app.clone(), client.caller, request.uri().clone());
+            respond_later(app, spec, future)
         }
     }
 }
@@ -192,17 +190,18 @@ where
         Ok(buffered) => buffered,
         Err(rejection) => return finish(&app, default_route, *rejection),
     };
-    let spec = table::find_by_form(&parts, &buffered.bytes).unwrap_or(default_route);
-    let response =
-        if let Some(deprecated) = gone::reject_if_disabled(&app, spec.switch, parts.uri.path()) {
-            deprecated
-        } else if let HandlerId::ConfigAdmin(route) = spec.route {
-            Box::pin(manage::handle_form(app.clone(), client, route, parts, buffered)).await
-        } else if spec.route == HandlerId::Publish {
-            v1::publish(app.clone(), client, parts, buffered).await
-        } else {
-            v1::remove(app.clone(), client, parts, buffered).await
-        };
+    let spec = routes::find_by_form(&parts, &buffered.bytes).unwrap_or(default_route);
+    let response = if let Some(deprecated) =
+        deprecated::reject_if_disabled(&app, spec.switch, parts.uri.path())
+    {
+        deprecated
+    } else if let HandlerId::ConfigAdmin(route) = spec.route {
+        Box::pin(admin::handle_form(app.clone(), client, route, parts, buffered)).await
+    } else if spec.route == HandlerId::Publish {
+        v1::publish(app.clone(), client, parts, buffered).await
+    } else {
+        v1::remove(app.clone(), client, parts, buffered).await
+    };
     finish(&app, spec, response)
 }
 
@@ -214,14 +213,14 @@ fn reject_early<B>(
     request: &Request<B>,
 ) -> Option<Response> {
     if spec.route.serves_data() && !app.node.may_serve() {
-        return Some(probe::cluster_conflict());
+        return Some(health::cluster_conflict());
     }
     // Writes are not rejected here, because they wait for a leader.
     if spec.route.serves_data() && !spec.required_access.is_write() && !app.node.has_state() {
         return Some(unavailable(STARTING));
     }
     let is_cross_site =
-        spec.required_access.is_write() && caller::is_cross_site(request.headers(), peer);
+        spec.required_access.is_write() && client_address::is_cross_site(request.headers(), peer);
     is_cross_site.then(|| {
         let message = "cross-site request rejected: a page from another site cannot make changes";
         error_page(StatusCode::FORBIDDEN, message, request.uri().path())
@@ -235,7 +234,8 @@ where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     let context = &app.http.context_path;
-    let spec = table::find(request.method(), &context::inner(context, request.uri().path()), None);
+    let spec =
+        routes::find(request.method(), &context_path::inner(context, request.uri().path()), None);
     if matches!(
         spec.route,
         HandlerId::Readiness(_)
@@ -263,29 +263,31 @@ fn serve_immediate<B>(
 ) -> Response {
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
     match route {
-        HandlerId::Readiness(form) => probe::readiness(app, form),
-        HandlerId::Liveness(form) => probe::liveness(form),
-        HandlerId::ServerState(is_enveloped) => probe::state(app, &client.caller, is_enveloped),
+        HandlerId::Readiness(form) => health::readiness(app, form),
+        HandlerId::Liveness(form) => health::liveness(form),
+        HandlerId::ServerState(is_enveloped) => health::state(app, &client.caller, is_enveloped),
         HandlerId::Welcome => console::welcome(request.headers()),
-        HandlerId::Console => login::browser::redirect_callback(app, request.uri())
+        HandlerId::Console => oidc_login::redirect_callback(app, request.uri())
             .unwrap_or_else(|| console::handle(request.headers(), path)),
-        HandlerId::Announcement { is_v1: is_old } => probe::announcement(query, is_old),
-        HandlerId::Members(route) => members::handle(app, route, (request.method(), path, query)),
-        HandlerId::RaftState => raft::state(app),
-        HandlerId::RaftLeader => raft::leader(app),
-        HandlerId::RaftPeer => raft::peer(app),
-        HandlerId::Metrics => probe::metrics(app, path),
+        HandlerId::Announcement { is_v1: is_old } => health::announcement(query, is_old),
+        HandlerId::Members(route) => {
+            cluster_nodes::handle(app, route, (request.method(), path, query))
+        }
+        HandlerId::RaftState => legacy_raft::state(app),
+        HandlerId::RaftLeader => legacy_raft::leader(app),
+        HandlerId::RaftPeer => legacy_raft::peer(app),
+        HandlerId::Metrics => health::metrics(app, path),
         HandlerId::WrongMethod if request.method() == Method::OPTIONS => {
             let mut response = respond(StatusCode::OK, &TEXT, "");
             response
                 .headers_mut()
-                .insert(ALLOW, value(format!("{}, OPTIONS", table::methods(path))));
+                .insert(ALLOW, value(format!("{}, OPTIONS", routes::methods(path))));
             response
         }
         HandlerId::WrongMethod => {
             let message = format!("Request method '{}' is not supported", request.method());
             let mut response = error_page(StatusCode::METHOD_NOT_ALLOWED, &message, path);
-            response.headers_mut().insert(ALLOW, value(table::methods(path)));
+            response.headers_mut().insert(ALLOW, value(routes::methods(path)));
             response
         }
         HandlerId::Unknown
@@ -308,7 +310,7 @@ fn serve_immediate<B>(
         | HandlerId::Events
         | HandlerId::RaftDatum
         | HandlerId::Cluster(_) => {
-            let hint = context::hint(&app.http.context_path, request.method(), path);
+            let hint = context_path::hint(&app.http.context_path, request.method(), path);
             let message = format!("No static resource {}.{hint}", path.trim_start_matches('/'));
             error_page(StatusCode::NOT_FOUND, &message, path)
         }
@@ -324,7 +326,7 @@ pub(super) fn finish(app: &App, spec: &RouteSpec, mut response: Response) -> Res
     if spec.route.is_uncacheable() {
         default_to_no_store(response.headers_mut());
         if spec.needs_budget() {
-            response = large::charge_to_budget(app, response);
+            response = response_budget::charge_to_budget(app, response);
         }
     }
     if response.status() == StatusCode::SERVICE_UNAVAILABLE {

@@ -10,8 +10,8 @@ use hyper::header::{FORWARDED, HeaderMap, HeaderName, HeaderValue, VIA};
 use hyper::{Request, Version};
 use ipnet::IpNet;
 
-use crate::app::HttpSettings;
-use crate::config::ProxyHeader;
+use crate::api::state::HttpSettings;
+use crate::settings::ProxyHeader;
 
 pub(super) static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(super) static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");

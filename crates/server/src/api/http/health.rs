@@ -3,16 +3,16 @@
 use hyper::StatusCode;
 use hyper::header::HeaderName;
 use quorate_core::content::MAX_CONTENT_UNITS;
-use quorate_raft::problem::Alarm;
+use quorate_raft::node::alarms::Alarm;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::envelope::{bare, rest, success};
-use super::members::NACOS_VERSION;
+use super::nacos::cluster_nodes::NACOS_VERSION;
+use super::nacos::envelope::{bare, rest, success};
 use super::response::{PLAIN_JSON, Response, TEXT, error_page, json, respond, unavailable, value};
-use crate::access::{Action, Area, AuthState, Caller};
-use crate::app::App;
-use crate::text::pairs::FormParams;
+use crate::api::state::App;
+use crate::auth::{Action, Area, AuthState, Caller};
+use crate::codec::form::FormParams;
 
 /// The response format of a health probe, which differs between API versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,7 +95,7 @@ const LANGUAGES: [&str; 2] = ["zh-CN", "en-US"];
 
 /// Returns the console announcement, which is always empty.
 pub(crate) fn announcement(query: &str, is_v1: bool) -> Response {
-    let params = FormParams::parse(query, crate::text::pairs::Form::None);
+    let params = FormParams::parse(query, crate::codec::form::Form::None);
     let language = params.as_ref().ok().and_then(|params| params.first("language").ok().flatten());
     match language {
         Some(language) if !LANGUAGES.contains(&&*language) => {

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use crate::access::Caller;
+use crate::auth::Caller;
 
 /// The caller of a request and its network addresses.
 #[derive(Debug, Clone)]

@@ -17,13 +17,13 @@ use hyper::header::{
 use quorate_core::time::Revision;
 use serde::Serialize;
 
-use crate::access::Denied;
-use crate::budget::BudgetPermit;
-use crate::clock;
-use crate::failure::OperationError;
-use crate::parameters::allowed;
-use crate::text::date::iso8601;
-use crate::text::pairs::{FormError, MAX_PAIRS};
+use crate::api::params::allowed;
+use crate::auth::Denied;
+use crate::codec::date::iso8601;
+use crate::codec::form::{FormError, MAX_PAIRS};
+use crate::domain::error::OperationError;
+use crate::platform::clock;
+use crate::platform::memory_budget::BudgetPermit;
 
 /// The response type of all handlers.
 pub(crate) type Response = hyper::Response<Full<Bytes>>;
@@ -242,7 +242,7 @@ pub(crate) fn set_retry_after(response: &mut Response) {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::budget::Budget;
+    use crate::platform::memory_budget::Budget;
     use http_body_util::BodyExt;
 
     /// Returns the status, the headers in order, and the body.

@@ -6,9 +6,9 @@ use hyper::body::Body as _;
 
 use super::body::LARGE_BYTES;
 use super::response::{HasPermit, Response, attach_permit, error_page, failed};
-use crate::app::App;
-use crate::budget::{BudgetPermit, COUNTED_BYTES};
-use crate::failure::OperationError;
+use crate::api::state::App;
+use crate::domain::error::OperationError;
+use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 
 /// Waits for budget and then builds a response that contains `bytes` of config content. A large
 /// response is built off the request threads.

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use hyper::Uri;
 
 use super::response::Response;
-use crate::app::App;
+use crate::api::state::App;
 
 /// A response that is ready or pending. hyper reserves space for one in every connection, so the
 /// pending future is boxed to keep this type small.

@@ -2,10 +2,12 @@
 //! header, required permissions, request metrics, the settings that disable routes, and
 //! docs/routes.md.
 
+mod client_and_cluster;
 mod configs;
+pub(super) mod deprecated;
+pub(super) mod handler;
 mod naming;
-mod other;
-mod row;
+mod route;
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -13,15 +15,15 @@ use std::sync::LazyLock;
 use hyper::Method;
 use hyper::http::request::Parts;
 
-pub(super) use self::row::RouteSpec;
-use self::row::{ApiFamily, PathRoot};
+use self::handler::HandlerId;
+pub(super) use self::route::RouteSpec;
+use self::route::{ApiFamily, PathRoot};
 use super::body;
-use super::context::DEFAULT_CONTEXT_PATH;
-use super::route::HandlerId;
-use crate::text::pairs::{Form, FormParams};
+use super::context_path::DEFAULT_CONTEXT_PATH;
+use crate::codec::form::{Form, FormParams};
 
 fn routes() -> impl Iterator<Item = &'static RouteSpec> {
-    [other::TABLE, configs::TABLE, naming::TABLE].into_iter().flatten()
+    [client_and_cluster::TABLE, configs::TABLE, naming::TABLE].into_iter().flatten()
 }
 
 /// The rows of one path.
@@ -62,7 +64,7 @@ pub(super) fn find(method: &Method, path: &str, query: Option<&str>) -> &'static
     let plain = match routes.plain.iter().find(|route_spec| route_spec.method == *method) {
         Some(route_spec) => route_spec,
         None if routes.plain.iter().all(is_v1_naming) => return &naming::UNKNOWN[0],
-        None => return &other::WRONG_METHOD[0],
+        None => return &client_and_cluster::WRONG_METHOD[0],
     };
     let query = query.filter(|query| !routes.with_selector.is_empty() && may_select(query));
     query.and_then(|query| routes.selected(method, query, Form::None)).unwrap_or(plain)
@@ -122,9 +124,9 @@ fn may_select(query: &str) -> bool {
 fn find_parameterized(method: &Method, path: &str) -> &'static RouteSpec {
     match match_parameterized(path) {
         Some(route_spec) if route_spec.method == *method => route_spec,
-        Some(_) => &other::WRONG_METHOD[0],
+        Some(_) => &client_and_cluster::WRONG_METHOD[0],
         None if path.starts_with("/nacos/v1/ns") => &naming::UNKNOWN[0],
-        None => &other::UNKNOWN[0],
+        None => &client_and_cluster::UNKNOWN[0],
     }
 }
 

@@ -2,7 +2,7 @@
 
 use ldap3::SearchEntry;
 
-use crate::text::date::compact;
+use crate::codec::date::compact;
 
 /// OpenLDAP's ppolicy overlay: when the account was locked.
 const LOCKED_TIME: &str = "pwdAccountLockedTime";

@@ -8,8 +8,8 @@ use ldap3::{Ldap, LdapError, Scope, SearchEntry, SearchOptions, dn_escape, ldap_
 
 use super::account::{self, AccountStatus, values};
 use super::settings::LdapSettings;
-use crate::access::dn::normalize;
-use crate::clock;
+use crate::auth::dn::normalize;
+use crate::platform::clock;
 
 /// Maximum number of groups per user, including nested groups.
 const MAX_GROUPS: u16 = 1000;

@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::search::Membership;
-use crate::access::dn::GROUP_DNS;
-use crate::access::issuers::{GROUPS, LDAP_ISSUER};
+use crate::auth::dn::GROUP_DNS;
+use crate::auth::oidc::{GROUPS, LDAP_ISSUER};
 
 /// Maximum number of tracked credentials. One that is evicted is tracked again on its next use.
 const MAX_TRACKED: usize = 20_000;
@@ -26,7 +26,7 @@ pub(super) fn credential(name: &str, groups: &[&String], group_dns: &[&String]) 
 }
 
 /// Returns the user name in an LDAP user's credential.
-pub(in crate::access) fn user_name(credential: &str) -> Option<String> {
+pub(in crate::auth) fn user_name(credential: &str) -> Option<String> {
     LdapClaims::parse(credential).map(|claims| claims.sub)
 }
 

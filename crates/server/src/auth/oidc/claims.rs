@@ -10,18 +10,18 @@ use quorate_core::store::State;
 use serde_json::{Map, Value, json};
 
 use super::{GROUPS, LDAP_ISSUER};
-use crate::access::caller::{MAX_AUTHOR_UNITS, truncate_utf16};
-use crate::access::dn::{GROUP_DNS, is_dn, normalize};
-use crate::access::records::{self, Issuer, Login};
-use crate::access::tokens::token_digest;
-use crate::access::{Session, role_permissions};
-use crate::text::pattern::matches;
+use crate::auth::caller::{MAX_AUTHOR_UNITS, truncate_utf16};
+use crate::auth::dn::{GROUP_DNS, is_dn, normalize};
+use crate::auth::records::{self, Issuer, Login};
+use crate::auth::tokens::token_digest;
+use crate::auth::{Session, role_permissions};
+use crate::codec::glob::matches;
 
 /// The verified claims of a token. Their JSON serves as the session's credential ID, so that the
 /// caller can be reauthorized when permissions change. Local credential IDs never start with a
 /// brace.
 #[derive(Debug, Clone)]
-pub(in crate::access) struct IssuerClaims(pub(super) Value);
+pub(in crate::auth) struct IssuerClaims(pub(super) Value);
 
 /// The claim that holds the display name after a browser login.
 const DISPLAY_NAME_CLAIM: &str = "quorate:called";
@@ -35,11 +35,11 @@ const MAX_NAME_CHARS: usize = 64;
 
 impl IssuerClaims {
     /// Parses the claims from a credential ID. Returns `None` for a local credential.
-    pub(in crate::access) fn from_credential(id: &str) -> Option<Self> {
+    pub(in crate::auth) fn from_credential(id: &str) -> Option<Self> {
         if id.starts_with('{') { serde_json::from_str(id).ok().map(Self) } else { None }
     }
 
-    pub(in crate::access) fn credential(&self) -> String {
+    pub(in crate::auth) fn credential(&self) -> String {
         self.0.to_string()
     }
 
@@ -102,7 +102,7 @@ impl IssuerClaims {
     /// # Errors
     /// No role mapping matches, the login was revoked, or a local user now has the LDAP user's
     /// name.
-    pub(in crate::access) fn session(
+    pub(in crate::auth) fn session(
         &self,
         state: &State,
         expires_at: u64,
@@ -242,7 +242,7 @@ impl IssuerClaims {
 /// Revalidation of a login.
 impl IssuerClaims {
     /// Returns the user's stable ID, a digest of the issuer, audience and subject.
-    pub(in crate::access) fn user_id(&self) -> String {
+    pub(in crate::auth) fn user_id(&self) -> String {
         token_digest(&["iss", "aud", "sub"].map(|claim| self.string_claim(claim)).join("\u{2}"))
     }
 

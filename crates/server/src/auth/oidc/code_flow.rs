@@ -15,16 +15,16 @@ use serde_json::Value;
 use subtle::ConstantTimeEq;
 use tokio::time::{Instant, timeout};
 
-use super::fetch::Discovery;
+use super::discovery::Discovery;
+use super::http_client::{self, ProviderError, ProviderRequest, ProviderUrl};
 use super::parameters::{extra_parameters, scope, wants_refresh_token};
-use super::place::{self, ProviderError, ProviderRequest, ProviderUrl};
 use super::{IssuerClaims, KEY_NOT_FOUND, OidcKeyCache};
-use crate::access::login::LoggedIn;
-use crate::access::records::{self, Issuer};
-use crate::access::tokens::{Claims, random_string};
-use crate::access::{Auth, AuthUnavailable};
-use crate::clock;
-use crate::text::{base64, pairs};
+use crate::auth::login::LoggedIn;
+use crate::auth::records::{self, Issuer};
+use crate::auth::tokens::{Claims, random_string};
+use crate::auth::{Auth, AuthUnavailable};
+use crate::codec::{base64, form};
+use crate::platform::clock;
 
 /// Maximum number of concurrent code exchanges, which unauthenticated clients can trigger.
 pub(super) const MAX_CODE_EXCHANGES: usize = 16;
@@ -153,7 +153,7 @@ impl Auth {
         if discovery.authorization_response_iss_parameter_supported || !self.has_several_issuers() {
             format!("{console}{REDIRECT_PATH}")
         } else {
-            format!("{console}{REDIRECT_PATH}/{}", pairs::encoded(name))
+            format!("{console}{REDIRECT_PATH}/{}", form::encoded(name))
         }
     }
 
@@ -161,11 +161,11 @@ impl Auth {
     /// issuer. Returns `None` for any other path.
     pub(crate) fn shared_redirect_uri(&self, path: &str, query: &str) -> Option<String> {
         let name = path.strip_prefix(REDIRECT_PATH)?.strip_prefix('/')?;
-        let name = pairs::decode(name.as_bytes()).ok()?;
+        let name = form::decode(name.as_bytes()).ok()?;
         let Ok((issuer, _)) = self.login_issuer(&name) else {
             return Some(format!("{REDIRECT_PATH}?{query}"));
         };
-        let iss_param = format!("iss={}", pairs::encoded(&issuer.url));
+        let iss_param = format!("iss={}", form::encoded(&issuer.url));
         let others = query.split('&').filter(|pair| !pair.starts_with("iss="));
         let pairs: Vec<&str> = others.chain([&*iss_param]).collect();
         Some(format!("{REDIRECT_PATH}?{}", pairs.join("&")))
@@ -354,7 +354,7 @@ impl Auth {
 }
 
 fn form(pairs: &[(&str, &str)]) -> String {
-    let pair = |(name, value): &(&str, &str)| format!("{name}={}", pairs::encoded(value));
+    let pair = |(name, value): &(&str, &str)| format!("{name}={}", form::encoded(value));
     pairs.iter().map(pair).collect::<Vec<_>>().join("&")
 }
 
@@ -392,7 +392,7 @@ impl OidcKeyCache {
                 if auth_methods.is_empty()
                     || auth_methods.iter().any(|it| it == "client_secret_basic") =>
             {
-                let both = format!("{}:{}", pairs::encoded(client), pairs::encoded(secret));
+                let both = format!("{}:{}", form::encoded(client), form::encoded(secret));
                 authorization = Some(format!("Basic {}", base64::encode(both.as_bytes())));
             }
             Some(secret) => params.extend([("client_id", client), ("client_secret", secret)]),
@@ -400,7 +400,7 @@ impl OidcKeyCache {
         let request = ProviderRequest { authorization, form: Some(form(&params)), accept: None };
         let url = &discovery.token_endpoint;
         let body = ProviderUrl::parse(url)?.send(&self.files.client().await?, request).await?;
-        place::parse_json(&body).map_err(|error| ProviderError::invalid_response(url, &error))
+        http_client::parse_json(&body).map_err(|error| ProviderError::invalid_response(url, &error))
     }
 
     /// Fetches the claims of the user with this access token from the UserInfo endpoint.

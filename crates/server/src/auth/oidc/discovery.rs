@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::files::IssuerFiles;
-use super::place::{self, ACCEPT_JWKS, ProviderError, ProviderRequest, ProviderUrl};
+use super::http_client::{self, ACCEPT_JWKS, ProviderError, ProviderRequest, ProviderUrl};
 
 const MAX_KEYS: usize = 100;
 
@@ -84,7 +84,7 @@ pub(super) async fn fetch_keys_and_metadata(
         let client = files.client().await?;
         let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         let body = ProviderUrl::parse(&url)?.send(&client, ProviderRequest::default()).await?;
-        let discovery: Discovery = place::parse_json(&body)
+        let discovery: Discovery = http_client::parse_json(&body)
             .map_err(|error| ProviderError::invalid_response(&url, &error))?;
         if discovery.issuer.is_empty() {
             return Err(ProviderError::invalid_response(&url, &"the issuer field is missing"));

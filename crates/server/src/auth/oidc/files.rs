@@ -13,10 +13,10 @@ use tokio::sync::{Notify, OnceCell};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::config::file::decode_text;
-use crate::http_client::{HttpClient, HttpClientOptions, HttpError, ProxySettings};
-use crate::tls::expiry::ExpiryMonitor;
-use crate::tls::files::{authorities, client_config};
+use crate::codec::encoding::decode_text;
+use crate::platform::http_client::{HttpClient, HttpClientOptions, HttpError, ProxySettings};
+use crate::platform::tls::expiry::ExpiryMonitor;
+use crate::platform::tls::files::{authorities, client_config};
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,9 +1,9 @@
 //! Diagnoses tokens whose `groups` claim cannot match because of the way the provider encodes it.
 
-use super::said::claim_matches;
+use super::claims::claim_matches;
 use super::{GROUPS, IssuerClaims};
-use crate::access::records::Issuer;
-use crate::text::pattern::matches;
+use crate::auth::records::Issuer;
+use crate::codec::glob::matches;
 
 pub(super) const GROUP_OVERAGE: &str = "the provider omitted the groups claim because the user is in \
     too many groups (group overage); in Entra ID, emit only the groups assigned to the application, or \

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::http_client::{HttpClient, HttpError, HttpRequest, Url, is_loopback};
+use crate::platform::http_client::{HttpClient, HttpError, HttpRequest, Url, is_loopback};
 
 const MAX_RESPONSE_BYTES: usize = 256 << 10;
 /// Maximum length of a provider's error description in a message, in characters.

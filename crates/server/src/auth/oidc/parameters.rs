@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::GROUPS;
-use super::fetch::Discovery;
-use crate::access::records::Issuer;
+use super::discovery::Discovery;
+use crate::auth::records::Issuer;
 
 /// The scope that requests a refresh token (OpenID Connect Core 1.0 §11).
 pub(super) const OFFLINE_ACCESS: &str = "offline_access";

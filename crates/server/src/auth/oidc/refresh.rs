@@ -10,13 +10,13 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::IssuerClaims;
-use super::browser::{IssuedTokens, OidcLogin, OidcLoginError, PROVIDER_TIMEOUT};
-use super::fetch::Discovery;
+use super::code_flow::{IssuedTokens, OidcLogin, OidcLoginError, PROVIDER_TIMEOUT};
+use super::discovery::Discovery;
 use super::groups::GROUP_OVERAGE;
-use super::place::ProviderError;
-use crate::access::records::{Issuer, Login, RefreshToken};
-use crate::access::tokens::random_id;
-use crate::access::{Auth, seal};
+use super::http_client::ProviderError;
+use crate::auth::records::{Issuer, Login, RefreshToken};
+use crate::auth::tokens::random_id;
+use crate::auth::{Auth, encryption};
 
 /// Number of consecutive timeouts after which a provider is skipped.
 const MAX_CONSECUTIVE_TIMEOUTS: usize = 3;
@@ -69,7 +69,7 @@ impl Auth {
     ) -> Option<(Login, RefreshToken)> {
         let OidcLogin { name, claims, refresh_token } = oidc_login;
         let secret = self.settings.secrets.first().filter(|_| !refresh_token.is_empty())?;
-        let encrypted = seal::encrypt(secret, &claims.user_id(), refresh_token)?;
+        let encrypted = encryption::encrypt(secret, &claims.user_id(), refresh_token)?;
         let id = before.map_or_else(random_id, |before| Ok(before.id)).ok()?;
         let login = Login { id, name: name.clone(), said: claims.credential() };
         Some((login, RefreshToken { sealed: encrypted }))
@@ -102,7 +102,7 @@ impl Auth {
             return failed("skipped after repeated timeouts of the OIDC provider");
         }
         let (user_id, secrets) = (claims.user_id(), &self.settings.secrets);
-        let Some(refresh_token) = seal::decrypt(secrets, &user_id, &stored.sealed) else {
+        let Some(refresh_token) = encryption::decrypt(secrets, &user_id, &stored.sealed) else {
             return failed("cannot decrypt the refresh token with the configured cluster secrets");
         };
         let Ok(refreshed) =
@@ -135,7 +135,7 @@ impl Auth {
         let next = Some(&tokens.refresh_token);
         let next = next.filter(|next| !next.is_empty() && **next != refresh_token);
         let encrypted =
-            next.zip(secrets.first()).and_then(|(it, by)| seal::encrypt(by, &user_id, it));
+            next.zip(secrets.first()).and_then(|(it, by)| encryption::encrypt(by, &user_id, it));
         RefreshOutcome::Valid(encrypted.map(|encrypted| RefreshToken { sealed: encrypted }))
     }
 

@@ -1,12 +1,12 @@
-//! Tests of the key cache and of role mapping. `tests/cluster/issuers.rs` tests real tokens.
+//! Tests of the key cache and of role mapping. `tests/cluster/auth/oidc_tokens.rs` tests real tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
-use super::said::claim_matches;
+use super::claims::claim_matches;
 use super::*;
-use crate::text::pattern::matches;
+use crate::codec::glob::matches;
 
 const URL: &str = "https://issuer.example";
 
@@ -26,7 +26,7 @@ fn keys(names: &[&str]) -> Keys {
     keys.push(json!({"kty": "RSA", "n": "AQAB", "e": "AQAB", "kid": "other", "use": "enc"}));
     keys.push(json!({"kty": "RSA", "n": "AQAB", "e": "AQAB", "kid": "long", "alg": "RS512"}));
     keys.push(json!({"kty": "new", "kid": "new"}));
-    fetch::read_keys(json!({"keys": keys}).to_string().as_bytes()).unwrap()
+    discovery::read_keys(json!({"keys": keys}).to_string().as_bytes()).unwrap()
 }
 
 #[test]
@@ -78,11 +78,11 @@ fn https_issuer_requires_https_endpoints() {
 #[test]
 fn null_response_fields_count_as_missing() {
     let response = br#"{"id_token": "a", "access_token": null, "refresh_token": null}"#;
-    let tokens: browser::IssuedTokens = place::parse_json(response).unwrap();
+    let tokens: code_flow::IssuedTokens = http_client::parse_json(response).unwrap();
     assert_eq!([&*tokens.id_token, &tokens.access_token, &tokens.refresh_token], ["a", "", ""]);
     let about = br#"{"userinfo_endpoint": null, "scopes_supported": null}"#;
-    assert_eq!(place::parse_json::<Discovery>(about).unwrap(), Discovery::default());
-    assert!(place::parse_json::<Discovery>(br#"{"jwks_uri": 1}"#).is_err());
+    assert_eq!(http_client::parse_json::<Discovery>(about).unwrap(), Discovery::default());
+    assert!(http_client::parse_json::<Discovery>(br#"{"jwks_uri": 1}"#).is_err());
 }
 
 #[test]
@@ -275,7 +275,7 @@ fn token_without_key_id_is_not_tried_against_many_keys() {
     let entries = [serde_json::from_value(entry).unwrap()];
     let parts =
         [json!({"alg": "ES256"}).to_string(), json!({"iss": URL}).to_string(), "x".repeat(64)];
-    let token = parts.map(|part| crate::text::base64::encode_url_safe(part.as_bytes())).join(".");
+    let token = parts.map(|part| crate::codec::base64::encode_url_safe(part.as_bytes())).join(".");
     for (count, expected) in
         [(MAX_CANDIDATE_KEYS, KEY_NOT_FOUND), (MAX_CANDIDATE_KEYS + 1, "too many keys")]
     {

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use super::http_client::ProviderError;
 use super::parameters::{OFFLINE_ACCESS, has_offline_parameter};
-use super::place::ProviderError;
-use super::{LDAP_ISSUER, fetch};
-use crate::access::Auth;
-use crate::access::records::Issuer;
+use super::{LDAP_ISSUER, discovery};
+use crate::auth::Auth;
+use crate::auth::records::Issuer;
 
 /// Short enough that the write still fits into the CLI's request timeout.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(4);
@@ -25,7 +25,7 @@ impl Auth {
         if issuer.url == LDAP_ISSUER {
             return Ok(Vec::new());
         }
-        let discovery = match fetch::fetch_keys_and_metadata(
+        let discovery = match discovery::fetch_keys_and_metadata(
             &issuer.url,
             &self.oidc_keys.files,
             VERIFY_TIMEOUT,

@@ -5,12 +5,12 @@ use std::time::Duration;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::{Map, Value, json};
 
-use super::arguments::{option, switch};
-use super::connection::{connect_options, server_flags};
-use super::output::json_flag;
-use super::session::password_stdin;
-use crate::administer::access::{AccessChangeRequest, AccessListing, AccessTask, Password};
-use crate::config::duration;
+use super::{AccessChangeRequest, AccessListing, AccessTask, Password};
+use crate::cli::args::{option, switch};
+use crate::cli::client::args::{connect_options, server_flags};
+use crate::cli::output::args::json_flag;
+use crate::cli::session::args::password_stdin;
+use crate::settings::duration;
 
 const DEFAULT_TOKEN_LIFETIME: Duration = Duration::from_hours(90 * 24);
 
@@ -67,7 +67,7 @@ fn verb(name: &'static str, about: &'static str) -> Command {
     Command::new(name).about(about).visible_aliases(synonyms.iter().copied())
 }
 
-pub(super) fn commands() -> [Command; 5] {
+pub(in crate::cli) fn commands() -> [Command; 5] {
     [auth(), users(), roles(), tokens(), issuers()]
 }
 
@@ -234,7 +234,7 @@ fn issuer(flags: &ArgMatches) -> Value {
     issuer.into()
 }
 
-pub(super) fn task(
+pub(in crate::cli) fn task(
     noun: &str,
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,

@@ -1,18 +1,21 @@
 //! `quorate access import`: imports users, roles and permissions from Nacos's API or tables.
 #![expect(clippy::indexing_slicing, reason = "indexing a JSON value yields null for a missing key")]
 
+pub(in crate::cli) mod args;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use super::access::{PATH, Password, prompt_without_echo, read_password};
-use super::client::{ApiClient, ConnectOptions};
-use super::nacos::{ColumnValues, NacosClient, PERMISSIONS, ROLES, USERS};
-use super::show::print_error;
-use super::{parse_response, tables};
-use crate::access::is_hash;
-use crate::operations::access::{ADMIN_ROLE, check_name};
+use super::{PATH, Password, prompt_without_echo, read_password};
+use crate::auth::is_hash;
+use crate::cli::client::{ApiClient, ConnectOptions};
+use crate::cli::mysql_dump;
+use crate::cli::nacos_client::{ColumnValues, NacosClient, PERMISSIONS, ROLES, USERS};
+use crate::cli::outcome::parse_response;
+use crate::cli::output::print_error;
+use crate::domain::access::users::{ADMIN_ROLE, check_name};
 
 /// Number of users or roles per request.
 const BATCH_SIZE: usize = 500;
@@ -55,10 +58,10 @@ pub(crate) struct ImportTask {
 
 /// The access control tables of a Nacos cluster.
 #[derive(Default)]
-pub(super) struct AccessTables {
-    pub(super) users: Vec<ColumnValues>,
-    pub(super) roles: Vec<ColumnValues>,
-    pub(super) permissions: Vec<ColumnValues>,
+pub(in crate::cli) struct AccessTables {
+    pub(in crate::cli) users: Vec<ColumnValues>,
+    pub(in crate::cli) roles: Vec<ColumnValues>,
+    pub(in crate::cli) permissions: Vec<ColumnValues>,
 }
 
 /// The users and roles to import, and report lines for the entries that cannot be imported.
@@ -88,14 +91,14 @@ impl ImportTask {
 }
 
 /// Report lines by the JSON key of their list.
-pub(super) type AccessReport = BTreeMap<&'static str, Vec<Value>>;
+pub(in crate::cli) type AccessReport = BTreeMap<&'static str, Vec<Value>>;
 
 impl AccessTables {
     /// Reads the tables through the API of a running server.
     ///
     /// # Errors
     /// A request to the server fails.
-    pub(super) async fn from_nacos(nacos: &NacosClient) -> Result<Self, String> {
+    pub(in crate::cli) async fn from_nacos(nacos: &NacosClient) -> Result<Self, String> {
         Ok(Self {
             users: nacos.rows(USERS).await?,
             roles: nacos.rows(ROLES).await?,
@@ -107,7 +110,7 @@ impl AccessTables {
     ///
     /// # Errors
     /// Quorate is unreachable or rejects a batch. Earlier batches remain imported.
-    pub(super) async fn import_access(
+    pub(in crate::cli) async fn import_access(
         &self,
         server: &ApiClient,
         replace: bool,
@@ -161,7 +164,7 @@ impl UserSource {
             }
             Self::Tables { users, roles, permissions } => {
                 let read = |path: Option<PathBuf>, columns: &[&str]| {
-                    path.map_or(Ok(Vec::new()), |path| tables::read(&path, columns))
+                    path.map_or(Ok(Vec::new()), |path| mysql_dump::read(&path, columns))
                 };
                 Ok(AccessTables {
                     users: read(Some(users), &["username", "password"])?,
@@ -177,7 +180,7 @@ impl UserSource {
 ///
 /// # Errors
 /// The password cannot be read.
-pub(super) fn credentials(
+pub(in crate::cli) fn credentials(
     login: Option<(String, Password)>,
 ) -> Result<Option<(String, String)>, String> {
     let Some((name, password)) = login else { return Ok(None) };
@@ -285,7 +288,7 @@ fn quoted(word: &str) -> String {
 }
 
 /// Formats the report for the terminal.
-pub(super) fn shown(report: &AccessReport, replace: bool, dry_run: bool) -> String {
+pub(in crate::cli) fn shown(report: &AccessReport, replace: bool, dry_run: bool) -> String {
     let mut text = String::new();
     for (key, title) in LISTS {
         let Some(lines) = report.get(key).filter(|lines| !lines.is_empty()) else { continue };

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command};
 
-use super::arguments::{option, switch};
-use super::connection::{connect_options, server_flags};
-use super::output::json_flag;
-use crate::administer::access::AccessTask;
-use crate::config::duration;
-use crate::text::pairs::encoded;
+use crate::cli::access::AccessTask;
+use crate::cli::args::{option, switch};
+use crate::cli::client::args::{connect_options, server_flags};
+use crate::cli::output::args::json_flag;
+use crate::codec::form::encoded;
+use crate::settings::duration;
 
 const DEFAULT_SINCE: Duration = Duration::from_hours(24);
 
@@ -26,7 +26,7 @@ fn filters() -> [Arg; 3] {
     ]
 }
 
-pub(super) fn command() -> Command {
+pub(in crate::cli) fn command() -> Command {
     Command::new("audit")
         .about("Query or verify the audit log of all nodes")
         .args(filters())
@@ -46,7 +46,10 @@ pub(super) fn command() -> Command {
         )
 }
 
-pub(super) fn task(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> AccessTask {
+pub(in crate::cli) fn task(
+    flags: &ArgMatches,
+    environment: impl Fn(&str) -> Option<String>,
+) -> AccessTask {
     let (connection, is_json) = (connect_options(flags, environment), flags.get_flag("json"));
     // A filter can come before or after `list`.
     let levels = match flags.subcommand() {

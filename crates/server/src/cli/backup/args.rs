@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::{Arg, ArgGroup, ArgMatches, Command, value_parser};
 
-use super::arguments::option;
-use super::connection::{connect_options, server_flags};
-use super::output::json_flag;
-use crate::administer::backup::{FileAction, FileTask};
+use super::{FileAction, FileTask};
+use crate::cli::args::option;
+use crate::cli::client::args::{connect_options, server_flags};
+use crate::cli::output::args::json_flag;
 
 /// Words after `quorate backup` that are more likely a guessed subcommand than a file name.
 const VERBS: [&str; 13] = [
@@ -15,7 +15,7 @@ const VERBS: [&str; 13] = [
     "show", "status",
 ];
 
-pub(super) fn commands() -> [Command; 3] {
+pub(in crate::cli) fn commands() -> [Command; 3] {
     let file = |help| Arg::new("file").value_name("FILE").help(help);
     let one_file = || ArgGroup::new("backup_file").args(["file", "file_flag"]).required(true);
     [
@@ -69,7 +69,7 @@ fn file_name(text: &str) -> Result<String, &'static str> {
     Ok(text.to_owned())
 }
 
-pub(super) fn task(
+pub(in crate::cli) fn task(
     name: &str,
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,

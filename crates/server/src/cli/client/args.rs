@@ -7,20 +7,19 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches};
 
-use super::arguments::option;
-use super::profile;
-use crate::administer::client::ConnectOptions;
-use crate::administer::endpoints::node_addresses;
+use super::endpoints::node_addresses;
+use super::{ConnectOptions, profile};
+use crate::cli::args::option;
 
 /// The heading of the connection flags in `--help`.
-pub(super) const HEADING: &str = "Connection options";
+pub(in crate::cli) const HEADING: &str = "Connection options";
 
 /// Timeout for testing whether the node of the default data directory is still running.
 const LOCAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const DEFAULT_SERVER: &str = "http://127.0.0.1:8848";
 const DEFAULT_DATA_DIR: &str = "./quorate-data";
 
-pub(super) fn server_flags() -> [Arg; 9] {
+pub(in crate::cli) fn server_flags() -> [Arg; 9] {
     let file = |key, flag, help| option(key, flag, "FILE", help);
     [
         option(
@@ -83,7 +82,7 @@ pub(super) fn server_flags() -> [Arg; 9] {
 }
 
 /// Reads the connection options from the flags and the environment.
-pub(super) fn connect_options(
+pub(in crate::cli) fn connect_options(
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
 ) -> ConnectOptions {
@@ -102,12 +101,12 @@ pub(super) fn connect_options(
 }
 
 /// Returns the HTTP address of the node that last used `data_dir`.
-pub(super) fn local_node(data_dir: &Path) -> Option<SocketAddr> {
+pub(in crate::cli) fn local_node(data_dir: &Path) -> Option<SocketAddr> {
     node_addresses(data_dir).ok()?.first().copied()
 }
 
 /// Reads the connection options, and leaves `server` empty if nothing sets it.
-pub(super) fn explicit_connect_options(
+pub(in crate::cli) fn explicit_connect_options(
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
 ) -> ConnectOptions {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
-use crate::text::pairs::decode;
+use crate::codec::form::decode;
 
 /// Nacos's message prefixes for a failed authentication and for a missing permission.
 const UNAUTHENTICATED: &str = "Code: 401, Message: ";
@@ -12,7 +12,7 @@ const FORBIDDEN: &str = "Code: 403, Message: ";
 
 /// The credential that a request carried.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum CredentialKind {
+pub(in crate::cli) enum CredentialKind {
     None,
     /// The password of this user.
     Password(String),

@@ -95,7 +95,7 @@ impl ServerEndpoints {
     }
 
     /// Returns the canonical URL of each node.
-    pub(super) fn urls(&self) -> Vec<String> {
+    pub(in crate::cli) fn urls(&self) -> Vec<String> {
         self.nodes.iter().map(ServerEndpoint::url).collect()
     }
 

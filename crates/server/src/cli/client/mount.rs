@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::endpoints::ServerEndpoint;
-use crate::http_client::{HttpClient, HttpError, HttpRequest, Url};
+use crate::platform::http_client::{HttpClient, HttpError, HttpRequest, Url};
 
 /// The context path that the CLI assumes until the server reports another.
 pub(super) const DEFAULT_CONTEXT: &str = "/nacos";

@@ -36,7 +36,7 @@ pub(super) fn directory(environment: impl Fn(&str) -> Option<String>) -> Option<
 ///
 /// # Errors
 /// The file cannot be read, is malformed, or does not have the selected profile.
-pub(super) fn load_selected(
+pub(in crate::cli) fn load_selected(
     name: Option<&String>,
     environment: impl Fn(&str) -> Option<String>,
 ) -> Result<Profile, String> {
@@ -47,7 +47,7 @@ pub(super) fn load_selected(
     let read = file.as_ref().map(std::fs::read);
     let path = file.unwrap_or_default();
     let text = match read {
-        Some(Ok(bytes)) => crate::config::file::text(&path, bytes)?,
+        Some(Ok(bytes)) => crate::codec::encoding::text(&path, bytes)?,
         Some(Err(error)) if error.kind() != std::io::ErrorKind::NotFound => {
             return Err(format!("cannot read {}: {error}", path.display()));
         }
@@ -73,7 +73,7 @@ pub(super) fn load_selected(
 
 /// Removes the profile's credentials if another server is selected or the cluster secret is passed as
 /// a flag.
-pub(super) fn drop_inapplicable_credentials(
+pub(in crate::cli) fn drop_inapplicable_credentials(
     profile: &mut Profile,
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
@@ -90,7 +90,7 @@ pub(super) fn drop_inapplicable_credentials(
 }
 
 /// Returns the value of an environment variable, or else the profile's value for it.
-pub(super) fn variable(
+pub(in crate::cli) fn variable(
     profile: &Profile,
     environment: impl Fn(&str) -> Option<String>,
     name: &str,

@@ -10,16 +10,16 @@ use serde::{Deserialize, Serialize};
 
 /// A token from a password login.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct SavedLogin {
+pub(in crate::cli) struct SavedLogin {
     /// Canonical URLs of the nodes that were named in the login.
-    pub(super) servers: Vec<String>,
-    pub(super) user: String,
-    pub(super) token: String,
+    pub(in crate::cli) servers: Vec<String>,
+    pub(in crate::cli) user: String,
+    pub(in crate::cli) token: String,
 }
 
 impl SavedLogin {
     /// Returns true if the login is for at least one of `servers`.
-    pub(super) fn overlaps(&self, servers: &[String]) -> bool {
+    pub(in crate::cli) fn overlaps(&self, servers: &[String]) -> bool {
         self.servers.iter().any(|server| servers.contains(server))
     }
 }
@@ -36,7 +36,7 @@ pub(super) fn find(path: &Path, servers: &[String]) -> anyhow::Result<Option<Sav
 }
 
 /// Saves a login in place of the earlier ones for its servers.
-pub(super) fn save(path: &Path, login: SavedLogin) -> anyhow::Result<()> {
+pub(in crate::cli) fn save(path: &Path, login: SavedLogin) -> anyhow::Result<()> {
     update(path, |logins| {
         logins.retain(|old| !old.overlaps(&login.servers));
         logins.push(login);
@@ -44,7 +44,7 @@ pub(super) fn save(path: &Path, login: SavedLogin) -> anyhow::Result<()> {
 }
 
 /// Deletes the logins that match `filter`, and returns them.
-pub(super) fn delete(
+pub(in crate::cli) fn delete(
     path: &Path,
     filter: impl Fn(&SavedLogin) -> bool,
 ) -> anyhow::Result<Vec<SavedLogin>> {

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command};
 
-use super::arguments::{option, switch};
-pub(super) use super::connection::{connect_options, server_flags};
-use super::output::json_flag;
-use crate::administer::{ClusterAction, ClusterCommand};
+use super::{ClusterAction, ClusterCommand};
+use crate::cli::args::{option, switch};
+pub(super) use crate::cli::client::args::{connect_options, server_flags};
+use crate::cli::output::args::json_flag;
 
 const DEFAULT_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) fn administration(
+pub(in crate::cli) fn administration(
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
 ) -> ClusterCommand {
@@ -65,7 +65,7 @@ fn status() -> Command {
     Command::new("status").about("Show the cluster's leader, members, replication lag and alarms")
 }
 
-pub(super) fn commands() -> [Command; 2] {
+pub(in crate::cli) fn commands() -> [Command; 2] {
     let remove = Command::new("remove")
         .about("Remove members permanently; their data directories cannot be reused")
         .visible_aliases(["rm", "delete"])
@@ -136,5 +136,5 @@ fn join() -> Command {
 
 fn catch_up_timeout() -> Arg {
     let help = "Time to wait for the node to catch up, from 1ms to 1h [default: 60s]";
-    option("timeout", "timeout", "DURATION", help).value_parser(crate::config::probe_timeout)
+    option("timeout", "timeout", "DURATION", help).value_parser(crate::settings::probe_timeout)
 }

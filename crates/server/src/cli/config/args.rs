@@ -4,19 +4,20 @@ use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgGroup, ArgMatches, Command, value_parser};
 
-use super::{
-    command_group, default_group, gray, group, limit, name_argument, optional_text, query,
-    row_limit, subcommand, text, with_group,
+use super::gray::args as gray_args;
+use super::metadata::FileMetadata;
+use super::publishing::PublishTask;
+use super::rollback::{RollbackSelector, RollbackTask};
+use super::transfer::args as transfer_args;
+use super::{ConfigTask, ContentSource, DiffTarget};
+use crate::cli::args::{option, switch};
+use crate::cli::data_command::args::{
+    command_group, default_group, group, limit, name_argument, optional_text, query, row_limit,
+    subcommand, text, with_group,
 };
-use crate::administer::data::{
-    ConfigTask, ContentSource, DiffTarget, FileMetadata, PublishTask, RollbackSelector,
-    RollbackTask,
-};
-use crate::cli::arguments::{option, switch};
-use crate::cli::transfer;
-use crate::text::pairs::encoded;
+use crate::codec::form::encoded;
 
-pub(super) fn command() -> Command {
+pub(in crate::cli) fn command() -> Command {
     let list = subcommand("list", "List configurations").visible_alias("ls").args([
         Arg::new("text").value_name("TEXT").help("Text that the data ID or group must contain"),
         option("type", "type", "TYPES", "Content types to list, separated by commas"),
@@ -65,14 +66,14 @@ pub(super) fn command() -> Command {
             diff(),
             history,
             rollback(),
-            gray::command(),
+            gray_args::command(),
             search,
             subcommand("listeners", "List the clients that listen to a configuration")
                 .arg(config_name()),
             subcommand("watch", "Print each change to a configuration until interrupted")
                 .arg(config_name()),
-            transfer::import(),
-            transfer::export(),
+            transfer_args::import(),
+            transfer_args::export(),
         ])
 }
 
@@ -230,7 +231,7 @@ fn publish_task(verb: &str, flags: &ArgMatches) -> PublishTask {
     }
 }
 
-pub(super) fn rollback_task(flags: &ArgMatches) -> RollbackTask {
+pub(in crate::cli) fn rollback_task(flags: &ArgMatches) -> RollbackTask {
     let number = |key| flags.get_one::<u64>(key).copied();
     let name = name_argument(flags, "name").unwrap_or_default();
     let target = match (number("id"), number("revision"), number("to_revision")) {
@@ -248,7 +249,7 @@ pub(super) fn rollback_task(flags: &ArgMatches) -> RollbackTask {
     }
 }
 
-pub(super) fn task(verb: &str, flags: &ArgMatches) -> ConfigTask {
+pub(in crate::cli) fn task(verb: &str, flags: &ArgMatches) -> ConfigTask {
     let name = || name_argument(flags, "name").unwrap_or_default();
     let revision = || flags.get_one::<u64>("revision").copied();
     match verb {

@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 
 use similar::TextDiff;
 
-use crate::administer::show::escape_control_chars;
+use crate::cli::output::escape_control_chars;
 
 /// Returns the diff of two `(label, text)` pairs with three lines of context, or "" if they are equal.
 pub(super) fn unified_diff(before: (&str, &str), after: (&str, &str)) -> String {

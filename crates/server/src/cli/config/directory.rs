@@ -11,10 +11,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Error, Result, bail, ensure};
 use quorate_core::content::MAX_CONTENT_UNITS;
 
-use super::about::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
-use super::name::ResourceName;
+use super::metadata::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
+use super::text_file;
 use super::transfer::input::{InputConfig, Layout, TransferInput, too_large};
-use super::{DEFAULT_NAMESPACE, saved};
+use crate::cli::data_command::DEFAULT_NAMESPACE;
+use crate::cli::resource_name::ResourceName;
 
 /// A larger file cannot fit in a configuration: UTF-8 needs at most three bytes per UTF-16 code
 /// unit, and three for a byte order mark.
@@ -226,7 +227,7 @@ impl Folder<'_> {
         ensure!(!metadata.is_dir(), "{shown}: directory nested too deeply, {EXPECTED_LAYOUT}");
         ensure!(metadata.is_file(), "{shown}: not a regular file");
         ensure!(metadata.len() <= MAX_FILE_BYTES, "{shown}: {}", too_large(metadata.len()));
-        saved::read_one_of_many(path, self.encoding).map_err(Error::msg)
+        text_file::read_one_of_many(path, self.encoding).map_err(Error::msg)
     }
 }
 

@@ -6,13 +6,13 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use super::about::content_type_for;
-use super::config::CurrentConfig;
-use super::difference::unified_diff;
-use super::name::ResourceName;
-use super::{CommandContext, saved};
-use crate::access::tokens::random_id;
-use crate::administer::show::{print, print_error};
+use super::diff::unified_diff;
+use super::metadata::content_type_for;
+use super::{CurrentConfig, text_file};
+use crate::auth::tokens::random_id;
+use crate::cli::data_command::CommandContext;
+use crate::cli::output::{print, print_error};
+use crate::cli::resource_name::ResourceName;
 
 /// The edited content, in a temporary directory that only the user can read.
 pub(super) struct EditBuffer {
@@ -70,9 +70,9 @@ impl EditBuffer {
             }
             return Err(self.with_saved_path(&reason));
         }
-        let after = saved::read_content(&self.file, None)
+        let after = text_file::read_content(&self.file, None)
             .map_err(|reason| self.with_saved_path(&reason))?;
-        let mut after = saved::match_line_endings(&after, Some(before));
+        let mut after = text_file::match_line_endings(&after, Some(before));
         if !before.is_empty() && !before.ends_with('\n') && after.ends_with('\n') {
             after.pop();
         }

@@ -3,26 +3,29 @@
 //! A configuration has at most one release by IP address (the beta release) and one per tag. No route
 //! lists tag releases, so their tags come from the history and their content from a client read.
 
+pub(in crate::cli) mod args;
+
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Error, Result, bail, ensure};
 use hyper::Method;
 use quorate_core::content::Md5;
-use quorate_core::kind::gray::{BETA, TAG_PREFIX};
+use quorate_core::model::gray::{BETA, TAG_PREFIX};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::about::{FileMetadata, content_type_for};
-use super::config::{ContentSource, is_up_to_date, publish};
-use super::difference::unified_diff;
-use super::name::ResourceName;
-use super::past::{self, HistoryOperation};
+use super::diff::unified_diff;
+use super::history::{self, HistoryOperation};
+use super::metadata::{FileMetadata, content_type_for};
 use super::publishing::warn_if_invalid;
-use super::{CommandContext, check_content, namespace_check, saved, truncation_note};
-use crate::administer::client::{FORM, OutgoingRequest};
-use crate::administer::parse_response;
-use crate::administer::show::{print_error, row, table, text};
-use crate::text::pairs::encoded;
+use super::{ContentSource, is_up_to_date, publish, text_file};
+use crate::cli::client::{FORM, OutgoingRequest};
+use crate::cli::data_command::{CommandContext, truncation_note};
+use crate::cli::namespace_check;
+use crate::cli::outcome::parse_response;
+use crate::cli::output::{print_error, row, table, text};
+use crate::cli::resource_name::{ResourceName, check_content};
+use crate::codec::form::encoded;
 
 const CONFIG: &str = "/v3/console/cs/config";
 
@@ -132,7 +135,7 @@ struct ConfigRow {
 }
 
 impl GrayTask {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<String> {
         let releases = Releases { ctx, context_path: &self.context_path };
         let parse = |name: &str| ctx.name(name).map_err(Error::msg);
         match self.action {
@@ -171,10 +174,10 @@ async fn start(
     source: &ContentSource,
     rule: GrayTarget,
 ) -> Result<String, String> {
-    let content = saved::read_content(&source.file, source.encoding.as_deref())?;
+    let content = text_file::read_content(&source.file, source.encoding.as_deref())?;
     check_content(name, &content)?;
     let live = ctx.fetch_current(name).await?;
-    let content = saved::match_line_endings(&content, live.content());
+    let content = text_file::match_line_endings(&content, live.content());
     let content_type = live.text("type").unwrap_or_else(|| content_type_for(&name.name));
     warn_if_invalid(ctx, name, content_type, &content).await?;
     let mut form = format!(
@@ -289,7 +292,7 @@ impl Releases<'_> {
     /// Returns the tags whose latest history entry is not a removal.
     async fn tags(&self, name: &ResourceName) -> Result<BTreeSet<String>> {
         let mut tags = BTreeSet::new();
-        for entry in past::all_entries(self.ctx, name).await.map_err(Error::msg)?.iter().rev() {
+        for entry in history::all_entries(self.ctx, name).await.map_err(Error::msg)?.iter().rev() {
             let tag = entry.gray_name.as_deref().and_then(|it| it.strip_prefix(TAG_PREFIX));
             match (tag, entry.operation) {
                 (Some(tag), HistoryOperation::Remove) => tags.remove(tag),

@@ -6,11 +6,12 @@
 use serde::Deserialize;
 use serde_json::json;
 
-use super::config::{ContentSource, DiffTarget, name_of};
-use super::difference::unified_diff;
-use super::name::ResourceName;
-use super::{CommandContext, CommandOutput, format_time, saved, truncation_note};
-use crate::administer::show::{row, table, text};
+use super::diff::unified_diff;
+use super::{ContentSource, DiffTarget, name_of, text_file};
+use crate::cli::data_command::{CommandContext, format_time, truncation_note};
+use crate::cli::outcome::CommandOutput;
+use crate::cli::output::{row, table, text};
+use crate::cli::resource_name::ResourceName;
 
 /// A row of `GET /quorate/v1/history`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -172,8 +173,8 @@ pub(super) async fn diff(
             unified_diff((&title, content), (&other.to_string(), new.content().unwrap_or_default()))
         }
         DiffTarget::File(ContentSource { file, encoding }) => {
-            let new = saved::read_content(&file, encoding.as_deref())?;
-            let new = saved::match_line_endings(&new, Some(content));
+            let new = text_file::read_content(&file, encoding.as_deref())?;
+            let new = text_file::match_line_endings(&new, Some(content));
             unified_diff((&title, content), (&file.to_string_lossy(), &new))
         }
     };

@@ -15,13 +15,13 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use encoding_rs::{Encoding, UTF_8};
 
 use self::json::{ExportSource, JsonEntry, JsonExportError};
-use super::about::{FileMetadata, content_type_for};
-use super::folder::is_project_file;
-use super::name::{DEFAULT_GROUP, ResourceName};
+use super::directory::is_project_file;
+use super::metadata::{FileMetadata, content_type_for};
 use super::transfer::input::{InputConfig, TransferInput};
-use crate::archive::{self, Unrecognized};
-use crate::parameters::is_longer;
-use crate::text::base64;
+use crate::api::params::is_longer;
+use crate::cli::resource_name::{DEFAULT_GROUP, ResourceName};
+use crate::codec::archive::{self, Unrecognized};
+use crate::codec::base64;
 
 /// Maximum size of an export file, in bytes.
 pub(super) const MAX_FILE_BYTES: u64 = 128 << 20;

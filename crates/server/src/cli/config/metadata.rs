@@ -8,10 +8,9 @@ use anyhow::{Context as _, Error, Result};
 use quorate_core::content::ContentType;
 use serde::{Deserialize, Deserializer, Serialize, de};
 
-use super::config::CurrentConfig;
-use super::name::ResourceName;
-use super::saved;
-use crate::archive::ArchiveItem;
+use super::{CurrentConfig, text_file};
+use crate::cli::resource_name::ResourceName;
+use crate::codec::archive::ArchiveItem;
 
 /// The name of the metadata file at the root of a directory.
 pub(super) const METADATA_FILE: &str = "about.toml";
@@ -36,7 +35,7 @@ pub(crate) struct FileMetadata {
 
 impl FileMetadata {
     /// Returns each field with its name in a publish request and its name in a read response.
-    pub(in crate::administer) const fn fields(
+    pub(in crate::cli) const fn fields(
         &self,
     ) -> [(&Option<String>, &'static str, &'static str); 8] {
         [
@@ -52,10 +51,7 @@ impl FileMetadata {
     }
 
     /// Returns the metadata of a stored configuration. Omits a type that the data ID implies.
-    pub(in crate::administer) fn from_current(
-        current: &CurrentConfig,
-        name: &ResourceName,
-    ) -> Self {
+    pub(in crate::cli) fn from_current(current: &CurrentConfig, name: &ResourceName) -> Self {
         let field = |key| current.text(key).filter(|text| !text.is_empty()).map(str::to_owned);
         Self {
             content_type: field("type").filter(|it| it != content_type_for(&name.name)),
@@ -116,7 +112,7 @@ impl MetadataFile {
         if !path.exists() {
             return Ok(Self::default());
         }
-        let text = saved::read(&path, None).map_err(Error::msg)?;
+        let text = text_file::read(&path, None).map_err(Error::msg)?;
         toml::from_str(&text).map(Self).with_context(|| format!("invalid {}", path.display()))
     }
 

@@ -2,13 +2,15 @@
 
 use serde_json::{Value, json};
 
-use super::about::FileMetadata;
-use super::config::{ContentSource, is_up_to_date, publish};
-use super::difference::unified_diff;
+use super::diff::unified_diff;
 use super::edit::edit;
-use super::name::ResourceName;
-use super::{CommandContext, CommandOutput, check_content, namespace_check, pluralize, saved};
-use crate::administer::show::{print_error, text};
+use super::metadata::FileMetadata;
+use super::{ContentSource, is_up_to_date, publish, text_file};
+use crate::cli::data_command::{CommandContext, pluralize};
+use crate::cli::namespace_check;
+use crate::cli::outcome::CommandOutput;
+use crate::cli::output::{print_error, text};
+use crate::cli::resource_name::{ResourceName, check_content};
 
 /// The arguments of `config publish` and `config create`.
 #[derive(Debug, Clone)]
@@ -24,11 +26,14 @@ pub(crate) struct PublishTask {
 }
 
 impl PublishTask {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput, String> {
+    pub(in crate::cli) async fn perform(
+        self,
+        ctx: &CommandContext,
+    ) -> Result<CommandOutput, String> {
         let Self { name, source, metadata, must_be_new, wait_for_listeners, is_dry_run } = self;
         let name = name.ok_or("cannot take the data ID from the file name: pass NAME")?;
         let name = ctx.name(&name)?;
-        let content = saved::read_content(&source.file, source.encoding.as_deref())?;
+        let content = text_file::read_content(&source.file, source.encoding.as_deref())?;
         check_content(&name, &content)?;
         let current = ctx.fetch_current(&name).await?;
         if must_be_new && current.content().is_some() {
@@ -36,7 +41,7 @@ impl PublishTask {
                 "{name} already exists: use `quorate config publish` to replace it"
             ));
         }
-        let content = saved::match_line_endings(&content, current.content());
+        let content = text_file::match_line_endings(&content, current.content());
         if is_up_to_date(&content, &metadata, &current) {
             namespace_check::note(&name.namespace);
             return Ok(unchanged(ctx, &name).into());

@@ -9,11 +9,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::plan::{RollbackAction, RollbackPlan, RollbackStep};
-use super::difference::unified_diff;
+use super::diff::unified_diff;
 use super::edit::prompt_choice;
-use super::{CommandContext, namespace_check, pluralize};
-use crate::administer::parse_response;
-use crate::administer::show::{escape_control_chars, print_error, row, table, text};
+use crate::cli::data_command::{CommandContext, pluralize};
+use crate::cli::namespace_check;
+use crate::cli::outcome::parse_response;
+use crate::cli::output::{escape_control_chars, print_error, row, table, text};
 
 /// The change to revert, or the version to restore.
 #[derive(Debug, Clone)]
@@ -45,7 +46,7 @@ pub(crate) struct RollbackTask {
 const MISSING_ENTRIES: &str = "the history has expired, or you lack read permission";
 
 impl RollbackTask {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<String> {
         let should_prompt =
             !self.is_confirmed && !self.is_dry_run && std::io::stdin().is_terminal();
         let plan = RollbackPlan::build(ctx, &self).await?;

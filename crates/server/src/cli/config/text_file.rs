@@ -7,7 +7,7 @@ use std::path::Path;
 use encoding_rs::{Encoding, GBK, UTF_8, UTF_16BE, UTF_16LE};
 use quorate_core::content::MAX_CONTENT_UNITS;
 
-use crate::administer::show::print_error;
+use crate::cli::output::print_error;
 
 /// The largest file that can still decode to valid content: 4 bytes per UTF-16 unit (CRLF in UTF-16,
 /// or GB 18030), plus a byte order mark. The limit on content is fixed. The server's limit on request
@@ -28,7 +28,7 @@ enum ReadError {
 }
 
 /// Returns true if `path` is `-` or another name for standard input.
-pub(super) fn is_stdin(path: &Path) -> bool {
+pub(in crate::cli) fn is_stdin(path: &Path) -> bool {
     ["-", "/dev/stdin", "/dev/fd/0", "/proc/self/fd/0"].iter().any(|name| path == Path::new(name))
 }
 
@@ -40,7 +40,7 @@ fn label(path: &Path) -> String {
 ///
 /// # Errors
 /// The file is unreadable, too large, or not text in the expected encoding.
-pub(in crate::administer) fn read(path: &Path, encoding: Option<&str>) -> Result<String, String> {
+pub(in crate::cli) fn read(path: &Path, encoding: Option<&str>) -> Result<String, String> {
     read_text(path, encoding, MAX_FILE_BYTES, &format!("the limit is {MAX_FILE_BYTES} bytes"))
 }
 

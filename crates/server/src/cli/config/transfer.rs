@@ -1,12 +1,14 @@
 //! Entry point of `quorate apply`, `quorate config import` and `quorate config export`.
 
+pub(in crate::cli) mod apply;
+pub(in crate::cli) mod args;
 mod export;
 pub(super) mod input;
 
+pub(crate) use self::apply::{ApplyMode, ApplyTask};
 pub(crate) use self::export::ExportTask;
-pub(crate) use super::apply::{ApplyMode, ApplyTask};
-pub(crate) use super::exports::{DefaultNames, FileFormat};
-use super::{CommandContext, CommandOutput};
+use crate::cli::data_command::CommandContext;
+use crate::cli::outcome::CommandOutput;
 
 /// A command that transfers configurations between files and the server.
 #[derive(Debug, Clone)]
@@ -16,7 +18,10 @@ pub(crate) enum TransferTask {
 }
 
 impl TransferTask {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput, String> {
+    pub(in crate::cli) async fn perform(
+        self,
+        ctx: &CommandContext,
+    ) -> Result<CommandOutput, String> {
         let result = match self {
             Self::Apply(task) => task.perform(ctx).await,
             Self::Export(task) => task.perform(ctx).await.map(CommandOutput::from),

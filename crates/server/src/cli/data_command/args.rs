@@ -1,24 +1,23 @@
 //! Arguments shared by `quorate config`, `service`, `namespace` and `apply`, and the `completion`
 //! command.
 
-mod config;
-mod gray;
-mod namespace;
-mod service;
-
 use clap::{Arg, ArgMatches, Command, value_parser};
 
-use super::arguments::{option, switch};
-use super::cluster::{connect_options, server_flags};
-use super::transfer;
-use crate::administer::data::{DataCommand, DataTask};
-use crate::text::pairs::encoded;
+use super::{DataCommand, DataTask};
+use crate::cli::args::{option, switch};
+use crate::cli::client::args::{connect_options, server_flags};
+use crate::cli::config::args as config_args;
+use crate::cli::config::gray::args as gray_args;
+use crate::cli::config::transfer::args as transfer_args;
+use crate::cli::namespace::args as namespace_args;
+use crate::cli::service::args as service_args;
+use crate::codec::form::encoded;
 
 /// Default of `--limit`.
 const DEFAULT_LIMIT: usize = 1000;
 
-pub(super) fn commands() -> Vec<Command> {
-    let apply = transfer::apply().args(global_flags()).arg(default_group());
+pub(in crate::cli) fn commands() -> Vec<Command> {
+    let apply = transfer_args::apply().args(global_flags()).arg(default_group());
     let completion = Command::new("completion")
         .about("Print a shell completion script")
         .after_help("Example: source <(quorate completion bash)")
@@ -29,18 +28,24 @@ pub(super) fn commands() -> Vec<Command> {
                 .value_parser(value_parser!(clap_complete::Shell))
                 .help("Shell to generate the script for"),
         );
-    vec![config::command(), service::command(), namespace::command(), apply, completion]
+    vec![
+        config_args::command(),
+        service_args::command(),
+        namespace_args::command(),
+        apply,
+        completion,
+    ]
 }
 
 /// Defines a command that only groups subcommands, with the global flags that they share.
-fn command_group(name: &'static str, about: &'static str) -> Command {
+pub(in crate::cli) fn command_group(name: &'static str, about: &'static str) -> Command {
     subcommand(name, about)
         .subcommand_required(true)
         .arg_required_else_help(true)
         .args(global_flags())
 }
 
-fn subcommand(name: &'static str, about: &'static str) -> Command {
+pub(in crate::cli) fn subcommand(name: &'static str, about: &'static str) -> Command {
     Command::new(name).about(about)
 }
 
@@ -58,7 +63,7 @@ fn global_flags() -> Vec<Arg> {
 }
 
 /// The global `--group` flag. `transfer` reads it by its ID.
-fn default_group() -> Arg {
+pub(in crate::cli) fn default_group() -> Arg {
     let parse = |group: &str| {
         if group.contains('/') { Err("a group cannot contain \"/\"") } else { Ok(group.to_owned()) }
     };
@@ -68,13 +73,13 @@ fn default_group() -> Arg {
         .value_parser(parse)
 }
 
-fn limit() -> Arg {
+pub(in crate::cli) fn limit() -> Arg {
     option("limit", "limit", "ROWS", "Maximum number of rows [default: 1000]")
         .value_parser(value_parser!(usize))
 }
 
 /// The flag of the commands that call a Nacos route which exists only below the context path.
-fn context_path_flag() -> Arg {
+pub(in crate::cli) fn context_path_flag() -> Arg {
     option(
         "context_path",
         "context-path",
@@ -84,7 +89,10 @@ fn context_path_flag() -> Arg {
 }
 
 /// Returns the context path with a leading slash and no trailing slash, or "" for the root.
-fn context_path(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> String {
+pub(in crate::cli) fn context_path(
+    flags: &ArgMatches,
+    environment: impl Fn(&str) -> Option<String>,
+) -> String {
     let variable = || environment("QUORATE_CONTEXT_PATH").filter(|path| !path.is_empty());
     let path = optional_text(flags, "context_path").or_else(variable);
     let segments = path.as_deref().unwrap_or("/nacos").split('/').filter(|it| !it.is_empty());
@@ -92,20 +100,20 @@ fn context_path(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>
 }
 
 /// Returns the value of an argument, or `None` if it is absent or the command does not define it.
-fn optional_text(flags: &ArgMatches, key: &str) -> Option<String> {
+pub(in crate::cli) fn optional_text(flags: &ArgMatches, key: &str) -> Option<String> {
     flags.try_get_one::<String>(key).ok().flatten().cloned()
 }
 
-fn text(flags: &ArgMatches, key: &str) -> String {
+pub(in crate::cli) fn text(flags: &ArgMatches, key: &str) -> String {
     optional_text(flags, key).unwrap_or_default()
 }
 
-fn group(flags: &ArgMatches) -> Option<String> {
+pub(in crate::cli) fn group(flags: &ArgMatches) -> Option<String> {
     optional_text(flags, "group").filter(|group| !group.is_empty())
 }
 
 /// Prefixes `name` with the value of `--group`, unless the name has its own group.
-fn with_group(flags: &ArgMatches, name: &str) -> String {
+pub(in crate::cli) fn with_group(flags: &ArgMatches, name: &str) -> String {
     match group(flags) {
         Some(group) if !name.contains('/') => format!("{group}/{name}"),
         Some(_) | None => name.to_owned(),
@@ -113,23 +121,23 @@ fn with_group(flags: &ArgMatches, name: &str) -> String {
 }
 
 /// Returns the argument `key`, which names a configuration or a service, with `--group` applied.
-fn name_argument(flags: &ArgMatches, key: &str) -> Option<String> {
+pub(in crate::cli) fn name_argument(flags: &ArgMatches, key: &str) -> Option<String> {
     optional_text(flags, key).map(|name| with_group(flags, &name))
 }
 
-fn row_limit(flags: &ArgMatches) -> usize {
+pub(in crate::cli) fn row_limit(flags: &ArgMatches) -> usize {
     flags.get_one("limit").copied().unwrap_or(DEFAULT_LIMIT)
 }
 
 /// Builds a query string from pairs of argument ID and parameter name. Each parameter ends in `&`.
-fn query(flags: &ArgMatches, names: &[(&str, &str)]) -> String {
+pub(in crate::cli) fn query(flags: &ArgMatches, names: &[(&str, &str)]) -> String {
     let parameter = |(key, name): &(&str, &str)| {
         Some(format!("{name}={}&", encoded(&optional_text(flags, key)?)))
     };
     names.iter().filter_map(parameter).collect()
 }
 
-pub(super) fn task(
+pub(in crate::cli) fn task(
     name: &str,
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
@@ -140,14 +148,14 @@ pub(super) fn task(
     // Only `apply` has no subcommand.
     let (verb, inner) = flags.subcommand().unwrap_or(("", flags));
     let command = match (name, verb) {
-        ("config", "import") => DataCommand::Transfer(transfer::import_task(inner)),
-        ("config", "export") => DataCommand::Transfer(transfer::export_task(inner)),
-        ("config", "rollback") => DataCommand::Rollback(config::rollback_task(inner)),
-        ("config", "gray") => DataCommand::Gray(gray::task(inner, environment)),
-        ("config", _) => DataCommand::Config(config::task(verb, inner)),
-        ("service", _) => DataCommand::Service(service::task(verb, inner, environment)),
-        ("namespace", _) => DataCommand::Namespace(namespace::task(verb, inner)),
-        _ => DataCommand::Transfer(transfer::apply_task(flags)),
+        ("config", "import") => DataCommand::Transfer(transfer_args::import_task(inner)),
+        ("config", "export") => DataCommand::Transfer(transfer_args::export_task(inner)),
+        ("config", "rollback") => DataCommand::Rollback(config_args::rollback_task(inner)),
+        ("config", "gray") => DataCommand::Gray(gray_args::task(inner, environment)),
+        ("config", _) => DataCommand::Config(config_args::task(verb, inner)),
+        ("service", _) => DataCommand::Service(service_args::task(verb, inner, environment)),
+        ("namespace", _) => DataCommand::Namespace(namespace_args::task(verb, inner)),
+        _ => DataCommand::Transfer(transfer_args::apply_task(flags)),
     };
     DataTask { connect_options: connection, is_json, namespace, command }
 }

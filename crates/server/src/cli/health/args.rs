@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use clap::{ArgMatches, Command};
 
-use super::arguments::option;
-use super::connection::{explicit_connect_options, local_node, server_flags};
-use super::output::json_flag;
-use crate::health::HealthCheck;
+use super::HealthCheck;
+use crate::cli::args::option;
+use crate::cli::client::args::{explicit_connect_options, local_node, server_flags};
+use crate::cli::output::args::json_flag;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) fn command() -> Command {
+pub(in crate::cli) fn command() -> Command {
     Command::new("health")
         .about("Check whether a node is ready; exit with 1 if it is not")
         .after_help(
@@ -25,13 +25,13 @@ pub(super) fn command() -> Command {
         )
         .arg(
             option("timeout", "timeout", "DURATION", "Timeout, from 1ms to 1h [default: 2s]")
-                .value_parser(crate::config::probe_timeout),
+                .value_parser(crate::settings::probe_timeout),
         )
         .arg(json_flag())
         .args(server_flags())
 }
 
-pub(super) fn task(
+pub(in crate::cli) fn task(
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
 ) -> HealthCheck {

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use clap::{ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 
-use super::arguments::{login, option, other_cluster, switch};
-use super::cluster::{connect_options, server_flags};
-use crate::administer::migrate::{
+use super::{
     FollowOptions, MigrateTask, MigrationScope, MigrationSource, MigrationStep, SyncConflictPolicy,
     SyncOptions,
 };
+use crate::cli::args::{login, option, other_cluster, switch};
+use crate::cli::client::args::{connect_options, server_flags};
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(3);
 const DEFAULT_FAIL_AFTER: Duration = Duration::from_mins(5);
@@ -48,7 +48,7 @@ fn copy_step(name: &'static str, about: &'static str) -> Command {
 fn follow_step() -> Command {
     live_step("follow", "Keep Nacos and Quorate in sync until you run `finish`").args([
         option("every", "every", "DURATION", "Pause between sync passes [default: 3s]")
-            .value_parser(crate::config::probe_timeout),
+            .value_parser(crate::settings::probe_timeout),
         option(
             "on_conflict",
             "on-conflict",
@@ -68,11 +68,11 @@ fn follow_step() -> Command {
             "DURATION",
             "Exit with an error after the sync has failed for this long [default: 5m]",
         )
-        .value_parser(crate::config::duration),
+        .value_parser(crate::settings::duration),
     ])
 }
 
-pub(super) fn command() -> Command {
+pub(in crate::cli) fn command() -> Command {
     Command::new("migrate")
         .about("Migrate from Nacos to Quorate without downtime")
         .after_help(
@@ -113,7 +113,7 @@ fn follow_options(flags: &ArgMatches) -> FollowOptions {
     }
 }
 
-pub(super) fn task(
+pub(in crate::cli) fn task(
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
 ) -> MigrateTask {

@@ -10,12 +10,15 @@ use quorate_core::content::{MAX_CONTENT_UNITS, Md5};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::clusters::{PerSide, Side};
 use super::item::{Fingerprint, ItemKey};
-use super::sides::{PerSide, Side};
-use crate::access::rules::{MIGRATION_DATA_ID, RULES_GROUP};
-use crate::administer::data::{CurrentConfig, DEFAULT_NAMESPACE, FileMetadata, ResourceName};
-use crate::administer::nacos::NacosClient;
-use crate::parameters::is_longer;
+use crate::api::params::is_longer;
+use crate::auth::policy::{MIGRATION_DATA_ID, RULES_GROUP};
+use crate::cli::config::CurrentConfig;
+use crate::cli::config::metadata::FileMetadata;
+use crate::cli::data_command::DEFAULT_NAMESPACE;
+use crate::cli::nacos_client::NacosClient;
+use crate::cli::resource_name::ResourceName;
 
 /// The format of the state. Earlier releases wrote no version and no baseline.
 const VERSION: u32 = 1;

@@ -5,7 +5,7 @@ use std::ops::{Index, IndexMut};
 
 use serde::{Deserialize, Serialize};
 
-use crate::administer::nacos::{NACOS, QUORATE};
+use crate::cli::nacos_client::{NACOS, QUORATE};
 
 /// One of the two clusters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,15 +8,15 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::CONCURRENCY;
 use super::baseline::{Baseline, BaselineTooLarge};
+use super::clusters::PerSide;
 use super::inventory::Inventory;
 use super::item::{Fingerprint, HIDDEN_DATA_KEY, ItemKey};
 use super::progress::Progress;
 use super::report::{CopyReport, Tally};
 use super::services::{ServiceComparison, compare, copy_service};
-use super::sides::PerSide;
-use crate::administer::client::ApiClient;
-use crate::administer::nacos::{GrayRule, NacosApiError, NacosClient, NacosService, Namespace};
-use crate::administer::show::print_error;
+use crate::cli::client::ApiClient;
+use crate::cli::nacos_client::{GrayRule, NacosApiError, NacosClient, NacosService, Namespace};
+use crate::cli::output::print_error;
 
 /// Copies to Quorate, or reports what a copy would do.
 pub(super) struct Copier<'a> {

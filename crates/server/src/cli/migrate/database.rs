@@ -7,9 +7,11 @@ use serde::Deserialize;
 use super::inventory::{Inventory, MigrationScope, SourceConfig};
 use super::item::canonical_type;
 use super::{is_reserved, reserved_note};
-use crate::administer::data::{DEFAULT_NAMESPACE, FileMetadata, ResourceName};
-use crate::administer::import::AccessTables;
-use crate::administer::nacos::{ColumnValues, GrayRelease, GrayRule, Namespace};
+use crate::cli::access::import::AccessTables;
+use crate::cli::config::metadata::FileMetadata;
+use crate::cli::data_command::DEFAULT_NAMESPACE;
+use crate::cli::nacos_client::{ColumnValues, GrayRelease, GrayRule, Namespace};
+use crate::cli::resource_name::ResourceName;
 
 type Tables = BTreeMap<String, Vec<ColumnValues>>;
 

@@ -2,7 +2,7 @@
 //!
 //! It compares each side with the baseline, the state at the last agreement. It never uses a timestamp.
 
-use super::sides::{PerSide, Side};
+use super::clusters::{PerSide, Side};
 
 /// A side that lost more items than this, and more than a tenth of them, may have been reset.
 const MAX_TRUSTED_LOSSES: usize = 10;

@@ -14,8 +14,8 @@ use serde_json::Value;
 use super::CONCURRENCY;
 use super::log::{self, SyncEvent};
 use super::services::read_services;
-use crate::administer::data::ResourceName;
-use crate::administer::nacos::{Address, Instance, NacosApiError, NacosClient};
+use crate::cli::nacos_client::{Address, Instance, NacosApiError, NacosClient};
+use crate::cli::resource_name::ResourceName;
 
 /// The metadata key that marks a mirrored instance. Its value names the source cluster.
 pub(super) const MIRROR_KEY: &str = "migration.from";

@@ -12,9 +12,12 @@ use super::item::{DECRYPTED_CONFIG, Fingerprint, ItemKey, canonical_type};
 use super::progress::Progress;
 use super::services::read_source_services;
 use super::{CONCURRENCY, is_reserved, reserved_note};
-use crate::administer::data::{CurrentConfig, DEFAULT_NAMESPACE, FileMetadata, ResourceName};
-use crate::administer::import::AccessTables;
-use crate::administer::nacos::{GrayRelease, NacosApiError, NacosClient, NacosService, Namespace};
+use crate::cli::access::import::AccessTables;
+use crate::cli::config::CurrentConfig;
+use crate::cli::config::metadata::FileMetadata;
+use crate::cli::data_command::DEFAULT_NAMESPACE;
+use crate::cli::nacos_client::{GrayRelease, NacosApiError, NacosClient, NacosService, Namespace};
+use crate::cli::resource_name::ResourceName;
 
 /// What no Nacos API can show.
 pub(super) const API_LIMITS: &str = "Nacos has no API that lists gray releases without a base configuration, or \

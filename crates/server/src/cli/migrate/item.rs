@@ -9,10 +9,12 @@ use quorate_core::content::{ContentType, Md5};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::administer::data::{CurrentConfig, FileMetadata, ResourceName};
-use crate::administer::nacos::{
+use crate::cli::config::CurrentConfig;
+use crate::cli::config::metadata::FileMetadata;
+use crate::cli::nacos_client::{
     Address, GrayRelease, GrayRule, Instance, NacosApiError, NacosClient, Namespace,
 };
+use crate::cli::resource_name::ResourceName;
 
 /// Why a config cannot be copied through the API.
 pub(super) const DECRYPTED_CONFIG: &str = "an encryption plugin in Nacos hides the stored ciphertext; copy the \

@@ -3,9 +3,9 @@
 use std::fmt::Display;
 use std::io::Write as _;
 
-use crate::administer::show::escape_control_chars;
-use crate::clock::unix_ms;
-use crate::text::date::iso8601;
+use crate::cli::output::escape_control_chars;
+use crate::codec::date::iso8601;
+use crate::platform::clock::unix_ms;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SyncLogLevel {

@@ -9,16 +9,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
+use super::clusters::{PerSide, Side};
 use super::decision::is_mass_deletion;
+use super::ephemeral_instances::{ClusterInstances, Mirror};
 use super::inventory::MigrationScope;
 use super::item::{Fingerprint, ItemKey, ItemKind};
 use super::log::SyncEvent;
-use super::mirror::{ClusterInstances, Mirror};
-use super::sides::{PerSide, Side};
 use super::sync::{Candidates, Syncer};
 use super::{is_reserved, reserved_note};
-use crate::administer::data::{DEFAULT_NAMESPACE, ResourceName};
-use crate::administer::nacos::{NacosApiError, NacosClient};
+use crate::cli::data_command::DEFAULT_NAMESPACE;
+use crate::cli::nacos_client::{NacosApiError, NacosClient};
+use crate::cli::resource_name::ResourceName;
 
 /// Lists omit metadata and beta releases, so each pass reads those of this many configs, in rotation.
 const ROTATION_CONFIGS: usize = 100;

@@ -3,8 +3,8 @@
 use serde::Serialize;
 use serde_json::json;
 
-use crate::administer::import::{self, AccessReport};
-use crate::administer::show::{escape_control_chars, row, table};
+use crate::cli::access::import::{self, AccessReport};
+use crate::cli::output::{escape_control_chars, row, table};
 
 /// The outcome for all items of one kind.
 #[derive(Debug, Default, Serialize)]

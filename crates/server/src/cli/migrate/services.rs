@@ -8,7 +8,7 @@ use hyper::Method;
 
 use super::CONCURRENCY;
 use super::item::Fingerprint;
-use crate::administer::nacos::{
+use crate::cli::nacos_client::{
     Instance, NacosApiError, NacosClient, NacosCluster, NacosService, has_entries,
 };
 

@@ -12,12 +12,12 @@ use futures_util::{StreamExt, stream};
 
 use super::CONCURRENCY;
 use super::baseline::{Baseline, BaselineEntry, PendingWrite};
+use super::clusters::{PerSide, Side};
 use super::decision::{SyncConflictPolicy, SyncDecision, decide};
 use super::item::{Fingerprint, ItemKey, ItemKind, MigrationItem};
 use super::log::SyncEvent;
-use super::sides::{PerSide, Side};
-use crate::administer::data::ResourceName;
-use crate::administer::nacos::{NacosApiError, NacosClient};
+use crate::cli::nacos_client::{NacosApiError, NacosClient};
+use crate::cli::resource_name::ResourceName;
 
 /// Items per batch. A batch with writes saves the state twice.
 const BATCH_ITEMS: usize = 100;

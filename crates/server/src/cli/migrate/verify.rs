@@ -8,18 +8,19 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::baseline::{Baseline, state_name};
+use super::clusters::PerSide;
+use super::ephemeral_instances::MIRROR_KEY;
 use super::inventory::{API_LIMITS, GrayReleases, MigrationScope, known_betas, namespace_ids};
 use super::item::{comparable_type, tag_set};
-use super::mirror::MIRROR_KEY;
 use super::progress::Progress;
 use super::report::{CopyReport, push_section};
 use super::services::{self, ServiceComparison, read_services, read_source_services};
-use super::sides::PerSide;
 use super::{CONCURRENCY, is_reserved, reserved_note};
-use crate::administer::CommandOutput;
-use crate::administer::data::{CurrentConfig, ResourceName};
-use crate::administer::nacos::{GrayRule, Instance, NacosApiError, NacosClient, NacosService};
-use crate::administer::show::{row, table};
+use crate::cli::config::CurrentConfig;
+use crate::cli::nacos_client::{GrayRule, Instance, NacosApiError, NacosClient, NacosService};
+use crate::cli::outcome::CommandOutput;
+use crate::cli::output::{row, table};
+use crate::cli::resource_name::ResourceName;
 
 /// Configs or services that the text output names per client.
 const MAX_NAMES_PER_CLIENT: usize = 5;

@@ -9,34 +9,34 @@
 //! The fuzz target includes this file by path. It must not import from the rest of the crate, and
 //! its submodules need explicit paths.
 
-#[path = "dump/catalog.rs"]
+#[path = "sql/catalog.rs"]
 mod catalog;
-#[path = "dump/definition.rs"]
+#[path = "sql/definition.rs"]
 mod definition;
-#[path = "dump/dialect.rs"]
+#[path = "sql/dialect.rs"]
 mod dialect;
-#[path = "dump/error.rs"]
+#[path = "sql/error.rs"]
 mod error;
-#[path = "dump/expression.rs"]
+#[path = "sql/expression.rs"]
 mod expression;
-#[path = "dump/lexer.rs"]
+#[path = "sql/lexer.rs"]
 mod lexer;
-#[path = "dump/literal.rs"]
+#[path = "sql/literal.rs"]
 mod literal;
-#[path = "dump/modification.rs"]
+#[path = "sql/modification.rs"]
 mod modification;
-#[path = "dump/schema.rs"]
+#[path = "sql/schema.rs"]
 pub(super) mod schema;
-#[path = "dump/session.rs"]
+#[path = "sql/session.rs"]
 mod session;
-#[path = "dump/statement.rs"]
+#[path = "sql/statement.rs"]
 mod statement;
-#[path = "dump/table.rs"]
+#[path = "sql/table.rs"]
 mod table;
 #[cfg(test)]
-#[path = "dump/tests.rs"]
+#[path = "sql/tests.rs"]
 mod tests;
-#[path = "dump/value.rs"]
+#[path = "sql/value.rs"]
 mod value;
 
 use std::collections::BTreeSet;

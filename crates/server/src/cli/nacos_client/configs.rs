@@ -13,12 +13,13 @@ use serde_json::{Value, json};
 
 use super::session::{Body, error_message};
 use super::{NacosApiError, NacosClient, form_body, is_not_found};
-use crate::administer::client::{FORM, OutgoingRequest};
-use crate::administer::data::{
-    CurrentConfig, DEFAULT_NAMESPACE, FileMetadata, ResourceName, publish,
-};
-use crate::administer::show::text;
-use crate::text::pairs::encoded;
+use crate::cli::client::{FORM, OutgoingRequest};
+use crate::cli::config::metadata::FileMetadata;
+use crate::cli::config::{CurrentConfig, publish};
+use crate::cli::data_command::DEFAULT_NAMESPACE;
+use crate::cli::output::text;
+use crate::cli::resource_name::ResourceName;
+use crate::codec::form::encoded;
 
 /// Page size of config lists, whose rows include the content in API v1.
 pub(super) const PAGE_ROWS: usize = 200;
@@ -28,7 +29,7 @@ const CHANGES_PATH: &str = "/quorate/v1/changes";
 
 /// Selects the clients that receive a gray release.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::administer) enum GrayRule {
+pub(in crate::cli) enum GrayRule {
     /// Comma-separated client IP addresses.
     Beta(String),
     Tag(String),
@@ -45,18 +46,18 @@ impl fmt::Display for GrayRule {
 
 /// A beta or tag release.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::administer) struct GrayRelease {
-    pub(in crate::administer) rule: GrayRule,
-    pub(in crate::administer) content: String,
+pub(in crate::cli) struct GrayRelease {
+    pub(in crate::cli) rule: GrayRule,
+    pub(in crate::cli) content: String,
     /// Empty if the content is not encrypted. `None` if the content may be encrypted but the API does
     /// not return the ciphertext together with its key.
-    pub(in crate::administer) data_key: Option<String>,
+    pub(in crate::cli) data_key: Option<String>,
 }
 
 impl GrayRelease {
     /// Returns true if `copy` has the same rule, content and data key. Where a key is not visible, any
     /// key but the empty one matches.
-    pub(in crate::administer) fn matches(&self, copy: &Self) -> bool {
+    pub(in crate::cli) fn matches(&self, copy: &Self) -> bool {
         let is_key_equal = match (&self.data_key, &copy.data_key) {
             (Some(key), Some(other)) => key == other,
             (None, Some(other)) => !other.is_empty(),
@@ -107,7 +108,7 @@ impl NacosClient {
     }
 
     /// Returns the MD5 of every config in a namespace.
-    pub(in crate::administer) async fn configs(
+    pub(in crate::cli) async fn configs(
         &self,
         namespace: &str,
     ) -> Result<BTreeMap<ResourceName, String>, NacosApiError> {
@@ -138,7 +139,7 @@ impl NacosClient {
     }
 
     /// Returns a config with its metadata. It has no content if the config does not exist.
-    pub(in crate::administer) async fn config(
+    pub(in crate::cli) async fn config(
         &self,
         name: &ResourceName,
     ) -> Result<CurrentConfig, NacosApiError> {
@@ -171,7 +172,7 @@ impl NacosClient {
     }
 
     /// Returns the beta release of a config.
-    pub(in crate::administer) async fn beta(
+    pub(in crate::cli) async fn beta(
         &self,
         name: &ResourceName,
     ) -> Result<Option<GrayRelease>, NacosApiError> {
@@ -200,7 +201,7 @@ impl NacosClient {
     }
 
     /// Returns the release of a config for one tag.
-    pub(in crate::administer) async fn tag_release(
+    pub(in crate::cli) async fn tag_release(
         &self,
         name: &ResourceName,
         tag: &str,
@@ -227,7 +228,7 @@ impl NacosClient {
 
     /// Publishes a config in place of `replaced`. The write fails if the content has changed since, except
     /// that Nacos cannot make the creation of a config conditional.
-    pub(in crate::administer) async fn publish(
+    pub(in crate::cli) async fn publish(
         &self,
         name: &ResourceName,
         content: &str,
@@ -259,7 +260,7 @@ impl NacosClient {
     }
 
     /// Deletes a config. Quorate deletes it only if it still has `expected_md5`; Nacos has no such check.
-    pub(in crate::administer) async fn delete_config(
+    pub(in crate::cli) async fn delete_config(
         &self,
         name: &ResourceName,
         expected_md5: Option<&str>,
@@ -275,7 +276,7 @@ impl NacosClient {
 
     /// Applies changes to Quorate atomically. Returns the index of the change that was rejected, if any,
     /// and the error.
-    pub(in crate::administer) async fn apply(
+    pub(in crate::cli) async fn apply(
         &self,
         changes: &[Value],
     ) -> Result<Option<(usize, NacosApiError)>, NacosApiError> {
@@ -304,7 +305,7 @@ impl NacosClient {
     }
 
     /// Asks Quorate whether it would reject a config, and returns its reason.
-    pub(in crate::administer) async fn rejection(
+    pub(in crate::cli) async fn rejection(
         &self,
         name: &ResourceName,
         content: &str,
@@ -327,7 +328,7 @@ impl NacosClient {
     }
 
     /// Returns Quorate's list of the configs in a namespace, with their metadata.
-    pub(in crate::administer) async fn catalog(
+    pub(in crate::cli) async fn catalog(
         &self,
         namespace: &str,
     ) -> Result<BTreeMap<ResourceName, Value>, NacosApiError> {
@@ -345,7 +346,7 @@ impl NacosClient {
         }
     }
 
-    pub(in crate::administer) async fn publish_gray(
+    pub(in crate::cli) async fn publish_gray(
         &self,
         name: &ResourceName,
         GrayRelease { rule, content, data_key }: &GrayRelease,
@@ -362,15 +363,12 @@ impl NacosClient {
         self.send_form(Method::POST, &self.config_path(), &form, &headers).await
     }
 
-    pub(in crate::administer) async fn stop_beta(
-        &self,
-        name: &ResourceName,
-    ) -> Result<(), NacosApiError> {
+    pub(in crate::cli) async fn stop_beta(&self, name: &ResourceName) -> Result<(), NacosApiError> {
         self.send_form(Method::DELETE, &self.beta_path(name), &[], &[]).await
     }
 
     /// Returns the addresses of the clients that listen to a config.
-    pub(in crate::administer) async fn listeners(
+    pub(in crate::cli) async fn listeners(
         &self,
         name: &ResourceName,
     ) -> Result<Vec<String>, NacosApiError> {

@@ -2,7 +2,7 @@
 
 /// A failed request. `server` is "Nacos" or "Quorate".
 #[derive(Debug, Clone, thiserror::Error)]
-pub(in crate::administer) enum NacosApiError {
+pub(in crate::cli) enum NacosApiError {
     #[error("cannot reach {server}: {reason}")]
     Unreachable { server: &'static str, reason: String },
     #[error(
@@ -24,7 +24,7 @@ pub(in crate::administer) enum NacosApiError {
 
 impl NacosApiError {
     /// Returns the status of an error response.
-    pub(in crate::administer) const fn status(&self) -> Option<u16> {
+    pub(in crate::cli) const fn status(&self) -> Option<u16> {
         match self {
             Self::Status { status, .. } => Some(*status),
             Self::Unreachable { .. } | Self::Login { .. } | Self::Malformed { .. } => None,
@@ -32,17 +32,17 @@ impl NacosApiError {
     }
 
     /// Returns the server's own explanation if there is one, or else the whole error.
-    pub(in crate::administer) fn reason(&self) -> String {
+    pub(in crate::cli) fn reason(&self) -> String {
         if let Self::Status { message, .. } = self { message.clone() } else { self.to_string() }
     }
 
     /// Returns true if the server rejected the request itself, usually for an invalid name.
-    pub(in crate::administer) const fn is_invalid_request(&self) -> bool {
+    pub(in crate::cli) const fn is_invalid_request(&self) -> bool {
         matches!(self, Self::Status { status: 400, .. })
     }
 
     /// Returns true if other requests to the same server would fail too.
-    pub(in crate::administer) const fn is_outage(&self) -> bool {
+    pub(in crate::cli) const fn is_outage(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::Login { .. })
     }
 }

@@ -13,8 +13,8 @@ use quorate_core::content::Md5;
 use serde_json::Value;
 
 use super::{NacosApiError, NacosClient};
-use crate::administer::data::ResourceName;
-use crate::administer::show::text;
+use crate::cli::output::text;
+use crate::cli::resource_name::ResourceName;
 
 /// Nacos returns at most this many records per page.
 const MAX_PAGE_ROWS: usize = 500;
@@ -90,7 +90,7 @@ impl NacosClient {
     }
 
     /// Returns the number of retained history records of a config.
-    pub(in crate::administer) async fn history_len(
+    pub(in crate::cli) async fn history_len(
         &self,
         name: &ResourceName,
     ) -> Result<u64, NacosApiError> {
@@ -98,7 +98,7 @@ impl NacosClient {
     }
 
     /// Returns the ID of the newest history record of a config, or 0 if it has none.
-    pub(in crate::administer) async fn last_record_id(
+    pub(in crate::cli) async fn last_record_id(
         &self,
         name: &ResourceName,
     ) -> Result<u64, NacosApiError> {
@@ -107,7 +107,7 @@ impl NacosClient {
 
     /// Returns true if the records after `after` show that the config had content with this MD5, or,
     /// for `None`, that it was deleted.
-    pub(in crate::administer) async fn history_shows(
+    pub(in crate::cli) async fn history_shows(
         &self,
         name: &ResourceName,
         after: u64,
@@ -131,7 +131,7 @@ impl NacosClient {
     }
 
     /// Returns the contents in the newest `limit` history records, oldest first.
-    pub(in crate::administer) async fn versions(
+    pub(in crate::cli) async fn versions(
         &self,
         name: &ResourceName,
         limit: usize,
@@ -146,7 +146,7 @@ impl NacosClient {
 
     /// Returns the tags that the history of a config mentions. No API lists tag releases, but Nacos 2.5
     /// and later record them in the history.
-    pub(in crate::administer) async fn tags_in_history(
+    pub(in crate::cli) async fn tags_in_history(
         &self,
         name: &ResourceName,
     ) -> Result<BTreeSet<String>, NacosApiError> {

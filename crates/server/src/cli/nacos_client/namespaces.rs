@@ -12,22 +12,22 @@ use serde_json::Value;
 
 use super::configs::{PAGE_ROWS, row_namespace};
 use super::{NAMESPACES, NacosApiError, NacosClient};
-use crate::administer::data::DEFAULT_NAMESPACE;
-use crate::text::pairs::encoded;
+use crate::cli::data_command::DEFAULT_NAMESPACE;
+use crate::codec::form::encoded;
 
 /// Clients whose registrations are read concurrently.
 const CONCURRENT_CLIENTS: usize = 16;
 
 /// The attributes of a namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(in crate::administer) struct Namespace {
-    pub(in crate::administer) name: String,
-    pub(in crate::administer) description: String,
+pub(in crate::cli) struct Namespace {
+    pub(in crate::cli) name: String,
+    pub(in crate::cli) description: String,
 }
 
 impl NacosClient {
     /// Returns the namespaces that were created explicitly, by ID. `public` is not included.
-    pub(in crate::administer) async fn namespaces(
+    pub(in crate::cli) async fn namespaces(
         &self,
     ) -> Result<BTreeMap<String, Namespace>, NacosApiError> {
         let path = self.route(NAMESPACES.0, NAMESPACES.1);
@@ -48,7 +48,7 @@ impl NacosClient {
     }
 
     /// Returns the IDs of the namespaces that contain configs, including those that were never created.
-    pub(in crate::administer) async fn namespaces_with_configs(
+    pub(in crate::cli) async fn namespaces_with_configs(
         &self,
     ) -> Result<BTreeSet<String>, NacosApiError> {
         if self.is_quorate() {
@@ -70,7 +70,7 @@ impl NacosClient {
 
     /// Returns the IDs of the namespaces in which instances are registered. Needs Nacos 2.2 or later,
     /// and sends one request per client.
-    pub(in crate::administer) async fn namespaces_with_instances(
+    pub(in crate::cli) async fn namespaces_with_instances(
         &self,
     ) -> Result<BTreeSet<String>, NacosApiError> {
         let path = self.route("/v3/admin/ns/client/list", "/v2/ns/client/list");
@@ -92,7 +92,7 @@ impl NacosClient {
     }
 
     /// Creates a namespace, or updates it if it `exists`.
-    pub(in crate::administer) async fn put_namespace(
+    pub(in crate::cli) async fn put_namespace(
         &self,
         id: &str,
         Namespace { name, description }: &Namespace,
@@ -113,10 +113,7 @@ impl NacosClient {
     }
 
     /// Deletes a namespace. Its configs and services remain, in Nacos and in Quorate.
-    pub(in crate::administer) async fn delete_namespace(
-        &self,
-        id: &str,
-    ) -> Result<(), NacosApiError> {
+    pub(in crate::cli) async fn delete_namespace(&self, id: &str) -> Result<(), NacosApiError> {
         let path = self.route("/v3/admin/core/namespace", NAMESPACES.1);
         let path = format!("{path}?namespaceId={}&force=true", encoded(id));
         self.send_form(Method::DELETE, &path, &[], &[]).await

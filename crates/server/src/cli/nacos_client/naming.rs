@@ -8,66 +8,66 @@ use hyper::Method;
 use serde_json::{Map, Value, json};
 
 use super::{NacosApiError, NacosClient, form_body};
-use crate::administer::data::ResourceName;
-use crate::administer::show::text;
-use crate::text::pairs::encoded;
+use crate::cli::output::text;
+use crate::cli::resource_name::ResourceName;
+use crate::codec::form::encoded;
 
 const PAGE_ROWS: usize = 500;
 
 /// Identifies an instance within its service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::administer) struct Address {
-    pub(in crate::administer) ip: String,
-    pub(in crate::administer) port: u64,
-    pub(in crate::administer) cluster: String,
+pub(in crate::cli) struct Address {
+    pub(in crate::cli) ip: String,
+    pub(in crate::cli) port: u64,
+    pub(in crate::cli) cluster: String,
 }
 
 /// A service with its settings and instances.
 #[derive(Debug, Clone, PartialEq)]
-pub(in crate::administer) struct NacosService {
-    pub(in crate::administer) name: ResourceName,
-    pub(in crate::administer) threshold: f64,
-    pub(in crate::administer) metadata: Value,
-    pub(in crate::administer) selector: Value,
+pub(in crate::cli) struct NacosService {
+    pub(in crate::cli) name: ResourceName,
+    pub(in crate::cli) threshold: f64,
+    pub(in crate::cli) metadata: Value,
+    pub(in crate::cli) selector: Value,
     /// `None` if the server does not report it.
-    pub(in crate::administer) is_ephemeral: Option<bool>,
-    pub(in crate::administer) clusters: Vec<NacosCluster>,
-    pub(in crate::administer) instances: Vec<Instance>,
+    pub(in crate::cli) is_ephemeral: Option<bool>,
+    pub(in crate::cli) clusters: Vec<NacosCluster>,
+    pub(in crate::cli) instances: Vec<Instance>,
 }
 
 /// A cluster of a service, with the health check of its persistent instances.
 #[derive(Debug, Clone, PartialEq)]
-pub(in crate::administer) struct NacosCluster {
-    pub(in crate::administer) name: String,
-    pub(in crate::administer) checker: Value,
+pub(in crate::cli) struct NacosCluster {
+    pub(in crate::cli) name: String,
+    pub(in crate::cli) checker: Value,
     /// The health check port. `None` means each instance's own port.
-    pub(in crate::administer) port: Option<u64>,
-    pub(in crate::administer) metadata: Value,
+    pub(in crate::cli) port: Option<u64>,
+    pub(in crate::cli) metadata: Value,
 }
 
 impl NacosCluster {
     /// Returns true if any setting differs from its default.
-    pub(in crate::administer) fn has_settings(&self) -> bool {
+    pub(in crate::cli) fn has_settings(&self) -> bool {
         let is_default = self.checker.is_null() || self.checker == json!({"type": "TCP"});
         !is_default || self.port.is_some() || has_entries(&self.metadata)
     }
 }
 
 /// Returns true if `metadata` is a non-empty object.
-pub(in crate::administer) fn has_entries(metadata: &Value) -> bool {
+pub(in crate::cli) fn has_entries(metadata: &Value) -> bool {
     metadata.as_object().is_some_and(|it| !it.is_empty())
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(in crate::administer) struct Instance {
-    pub(in crate::administer) ip: String,
-    pub(in crate::administer) port: u64,
-    pub(in crate::administer) cluster: String,
-    pub(in crate::administer) weight: f64,
-    pub(in crate::administer) is_healthy: bool,
-    pub(in crate::administer) is_enabled: bool,
-    pub(in crate::administer) is_ephemeral: bool,
-    pub(in crate::administer) metadata: Map<String, Value>,
+pub(in crate::cli) struct Instance {
+    pub(in crate::cli) ip: String,
+    pub(in crate::cli) port: u64,
+    pub(in crate::cli) cluster: String,
+    pub(in crate::cli) weight: f64,
+    pub(in crate::cli) is_healthy: bool,
+    pub(in crate::cli) is_enabled: bool,
+    pub(in crate::cli) is_ephemeral: bool,
+    pub(in crate::cli) metadata: Map<String, Value>,
 }
 
 impl Instance {
@@ -84,7 +84,7 @@ impl Instance {
         }
     }
 
-    pub(in crate::administer) fn address(&self) -> Address {
+    pub(in crate::cli) fn address(&self) -> Address {
         Address { ip: self.ip.clone(), port: self.port, cluster: self.cluster.clone() }
     }
 }
@@ -107,7 +107,7 @@ fn query(name: &ResourceName) -> String {
 
 impl NacosClient {
     /// Lists the services of a namespace.
-    pub(in crate::administer) async fn services(
+    pub(in crate::cli) async fn services(
         &self,
         namespace: &str,
     ) -> Result<Vec<ResourceName>, NacosApiError> {
@@ -124,7 +124,7 @@ impl NacosClient {
     }
 
     /// Returns a service with all its instances, or `None` if it does not exist.
-    pub(in crate::administer) async fn service(
+    pub(in crate::cli) async fn service(
         &self,
         name: &ResourceName,
     ) -> Result<Option<NacosService>, NacosApiError> {
@@ -164,10 +164,7 @@ impl NacosClient {
 
     /// Returns whether a service is ephemeral according to API v2, which Nacos has since 2.2. API v1 does
     /// not report it.
-    pub(in crate::administer) async fn is_ephemeral_service(
-        &self,
-        name: &ResourceName,
-    ) -> Option<bool> {
+    pub(in crate::cli) async fn is_ephemeral_service(&self, name: &ResourceName) -> Option<bool> {
         let path = format!("{}/v2/ns/service?{}", self.context, query(name));
         self.get_json(&path).await.ok()?["ephemeral"].as_bool()
     }
@@ -199,7 +196,7 @@ impl NacosClient {
     }
 
     /// Creates a service, or updates its settings if it `exists`.
-    pub(in crate::administer) async fn put_service(
+    pub(in crate::cli) async fn put_service(
         &self,
         service: &NacosService,
         exists: bool,
@@ -229,7 +226,7 @@ impl NacosClient {
     }
 
     /// Sets the health check and the metadata of a cluster.
-    pub(in crate::administer) async fn set_cluster(
+    pub(in crate::cli) async fn set_cluster(
         &self,
         name: &ResourceName,
         cluster: &NacosCluster,
@@ -261,7 +258,7 @@ impl NacosClient {
     }
 
     /// Registers (`POST`), updates (`PUT`) or deregisters (`DELETE`) an instance.
-    pub(in crate::administer) async fn send_instance(
+    pub(in crate::cli) async fn send_instance(
         &self,
         method: Method,
         name: &ResourceName,
@@ -296,7 +293,7 @@ impl NacosClient {
     }
 
     /// Sends a heartbeat for an ephemeral instance.
-    pub(in crate::administer) async fn beat(
+    pub(in crate::cli) async fn beat(
         &self,
         name: &ResourceName,
         instance: &Instance,
@@ -328,7 +325,7 @@ impl NacosClient {
     }
 
     /// Returns the addresses of the subscribers of a service.
-    pub(in crate::administer) async fn subscribers(
+    pub(in crate::cli) async fn subscribers(
         &self,
         name: &ResourceName,
     ) -> Result<Vec<String>, NacosApiError> {
@@ -345,11 +342,11 @@ impl NacosClient {
     }
 
     /// Returns the naming switches as a JSON object.
-    pub(in crate::administer) async fn switches(&self) -> Result<Value, NacosApiError> {
+    pub(in crate::cli) async fn switches(&self) -> Result<Value, NacosApiError> {
         self.get_json(&self.route("/v3/admin/ns/ops/switches", "/v1/ns/operator/switches")).await
     }
 
-    pub(in crate::administer) async fn set_switch(
+    pub(in crate::cli) async fn set_switch(
         &self,
         entry: &str,
         value: &str,

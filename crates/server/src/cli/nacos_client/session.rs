@@ -10,8 +10,8 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 
 use super::{NacosApiError, form_body, without_query};
-use crate::access::PLACEHOLDER_TOKEN;
-use crate::administer::client::{ApiClient, ApiResponse, FORM, OutgoingRequest};
+use crate::auth::PLACEHOLDER_TOKEN;
+use crate::cli::client::{ApiClient, ApiResponse, FORM, OutgoingRequest};
 
 /// The pause before the first retry. It doubles with each retry.
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
@@ -26,7 +26,7 @@ const SUCCESS_CODES: [i64; 4] = [0, 200, 10200, 20404];
 const NOT_FOUND_CODES: [i64; 3] = [20004, 21003, 21008];
 
 /// The connection to a cluster. Tests replace it with an in-memory server.
-pub(in crate::administer) trait NacosTransport {
+pub(in crate::cli) trait NacosTransport {
     fn send<'a>(
         &'a self,
         request: &'a OutgoingRequest<'a>,
@@ -50,12 +50,12 @@ impl NacosTransport for ApiClient {
 }
 
 /// The credentials of a Nacos user.
-pub(in crate::administer) struct NacosLogin {
-    pub(in crate::administer) user: String,
-    pub(in crate::administer) password: String,
+pub(in crate::cli) struct NacosLogin {
+    pub(in crate::cli) user: String,
+    pub(in crate::cli) password: String,
     /// A connection that never gets a token. Nacos checks a token in preference to the password, so
     /// a login that carries an expired token always fails.
-    pub(in crate::administer) transport: Box<dyn NacosTransport>,
+    pub(in crate::cli) transport: Box<dyn NacosTransport>,
 }
 
 /// An authenticated connection.

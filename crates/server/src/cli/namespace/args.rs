@@ -2,11 +2,11 @@
 
 use clap::{Arg, ArgMatches, Command};
 
-use super::{command_group, optional_text, subcommand, text};
-use crate::administer::data::NamespaceTask;
-use crate::cli::arguments::{option, switch};
+use super::NamespaceTask;
+use crate::cli::args::{option, switch};
+use crate::cli::data_command::args::{command_group, optional_text, subcommand, text};
 
-pub(super) fn command() -> Command {
+pub(in crate::cli) fn command() -> Command {
     let id = || Arg::new("id").value_name("ID").required(true).help("Namespace ID");
     let create = subcommand("create", "Create a namespace").visible_alias("add").args([
         id().help("Namespace ID, which clients and -n use"),
@@ -36,7 +36,7 @@ pub(super) fn command() -> Command {
     ])
 }
 
-pub(super) fn task(verb: &str, flags: &ArgMatches) -> NamespaceTask {
+pub(in crate::cli) fn task(verb: &str, flags: &ArgMatches) -> NamespaceTask {
     let id = text(flags, "id");
     match verb {
         "get" => NamespaceTask::Get { id },

@@ -9,15 +9,15 @@ use clap::builder::PossibleValue;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Command};
 
-use super::arguments::{option, switch};
+use crate::cli::args::{option, switch};
 
 /// Returns the `--json` flag for a command and its subcommands.
-pub(super) fn json_flag() -> Arg {
+pub(in crate::cli) fn json_flag() -> Arg {
     switch("json", "json", "Print JSON; same as --output json").global(true)
 }
 
 /// Adds `--output` beside each `--json` in `command` and its subcommands.
-pub(super) fn with_output_flag(command: Command) -> Command {
+pub(in crate::cli) fn with_output_flag(command: Command) -> Command {
     let command = command.mut_subcommands(with_output_flag);
     let json = command.get_arguments().find(|arg| arg.get_id() == "json");
     let Some(is_global) = json.map(Arg::is_global_set) else { return command };
@@ -30,7 +30,10 @@ pub(super) fn with_output_flag(command: Command) -> Command {
 }
 
 /// Parses the arguments, and sets the `json` flag if they contain `-o json`.
-pub(super) fn parse(command: Command, arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
+pub(in crate::cli) fn parse(
+    command: Command,
+    arguments: &[OsString],
+) -> Result<ArgMatches, clap::Error> {
     let matches = command.clone().try_get_matches_from(arguments)?;
     let mut innermost = &matches;
     while let Some((_, inner)) = innermost.subcommand() {

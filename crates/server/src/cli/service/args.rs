@@ -2,14 +2,14 @@
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
-use super::{
+use super::{InstanceChange, Registration, ServiceTask};
+use crate::cli::args::{option, switch};
+use crate::cli::data_command::args::{
     command_group, context_path, context_path_flag, default_group, group, limit, name_argument,
     optional_text, query, row_limit, subcommand, text,
 };
-use crate::administer::data::{InstanceChange, Registration, ServiceTask};
-use crate::cli::arguments::{option, switch};
 
-pub(super) fn command() -> Command {
+pub(in crate::cli) fn command() -> Command {
     let list = subcommand("list", "List services").visible_alias("ls").args([
         Arg::new("text").value_name("TEXT").help("Text that the name or group must contain"),
         option("address", "address", "IP[:PORT]", "List only services with an instance there"),
@@ -104,7 +104,7 @@ fn weight() -> Arg {
         .help("Weight from 0 (no traffic) to 10000; instances start with 1")
 }
 
-pub(super) fn task(
+pub(in crate::cli) fn task(
     verb: &str,
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,

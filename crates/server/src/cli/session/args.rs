@@ -2,12 +2,12 @@
 
 use clap::{Arg, ArgMatches, Command};
 
-use super::arguments::switch;
-use super::connection::{connect_options, explicit_connect_options, server_flags};
-use super::output::json_flag;
-use crate::administer::session::{SessionAction, SessionTask};
+use super::{SessionAction, SessionTask};
+use crate::cli::args::switch;
+use crate::cli::client::args::{connect_options, explicit_connect_options, server_flags};
+use crate::cli::output::args::json_flag;
 
-pub(super) fn commands() -> [Command; 4] {
+pub(in crate::cli) fn commands() -> [Command; 4] {
     [
         Command::new("login")
             .about("Log in with a password and save the token for later commands")
@@ -34,11 +34,11 @@ pub(super) fn commands() -> [Command; 4] {
 
 /// Returns `--password-stdin`. Nothing reads it, because a password is always taken from standard
 /// input if that is not a terminal; scripts pass it out of habit and to state their intent.
-pub(super) fn password_stdin() -> Arg {
+pub(in crate::cli) fn password_stdin() -> Arg {
     switch("password_stdin", "password-stdin", "Read the password from standard input")
 }
 
-pub(super) fn task(
+pub(in crate::cli) fn task(
     name: &str,
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,

@@ -193,7 +193,7 @@ fn scalars_are_quoted_only_when_needed() {
         ("tab\there", "\"tab\\there\""),
         ("测试", "测试"),
     ] {
-        assert_eq!(scalar::to_yaml(text), expected);
+        assert_eq!(yaml_scalar::to_yaml(text), expected);
     }
 }
 
@@ -292,7 +292,7 @@ fn write_uses_yaml_metadata_when_1x_keys_collide() {
 proptest! {
     #[test]
     fn scalars_round_trip(text in "[ -~\n\t:#'测-]{0,20}") {
-        let yaml = format!("metadata:\n- x: {}\n", scalar::to_yaml(&text));
+        let yaml = format!("metadata:\n- x: {}\n", yaml_scalar::to_yaml(&text));
         type Rows = BTreeMap<String, Vec<BTreeMap<String, String>>>;
         let read: Rows = serde_saphyr::from_str(&yaml).unwrap();
         prop_assert_eq!(&read["metadata"][0]["x"], &text, "{}", yaml);

@@ -6,21 +6,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::command::Command;
-use quorate_core::kind::cell::AUTH_LEVEL;
-use quorate_core::kind::history::Operation;
+use quorate_core::model::history::Operation;
+use quorate_core::model::kv::AUTH_LEVEL;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinError;
 use tokio::time::{Instant, interval};
 
-use super::config::propose;
-use crate::access::Resource as _;
-use crate::ask::{PeerQuery, query_all_counting_failures};
 use crate::audit::chain::ChainCheck;
-use crate::audit::{Actor, AuditEvent, AuditFilter, AuditLog, AuditRecord, Outcome, files, trail};
-use crate::clock;
-use crate::failure::{OperationError, Subject};
+use crate::audit::{
+    Actor, AuditEvent, AuditFilter, AuditLog, AuditRecord, Outcome, reader, replicated,
+};
+use crate::auth::Resource as _;
+use crate::domain::config::propose;
+use crate::domain::error::{OperationError, Subject};
+use crate::domain::peer_query::{PeerQuery, query_all_counting_failures};
+use crate::platform::clock;
 
 /// Maximum number of records in a response.
 const MAX_RECORDS: usize = 10_000;
@@ -53,7 +55,7 @@ pub(crate) fn list_local(
     filter: &AuditFilter,
 ) -> Result<(Vec<AuditRecord>, bool), String> {
     let (found, is_truncated) =
-        files::newest(&audit.directory, filter, MAX_RECORDS).map_err(|error| error.to_string())?;
+        reader::newest(&audit.directory, filter, MAX_RECORDS).map_err(|error| error.to_string())?;
     Ok((found.into(), is_truncated))
 }
 
@@ -63,7 +65,7 @@ pub(crate) async fn list(node: &Node, filter: AuditFilter) -> AuditPage {
     let query = query_all_counting_failures(node, PeerQuery::Audit(filter.clone()), until);
     let state = node.store().snapshot();
     let replicated = tokio::task::spawn_blocking(move || {
-        let changes = trail::records(&state).filter(|record| filter.matches(record));
+        let changes = replicated::records(&state).filter(|record| filter.matches(record));
         let mut all: Vec<AuditRecord> = changes.collect();
         let is_truncated = add_history(&state, &filter, &mut all);
         (all, is_truncated)
@@ -96,7 +98,7 @@ pub(crate) async fn replicate(node: &Node, audit: &AuditLog, event: &AuditEvent)
     let (event, node_id) = (event.clone().truncated(), audit.node.clone());
     let record = AuditRecord { time_ms: clock::unix_ms(), node: node_id, event, count: 1 };
     loop {
-        let writes = trail::writes(&node.store().snapshot(), &record);
+        let writes = replicated::writes(&node.store().snapshot(), &record);
         match propose(node, Subject::Access, Command::KvTransaction(writes), until).await {
             Ok(_) => return true,
             // Another record was appended first. This node has applied it, so retry.
@@ -159,8 +161,8 @@ pub(crate) struct NodeAuditCheck {
 
 /// Verifies this node's audit files.
 pub(crate) fn check_local(node: &Node, audit: &AuditLog) -> Result<NodeAuditCheck, String> {
-    let checkpoint = node.store().with_state(|state| trail::checkpoint(state, &audit.node));
-    let checked = files::check(&audit.directory, checkpoint.as_ref());
+    let checkpoint = node.store().with_state(|state| replicated::checkpoint(state, &audit.node));
+    let checked = reader::check(&audit.directory, checkpoint.as_ref());
     let checked = checked.map_err(|error| error.to_string())?;
     Ok(NodeAuditCheck { node: audit.node.clone(), checked })
 }
@@ -184,7 +186,7 @@ pub(crate) async fn check(node: &Node) -> ClusterAuditCheck {
         query_all_counting_failures(node, PeerQuery::CheckAudit, until).await;
     let nodes: Vec<NodeAuditCheck> = nodes;
     let state = node.store().snapshot();
-    let changes = tokio::task::spawn_blocking(move || trail::check(&state)).await;
+    let changes = tokio::task::spawn_blocking(move || replicated::check(&state)).await;
     let failed = |error: JoinError| ChainCheck { records: 0, fault: Some(error.to_string()) };
     let changes = changes.unwrap_or_else(failed);
     let is_whole = changes.fault.is_none() && nodes.iter().all(|it| it.checked.fault.is_none());
@@ -229,7 +231,7 @@ pub(crate) async fn run_checkpoints(node: Node, audit: Arc<AuditLog>) {
         if last_checkpoint.is_none() && !is_whole(&node, &audit).await {
             continue;
         }
-        let write = Command::KvTransaction(vec![trail::store_checkpoint(&audit.node, &end)]);
+        let write = Command::KvTransaction(vec![replicated::store_checkpoint(&audit.node, &end)]);
         match propose(&node, Subject::Access, write, Instant::now() + PEER_TIMEOUT).await {
             Ok(_) => last_checkpoint = Some(end),
             Err(error) => {

@@ -1,25 +1,27 @@
 //! Imports the users and roles of another cluster, with their password hashes. An existing entry
 //! that differs is kept unless the request asks to replace it.
 
-mod expressions;
 pub(crate) mod metadata;
+mod regex_permissions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::kind::cell::{KvOp, Table};
+use quorate_core::model::kv::{KvOp, Table};
 use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
-use super::access::{ADMIN_ROLE, MAX_RESOURCE_BYTES, check_name, check_user_name};
-use super::edit::{AccessChangeError, AccessTransaction, delete_op, invalid, read_versioned};
-use super::naming::agreed::put;
-use crate::access::records::{
+use super::transaction::{
+    AccessChangeError, AccessTransaction, delete_op, invalid, read_versioned,
+};
+use super::users::{ADMIN_ROLE, MAX_RESOURCE_BYTES, check_name, check_user_name};
+use crate::auth::policy::is_valid_resource;
+use crate::auth::records::{
     self, ApiToken, Credential, Permission, Role, User, role_key, token_key, user_key,
 };
-use crate::access::rules::is_valid_resource;
-use crate::access::tokens::random_id;
-use crate::access::{ANONYMOUS_ROLE, DNS_ROLE, is_hash};
-use crate::clock;
+use crate::auth::tokens::random_id;
+use crate::auth::{ANONYMOUS_ROLE, DNS_ROLE, is_hash};
+use crate::domain::naming::records::put;
+use crate::platform::clock;
 
 /// Maximum total number of users and roles in one request.
 const MAX_ENTRIES: usize = 1000;
@@ -108,7 +110,8 @@ pub(crate) async fn import(
     let unsupported = permissions.map(|it| &it.resource).filter(|it| !is_valid_resource(it));
     let (unsupported, state): (Vec<_>, _) =
         (unsupported.cloned().collect(), transaction.node.store().snapshot());
-    let matched = tokio::task::spawn_blocking(move || expressions::matched(&state, unsupported));
+    let matched =
+        tokio::task::spawn_blocking(move || regex_permissions::matched(&state, unsupported));
     // The matches only add detail to the report, so a failure is not fatal.
     let matched = matched.await.unwrap_or_default();
     let what = format!("{} users, {} roles", users.len(), roles.len());

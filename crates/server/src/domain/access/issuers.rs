@@ -1,15 +1,15 @@
 //! Management of OIDC and LDAP role mappings, which the CLI calls issuers.
 
-use quorate_core::kind::cell::KvOp;
+use quorate_core::model::kv::KvOp;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::access::{ADMIN_ROLE, AccessChangeError, AccessTransaction, check_name};
-use super::edit::{delete_op, invalid};
-use super::naming::agreed::put;
-use crate::access::issuers::{GROUPS, LDAP_ISSUER, ProviderUrl, RESERVED_PARAMETERS};
-use crate::access::records::{self, Issuer, Role, issuer_key, role_key};
+use super::transaction::{AccessChangeError, AccessTransaction, delete_op, invalid};
+use super::users::{ADMIN_ROLE, check_name};
+use crate::auth::oidc::{GROUPS, LDAP_ISSUER, ProviderUrl, RESERVED_PARAMETERS};
+use crate::auth::records::{self, Issuer, Role, issuer_key, role_key};
+use crate::domain::naming::records::put;
 
 /// Maximum number of role mappings.
 const MAX_MAPPINGS: usize = 100;

@@ -4,20 +4,20 @@
 use std::time::Duration;
 
 use quorate_core::command::Command;
-use quorate_core::kind::cell::{KvEntry, KvKey, KvOp, Mutation, Precondition, Table};
+use quorate_core::model::kv::{KvEntry, KvKey, KvOp, Mutation, Precondition, Table};
 use quorate_core::store::State;
 use quorate_core::time::MonotonicTime;
 use quorate_raft::node::Node;
-use quorate_raft::status::Role;
+use quorate_raft::node::status::Role;
 use tokio::time::{Instant, sleep};
 
-use super::config::propose;
-use super::edit::AccessTransaction;
-use super::judging::rotate_keys;
-use crate::access::Auth;
-use crate::access::records::{self, AuthMode, LOGIN, ModeRecord, mode_key, salts_key};
+use super::mode::rotate_keys;
+use super::transaction::AccessTransaction;
 use crate::audit::Actor;
-use crate::failure::{OperationError, Subject};
+use crate::auth::Auth;
+use crate::auth::records::{self, AuthMode, LOGIN, ModeRecord, mode_key, salts_key};
+use crate::domain::config::propose;
+use crate::domain::error::{OperationError, Subject};
 
 /// Rotation interval of the signing key, which limits how long a leaked key is useful.
 const KEY_ROTATION_INTERVAL: Duration = Duration::from_hours(90 * 24);
@@ -96,10 +96,10 @@ mod tests {
     use quorate_core::command::{Proposal, ProposalId};
     use quorate_core::time::{Revision, Timestamp};
 
-    use super::super::access::with_ttl;
-    use super::super::naming::agreed::put;
+    use super::super::users::with_ttl;
     use super::*;
-    use crate::access::records::{Salts, login_key, refresh_token_key, token_key};
+    use crate::auth::records::{Salts, login_key, refresh_token_key, token_key};
+    use crate::domain::naming::records::put;
 
     const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 

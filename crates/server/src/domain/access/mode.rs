@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use quorate_raft::node::Node;
 
-use super::edit::{AccessChangeError, AccessTransaction, read_versioned};
-use super::naming::agreed::put;
-use crate::access::ANONYMOUS_ROLE;
-use crate::access::records::{
+use super::transaction::{AccessChangeError, AccessTransaction, read_versioned};
+use crate::auth::ANONYMOUS_ROLE;
+use crate::auth::records::{
     self, AuthMode, ModeRecord, OldSalt, Permission, Role, Salts, mode_key, role_key, salts_key,
 };
-use crate::access::tokens::random_string;
-use crate::clock;
+use crate::auth::tokens::random_string;
+use crate::domain::naming::records::put;
+use crate::platform::clock;
 
 /// Maximum number of previous keys. Exceeding it takes that many rotations within two token
 /// lifetimes.

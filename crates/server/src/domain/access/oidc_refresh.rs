@@ -6,23 +6,23 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream;
 use quorate_core::command::Command;
-use quorate_core::kind::cell::{KvKey, KvOp, Precondition};
+use quorate_core::model::kv::{KvKey, KvOp, Precondition};
 use quorate_core::store::State;
 use quorate_core::time::{MonotonicTime, Revision};
 use quorate_raft::node::Node;
-use quorate_raft::status::Role;
+use quorate_raft::node::status::Role;
 use tokio::time::{Instant, sleep};
 
-use super::access::with_ttl;
-use super::config::propose;
-use super::edit::{AccessTransaction, delete_op, read_versioned};
-use super::naming::agreed::put;
-use super::rewrite::{is_conflict, update_kv};
-use crate::access::records::{self, Login, RefreshToken, login_key, refresh_token_key};
-use crate::access::tokens::random_id;
-use crate::access::{Auth, OidcLogin, RefreshFailures, RefreshOutcome};
+use super::transaction::{AccessTransaction, delete_op, read_versioned};
+use super::users::with_ttl;
 use crate::audit::Actor;
-use crate::failure::{OperationError, Subject};
+use crate::auth::records::{self, Login, RefreshToken, login_key, refresh_token_key};
+use crate::auth::tokens::random_id;
+use crate::auth::{Auth, OidcLogin, RefreshFailures, RefreshOutcome};
+use crate::domain::config::propose;
+use crate::domain::error::{OperationError, Subject};
+use crate::domain::naming::records::put;
+use crate::domain::propose::{is_conflict, update_kv};
 
 /// Maximum number of concurrent revalidations.
 const MAX_CONCURRENT: usize = 8;

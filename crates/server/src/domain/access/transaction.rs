@@ -1,18 +1,17 @@
 //! Writes an access control change and its audit record in one optimistic transaction.
 
-use quorate_core::kind::cell::{KvKey, KvOp, Mutation, Precondition};
+use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition};
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::rewrite::update_kv;
-use crate::access::records;
-use crate::access::{Auth, AuthUnavailable};
-use crate::audit::{Actor, AuditEvent, AuditRecord, Outcome, trail};
-use crate::clock;
-use crate::failure::{OperationError, Subject};
+use crate::audit::{Actor, AuditEvent, AuditRecord, Outcome, replicated};
+use crate::auth::{Auth, AuthUnavailable, records};
+use crate::domain::error::{OperationError, Subject};
+use crate::domain::propose::update_kv;
+use crate::platform::clock;
 
 /// The reason an access control change failed.
 #[derive(Debug)]
@@ -73,7 +72,7 @@ impl AccessTransaction<'_> {
         let with_record = move |state: &State| {
             let (mut writes, done) = decide(state)?;
             if !writes.is_empty() {
-                writes.extend(trail::writes(state, &self.record(actor, action, resource)));
+                writes.extend(replicated::writes(state, &self.record(actor, action, resource)));
             }
             Ok((writes, done))
         };

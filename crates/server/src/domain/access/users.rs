@@ -4,22 +4,22 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_core::kind::cell::{KvOp, Mutation, Table};
+use quorate_core::model::kv::{KvOp, Mutation, Table};
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-pub(crate) use super::edit::{AccessChangeError, AccessTransaction};
-use super::edit::{delete_op, invalid, read_versioned};
 use super::issuers;
-use super::naming::agreed::put;
-use crate::access::records::{
+pub(crate) use super::transaction::{AccessChangeError, AccessTransaction};
+use super::transaction::{delete_op, invalid, read_versioned};
+use crate::auth::policy::is_unmatchable_lock;
+use crate::auth::records::{
     self, ApiToken, AuthMode, Credential, ModeRecord, Permission, Role, User, mode_key, role_key,
     token_key, user_key,
 };
-use crate::access::rules::is_unmatchable_lock;
-use crate::access::tokens::{api_token, random_id, token_digest};
-use crate::access::{ANONYMOUS_ROLE, Auth, DNS_ROLE, MAX_PASSWORD_BYTES};
-use crate::clock;
+use crate::auth::tokens::{api_token, random_id, token_digest};
+use crate::auth::{ANONYMOUS_ROLE, Auth, DNS_ROLE, MAX_PASSWORD_BYTES};
+use crate::domain::naming::records::put;
+use crate::platform::clock;
 
 /// The name of the first administrator, as in Nacos.
 pub(crate) const FIRST_ADMIN: &str = "nacos";

@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 
 use quorate_core::key::PUBLIC_NAMESPACE;
-use quorate_core::kind::cell::Table;
+use quorate_core::model::kv::Table;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-use super::access::ADMIN_ROLE;
-use crate::access::records::{self, Permission, Role, User, role_key, user_key};
-use crate::access::{ANONYMOUS_ROLE, DNS_ROLE};
+use super::users::ADMIN_ROLE;
+use crate::auth::records::{self, Permission, Role, User, role_key, user_key};
+use crate::auth::{ANONYMOUS_ROLE, DNS_ROLE};
 
 /// Warns if a role that was bound to a user or a role mapping has no permissions.
 pub(crate) fn for_bound_role(node: &Node, role: &str) -> Option<String> {

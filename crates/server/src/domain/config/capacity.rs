@@ -10,16 +10,16 @@ use std::time::Duration;
 use quorate_core::command::ChangeItem;
 use quorate_core::content::Md5;
 use quorate_core::key::{Group, GroupKey, NamespaceId, PUBLIC_NAMESPACE};
-use quorate_core::kind::cell::{KvKey, SEPARATOR, Table};
+use quorate_core::model::kv::{KvKey, SEPARATOR, Table};
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::naming::agreed;
-use super::rewrite::update_kv;
-use crate::access::{Action, Caller};
-use crate::failure::{ExceededCapacity, OperationError, Subject};
+use crate::auth::{Action, Caller};
+use crate::domain::error::{ExceededCapacity, OperationError, Subject};
+use crate::domain::naming::records;
+use crate::domain::propose::update_kv;
 
 /// Key prefix of the capacity records.
 const PREFIX: &str = "capacity\u{2}";
@@ -129,7 +129,7 @@ pub(crate) async fn set(
         ] {
             *field = value.unwrap_or(*field);
         }
-        Ok((vec![agreed::put(owner.kv_key(), &capacity, existing)], ()))
+        Ok((vec![records::put(owner.kv_key(), &capacity, existing)], ()))
     });
     set.await.map(drop)
 }

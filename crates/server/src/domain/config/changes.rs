@@ -6,19 +6,21 @@ use quorate_core::command::{
     Cause, ChangeItem, Command, ExpectedMd5, Presence, Publish, Remove, Reply, WriteSource,
 };
 use quorate_core::content::Md5;
-use quorate_core::kind::config::ConfigEntry;
-use quorate_core::kind::history::{HistoryPayload, HistoryRecord, Operation};
+use quorate_core::model::config::ConfigEntry;
+use quorate_core::model::history::{HistoryPayload, HistoryRecord, Operation};
 use quorate_core::store::{HistoryEntry, State};
 use quorate_core::time::Revision;
 use quorate_raft::error::ProposeError;
 use quorate_raft::node::{MAX_COMMAND_BYTES, Node};
 use tokio::time::Instant;
 
-use super::config::{await_types, check_author, propose, resolve_type, stored_metadata};
 use super::listeners::{AwaitedListeners, DeliveryReport, Wait};
-use super::{capacity, history, validation};
-use crate::access::{Allowed, Write};
-use crate::failure::{OperationError, Subject};
+use super::{
+    await_types, capacity, check_author, history, propose, resolve_type, stored_metadata,
+    validation,
+};
+use crate::auth::{Allowed, Write};
+use crate::domain::error::{OperationError, Subject};
 
 /// Maximum number of parts in a change, which is applied in one step.
 pub(crate) const MAX_PARTS: usize = 1000;

@@ -11,9 +11,9 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::waited::Cancellation;
-use crate::access::Caller;
-use crate::text::lines::{count_line_endings, is_line_ending};
+use crate::auth::Caller;
+use crate::codec::position::{count_line_endings, is_line_ending};
+use crate::domain::cancel::Cancellation;
 
 /// Maximum bytes scanned per call, which takes tens of milliseconds.
 const MAX_SCAN_BYTES: usize = 64 << 20;
@@ -179,8 +179,8 @@ mod tests {
     use quorate_core::content::Md5;
     use quorate_core::time::{Revision, Timestamp};
 
-    use super::super::waited::CancelGuard;
     use super::*;
+    use crate::domain::cancel::CancelGuard;
 
     /// Formats each match as `line:column before[match]after`, with `+` if the line is truncated.
     fn shown(needle: &str, text: &str) -> Vec<String> {

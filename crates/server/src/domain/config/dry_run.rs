@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::GrayReleases;
+use quorate_core::model::gray::GrayReleases;
 use quorate_raft::node::Node;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::config::{self, PublishRequest};
-use super::listeners;
-use crate::failure::Subject;
+use super::{PublishRequest, listeners};
+use crate::domain::config;
+use crate::domain::error::Subject;
 
 /// The report of a dry run.
 #[derive(Debug, Serialize)]

@@ -5,15 +5,15 @@
 use std::sync::Arc;
 
 use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::kind::history::{HistoryPayload, HistoryRecord, Operation};
+use quorate_core::model::history::{HistoryPayload, HistoryRecord, Operation};
 use quorate_core::store::{HistoryEntry, State};
 use quorate_raft::node::Node;
 
-use super::Page;
 use super::search::TextMatcher;
-use super::waited::Cancellation;
-use crate::access::{Allowed, Caller, Read};
-use crate::failure::OperationError;
+use crate::auth::{Allowed, Caller, Read};
+use crate::domain::Page;
+use crate::domain::cancel::Cancellation;
+use crate::domain::error::OperationError;
 
 /// Returns one page of a configuration's history, newest first.
 pub(crate) fn list(

@@ -6,13 +6,13 @@
 use std::cmp::Ordering;
 
 use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::kind::config::ConfigEntry;
+use quorate_core::model::config::ConfigEntry;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
 use super::search::{ConfigFilter, NamespaceScope};
-use super::waited::Cancellation;
-use crate::access::Caller;
+use crate::auth::Caller;
+use crate::domain::cancel::Cancellation;
 
 /// The sort order. Ties are ordered by key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -213,8 +213,8 @@ mod tests {
     use quorate_core::time::{Revision, Timestamp};
 
     use super::super::search::TextMatcher;
-    use super::super::waited::CancelGuard;
     use super::*;
+    use crate::domain::cancel::CancelGuard;
 
     /// Returns a state with five configs, published in the listed order.
     fn state() -> State {

@@ -1,15 +1,15 @@
 //! Lists the individual clients that listen to a config, across all nodes.
 
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::ClientLabels;
+use quorate_core::model::gray::ClientLabels;
 use quorate_core::subscribe::AllWaiters;
 use quorate_core::watch::ClientMd5;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Duration, Instant};
 
-use crate::access::{Allowed, Read};
-use crate::ask::{PeerQuery, query_all_counting_failures};
+use crate::auth::{Allowed, Read};
+use crate::domain::peer_query::{PeerQuery, query_all_counting_failures};
 
 /// Timeout for the responses of peers.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);

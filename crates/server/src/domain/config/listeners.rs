@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_core::command::WriteSource;
 use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::{ClientLabels, GrayRule};
+use quorate_core::model::gray::{ClientLabels, GrayRule};
 use quorate_core::subscribe::AllWaiters;
 use quorate_core::time::Revision;
 use quorate_core::watch::{ClientMd5, WaiterId};
@@ -16,9 +16,9 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
-use super::config::PublishRequest;
-use crate::access::{Allowed, Caller, Read};
-use crate::ask::{PeerQuery, query_all, query_all_counting_failures};
+use super::PublishRequest;
+use crate::auth::{Allowed, Caller, Read};
+use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failures};
 
 /// Timeout for peers to list their listeners.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);

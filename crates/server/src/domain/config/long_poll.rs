@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use quorate_core::kind::gray::ClientLabels;
-use quorate_core::poll::{LongPoll, PollLimits, PollRejected, PollService, PolledKey};
+use quorate_core::long_poll::{LongPoll, PollLimits, PollRejected, PollService, PolledKey};
+use quorate_core::model::gray::ClientLabels;
 use quorate_core::store::Store;
 
-use crate::access::{Allowed, Read};
+use crate::auth::{Allowed, Read};
 
 /// Returns the indexes of the keys whose client MD5 differs from what the client should receive.
 pub(crate) fn compare(

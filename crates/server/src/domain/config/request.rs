@@ -7,11 +7,11 @@ use quorate_core::command::{
 };
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
-use quorate_core::kind::config::ConfigEntry;
-use quorate_core::kind::gray::GrayRule;
+use quorate_core::model::config::ConfigEntry;
+use quorate_core::model::gray::GrayRule;
 
-use crate::access::{Allowed, Write};
-use crate::archive::ArchiveItem;
+use crate::auth::{Allowed, Write};
+use crate::codec::archive::ArchiveItem;
 
 /// A publish request with a validated key and content.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(crate) struct PublishRequest {
     pub(crate) md5: Md5,
     /// The declared content type.
     pub(crate) content_type: ContentType,
-    /// The config metadata. [`super::config::check_fields`] checks its limits.
+    /// The config metadata. [`super::check_fields`] checks its limits.
     pub(crate) metadata: ConfigMetadata,
     /// The author.
     pub(crate) write_source: WriteSource,

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use quorate_core::content::Md5;
 use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::kind::config::ConfigEntry;
+use quorate_core::model::config::ConfigEntry;
 use quorate_raft::node::Node;
 
-use super::Page;
-use super::waited::Cancellation;
-use crate::access::Caller;
-use crate::text::pattern::matches;
+use crate::auth::Caller;
+use crate::codec::glob::matches;
+use crate::domain::Page;
+use crate::domain::cancel::Cancellation;
 
 /// A filter on one string field.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

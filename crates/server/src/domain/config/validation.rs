@@ -12,7 +12,7 @@
 //! rules as soon as it has applied them.
 
 mod redaction;
-mod wellformed;
+mod syntax;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::search::TextMatcher;
-use crate::access::rules::RULES_GROUP;
-use crate::failure::OperationError;
+use crate::auth::policy::RULES_GROUP;
+use crate::domain::error::OperationError;
 
 /// The data ID of a namespace's rules.
 pub(crate) const RULES_DATA_ID: &str = "validation.json";
@@ -82,7 +82,7 @@ impl ValidationRules {
             .into_iter()
             .map(|name| {
                 let known = ContentType::parse_or_text(&name);
-                let can_be_checked = wellformed::can_check(known) && known.as_str() == name;
+                let can_be_checked = syntax::can_check(known) && known.as_str() == name;
                 can_be_checked.then_some(known).ok_or(format!("wellFormed: unknown type {name}"))
             })
             .collect::<Result<_, _>>()?;
@@ -112,11 +112,11 @@ impl ValidationRules {
         let mut schemas = self.schemas.iter().filter(applies).peekable();
         if schemas.peek().is_none() {
             return match self.well_formed.contains(&kind) {
-                true => Ok(wellformed::check(kind, content)?),
+                true => Ok(syntax::check(kind, content)?),
                 false => Ok(()),
             };
         }
-        let documents = wellformed::values(kind, content)?;
+        let documents = syntax::values(kind, content)?;
         for (_, _, validator) in schemas {
             for document in &documents {
                 let violations: Vec<String> = validator
@@ -185,8 +185,8 @@ pub(crate) struct SyntaxError {
 
 /// Checks a draft's syntax, regardless of the namespace's rules. Runs the parser on this thread.
 pub(crate) fn check_syntax(kind: ContentType, content: &str) -> Option<SyntaxError> {
-    let wellformed::ContentError { text, position_text, position: (line, column) } =
-        wellformed::check(kind, content.as_bytes()).err()?;
+    let syntax::ContentError { text, position_text, position: (line, column) } =
+        syntax::check(kind, content.as_bytes()).err()?;
     Some(SyntaxError { text: text.replacen(&position_text, "", 1), line, column })
 }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::kind::cell::{KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
+use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
 use quorate_core::store::State;
 use quorate_core::time::{MonotonicTime, Revision};
 use quorate_raft::node::Node;
@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{LockName, Owner, put_with_ttl};
-use crate::access::{Allowed, Write};
-use crate::failure::{OperationError, Subject};
-use crate::operations::rewrite::update_kv;
+use crate::auth::{Allowed, Write};
+use crate::domain::error::{OperationError, Subject};
+use crate::domain::propose::update_kv;
 
 /// The type of an owned lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,11 +5,11 @@ use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant as Moment;
 
-use super::agreed::{self, InstanceOverride, Versioned};
+use super::records::{self, InstanceOverride, Versioned};
 use super::{NamingCode, NamingError};
-use crate::access::{Allowed, Write};
-use crate::failure::{OperationError, Subject};
-use crate::operations::rewrite::update_kv;
+use crate::auth::{Allowed, Write};
+use crate::domain::error::{OperationError, Subject};
+use crate::domain::propose::update_kv;
 
 /// A change to instance overrides. Fields that are not set stay unchanged.
 #[derive(Debug, Clone, Default)]
@@ -38,7 +38,7 @@ fn find(
     key: &ServiceKey,
     addresses: &[InstanceAddress],
 ) -> Result<Vec<Instance>, NamingError> {
-    let existing = agreed::snapshot(node, key).instances;
+    let existing = records::snapshot(node, key).instances;
     let find = |address: &InstanceAddress| {
         let found = existing.iter().find(|it| it.instance_address() == *address).cloned();
         let InstanceAddress { ip, port, cluster } = address;
@@ -71,13 +71,13 @@ pub(crate) async fn change(
     let changed = update_kv(node, subject, deadline, |state| {
         let write = |instance: &Instance| {
             let address = (&*instance.ip, instance.port, instance.cluster());
-            let kv_key = agreed::override_key(key, address.0, address.1, address.2);
-            let (before, at) = match agreed::instance_override(state, &kv_key) {
+            let kv_key = records::override_key(key, address.0, address.1, address.2);
+            let (before, at) = match records::instance_override(state, &kv_key) {
                 Some(Versioned { value, revision: at }) => (value, Some(at)),
                 // Without an override, start from the instance's own values.
                 None => (InstanceOverride::neutral_for(instance), None),
             };
-            agreed::put(kv_key, &change.apply_to(&before), at)
+            records::put(kv_key, &change.apply_to(&before), at)
         };
         Ok((instances.iter().map(write).collect(), ()))
     });

@@ -4,11 +4,11 @@ use quorate_core::naming::{Instance, ServiceKey};
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::agreed::{self, Versioned};
+use super::records::{self, Versioned};
 use super::{NamingCode, NamingError};
-use crate::access::{Allowed, Write};
-use crate::failure::Subject;
-use crate::operations::rewrite::update_kv;
+use crate::auth::{Allowed, Write};
+use crate::domain::error::Subject;
+use crate::domain::propose::update_kv;
 
 /// Sets a persistent instance's health manually. Its cluster must have health checks disabled.
 pub(crate) async fn set_health(
@@ -19,10 +19,10 @@ pub(crate) async fn set_health(
     deadline: Instant,
 ) -> Result<(), NamingError> {
     let state = node.store().snapshot();
-    let settings = agreed::settings(&state, key);
+    let settings = records::settings(&state, key);
     let checker =
         settings.and_then(|settings| Some(settings.value.clusters.get(cluster)?.checker.clone()));
-    if checker != Some(agreed::Checker::None) {
+    if checker != Some(records::Checker::None) {
         let service = key.grouped_name();
         let text = format!("health check is still working, service: {service}, cluster: {cluster}");
         return Err(NamingError::new(NamingCode::Server, text));
@@ -38,13 +38,13 @@ pub(crate) async fn write_health(
     is_healthy: bool,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    let kv_key = agreed::instance_key(key, ip, port);
+    let kv_key = records::instance_key(key, ip, port);
     let written = update_kv(node, Subject::Service(key.clone()), deadline, |state| {
         let current =
-            agreed::instance(state, &kv_key).filter(|current| current.value.healthy != is_healthy);
+            records::instance(state, &kv_key).filter(|current| current.value.healthy != is_healthy);
         let write = current.map(|Versioned { value, revision: at }| {
             let next = Instance { healthy: is_healthy, ..value };
-            agreed::put(kv_key.clone(), &next, Some(at))
+            records::put(kv_key.clone(), &next, Some(at))
         });
         Ok((write.into_iter().collect(), ()))
     });

@@ -1,6 +1,7 @@
 //! Health checks of persistent instances. Each instance is checked by one node, which replicates
 //! the result only when it changes.
 
+pub(crate) mod allowlist;
 mod mysql;
 mod schedule;
 
@@ -23,11 +24,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_util::task::TaskTracker;
 
 use self::schedule::{CheckResult, Schedule};
-use super::Naming;
-use crate::access::records::{self, AuthMode, ModeRecord};
-use crate::operations::naming::agreed::{self, Checker};
-use crate::operations::naming::health::write_health;
-use crate::operations::naming::switches::Switches;
+use super::health::write_health;
+use super::records::{self as naming_records, Checker};
+use super::state::Naming;
+use super::switches::Switches;
+use crate::auth::records::{self, AuthMode, ModeRecord};
 
 /// Maximum number of concurrent checks, each of which uses a file descriptor.
 const MAX_CONCURRENT_CHECKS: usize = 256;
@@ -83,7 +84,7 @@ async fn check(
     (name, service, instance): (&Arc<str>, &ServiceKey, &Instance),
 ) {
     let state = naming.node.store().snapshot();
-    let settings = agreed::settings(&state, service).map(|settings| settings.value);
+    let settings = naming_records::settings(&state, service).map(|settings| settings.value);
     let cluster = settings.and_then(|mut settings| settings.clusters.remove(instance.cluster()));
     let cluster = cluster.unwrap_or_default();
     if matches!(cluster.checker, Checker::None) {

@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_core::kind::cell::{KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
+use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
 use quorate_core::naming::registry::liveness::HeartbeatResult;
 use quorate_core::naming::{ClientId, Instance, InstanceAddress, Metadata, ServiceKey};
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::agreed::{self, InstanceOverride, Service, Versioned, snapshot};
+use super::records::{self, InstanceOverride, Service, Versioned, snapshot};
 use super::{NamingCode, NamingError, write_kv};
-use crate::access::{Allowed, Write};
-use crate::failure::{OperationError, Subject};
-use crate::operations::rewrite::update_kv;
+use crate::auth::{Allowed, Write};
+use crate::domain::error::{OperationError, Subject};
+use crate::domain::propose::update_kv;
 
 /// Validates an instance that is registered individually.
 pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
@@ -54,7 +54,7 @@ fn check_kind(
 ) -> Result<(), NamingError> {
     let has_others = if is_ephemeral {
         node.store().with_state(|state| {
-            state.has_non_auth_kv_entries() && agreed::has_instances(state, key)
+            state.has_non_auth_kv_entries() && records::has_instances(state, key)
         })
     } else {
         node.naming().is_published(key)
@@ -137,7 +137,7 @@ pub(crate) async fn deregister_at(
 }
 
 fn is_persistent(node: &Node, key: &ServiceKey, address: &InstanceAddress) -> bool {
-    let kv_key = agreed::instance_key(key, &address.ip, address.port);
+    let kv_key = records::instance_key(key, &address.ip, address.port);
     node.store()
         .with_state(|state| state.has_non_auth_kv_entries() && state.kv_entry(&kv_key).is_some())
 }
@@ -173,7 +173,7 @@ impl StaleOverrides {
         Self(node.store().with_state(|state| {
             let cells = addresses
                 .iter()
-                .map(|it| agreed::override_key(key, &it.ip, it.port, &it.cluster))
+                .map(|it| records::override_key(key, &it.ip, it.port, &it.cluster))
                 .filter(|_| state.has_non_auth_kv_entries());
             let with_revision = |kv_key| Some((state.kv_entry(&kv_key)?.modify_revision, kv_key));
             cells.filter_map(with_revision).map(|(at, kv_key)| (kv_key, at)).collect()
@@ -254,8 +254,8 @@ pub(crate) async fn register_persistent(
     deadline: Instant,
 ) -> Result<(), NamingError> {
     check_kind(node, key, false, "register")?;
-    let kv_key = agreed::instance_key(key, &instance.ip, instance.port);
-    let write = KvOp { precondition: Precondition::Any, ..agreed::put(kv_key, instance, None) };
+    let kv_key = records::instance_key(key, &instance.ip, instance.port);
+    let write = KvOp { precondition: Precondition::Any, ..records::put(kv_key, instance, None) };
     write_kv(node, key, vec![write], deadline).await?;
     Ok(())
 }
@@ -280,7 +280,7 @@ pub(crate) async fn deregister_persistent(
     let existing = snapshot(node, key).instances;
     let cluster = existing.iter().find(is_it).map_or(&**cluster, Instance::cluster);
     let cells =
-        [agreed::instance_key(key, ip, *port), agreed::override_key(key, ip, *port, cluster)];
+        [records::instance_key(key, ip, *port), records::override_key(key, ip, *port, cluster)];
     let delete = |key| KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete };
     write_kv(node, key, cells.map(delete).into(), deadline).await?;
     retain_empty_service(node, key, deadline).await;
@@ -294,8 +294,8 @@ async fn retain_empty_service(node: &Node, key: &ServiceKey, deadline: Instant) 
     if settings.is_some() || !instances.is_empty() {
         return;
     }
-    let value = agreed::ServiceSettings::default();
-    let mut write = agreed::put(agreed::service_key(key), &value, None);
+    let value = records::ServiceSettings::default();
+    let mut write = records::put(records::service_key(key), &value, None);
     if let Mutation::Put { ttl_ms: lifetime_ms, .. } = &mut write.mutation {
         *lifetime_ms = Some(EMPTY_SERVICE_TTL_MS);
     }
@@ -363,14 +363,14 @@ pub(crate) async fn update_override(
     (initial, deadline): (&InstanceOverride, Instant),
     change: impl Fn(InstanceOverride) -> InstanceOverride,
 ) -> Result<(), NamingError> {
-    let kv_key = agreed::override_key(key, ip, port, cluster);
+    let kv_key = records::override_key(key, ip, port, cluster);
     let subject = Subject::Service(ServiceKey::clone(key));
     let changed = update_kv(node, subject, deadline, |state| {
-        let (before, at) = match agreed::instance_override(state, &kv_key) {
+        let (before, at) = match records::instance_override(state, &kv_key) {
             Some(Versioned { value, revision: at }) => (value, Some(at)),
             None => (initial.clone(), None),
         };
-        Ok((vec![agreed::put(kv_key.clone(), &change(before), at)], ()))
+        Ok((vec![records::put(kv_key.clone(), &change(before), at)], ()))
     });
     changed.await.map(drop)
 }
@@ -403,7 +403,7 @@ pub(crate) fn orphaned_overrides(node: &Node, key: &ServiceKey) -> Vec<(KvKey, R
     let present: BTreeSet<KvKey> = snapshot(node, key)
         .instances
         .iter()
-        .map(|it| agreed::override_key(key, &it.ip, it.port, it.cluster()))
+        .map(|it| records::override_key(key, &it.ip, it.port, it.cluster()))
         .collect();
     let state = node.store().snapshot();
     let prefix = format!("{}{SEPARATOR}", key.as_str());

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::kind::cell::{KvKey, Table};
+use quorate_core::model::kv::{KvKey, Table};
 use quorate_core::naming::ServiceKey;
 use quorate_core::time::Revision;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::Naming;
-use crate::operations::naming::instances;
+use super::instances;
+use super::state::Naming;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// Grace period in which a returning instance keeps its override.

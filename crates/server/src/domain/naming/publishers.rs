@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::kind::cell::Table;
-use quorate_core::naming::registry::set::SetId;
+use quorate_core::model::kv::Table;
+use quorate_core::naming::registry::node_records::SetId;
 use quorate_core::naming::{ClientId, Instance, ServiceKey};
 use quorate_raft::node::Node;
 
-use super::agreed::{self, Versioned};
-use crate::access::{Allowed, Read};
-use crate::operations::waited::Cancellation;
+use super::records::{self, Versioned};
+use crate::auth::{Allowed, Read};
+use crate::domain::cancel::Cancellation;
 
 /// One client's instances in one service.
 #[derive(Debug, Clone)]
@@ -59,7 +59,7 @@ fn with_persistent(
         .filter_map(|(key, _)| key.service())
         .collect();
     for service in cancellation.until_canceled(&services) {
-        let instances = agreed::instances(&state, service).into_iter();
+        let instances = records::instances(&state, service).into_iter();
         let persistent = instances.map(|Versioned { value, .. }| persistent(service, value));
         all.extend(persistent.filter(|it| only.is_none_or(|only| only == it.client)));
     }
@@ -74,7 +74,7 @@ pub(crate) fn publishers_of(node: &Node, key: &Allowed<Read, ServiceKey>) -> Vec
         Publisher { client, service: service.clone(), instances: instances.into_vec() }
     });
     let mut all: Vec<Publisher> = ephemeral.collect();
-    let existing = agreed::instances(&node.store().snapshot(), service).into_iter();
+    let existing = records::instances(&node.store().snapshot(), service).into_iter();
     all.extend(existing.map(|Versioned { value, .. }| persistent(service, value)));
     all
 }

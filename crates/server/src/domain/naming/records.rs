@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::kind::cell::{KvEntry, KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
+use quorate_core::model::kv::{KvEntry, KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
 use quorate_core::naming::{Instance, Metadata, ServiceKey};
 use quorate_core::store::{State, Store};
 use quorate_core::time::Revision;

@@ -1,15 +1,15 @@
 //! Searches services by name, instance address and health, and lists a service's instances.
 //! Blocking, because it reads every candidate service.
 
-use quorate_core::naming::listing::InstanceFilter;
+use quorate_core::naming::filter::InstanceFilter;
 use quorate_core::naming::{Instance, ServiceKey};
 use quorate_raft::node::Node;
 
-use super::agreed::{self, Service};
+use super::records::{self, Service};
 use super::services;
-use crate::access::{Allowed, Caller, Read};
-use crate::operations::ListSlice;
-use crate::operations::waited::Cancellation;
+use crate::auth::{Allowed, Caller, Read};
+use crate::domain::ListSlice;
+use crate::domain::cancel::Cancellation;
 
 /// The criteria of a service search.
 #[derive(Debug, Clone)]
@@ -72,7 +72,7 @@ pub(crate) fn find(
     let mut keys = services::all(node, caller, namespace.as_deref(), cancellation);
     let has = |text: &str| text.to_lowercase().contains(name);
     keys.retain(|key| name.is_empty() || has(key.name()) || has(key.group()));
-    let snapshot = |key: &ServiceKey| agreed::snapshot(node, key);
+    let snapshot = |key: &ServiceKey| records::snapshot(node, key);
     if address.is_empty() && !is_by_health {
         return ListSlice::select(keys, *skip, *limit).map(|key| row(caller, &snapshot(&key)));
     }
@@ -95,7 +95,7 @@ pub(crate) fn instances(
     (cluster, address): (Option<&str>, &str),
     (skip, limit): (usize, usize),
 ) -> Option<(ListSlice<Instance>, bool)> {
-    let service = Some(agreed::snapshot(node, key)).filter(|service| service.exists)?;
+    let service = Some(records::snapshot(node, key)).filter(|service| service.exists)?;
     let mut all = service.instances;
     all.retain(|it| {
         cluster.is_none_or(|name| name == it.cluster()) && has_address_prefix(it, address)

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_core::naming::listing::InstanceFilter;
+use quorate_core::naming::filter::InstanceFilter;
 use quorate_core::naming::{Instance, Metadata, ServiceKey};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::Naming;
-use crate::access::{Allowed, Read};
-use crate::operations::naming::agreed::{Service, snapshot};
+use super::records::{Service, snapshot};
+use super::state::Naming;
+use crate::auth::{Allowed, Read};
 
 /// Maximum total size of the cached bodies. Beyond it the cache is cleared.
 const MAX_CACHE_BYTES: usize = 64 << 20;

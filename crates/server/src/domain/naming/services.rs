@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_core::kind::cell::{KvOp, Mutation, Precondition, SEPARATOR, Table};
+use quorate_core::model::kv::{KvOp, Mutation, Precondition, SEPARATOR, Table};
 use quorate_core::naming::{Metadata, ServiceKey};
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::agreed::{self, Cluster, Selector, Service, ServiceSettings, Versioned};
+use super::records::{self, Cluster, Selector, Service, ServiceSettings, Versioned};
 use super::{NamingCode, NamingError, write_kv};
-use crate::access::{Allowed, Caller, Read, Write};
-use crate::ask::{PeerQuery, query_all};
-use crate::failure::{OperationError, Subject};
-use crate::operations::rewrite::update_kv;
-use crate::operations::waited::Cancellation;
+use crate::auth::{Allowed, Caller, Read, Write};
+use crate::domain::cancel::Cancellation;
+use crate::domain::error::{OperationError, Subject};
+use crate::domain::peer_query::{PeerQuery, query_all};
+use crate::domain::propose::update_kv;
 
 /// Timeout for notifying peers of a deletion.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ pub(crate) async fn create(
     }
     let settings =
         ServiceSettings { protect_threshold: finite(settings.protect_threshold), ..settings };
-    let write = agreed::put(agreed::service_key(key), &settings, None);
+    let write = records::put(records::service_key(key), &settings, None);
     match write_kv(node, key, vec![write], deadline).await {
         Ok(_) => Ok(()),
         Err(OperationError::Exists { .. }) => Err(exists()),
@@ -61,14 +61,14 @@ async fn change(
 ) -> Result<(), NamingError> {
     let changed = update_kv(node, Subject::Service(key.clone()), deadline, |state| {
         // If the service has instances, they determine whether it is ephemeral.
-        let is_ephemeral = agreed::snapshot(node, key).is_ephemeral;
-        let (before, at) = match agreed::settings(state, key) {
+        let is_ephemeral = records::snapshot(node, key).is_ephemeral;
+        let (before, at) = match records::settings(state, key) {
             Some(Versioned { value, revision: at }) => {
                 (ServiceSettings { is_ephemeral, ..value }, Some(at))
             }
             None => (ServiceSettings { is_ephemeral, ..ServiceSettings::default() }, None),
         };
-        Ok((vec![agreed::put(agreed::service_key(key), &change(before), at)], ()))
+        Ok((vec![records::put(records::service_key(key), &change(before), at)], ()))
     });
     changed.await.map(drop)
 }
@@ -80,7 +80,7 @@ pub(crate) async fn update(
     (threshold, selector, metadata): (f32, Selector, Metadata),
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    if !agreed::snapshot(node, key).exists {
+    if !records::snapshot(node, key).exists {
         return Err(not_found(key));
     }
     change(node, key, deadline, |before| ServiceSettings {
@@ -100,7 +100,7 @@ pub(crate) async fn set_cluster(
     cluster: Cluster,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    if !agreed::snapshot(node, key).exists {
+    if !records::snapshot(node, key).exists {
         let (group, service) = (key.group(), key.name());
         let text = format!("service not found groupName: {group},serviceName: {service}");
         return Err(NamingError::new(NamingCode::Server, text));
@@ -118,7 +118,7 @@ pub(crate) async fn remove(
     key: &Allowed<Write, ServiceKey>,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    let service = agreed::snapshot(node, key);
+    let service = records::snapshot(node, key);
     if !service.exists {
         return Err(not_found(key));
     }
@@ -133,7 +133,7 @@ pub(crate) async fn remove(
     let prefix = format!("{}{SEPARATOR}", key.as_str());
     let overrides =
         state.kv_entries_with_prefix(Table::Overlay, &prefix).map(|(key, _)| key.clone());
-    let cells = std::iter::once(agreed::service_key(key)).chain(overrides);
+    let cells = std::iter::once(records::service_key(key)).chain(overrides);
     let delete = |key| KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete };
     write_kv(node, key, cells.map(delete).collect(), deadline).await?;
     // Nodes retain an empty service for a minute. One that misses this message keeps it until then.
@@ -145,12 +145,12 @@ pub(crate) async fn remove(
 
 /// Returns a service's current state, whether or not it exists.
 pub(crate) fn snapshot(node: &Node, key: &Allowed<Read, ServiceKey>) -> Service {
-    agreed::snapshot(node, key)
+    records::snapshot(node, key)
 }
 
 /// Returns a service, or an error if it does not exist.
 pub(crate) fn get(node: &Node, key: &Allowed<Read, ServiceKey>) -> Result<Service, NamingError> {
-    let service = agreed::snapshot(node, key);
+    let service = records::snapshot(node, key);
     if service.exists {
         return Ok(service);
     }
@@ -163,19 +163,19 @@ pub(crate) fn get(node: &Node, key: &Allowed<Read, ServiceKey>) -> Result<Servic
 pub(crate) fn has_instances_or_settings(node: &Node, key: &ServiceKey) -> bool {
     let is_replicated = || {
         let state = node.store().snapshot();
-        agreed::settings(&state, key).is_some() || !agreed::instances(&state, key).is_empty()
+        records::settings(&state, key).is_some() || !records::instances(&state, key).is_empty()
     };
     node.naming().is_published(key) || is_replicated()
 }
 
 /// Returns whether a service has stored settings, or has or recently had instances.
 pub(crate) fn is_known(node: &Node, key: &ServiceKey) -> bool {
-    agreed::snapshot(node, key).exists
+    records::snapshot(node, key).exists
 }
 
 /// Like [`is_known`], for an authorized key.
 pub(crate) fn exists<A>(node: &Node, key: &Allowed<A, ServiceKey>) -> bool {
-    agreed::snapshot(node, key).exists
+    records::snapshot(node, key).exists
 }
 
 /// Returns the catalog API's error for an unknown service.
@@ -193,7 +193,7 @@ pub(crate) fn get_cluster(
     key: &Allowed<Read, ServiceKey>,
     cluster: Option<&str>,
 ) -> Result<Service, NamingError> {
-    let mut service = agreed::snapshot(node, key);
+    let mut service = records::snapshot(node, key);
     if !service.exists {
         return Err(not_in_catalog(key));
     }

@@ -1,14 +1,6 @@
-//! Background work for service discovery: health checks of persistent instances ([`probe`]), change
-//! notifications ([`subscribe`], and [`udp`] for 1.x clients), cached instance lists ([`info`]),
-//! and removal of stale instance overrides ([`forget`]). The raft crate's `instances` module
-//! synchronizes ephemeral instances between nodes.
-
-pub(crate) mod forget;
-pub(crate) mod info;
-pub(crate) mod probe;
-pub(crate) mod reach;
-pub(crate) mod subscribe;
-pub(crate) mod udp;
+//! The node's service discovery state, and the start of its background tasks: health checks, change
+//! notifications and removal of stale instance overrides. [`quorate_raft::ephemeral`] synchronizes
+//! ephemeral instances between nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,15 +13,15 @@ use quorate_core::watch::KeyFeed;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use self::info::InstanceListCache;
-use self::reach::HealthCheckPolicy;
-use self::subscribe::Subscriptions;
-use self::udp::UdpPush;
-use crate::machine::CpuUsage;
-use crate::metrics::Metrics;
-use crate::operations::naming::switches::{self, Switches};
-use crate::operations::naming::{NamingError, agreed};
-use crate::operations::news::EventFeed;
+use super::health_check::allowlist::HealthCheckPolicy;
+use super::service_info::InstanceListCache;
+use super::subscribe::Subscriptions;
+use super::switches::{self, Switches};
+use super::udp_push::UdpPush;
+use super::{NamingError, records};
+use crate::domain::events::EventFeed;
+use crate::platform::cpu_stats::CpuUsage;
+use crate::telemetry::metrics::Metrics;
 
 /// The service discovery settings.
 #[derive(Debug, Clone)]
@@ -45,18 +37,18 @@ pub(crate) struct NamingSettings {
 /// The service discovery state that all protocols share.
 #[derive(Debug)]
 pub(crate) struct Naming {
-    node: Node,
-    metrics: Arc<Metrics>,
+    pub(super) node: Node,
+    pub(super) metrics: Arc<Metrics>,
     pub(crate) settings: NamingSettings,
     pub(crate) bodies: InstanceListCache,
     pub(crate) subscriptions: Subscriptions,
-    udp: Arc<UdpPush>,
+    pub(super) udp: Arc<UdpPush>,
     pub(crate) cpu: CpuUsage,
     /// Changed services, for fuzzy watchers.
     pub(crate) feed: KeyFeed<ServiceKey>,
     /// Change events for the console.
     pub(crate) events: Arc<EventFeed>,
-    switches: Mutex<(Option<Revision>, Arc<Switches>)>,
+    pub(super) switches: Mutex<(Option<Revision>, Arc<Switches>)>,
     is_stopping: AtomicBool,
 }
 
@@ -66,7 +58,7 @@ impl Naming {
         // Capture only the store. The node owns this closure, so capturing it would form a cycle.
         let store = Arc::clone(node.store());
         node.naming().set_override_lookup(Box::new(move |key, instance| {
-            agreed::effective_metadata(&store, key, instance)
+            records::effective_metadata(&store, key, instance)
         }));
         Self {
             node,
@@ -101,7 +93,7 @@ impl Naming {
         Ok(())
     }
 
-    fn deadline(&self) -> Instant {
+    pub(super) fn deadline(&self) -> Instant {
         Instant::now() + self.settings.deadline
     }
 

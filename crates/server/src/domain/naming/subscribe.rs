@@ -10,10 +10,10 @@ use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 use tokio::time::{Instant, sleep_until};
 
-use super::Naming;
-use crate::access::{Allowed, Read};
-use crate::ask::{PeerQuery, query_all_counting_failures};
-use crate::operations::news::EventSubject;
+use super::state::Naming;
+use crate::auth::{Allowed, Read};
+use crate::domain::events::EventSubject;
+use crate::domain::peer_query::{PeerQuery, query_all_counting_failures};
 
 /// Maximum number of subscriptions on one node.
 const MAX_SUBSCRIPTIONS: usize = 4_000_000;

@@ -4,16 +4,16 @@ mod rules;
 
 use std::sync::LazyLock;
 
-use quorate_core::kind::cell::{KvKey, Table};
+use quorate_core::model::kv::{KvKey, Table};
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::super::rewrite::update_kv;
-use super::{NamingError, agreed};
-use crate::failure::Subject;
+use super::super::propose::update_kv;
+use super::{NamingError, records};
+use crate::domain::error::Subject;
 
 /// The bounds of the health check interval in milliseconds, and the weight of the previous interval
 /// in its moving average.
@@ -131,7 +131,7 @@ pub(crate) async fn set(
         let mut after = before.clone();
         after.set(entry, value)?;
         let revision = state.kv_entry(&SWITCHES_KEY).map(|kv_entry| kv_entry.modify_revision);
-        let write = (after != before).then(|| agreed::put(SWITCHES_KEY.clone(), &after, revision));
+        let write = (after != before).then(|| records::put(SWITCHES_KEY.clone(), &after, revision));
         Ok::<_, NamingError>((write.into_iter().collect(), ()))
     });
     set.await.map(drop)

@@ -4,8 +4,8 @@
 //! [`leases`] schedules the pushes. This module owns the socket and the packet format. The socket
 //! is opened on the first subscription.
 
-mod agent;
 mod leases;
+mod user_agent;
 
 use std::io::{self, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -16,17 +16,17 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use parking_lot::Mutex;
 use quorate_core::naming::ServiceKey;
-use quorate_core::naming::listing::InstanceFilter;
+use quorate_core::naming::filter::InstanceFilter;
 use serde::{Deserialize, Serialize};
 use tokio::net::UdpSocket;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::leases::{LeaseKey, LeaseStep, LeasedList, Leases};
-use super::Naming;
-use super::info::ListFormat;
+use super::service_info::ListFormat;
+use super::state::Naming;
 use super::subscribe::{ServiceListener, Subscriber};
-use crate::access::{Allowed, Read};
+use crate::auth::{Allowed, Read};
 
 /// Minimum size of a packet that is compressed.
 const COMPRESSED_BYTES: usize = 1024;
@@ -107,7 +107,7 @@ impl Naming {
         clusters: &str,
     ) -> bool {
         let switches = self.switches();
-        if !switches.push_enabled || !agent::supports_udp_push(udp_client.agent, &switches) {
+        if !switches.push_enabled || !user_agent::supports_udp_push(udp_client.agent, &switches) {
             return false;
         }
         let Some(address) = udp_client.address() else { return false };

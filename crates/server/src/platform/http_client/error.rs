@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use reqwest::Url;
 
-use crate::tls::explain_handshake_error;
+use crate::platform::tls::explain_handshake_error;
 
 /// The reason an HTTP request failed. Messages contain neither the URL nor any credentials.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -14,7 +14,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::time::interval;
 use x509_parser::parse_x509_certificate;
 
-use crate::clock;
+use crate::platform::clock;
 
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 /// Remaining validity below which warnings are logged.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_raft::certificates::{Certificates, PEER_DNS_NAME};
+use quorate_raft::peer::certificates::{Certificates, PEER_DNS_NAME};
 use rustls::pki_types::CertificateDer;
 
 use super::expiry::ExpiryMonitor;

@@ -4,12 +4,12 @@
 use std::path::Path;
 
 use super::{RawSettings, SETTINGS, Setting};
-use crate::config::Settings;
+use crate::settings::Settings;
 
 const REFERENCE_HEADER: &str = "\
 # Settings
 
-<!-- Generated from crates/server/src/config/settings/catalog.rs. Do not edit. -->
+<!-- Generated from crates/server/src/settings/schema/catalog.rs. Do not edit. -->
 
 These are the settings of `quorate serve`. You can set each one in three ways, listed from highest to lowest precedence:
 
@@ -144,7 +144,7 @@ fn documented_defaults_equal_the_real_defaults() {
                 .then(|| setting.default.to_owned())
         };
         let mut config = Settings::from_raw(RawSettings::collect(default, |_| None, None)).unwrap();
-        config.names = crate::config::SettingNames::default();
+        config.names = crate::settings::SettingNames::default();
         format!("{config:?}")
     };
     assert_eq!(validated(true), validated(false));

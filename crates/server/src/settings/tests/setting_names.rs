@@ -21,7 +21,7 @@ fn renamed_settings_keep_old_names() {
 fn misspelled_variable_is_distinguished_from_unrelated_ones() {
     let unknown = |names: &[&str]| {
         let set = |name: &&str| ((*name).to_owned(), "tcp://10.0.0.1:8848".to_owned());
-        settings::unknown_variables(names.iter().map(set))
+        schema::unknown_variables(names.iter().map(set))
     };
     for (name, suggestion) in [
         ("QUORATE_HTTP_LISTN", Some("QUORATE_HTTP_LISTEN")),
@@ -47,7 +47,7 @@ fn misspelled_variable_is_distinguished_from_unrelated_ones() {
     ];
     assert_eq!(unknown(&fine), []);
     let set = |name: &str| std::iter::once((name.to_owned(), "9000".to_owned()));
-    assert_eq!(settings::unknown_variables(set("QUORATE_PORT")).len(), 1);
-    let suggestion = settings::unknown_variables(set("QUORATE_HTTP_PORT"));
+    assert_eq!(schema::unknown_variables(set("QUORATE_PORT")).len(), 1);
+    let suggestion = schema::unknown_variables(set("QUORATE_HTTP_PORT"));
     assert_eq!(suggestion, [("QUORATE_HTTP_PORT".to_owned(), Some("QUORATE_HTTP_LISTEN"))]);
 }

@@ -5,9 +5,9 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::super::{StorageError, folder};
-use super::part::{FileRecord, HistoryFile, MAGIC, MAGIC_BYTES, RecordLocation};
-use crate::files::retry_on_fd_exhaustion;
+use super::super::{StorageError, directory};
+use super::record::{FileRecord, HistoryFile, MAGIC, MAGIC_BYTES, RecordLocation};
+use crate::file_io::retry_on_fd_exhaustion;
 use crate::store::HistoryEntry;
 
 /// Buffer size that triggers a write during bulk loading.
@@ -44,7 +44,7 @@ impl HistoryAppender {
     /// Creates an unlinked temporary file next to `near`, which keeps the payloads of a loaded
     /// snapshot out of memory. It is freed when no entry refers to it.
     pub(in crate::store) fn temporary(near: &Path) -> Result<Self, StorageError> {
-        let path = folder::sibling(near, ".history");
+        let path = directory::sibling(near, ".history");
         let appender = Self::begin(File::options().create_new(true), &path, 0)?;
         fs::remove_file(&path)?;
         Ok(Self { unsynced: None, ..appender })

@@ -2,10 +2,10 @@
 
 use proptest::prelude::*;
 
-use super::part::MAGIC;
+use super::record::MAGIC;
 use super::*;
 use crate::command::Command;
-use crate::store::disk::sample::{BatchSource, noise, publish};
+use crate::store::disk::fixtures::{BatchSource, noise, publish};
 
 const MIB: u64 = 1024 * 1024;
 

@@ -67,7 +67,7 @@ fn history_survives_crash_during_compaction() {
     let points = ["history-rolled", "history-copied", "history-durable", "history-deleted"];
     for (round, point) in (1..4).flat_map(|round| points.map(|point| (round * 3, point))) {
         let child = Process::new(std::env::current_exe().unwrap())
-            .args(["--exact", "store::disk::tests::cleaning::cleaning_child"])
+            .args(["--exact", "store::disk::tests::compaction::cleaning_child"])
             .env(CHILD, &dir)
             .env("QUORATE_CRASH_AT", format!("{point}:{round}"))
             .stdout(Stdio::null())

@@ -44,7 +44,7 @@ fn store_survives_sigkill() {
     let mut last = 0;
     for round in 0..6_u64 {
         let mut child = Process::new(std::env::current_exe().unwrap())
-            .args(["--exact", "store::disk::tests::damage::killed_child"])
+            .args(["--exact", "store::disk::tests::corruption::killed_child"])
             .env(CHILD, &dir)
             .stdout(Stdio::null())
             .stderr(Stdio::null())

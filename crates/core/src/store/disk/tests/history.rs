@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::*;
 use crate::command::TrimHistory;
-use crate::store::disk::sample::read_history;
-use crate::store::{HistoryEntry, HistoryReadError, Store, dump};
+use crate::store::disk::fixtures::read_history;
+use crate::store::{HistoryEntry, HistoryReadError, Store, snapshot};
 use crate::time::LogTime;
 
 /// Publishes forty versions of one config, which creates forty history entries.
@@ -73,8 +73,8 @@ async fn state_snapshot_reads_history_after_files_are_deleted() {
     disk.sync().await.unwrap();
     assert!(read_history(&snapshot) == want);
     let path = temp_dir.path().join("a.snap");
-    dump::write(&snapshot, 1, &path, |_| Ok(())).unwrap();
-    let (read, _) = dump::read(&path).unwrap();
+    snapshot::write(&snapshot, 1, &path, |_| Ok(())).unwrap();
+    let (read, _) = snapshot::read(&path).unwrap();
     assert_eq!(in_memory(&read), 0);
     disk.close().await;
     let loaded = load(&dir);
@@ -100,7 +100,8 @@ async fn corrupt_history_entry_is_reported_and_others_stay_readable() {
         assert!(matches!(bad[..], [HistoryReadError::Corrupt { id: 3 }]), "{bad:?}");
     };
     check(&state);
-    let error = dump::write(&state, 1, &temp_dir.path().join("a.snap"), |_| Ok(())).unwrap_err();
+    let error =
+        snapshot::write(&state, 1, &temp_dir.path().join("a.snap"), |_| Ok(())).unwrap_err();
     let reason = std::error::Error::source(&error).unwrap().to_string();
     assert!(reason.contains("history entry 3 is corrupt"), "{reason}");
 

@@ -1,7 +1,7 @@
 //! Keys that contain zero bytes must not be confused with the chunks of a large row.
 
 use super::*;
-use crate::kind::cell::{KvKey, KvOp, Mutation, Precondition, Table};
+use crate::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
 use crate::store::disk::rows;
 
 fn put(name: &str, bytes: usize) -> Command {

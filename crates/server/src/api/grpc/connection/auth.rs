@@ -7,8 +7,8 @@ use quorate_core::naming::ServiceKey;
 use tokio::time::{Duration, Instant};
 
 use super::Connection;
-use crate::access::{Auth, Caller, Read};
-use crate::clock;
+use crate::auth::{Auth, Caller, Read};
+use crate::platform::clock;
 
 /// Maximum number of revoked resources remembered per connection.
 const MAX_REVOKED: usize = 100;
@@ -18,7 +18,7 @@ const LOGIN_GRACE_PERIOD: Duration = Duration::from_mins(11);
 
 /// A resource that was removed from a connection because its user lost the permission.
 #[derive(Debug)]
-pub(in crate::grpc) enum RevokedResource {
+pub(in crate::api::grpc) enum RevokedResource {
     Watch(GroupKey),
     Subscription(ServiceKey),
     Instances(ServiceKey),
@@ -52,7 +52,7 @@ pub(super) struct ConnectionAuth {
 impl Connection {
     /// Records the caller of a request. An anonymous request does not replace a known user, because
     /// clients omit credentials from some requests.
-    pub(in crate::grpc) fn record_caller(&self, caller: &Caller) {
+    pub(in crate::api::grpc) fn record_caller(&self, caller: &Caller) {
         let mut auth = self.auth.lock();
         if auth.caller.is_same(caller) {
             return;
@@ -67,12 +67,12 @@ impl Connection {
     }
 
     /// Returns the last recorded caller.
-    pub(in crate::grpc) fn caller(&self) -> Caller {
+    pub(in crate::api::grpc) fn caller(&self) -> Caller {
         self.auth.lock().caller.clone()
     }
 
     /// Records a resource that was removed from the connection.
-    pub(in crate::grpc) fn record_revoked(&self, revoked: RevokedResource) {
+    pub(in crate::api::grpc) fn record_revoked(&self, revoked: RevokedResource) {
         let mut auth = self.auth.lock();
         if auth.revoked.len() < MAX_REVOKED {
             auth.revoked.push(revoked);
@@ -114,7 +114,7 @@ impl Connection {
     /// Forces a reconnect in two cases: the client connected before access control was enforced and
     /// has not authenticated since, or it has regained a resource that was removed. Clients do not
     /// register or listen again on their own.
-    pub(in crate::grpc) fn reauthorize(&self, access: &Auth) -> Option<Caller> {
+    pub(in crate::api::grpc) fn reauthorize(&self, access: &Auth) -> Option<Caller> {
         let permissions_version = access.permissions_version();
         let (previous, was_auth_off) = {
             let mut auth = self.auth.lock();

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 
+use super::super::status::GrpcCode;
 use super::frame::{MAX_PAYLOAD, kind};
 use super::*;
-use crate::grpc::status::GrpcCode;
 
 /// `:method` POST, `:scheme` http, `:path` /p.
 const REQUEST_HEADERS: &[u8] = b"\x83\x86\x04\x02/p";

@@ -6,14 +6,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_core::kind::cell::KvKey;
+use quorate_core::model::kv::KvKey;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::super::Server;
 use super::super::connection::Connection;
-use super::super::wire::{JsonObject, push};
-use crate::operations::lock::owned::is_free;
+use super::super::payload::{JsonObject, push};
+use crate::domain::lock::owned::is_free;
 
 /// Polling interval for awaited locks. Polling is needed because expiry produces no event.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -43,7 +43,7 @@ impl Waiter {
 
 /// This node's waiters, in arrival order.
 #[derive(Debug, Default)]
-pub(in crate::grpc) struct LockWaitQueue {
+pub(in crate::api::grpc) struct LockWaitQueue {
     all: Mutex<Vec<Waiter>>,
     waiter_added: Notify,
 }
@@ -114,7 +114,7 @@ impl LockWaitQueue {
 }
 
 /// Notifies waiters until the server stops.
-pub(in crate::grpc) async fn notify_waiters(server: Server) {
+pub(in crate::api::grpc) async fn notify_waiters(server: Server) {
     loop {
         if server.lock_waiters.is_empty() {
             server.lock_waiters.waiter_added.notified().await;

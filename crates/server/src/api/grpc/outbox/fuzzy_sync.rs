@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::topic::{Module, Topic};
 use super::{ACK_TIMEOUT, MAX_ATTEMPTS, RETRY_STEP};
-use crate::grpc::wire::JsonObject;
+use crate::api::grpc::payload::JsonObject;
 
 /// Maximum number of matching keys per pattern
 /// (`nacos.config.fuzzy.watch.max.pattern.match.config.count`).

@@ -4,7 +4,7 @@ use prost::Message as _;
 use quorate_core::key::{DataId, Group, NamespaceId};
 
 use super::*;
-use crate::grpc::wire::Payload;
+use crate::api::grpc::payload::Payload;
 
 /// A stub in which all configs exist and services have no instances.
 struct StubSource;

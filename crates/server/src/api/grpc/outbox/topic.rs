@@ -4,7 +4,7 @@
 use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
 
-use crate::access::{Resource, ResourcePath};
+use crate::auth::{Resource, ResourcePath};
 
 /// A config or a service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

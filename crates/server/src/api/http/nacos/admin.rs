@@ -2,17 +2,17 @@
 //! operation has one handler. The API versions differ in parameter names and response envelopes.
 
 mod capacity;
+mod clone;
 mod config;
-mod connected;
-mod copy;
-mod grays;
-mod histories;
-mod listening;
+mod gray;
+mod grpc_clients;
+mod history;
+mod import_export;
+mod listeners;
 mod namespaces;
-mod other;
-mod routes;
-mod rows;
-mod transfer;
+mod operation;
+mod ops;
+mod responses;
 
 use std::borrow::Cow;
 
@@ -23,22 +23,23 @@ use hyper::http::request::Parts;
 use quorate_core::command::WriteSource;
 use quorate_core::key::{GroupKey, NamespaceId};
 
-pub(crate) use self::routes::{ConfigOperation, ConfigRoute};
-use super::body::{self, BufferedBody};
-use super::client::{Client, LOCAL_ONLY};
-use super::denial::with_reason;
+pub(crate) use self::operation::{ConfigOperation, ConfigRoute};
+use super::config::publish_options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
 use super::envelope::{ApiError, ApiVersion, ResultCode};
-use super::options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
-use super::response::{Response, malformed, set_revision};
-use super::subject::AuditSubject;
-use super::{caller, check};
-use crate::access::{ActionMarker, Allowed};
-use crate::app::App;
-use crate::failure::OperationError;
-use crate::operations::config::await_consistency;
-use crate::parameters;
-use crate::text::flag;
-use crate::text::pairs::FormParams;
+use super::param_check;
+use crate::api::http::audit_subject::AuditSubject;
+use crate::api::http::body::{self, BufferedBody};
+use crate::api::http::client_address;
+use crate::api::http::denial::with_reason;
+use crate::api::http::request_context::{Client, LOCAL_ONLY};
+use crate::api::http::response::{Response, malformed, set_revision};
+use crate::api::params;
+use crate::api::state::App;
+use crate::auth::{ActionMarker, Allowed};
+use crate::codec::boolean;
+use crate::codec::form::FormParams;
+use crate::domain::config::await_consistency;
+use crate::domain::error::OperationError;
 
 /// A config administration request with its buffered body.
 pub(crate) struct AdminRequest {
@@ -81,8 +82,9 @@ where
 /// unauthorized client.
 fn operator_denial(client: &Client, route: ConfigRoute, parts: &Parts) -> Option<Response> {
     // With DNS rebinding, a page can make a local browser send any `GET`, so check the `Host` too.
-    let has_safe_host = !parts.method.is_safe() || caller::has_loopback_host(&parts.headers);
-    let is_here = || caller::is_local(&parts.headers, client.peer) && has_safe_host;
+    let has_safe_host =
+        !parts.method.is_safe() || client_address::has_loopback_host(&parts.headers);
+    let is_here = || client_address::is_local(&parts.headers, client.peer) && has_safe_host;
     let is_allowed = !route.is_for_operators() || client.caller.has_permission() || is_here();
     (!is_allowed).then(|| {
         let text = LOCAL_ONLY;
@@ -152,14 +154,14 @@ impl AdminRequest {
             ConfigOperation::Catalog => config::catalog(&self),
             ConfigOperation::UpdateMetadata => config::update_metadata(self).await,
             ConfigOperation::Search => config::search(self).await,
-            ConfigOperation::Clone => copy::clone(self).await,
-            ConfigOperation::Beta => grays::beta(&self).await,
-            ConfigOperation::StopBeta => grays::stop_beta(self).await,
-            ConfigOperation::HistoryList => histories::read(self, histories::list).await,
-            ConfigOperation::HistoryRecord => histories::read(self, histories::record).await,
-            ConfigOperation::HistoryDetail => histories::read(self, histories::detail).await,
-            ConfigOperation::HistoryPrevious => histories::read(self, histories::previous).await,
-            ConfigOperation::HistoryConfigs => histories::configs(self).await,
+            ConfigOperation::Clone => clone::clone(self).await,
+            ConfigOperation::Beta => gray::beta(&self).await,
+            ConfigOperation::StopBeta => gray::stop_beta(self).await,
+            ConfigOperation::HistoryList => history::read(self, history::list).await,
+            ConfigOperation::HistoryRecord => history::read(self, history::record).await,
+            ConfigOperation::HistoryDetail => history::read(self, history::detail).await,
+            ConfigOperation::HistoryPrevious => history::read(self, history::previous).await,
+            ConfigOperation::HistoryConfigs => history::configs(self).await,
             ConfigOperation::NamespaceList => namespaces::list(&self).await,
             ConfigOperation::NamespaceGet => namespaces::get(&self).await,
             ConfigOperation::NamespaceExists => namespaces::exists(&self),
@@ -168,23 +170,25 @@ impl AdminRequest {
             ConfigOperation::NamespaceRemove => namespaces::remove(self).await,
             ConfigOperation::Capacity => capacity::get(&self).await,
             ConfigOperation::SetCapacity => capacity::set(self).await,
-            ConfigOperation::LocalCache => Ok(other::local_cache(&self)),
-            ConfigOperation::SetLog | ConfigOperation::SetCoreLog => other::set_log(&self),
-            ConfigOperation::Ids => Ok(other::ids(&self)),
-            ConfigOperation::Derby => other::derby(&self),
-            ConfigOperation::Health => Ok(other::health()),
-            ConfigOperation::ListenersOfKey => listening::by_key(self).await,
-            ConfigOperation::ListenersOfIp => listening::by_ip(self).await,
+            ConfigOperation::LocalCache => Ok(ops::local_cache(&self)),
+            ConfigOperation::SetLog | ConfigOperation::SetCoreLog => ops::set_log(&self),
+            ConfigOperation::Ids => Ok(ops::ids(&self)),
+            ConfigOperation::Derby => ops::derby(&self),
+            ConfigOperation::Health => Ok(ops::health()),
+            ConfigOperation::ListenersOfKey => listeners::by_key(self).await,
+            ConfigOperation::ListenersOfIp => listeners::by_ip(self).await,
             ConfigOperation::ClientMetrics | ConfigOperation::LocalClientMetrics => {
-                connected::metrics(self).await
+                grpc_clients::metrics(self).await
             }
-            ConfigOperation::Loader => connected::current(&self).await,
-            ConfigOperation::LoaderCluster => connected::cluster(&self).await,
-            ConfigOperation::Reload => connected::reload(self).await,
-            ConfigOperation::ReloadClient => connected::reload_client(self).await,
-            ConfigOperation::ReloadSmart => connected::reload_smart(self).await,
-            ConfigOperation::Import => transfer::import(self).await,
-            ConfigOperation::Export | ConfigOperation::ExportV2 => transfer::export(self).await,
+            ConfigOperation::Loader => grpc_clients::current(&self).await,
+            ConfigOperation::LoaderCluster => grpc_clients::cluster(&self).await,
+            ConfigOperation::Reload => grpc_clients::reload(self).await,
+            ConfigOperation::ReloadClient => grpc_clients::reload_client(self).await,
+            ConfigOperation::ReloadSmart => grpc_clients::reload_smart(self).await,
+            ConfigOperation::Import => import_export::import(self).await,
+            ConfigOperation::Export | ConfigOperation::ExportV2 => {
+                import_export::export(self).await
+            }
         }
     }
 
@@ -199,7 +203,7 @@ impl AdminRequest {
     async fn await_consistency(&self) -> Result<(), ApiError> {
         let freshness = {
             let params = self.params()?;
-            options::freshness(&params).map_err(|reason| match reason {
+            publish_options::freshness(&params).map_err(|reason| match reason {
                 InvalidOption::Malformed(reason) => ApiError::from(malformed(reason)),
                 InvalidOption::Value(text) => ApiError::invalid(text),
             })?
@@ -222,9 +226,9 @@ impl AdminRequest {
     fn checked_params(&self) -> Result<FormParams<'_>, ApiError> {
         let params = self.params()?;
         match self.version {
-            ApiVersion::V1 => check::parameters(&params),
-            ApiVersion::V2 => check::parameters_untyped(&params),
-            ApiVersion::Admin | ApiVersion::Console => check::parameters_explained(&params),
+            ApiVersion::V1 => param_check::parameters(&params),
+            ApiVersion::V2 => param_check::parameters_untyped(&params),
+            ApiVersion::Admin | ApiVersion::Console => param_check::parameters_explained(&params),
         }?;
         Ok(params)
     }
@@ -239,14 +243,14 @@ impl AdminRequest {
     fn flag(&self, params: &FormParams<'_>, name: &str, default: bool) -> Result<bool, ApiError> {
         let Some(text) = self.non_blank(params, name)? else { return Ok(default) };
         let invalid = || ApiError::invalid(format!("Invalid boolean value [{text}]"));
-        flag::parse(text.trim()).ok_or_else(invalid)
+        boolean::parse(text.trim()).ok_or_else(invalid)
     }
 
     /// Returns a required parameter.
     fn required(&self, params: &FormParams<'_>, name: &'static str) -> Result<String, ApiError> {
         if self.version == ApiVersion::V1 {
             let value = params.first(name).map_err(malformed)?;
-            let missing = || super::response::missing(name, self.parts.uri.path());
+            let missing = || crate::api::http::response::missing(name, self.parts.uri.path());
             return Ok(value.map(|value| value.into_owned()).ok_or_else(missing)?);
         }
         if self.version == ApiVersion::V2
@@ -291,9 +295,9 @@ impl AdminRequest {
         }
         let namespace = namespace.unwrap_or_default();
         if self.version == ApiVersion::V1 {
-            return Ok(check::key(&namespace, &data_id, &group)?);
+            return Ok(param_check::key(&namespace, &data_id, &group)?);
         }
-        parameters::key(&namespace, &data_id, &group)
+        params::key(&namespace, &data_id, &group)
             .map_err(|reason| ApiError::invalid(reason.replace("tenant", "namespaceId")))
     }
 
@@ -340,7 +344,7 @@ impl AdminRequest {
         }
         let username = self.non_blank(params, "username")?;
         let user = user.or(username.filter(|_| self.client.is_username_author()));
-        let ip = caller::author_address(&self.client, &self.parts.headers);
+        let ip = client_address::author_address(&self.client, &self.parts.headers);
         Ok(WriteSource { user: self.client.caller.author_name(user), ip })
     }
 }

@@ -4,17 +4,19 @@
 use std::collections::BTreeSet;
 
 use hyper::{Method, StatusCode};
-use quorate_raft::status::{MemberStatus, Status};
+use quorate_raft::node::status::{MemberStatus, Status};
 use serde::Serialize;
 
-use super::response::{PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond};
-use super::subject::FailedMarker;
-use crate::app::App;
-use crate::text::pairs::{Form, FormError, FormParams};
+use crate::api::http::audit_subject::FailedMarker;
+use crate::api::http::response::{
+    PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond,
+};
+use crate::api::state::App;
+use crate::codec::form::{Form, FormError, FormParams};
 
 /// The Nacos version whose protocol this server implements. It is reported to Nacos members and
 /// tools.
-pub(super) const NACOS_VERSION: &str = "3.1.0";
+pub(in crate::api::http) const NACOS_VERSION: &str = "3.1.0";
 
 /// The cluster member routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,7 +50,11 @@ pub(crate) enum MembersRoute {
 }
 
 /// Handles a member request from local state, without waiting.
-pub(super) fn handle(app: &App, asked: MembersRoute, request: (&Method, &str, &str)) -> Response {
+pub(in crate::api::http) fn handle(
+    app: &App,
+    asked: MembersRoute,
+    request: (&Method, &str, &str),
+) -> Response {
     let (method, path, query) = request;
     let filter = match MemberFilter::parse(query) {
         Ok(filter) => filter,
@@ -330,7 +336,7 @@ fn describe(member: &MemberStatus, group: &RaftGroup) -> NacosMember {
 #[cfg(test)]
 mod tests {
     use quorate_core::store::Store;
-    use quorate_raft::status::Role;
+    use quorate_raft::node::status::Role;
 
     use super::*;
 

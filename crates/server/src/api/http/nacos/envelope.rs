@@ -4,13 +4,13 @@
 use hyper::StatusCode;
 use serde::Serialize;
 
-use super::response::{
+use crate::api::http::response::{
     JSON, PLAIN_JSON, Response, failed, json, respond, set_allowed_header, with_cause,
 };
-use crate::access::Denied;
-use crate::app::ScanError;
-use crate::failure::OperationError;
-use crate::operations::Page;
+use crate::api::state::ScanError;
+use crate::auth::Denied;
+use crate::domain::Page;
+use crate::domain::error::OperationError;
 
 /// One page of results.
 #[derive(Serialize)]

@@ -4,18 +4,18 @@
 use hyper::header::{CACHE_CONTROL, HeaderName, HeaderValue};
 use hyper::{StatusCode, Uri};
 use quorate_core::key::GroupKey;
-use quorate_core::kind::config::ConfigEntry;
-use quorate_raft::status::{Role, Status};
+use quorate_core::model::config::ConfigEntry;
+use quorate_raft::node::status::{Role, Status};
 use serde::Serialize;
 
-use super::large;
-use super::response::{
+use crate::api::http::response::{
     EarlyResponse, Response, error_page, failed, json, malformed, missing, set_revision,
 };
-use crate::access::{Allowed, Caller, Read};
-use crate::app::App;
-use crate::operations::config;
-use crate::text::pairs::{Form, FormParams};
+use crate::api::http::response_budget;
+use crate::api::state::App;
+use crate::auth::{Allowed, Caller, Read};
+use crate::codec::form::{Form, FormParams};
+use crate::domain::config;
 
 static FORM: HeaderValue = HeaderValue::from_static("application/json; charset=UTF-8");
 static NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
@@ -60,7 +60,7 @@ struct RaftStateBody {
     config_count: usize,
 }
 
-pub(super) const fn role(role: Role) -> &'static str {
+pub(in crate::api::http) const fn role(role: Role) -> &'static str {
     match role {
         Role::Leader => "LEADER",
         Role::Follower => "FOLLOWER",
@@ -69,7 +69,7 @@ pub(super) const fn role(role: Role) -> &'static str {
     }
 }
 
-pub(super) fn address(status: &Status, id: Option<u64>) -> Option<String> {
+pub(in crate::api::http) fn address(status: &Status, id: Option<u64>) -> Option<String> {
     status.members.iter().find(|it| Some(it.id) == id).map(|it| it.member.peer.clone())
 }
 
@@ -196,7 +196,7 @@ pub(crate) async fn datum(app: App, caller: Caller, uri: Uri) -> Response {
         set_revision(response.headers_mut(), revision);
         response
     };
-    let written = large::with_content(&app, bytes, write).await;
+    let written = response_budget::with_content(&app, bytes, write).await;
     written.unwrap_or_else(|failure| failed(&failure))
 }
 
@@ -221,11 +221,11 @@ fn group_key(text: &str) -> Option<GroupKey> {
 #[cfg(test)]
 mod tests {
     use quorate_core::store::Store;
-    use quorate_raft::status::MemberStatus;
+    use quorate_raft::node::status::MemberStatus;
     use quorate_raft::types::Member;
 
-    use super::super::response::tests::response_parts;
     use super::*;
+    use crate::api::http::response::tests::response_parts;
 
     fn status(role: Role, leader: Option<u64>) -> Status {
         let member = |id: u64| Member { peer: format!("n{id}:7848"), ..Member::default() };

@@ -3,8 +3,6 @@
 //! Unless access control is enforced, any name and password are accepted, as in Nacos. Valid
 //! credentials still get a real token, so enabling enforcement does not lock those clients out.
 
-pub(crate) mod browser;
-
 use std::net::IpAddr;
 
 use bytes::Bytes;
@@ -14,17 +12,17 @@ use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT};
 use hyper::http::request::Parts;
 use serde::Serialize;
 
-use super::client::Client;
-use super::response::{
+use crate::api::http::request_context::Client;
+use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, STARTING, TEXT, json, malformed, missing, respond,
     unavailable,
 };
-use super::{body, caller, credentials};
-use crate::access::{AuthState, Caller, Credentials, LoggedIn, PLACEHOLDER_TOKEN};
-use crate::app::App;
+use crate::api::http::{body, client_address, credentials};
+use crate::api::state::App;
 use crate::audit::{AuditEvent, Outcome};
-use crate::operations::access::has_user;
-use crate::text::pairs::FormParams;
+use crate::auth::{AuthState, Caller, Credentials, LoggedIn, PLACEHOLDER_TOKEN};
+use crate::codec::form::FormParams;
+use crate::domain::access::users::has_user;
 
 /// The `tokenTtl`, in seconds, for a client that got no real token. Its user may exist by the next
 /// login.
@@ -89,7 +87,7 @@ async fn log_in(
     let credentials = read(parts, &params)?;
     let (name, logged_in) = match &credentials {
         Credentials::Password { name, password } => {
-            let from = caller::verified_address(app, &parts.headers, peer);
+            let from = client_address::verified_address(app, &parts.headers, peer);
             let (user, logged_in) = app.auth.log_in(name, password, from).await?.unzip();
             (user.unwrap_or_else(|| name.to_string()), logged_in)
         }
@@ -130,16 +128,22 @@ async fn log_in(
 /// Returns the `tokenTtl` for a login response: see [`MAX_JAVA_TTL`].
 fn reported_ttl(headers: &HeaderMap, ttl: u64) -> u64 {
     // nacos-client sets no agent on its login request, so the JDK's default is sent.
-    let agent = caller::header(headers, &USER_AGENT).unwrap_or_default();
+    let agent = client_address::header(headers, &USER_AGENT).unwrap_or_default();
     let is_java = agent.starts_with("Java/") || agent.starts_with("Nacos-Java-Client");
     if is_java { ttl.min(MAX_JAVA_TTL) } else { ttl }
 }
 
 /// Records a login attempt in the audit log. `name` must not be unverified client input.
-fn audit_login(app: &App, peer: IpAddr, parts: &Parts, name: &str, is_success: bool) {
-    let address = caller::verified_address(app, &parts.headers, peer);
+pub(in crate::api::http) fn audit_login(
+    app: &App,
+    peer: IpAddr,
+    parts: &Parts,
+    name: &str,
+    is_success: bool,
+) {
+    let address = client_address::verified_address(app, &parts.headers, peer);
     let client = Client { peer, address, caller: Caller::unrestricted(), is_audited: true };
-    let mut actor = caller::actor(app, &client, &parts.headers);
+    let mut actor = client_address::actor(app, &client, &parts.headers);
     if is_success {
         name.clone_into(&mut actor.user);
     }
@@ -152,7 +156,7 @@ fn audit_login(app: &App, peer: IpAddr, parts: &Parts, name: &str, is_success: b
     app.audit.record(AuditEvent { actor, action, resource, outcome });
 }
 
-fn login_response(
+pub(in crate::api::http) fn login_response(
     username: &str,
     access_token: &str,
     token_ttl: u64,
@@ -171,7 +175,7 @@ mod tests {
     use hyper::Request;
 
     use super::*;
-    use crate::http::response::tests::response_parts;
+    use crate::api::http::response::tests::response_parts;
 
     fn parse(uri: &str, body: &'static [u8]) -> String {
         let request =

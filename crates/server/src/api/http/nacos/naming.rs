@@ -6,13 +6,13 @@
 
 mod clients;
 mod instances;
-mod listing;
-mod operators;
+mod operation;
+mod ops;
+mod param_values;
 mod parameters;
-mod routes;
-mod rows;
+mod queries;
+mod responses;
 mod services;
-mod texts;
 
 use std::sync::Arc;
 
@@ -23,21 +23,23 @@ use hyper::http::request::Parts;
 use quorate_core::naming::ServiceKey;
 use serde::Serialize;
 
+pub(crate) use self::operation::{NamingOperation, NamingRoute};
 use self::parameters::NamingParams;
-pub(crate) use self::routes::{NamingOperation, NamingRoute};
-use super::body::{self, BufferedBody};
-use super::caller;
-use super::client::{Client, LOCAL_ONLY};
-use super::denial::with_reason;
 use super::envelope::{ApiError, ApiVersion, ResultCode, success};
-use super::response::{PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond};
-use super::subject::AuditSubject;
-use crate::access::{ActionMarker, Allowed};
-use crate::app::App;
-use crate::operations::naming::{NamingCode, NamingError};
-use crate::operations::waited::Cancellation;
-use crate::parameters::naming::METADATA_OVER_HTTP;
-use crate::text::pairs::FormParams;
+use crate::api::http::audit_subject::AuditSubject;
+use crate::api::http::body::{self, BufferedBody};
+use crate::api::http::client_address;
+use crate::api::http::denial::with_reason;
+use crate::api::http::request_context::{Client, LOCAL_ONLY};
+use crate::api::http::response::{
+    PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond,
+};
+use crate::api::params::naming::METADATA_OVER_HTTP;
+use crate::api::state::App;
+use crate::auth::{ActionMarker, Allowed};
+use crate::codec::form::FormParams;
+use crate::domain::cancel::Cancellation;
+use crate::domain::naming::{NamingCode, NamingError};
 
 /// A service discovery request.
 pub(crate) struct NamingRequest {
@@ -76,7 +78,7 @@ impl NamingRequest {
         let operation = self.route.operation;
         let handler: fn(&Self) -> _ =
             if matches!(operation, NamingOperation::List | NamingOperation::Hosts) {
-                self.app.naming.is_synced().then_some(listing::list)?
+                self.app.naming.is_synced().then_some(queries::list)?
             } else {
                 (operation == NamingOperation::Beat && !has_body).then_some(instances::beat)?
             };
@@ -111,10 +113,10 @@ impl NamingRequest {
     /// Returns an error that applies before any parameter is read: a server status override, or a
     /// non-local operator request.
     fn early_rejection(&self) -> Option<Response> {
-        if let Some(early_rejection) = operators::blocked_by_switch(self) {
+        if let Some(early_rejection) = ops::blocked_by_switch(self) {
             return Some(early_rejection);
         }
-        let is_here = || caller::is_local(&self.parts.headers, self.client.peer);
+        let is_here = || client_address::is_local(&self.parts.headers, self.client.peer);
         if self.route.is_for_operators() && !self.client.caller.has_permission() && !is_here() {
             let text = LOCAL_ONLY.to_owned();
             let denied = ApiError::Status(StatusCode::FORBIDDEN, ResultCode::DENIED, text);
@@ -141,14 +143,14 @@ impl NamingRequest {
             NamingOperation::Deregister => instances::deregister(self).await,
             NamingOperation::Update => instances::update(self).await,
             NamingOperation::Patch => instances::patch(self).await,
-            NamingOperation::List | NamingOperation::Hosts => listing::list(self),
-            NamingOperation::Detail => listing::detail(self),
+            NamingOperation::List | NamingOperation::Hosts => queries::list(self),
+            NamingOperation::Detail => queries::detail(self),
             NamingOperation::Beat => instances::beat(self),
             NamingOperation::PutMetadata | NamingOperation::RemoveMetadata => {
                 instances::edit_metadata(self).await
             }
-            NamingOperation::Statuses => listing::statuses(self),
-            NamingOperation::Names => self.scan(listing::names).await,
+            NamingOperation::Statuses => queries::statuses(self),
+            NamingOperation::Names => self.scan(queries::names).await,
             NamingOperation::Instances => services::instances(self),
             NamingOperation::CreateService => services::create(self).await,
             NamingOperation::RemoveService => services::remove(self).await,
@@ -161,17 +163,17 @@ impl NamingRequest {
             NamingOperation::Subscribers => services::subscribers(self).await,
             NamingOperation::SelectorTypes => Ok(services::selector_types(self)),
             NamingOperation::SetCluster => services::set_cluster(self).await,
-            NamingOperation::Greeting => self.scan(operators::greeting).await,
-            NamingOperation::SetHealth => operators::set_health(self).await,
-            NamingOperation::Checkers => Ok(operators::checkers(self)),
-            NamingOperation::PushState => operators::push_state(self),
-            NamingOperation::Switches => Ok(operators::switches(self)),
-            NamingOperation::SetSwitch => operators::set_switch(self).await,
-            NamingOperation::Metrics => operators::metrics(self).await,
-            NamingOperation::Responsible => self.scan(operators::responsible).await,
-            NamingOperation::SetLog => operators::set_log(self),
-            NamingOperation::Members => Ok(operators::members(self, "servers")),
-            NamingOperation::MemberStatus => Ok(operators::members(self, "status")),
+            NamingOperation::Greeting => self.scan(ops::greeting).await,
+            NamingOperation::SetHealth => ops::set_health(self).await,
+            NamingOperation::Checkers => Ok(ops::checkers(self)),
+            NamingOperation::PushState => ops::push_state(self),
+            NamingOperation::Switches => Ok(ops::switches(self)),
+            NamingOperation::SetSwitch => ops::set_switch(self).await,
+            NamingOperation::Metrics => ops::metrics(self).await,
+            NamingOperation::Responsible => self.scan(ops::responsible).await,
+            NamingOperation::SetLog => ops::set_log(self),
+            NamingOperation::Members => Ok(ops::members(self, "servers")),
+            NamingOperation::MemberStatus => Ok(ops::members(self, "status")),
             NamingOperation::Clients => self.scan(clients::list).await,
             NamingOperation::Client => clients::get(self).await,
             NamingOperation::Published => self.scan(clients::published).await,

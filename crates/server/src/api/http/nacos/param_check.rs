@@ -1,4 +1,4 @@
-//! Applies the rules of [`crate::parameters`] and renders failures in the v1 format.
+//! Applies the rules of [`crate::api::params`] and renders failures in the v1 format.
 //!
 //! Nacos validates in two steps. The parameter check runs before every handler and responds with
 //! plain text and no-cache headers. Operation validation responds with `caused: …;`.
@@ -8,9 +8,9 @@ use std::borrow::Cow;
 use hyper::header::CONTENT_TYPE;
 use quorate_core::key::GroupKey;
 
-use super::response::{EarlyResponse, check_failed, invalid, malformed};
-use crate::parameters::{self, DATA_ID, GROUP, IP, NAMESPACE, ParamRule};
-use crate::text::pairs::FormParams;
+use crate::api::http::response::{EarlyResponse, check_failed, invalid, malformed};
+use crate::api::params::{self, DATA_ID, GROUP, IP, NAMESPACE, ParamRule};
+use crate::codec::form::FormParams;
 
 /// Runs the parameter check for a request about one config.
 pub(crate) fn parameters(params: &FormParams<'_>) -> Result<(), EarlyResponse> {
@@ -32,7 +32,7 @@ pub(crate) fn parameters_explained(params: &FormParams<'_>) -> Result<(), EarlyR
     SOURCES.into_iter().try_for_each(|(rule, names)| {
         let value = params.first_non_blank(names).map_err(malformed)?;
         rule.check(&value)
-            .map_err(|reason| untyped(check_failed(&parameters::with_valid_characters(reason))))
+            .map_err(|reason| untyped(check_failed(&params::with_valid_characters(reason))))
     })
 }
 
@@ -60,17 +60,17 @@ const SOURCES: [ParameterRule; 4] = [
 
 /// Runs the parameter check on one line of a long poll.
 pub(crate) fn listen_line(data_id: &str, group: &str, tenant: &str) -> Result<(), EarlyResponse> {
-    parameters::check_key_parts(tenant, data_id, group).map_err(|reason| check_failed(&reason))
+    params::check_key_parts(tenant, data_id, group).map_err(|reason| check_failed(&reason))
 }
 
 /// Validates the three parts of a key, starting with the namespace.
 pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, EarlyResponse> {
-    parameters::key(tenant, data_id, group).map_err(|reason| invalid(&reason))
+    params::key(tenant, data_id, group).map_err(|reason| invalid(&reason))
 }
 
 /// Validates that the content is not blank and not too large.
 pub(crate) fn content(content: &str) -> Result<(), EarlyResponse> {
-    parameters::content(content).map_err(|reason| invalid(&reason))
+    params::content(content).map_err(|reason| invalid(&reason))
 }
 
 /// An optional string, `None` if blank.
@@ -78,12 +78,12 @@ type Filled<'a> = Option<Cow<'a, str>>;
 
 /// Validates the tag of a gray release.
 pub(crate) fn tag(tag: Filled<'_>) -> Result<Filled<'_>, EarlyResponse> {
-    filled(tag, parameters::tag)
+    filled(tag, params::tag)
 }
 
 /// Validates the name of a gray release.
 pub(crate) fn gray_name(name: Filled<'_>) -> Result<Filled<'_>, EarlyResponse> {
-    filled(name, parameters::gray_name)
+    filled(name, params::gray_name)
 }
 
 fn filled(
@@ -99,10 +99,10 @@ fn filled(
 mod tests {
     use quorate_core::content::MAX_CONTENT_UNITS;
 
-    use super::super::response::tests::response_parts;
     use super::*;
-    use crate::parameters::is_longer;
-    use crate::text::pairs::Form;
+    use crate::api::http::response::tests::response_parts;
+    use crate::api::params::is_longer;
+    use crate::codec::form::Form;
 
     fn error_body<T>(result: Result<T, EarlyResponse>) -> String {
         result.err().map_or_else(String::new, |error_body| response_parts(*error_body).2)

@@ -7,11 +7,11 @@ use quorate_core::naming::instance::authority;
 use quorate_core::naming::{Instance, ServiceKey};
 use serde::Serialize;
 
-use super::response::{JSON, Response, STARTING, json, unavailable};
-use crate::access::Caller;
-use crate::app::App;
-use crate::operations::naming::services;
-use crate::text::pairs::decode;
+use crate::api::http::response::{JSON, Response, STARTING, json, unavailable};
+use crate::api::state::App;
+use crate::auth::Caller;
+use crate::codec::form::decode;
+use crate::domain::naming::services;
 
 /// A filter of namespace and service name, in any group. `None` matches all.
 type TargetFilter<'a> = (Option<&'a str>, Option<&'a str>);
@@ -61,7 +61,7 @@ fn group(service: &ServiceKey, instance: &Instance) -> TargetGroup {
 }
 
 /// Lists instances regardless of health, because Prometheus checks its targets itself.
-pub(super) async fn handle(app: App, caller: Caller, path: String) -> Response {
+pub(in crate::api::http) async fn handle(app: App, caller: Caller, path: String) -> Response {
     app.naming.wait_for_sync(app.deadline()).await;
     if !app.naming.is_synced() {
         // Prometheus keeps its targets after an error, but drops those missing from an incomplete

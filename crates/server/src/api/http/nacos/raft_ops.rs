@@ -10,11 +10,11 @@ use quorate_raft::types::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::super::audit_subject::FailedMarker;
 use super::super::response::{PLAIN_JSON, Response, json};
-use super::super::subject::FailedMarker;
-use super::CHANGE_TIMEOUT;
-use crate::app::App;
-use crate::text::pairs::{Form, FormParams};
+use crate::api::http::native::cluster::CHANGE_TIMEOUT;
+use crate::api::state::App;
+use crate::codec::form::{Form, FormParams};
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -64,7 +64,7 @@ const GROUPS: [&str; 4] = [
 ];
 
 /// Handles v1 and v2, which always return HTTP 200 and report the result in `code`.
-pub(super) async fn handle(app: &App, body: &[u8]) -> Response {
+pub(in crate::api::http) async fn handle(app: &App, body: &[u8]) -> Response {
     let response = |code, message| {
         json(StatusCode::OK, &PLAIN_JSON, &RestResult { code, message, data: None })
     };
@@ -76,7 +76,7 @@ pub(super) async fn handle(app: &App, body: &[u8]) -> Response {
 
 /// Handles v3. Nacos reports success even on failure; Quorate instead returns the v3 envelope with
 /// the server error code.
-pub(super) async fn handle_v3(app: &App, body: &[u8]) -> Response {
+pub(in crate::api::http) async fn handle_v3(app: &App, body: &[u8]) -> Response {
     match execute(app, body).await {
         Ok(()) => {
             let body = Success { code: 0, message: "success", data: None };

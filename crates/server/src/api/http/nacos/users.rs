@@ -9,17 +9,18 @@ use hyper::body::Body;
 use hyper::http::request::Parts;
 use serde_json::{Value, json};
 
-use super::client::Client;
 use super::envelope::{ApiError, ApiVersion, PageBody, ResultCode, bare, rest, result, success};
-use super::response::{Response, malformed, with_cause};
-use super::{body, caller};
-use crate::access::records::{Permission, Role};
-use crate::access::tokens::random_string;
-use crate::app::App;
-use crate::operations::Page;
-use crate::operations::access::{self, ADMIN_ROLE, AccessChangeError, AccessRecords, FIRST_ADMIN};
-use crate::text::pairs::FormParams;
-use crate::text::pattern::matches;
+use crate::api::http::request_context::Client;
+use crate::api::http::response::{Response, malformed, with_cause};
+use crate::api::http::{body, client_address};
+use crate::api::state::App;
+use crate::auth::records::{Permission, Role};
+use crate::auth::tokens::random_string;
+use crate::codec::form::FormParams;
+use crate::codec::glob::matches;
+use crate::domain::Page;
+use crate::domain::access::transaction::AccessChangeError;
+use crate::domain::access::users::{self, ADMIN_ROLE, AccessRecords, FIRST_ADMIN};
 
 /// The user, role and permission operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +55,7 @@ impl From<AccessChangeError> for ApiError {
             AccessChangeError::Invalid(text) => {
                 Self::Rendered(Box::new(with_cause(StatusCode::BAD_REQUEST, &text)))
             }
-            AccessChangeError::Busy => Self::Rendered(crate::access::AuthUnavailable.into()),
+            AccessChangeError::Busy => Self::Rendered(crate::auth::AuthUnavailable.into()),
             AccessChangeError::Failed(failure) => Self::Failed(failure),
         }
     }
@@ -62,15 +63,15 @@ impl From<AccessChangeError> for ApiError {
 
 /// Returns whether the caller may administer access control while it is not enforced: the caller
 /// has the permission, or the request is local.
-pub(super) fn is_permitted_or_local(client: &Client, parts: &Parts) -> bool {
+pub(in crate::api::http) fn is_permitted_or_local(client: &Client, parts: &Parts) -> bool {
     client.caller.has_permission()
-        || caller::is_local(&parts.headers, client.peer)
-            && caller::has_loopback_host(&parts.headers)
+        || client_address::is_local(&parts.headers, client.peer)
+            && client_address::has_loopback_host(&parts.headers)
 }
 
 fn forbidden(reason: &str, version: ApiVersion) -> Response {
     let error = ApiError::Status(StatusCode::FORBIDDEN, ResultCode::DENIED, reason.to_owned());
-    super::denial::with_reason(error.render(version), reason)
+    crate::api::http::denial::with_reason(error.render(version), reason)
 }
 
 /// Handles a user, role or permission request.
@@ -90,7 +91,7 @@ where
         && !client.caller.is_enforced()
         && !is_permitted_or_local(&client, &parts)
     {
-        return forbidden(super::client::LOCAL_ONLY, version);
+        return forbidden(crate::api::http::request_context::LOCAL_ONLY, version);
     }
     let buffered = match body::read(&app, body, path).await {
         Ok(buffered) => buffered,
@@ -117,7 +118,7 @@ async fn run(
     let required = |name| {
         let text = params.first(name).map_err(malformed)?.map(Cow::into_owned);
         Ok::<String, ApiError>(
-            text.ok_or_else(|| super::response::missing(name, parts.uri.path()))?,
+            text.ok_or_else(|| crate::api::http::response::missing(name, parts.uri.path()))?,
         )
     };
     let permission = || {
@@ -132,48 +133,48 @@ async fn run(
         && optional("search")?.is_empty()
         && !optional("resource")?.is_empty();
     let operation = if is_existence_check { UsersOperation::HasPermission } else { operation };
-    let (node, actor) = (&app.node, caller::actor(app, client, &parts.headers));
+    let (node, actor) = (&app.node, client_address::actor(app, client, &parts.headers));
     let transaction = app.access_transaction(&actor);
     let text = match operation {
         UsersOperation::Create => {
             let (name, password) = (required("username")?, required("password")?);
-            access::create_user(transaction, &name, Some(&password), false).await?;
+            users::create_user(transaction, &name, Some(&password), false).await?;
             "create user ok!".to_owned()
         }
         UsersOperation::Remove => {
-            access::remove_user(transaction, &required("username")?).await?;
+            users::remove_user(transaction, &required("username")?).await?;
             "delete user ok!".to_owned()
         }
         UsersOperation::SetPassword => {
             let (name, password) = (required("username")?, required("newPassword")?);
             client.caller.authorize_account_change(&name)?;
-            access::set_password(transaction, &name, Some(&password), Duration::ZERO).await?;
+            users::set_password(transaction, &name, Some(&password), Duration::ZERO).await?;
             "update user ok!".to_owned()
         }
         UsersOperation::CreateFirstAdmin => {
             return create_first_admin(app, client, version, parts, &params).await;
         }
         UsersOperation::Bind => {
-            access::bind(transaction, &required("role")?, &required("username")?).await?;
+            users::bind(transaction, &required("role")?, &required("username")?).await?;
             "add role ok!".to_owned()
         }
         UsersOperation::Unbind => {
             let (role, name) = (required("role")?, optional("username")?);
             let user = Some(&*name).filter(|name| !name.is_empty());
-            access::unbind(transaction, &role, user).await?;
+            users::unbind(transaction, &role, user).await?;
             format!("delete role of user {name} ok!")
         }
         UsersOperation::Grant => {
-            access::grant(transaction, &required("role")?, &permission()?).await?;
+            users::grant(transaction, &required("role")?, &permission()?).await?;
             "add permission ok!".to_owned()
         }
         UsersOperation::Revoke => {
-            access::revoke(transaction, &required("role")?, &permission()?, Role::remove).await?;
+            users::revoke(transaction, &required("role")?, &permission()?, Role::remove).await?;
             "delete permission ok!".to_owned()
         }
         UsersOperation::HasPermission => {
             let (role, requested) = (required("role")?, permission()?);
-            let all = access::list(node).roles;
+            let all = users::list(node).roles;
             let existing = all.iter().find(|(name, _)| *name == role);
             let is_it = |it: &Permission| {
                 it.resource == requested.resource
@@ -213,8 +214,8 @@ async fn create_first_admin(
         Some(password) => password.into_owned(),
         None => random_string(16).map_err(ApiError::invalid)?,
     };
-    let actor = caller::actor(app, client, &parts.headers);
-    let is_created = access::create_first_admin(app.access_transaction(&actor), &password).await?;
+    let actor = client_address::actor(app, client, &parts.headers);
+    let is_created = users::create_first_admin(app.access_transaction(&actor), &password).await?;
     let created = json!({"username": FIRST_ADMIN, "password": password});
     Ok(match (version, is_created) {
         (ApiVersion::V1, true) => bare(created),
@@ -241,7 +242,7 @@ fn listed(
     let fits = |requested: &str, value: &str| {
         requested.is_empty() || requested == value || is_blur && matches(requested, value)
     };
-    let all = access::list(node);
+    let all = users::list(node);
     let rows: Vec<Value> = match operation {
         UsersOperation::Names => {
             let names = all.users.into_iter().map(|(user, _)| user);

@@ -11,22 +11,24 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::client::{Client, LOCAL_ONLY};
-use super::denial::forbidden;
-use super::response::{EarlyResponse, PLAIN_JSON, Response, error_page, json as answer_json};
-use super::users::is_permitted_or_local;
-use super::{body, caller};
-use crate::access::records::{AuthMode, Issuer, Permission, Role};
-use crate::access::rules::{is_unmatchable_lock, is_valid_resource};
-use crate::access::{AuthState, AuthUnavailable, DenialSummary, RECENT_MS};
-use crate::app::App;
-use crate::ask::{PeerQuery, query_all, query_all_counting_failures};
+use crate::api::http::denial::forbidden;
+use crate::api::http::nacos::users::is_permitted_or_local;
+use crate::api::http::request_context::{Client, LOCAL_ONLY};
+use crate::api::http::response::{
+    EarlyResponse, PLAIN_JSON, Response, error_page, json as answer_json,
+};
+use crate::api::http::{body, client_address};
+use crate::api::state::App;
 use crate::audit::Actor;
-use crate::clock;
-use crate::operations::access::{self, AccessChangeError, AccessTransaction};
-use crate::operations::import::{self, AccessImport};
-use crate::operations::{issuers, judging, mistyped};
-use crate::text::date::iso8601;
+use crate::auth::policy::{is_unmatchable_lock, is_valid_resource};
+use crate::auth::records::{AuthMode, Issuer, Permission, Role};
+use crate::auth::{AuthState, AuthUnavailable, DenialSummary, RECENT_MS};
+use crate::codec::date::iso8601;
+use crate::domain::access::import::{self, AccessImport};
+use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
+use crate::domain::access::{issuers, mode, users, warnings};
+use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failures};
+use crate::platform::clock;
 
 /// The access control routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -153,7 +155,7 @@ where
         }
         AccessRoute::Change => match serde_json::from_slice(&buffered.bytes) {
             Ok(request) => {
-                change(&app, &caller::actor(&app, &client, &parts.headers), request).await
+                change(&app, &client_address::actor(&app, &client, &parts.headers), request).await
             }
             Err(error) => Err(AccessChangeError::Invalid(error.to_string())),
         },
@@ -183,7 +185,7 @@ async fn last_used(app: &App) -> BTreeMap<String, u64> {
 
 async fn list(app: &App, with_uses: bool) -> Value {
     let last_used = if with_uses { last_used(app).await } else { BTreeMap::new() };
-    let access::AccessRecords { mode, users, roles, tokens } = access::list(&app.node);
+    let users::AccessRecords { mode, users, roles, tokens } = users::list(&app.node);
     let passwords = tokens.iter().filter(|(_, token)| token.is_password);
     let passwords: BTreeSet<&str> = passwords.map(|(_, token)| &*token.user).collect();
     let now = clock::unix_ms();
@@ -264,49 +266,47 @@ async fn change(
             if mode == AuthMode::Enforce && !anyway {
                 check_safe_to_enforce(app).await?;
             }
-            judging::set_mode(transaction, mode, false).await?;
+            mode::set_mode(transaction, mode, false).await?;
         }
         AccessChange::AddUser { name, password, is_admin } => {
-            access::create_user(transaction, &name, password.as_deref(), is_admin).await?;
+            users::create_user(transaction, &name, password.as_deref(), is_admin).await?;
             if password.is_none() {
-                secret = Some(access::create_token(transaction, &name, None, None).await?);
+                secret = Some(users::create_token(transaction, &name, None, None).await?);
             }
         }
         AccessChange::RemoveUser { name } => {
-            is_done = access::remove_user(transaction, &name).await?
+            is_done = users::remove_user(transaction, &name).await?
         }
         AccessChange::SetPassword { name, password, overlap_seconds } => {
             let (password, overlap) = (password.as_deref(), Duration::from_secs(overlap_seconds));
-            secret = access::set_password(transaction, &name, password, overlap).await?;
+            secret = users::set_password(transaction, &name, password, overlap).await?;
         }
         AccessChange::SetDisabled { name, is_disabled } => {
-            access::set_disabled(transaction, &name, is_disabled).await?;
+            users::set_disabled(transaction, &name, is_disabled).await?;
         }
         AccessChange::Bind { role, name } => {
-            access::bind(transaction, &role, &name).await?;
-            warnings.extend(mistyped::for_bound_role(&app.node, &role));
+            users::bind(transaction, &role, &name).await?;
+            warnings.extend(warnings::for_bound_role(&app.node, &role));
         }
         AccessChange::Unbind { role, name } => {
-            is_done = access::unbind(transaction, &role, name.as_deref()).await?;
+            is_done = users::unbind(transaction, &role, name.as_deref()).await?;
         }
         AccessChange::Grant { role, resource, action } => {
             warnings = grant(transaction, &role, &Permission { resource, action }).await?;
         }
         AccessChange::Revoke { role, resource, action } => {
             let revoked = Permission { resource, action };
-            is_done = access::revoke(transaction, &role, &revoked, Role::remove_actions).await?;
-            warnings.extend(mistyped::for_revoke(&app.node, &role, &revoked));
+            is_done = users::revoke(transaction, &role, &revoked, Role::remove_actions).await?;
+            warnings.extend(warnings::for_revoke(&app.node, &role, &revoked));
         }
         AccessChange::AddToken { name, roles, seconds } => {
             let lifetime = Some(Duration::from_secs(seconds));
             warnings
-                .extend(roles.as_ref().and_then(|it| mistyped::for_token(&app.node, &name, it)));
-            secret = Some(access::create_token(transaction, &name, roles, lifetime).await?);
+                .extend(roles.as_ref().and_then(|it| warnings::for_token(&app.node, &name, it)));
+            secret = Some(users::create_token(transaction, &name, roles, lifetime).await?);
         }
-        AccessChange::RevokeToken { id } => {
-            is_done = access::revoke_token(transaction, &id).await?
-        }
-        AccessChange::RotateKeys => judging::rotate_keys(transaction).await?,
+        AccessChange::RevokeToken { id } => is_done = users::revoke_token(transaction, &id).await?,
+        AccessChange::RotateKeys => mode::rotate_keys(transaction).await?,
         AccessChange::AddIssuer {
             name,
             url,
@@ -325,7 +325,7 @@ async fn change(
             let issuer = Issuer { url, audience, claims, roles, is_for_login, scopes, auth_params };
             warnings = issuers::add(transaction, &name, &issuer).await?;
             warnings.extend(
-                issuer.roles.iter().filter_map(|it| mistyped::for_bound_role(&app.node, it)),
+                issuer.roles.iter().filter_map(|it| warnings::for_bound_role(&app.node, it)),
             );
         }
         AccessChange::RemoveIssuer { name } => {
@@ -368,13 +368,13 @@ async fn grant(
              config, naming or lock and * matches any characters, or cluster/AREA"
         )));
     }
-    access::grant(transaction, role, permission).await?;
-    Ok(mistyped::for_grant(transaction.node, role, permission))
+    users::grant(transaction, role, permission).await?;
+    Ok(warnings::for_grant(transaction.node, role, permission))
 }
 
 /// Fails if enforcing access control now could lock out administrators or clients.
 async fn check_safe_to_enforce(app: &App) -> Result<(), AccessChangeError> {
-    if !access::has_admin(&app.node) {
+    if !users::has_admin(&app.node) {
         let text =
             "no administrator exists; create one first with `quorate user add nacos --admin`";
         return Err(AccessChangeError::Invalid(text.to_owned()));

@@ -5,16 +5,18 @@ use std::time::Duration;
 use hyper::StatusCode;
 use hyper::http::request::Parts;
 
-use super::client::{Client, LOCAL_ONLY};
-use super::denial::forbidden;
-use super::response::{EarlyResponse, PLAIN_JSON, Response, error_page, json, malformed};
-use super::users::is_permitted_or_local;
-use crate::app::App;
+use crate::api::http::denial::forbidden;
+use crate::api::http::nacos::users::is_permitted_or_local;
+use crate::api::http::request_context::{Client, LOCAL_ONLY};
+use crate::api::http::response::{
+    EarlyResponse, PLAIN_JSON, Response, error_page, json, malformed,
+};
+use crate::api::state::App;
 use crate::audit::AuditFilter;
-use crate::clock;
-use crate::config::duration;
-use crate::operations::audit;
-use crate::text::pairs::{Form, FormParams};
+use crate::codec::form::{Form, FormParams};
+use crate::domain::access::audit;
+use crate::platform::clock;
+use crate::settings::duration;
 
 /// The audit log routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -16,18 +16,20 @@ use quorate_core::time::Revision;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::client::Client;
-use super::options::{NO_DRY_RUN, WAIT_MS, is_dry_run};
-use super::response::{PLAIN_JSON, Response, json as answer_json, respond, set_revision};
-use super::{body, caller};
-use crate::access::{Caller, Denied};
-use crate::app::App;
-use crate::failure::OperationError;
-use crate::operations::changes::{self, MAX_PARTS, RollbackTarget};
-use crate::operations::config::{check_author, check_fields};
-use crate::operations::listeners::{DeliveryReport, ListenerPercent, Wait};
-use crate::parameters;
-use crate::text::pairs::{Form, FormParams};
+use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, WAIT_MS, is_dry_run};
+use crate::api::http::request_context::Client;
+use crate::api::http::response::{
+    PLAIN_JSON, Response, json as answer_json, respond, set_revision,
+};
+use crate::api::http::{body, client_address};
+use crate::api::params;
+use crate::api::state::App;
+use crate::auth::{Caller, Denied};
+use crate::codec::form::{Form, FormParams};
+use crate::domain::config::changes::{self, MAX_PARTS, RollbackTarget};
+use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
+use crate::domain::config::{check_author, check_fields};
+use crate::domain::error::OperationError;
 
 /// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -135,7 +137,11 @@ where
     B: Body<Data = Bytes> + Unpin,
 {
     if route == ChangesRoute::OpenApi {
-        return respond(StatusCode::OK, &PLAIN_JSON, include_str!("../../../../docs/openapi.json"));
+        return respond(
+            StatusCode::OK,
+            &PLAIN_JSON,
+            include_str!("../../../../../../docs/openapi.json"),
+        );
     }
     let query = FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None);
     if !matches!(query.and_then(|params| is_dry_run(&params)), Ok(false)) {
@@ -145,7 +151,7 @@ where
         Ok(buffered) => buffered,
         Err(rejection) => return *rejection,
     };
-    let ip = caller::author_address(&client, &parts.headers);
+    let ip = client_address::author_address(&client, &parts.headers);
     let result = match route {
         ChangesRoute::Apply => apply(&app, &client.caller, ip, buffered).await,
         ChangesRoute::Rollback | ChangesRoute::OpenApi => {
@@ -267,9 +273,8 @@ fn read_part(part: ChangePart, write_source: &WriteSource) -> Result<ChangeItem,
     match part {
         ChangePart::Publish(publish) => {
             let publish = *publish;
-            let key =
-                parameters::checked_key(&publish.namespace, &publish.data_id, &publish.group)?;
-            parameters::content(&publish.content)?;
+            let key = params::checked_key(&publish.namespace, &publish.data_id, &publish.group)?;
+            params::content(&publish.content)?;
             let metadata = ConfigMetadata {
                 app: publish.app,
                 tags: publish.tags,
@@ -300,8 +305,7 @@ fn read_part(part: ChangePart, write_source: &WriteSource) -> Result<ChangeItem,
             }))
         }
         ChangePart::Remove(removed) => {
-            let key =
-                parameters::checked_key(&removed.namespace, &removed.data_id, &removed.group)?;
+            let key = params::checked_key(&removed.namespace, &removed.data_id, &removed.group)?;
             let expected = expected(removed.expected_md5)?;
             let presence = presence(removed.only, expected);
             if presence == Presence::MustNotExist {

@@ -5,7 +5,6 @@
 //! lists, but without its alarms.
 
 mod backup;
-mod ops;
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -15,22 +14,23 @@ use hyper::StatusCode;
 use hyper::body::Body;
 use hyper::header::{AUTHORIZATION, HeaderMap};
 use hyper::http::request::Parts;
-use quorate_raft::check::{HashComparison, MemberHash};
+use quorate_raft::admin::hash_check::{HashComparison, MemberHash};
 use quorate_raft::membership::{MembershipChange, MembershipError, RELEASE};
-use quorate_raft::status::{MemberStatus, Status};
+use quorate_raft::node::status::{MemberStatus, Status};
 use quorate_raft::types::NodeId;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 
-use super::client::Client;
-use super::denial::forbidden;
-use super::raft::{address, role};
-use super::response::{PLAIN_JSON, Response, error_page, json};
-use super::subject::AuditSubject;
-use super::{body, caller, credentials};
-use crate::access::signature;
-use crate::app::App;
+use crate::api::http::audit_subject::AuditSubject;
+use crate::api::http::denial::forbidden;
+use crate::api::http::nacos::legacy_raft::{address, role};
+use crate::api::http::nacos::raft_ops;
+use crate::api::http::request_context::Client;
+use crate::api::http::response::{PLAIN_JSON, Response, error_page, json};
+use crate::api::http::{body, client_address, credentials};
+use crate::api::state::App;
+use crate::auth::request_signing;
 
 /// The cluster administration routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub(crate) enum ClusterRoute {
 }
 
 /// Timeout for a membership change, which may need an election and two commits.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(in crate::api::http) const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Error for a non-local request without the cluster secret.
 const LOCAL_OR_SECRET_REQUIRED: &str =
@@ -87,7 +87,7 @@ where
         Ok(buffered) => buffered,
         Err(rejection) => return *rejection,
     };
-    let signed = signature::SignedRequest {
+    let signed = request_signing::SignedRequest {
         method: parts.method.as_str(),
         path: parts.uri.path_and_query().map_or("/", |path| path.as_str()),
         body: &buffered.bytes,
@@ -139,14 +139,14 @@ async fn run(app: &App, route: ClusterRoute, parts: &Parts, bytes: &[u8]) -> Res
         ClusterRoute::BackupPart => {
             backup::part(app, parts.uri.query().unwrap_or_default(), path).await
         }
-        ClusterRoute::Ops => ops::handle(app, bytes).await,
-        ClusterRoute::OpsV3 => ops::handle_v3(app, bytes).await,
+        ClusterRoute::Ops => raft_ops::handle(app, bytes).await,
+        ClusterRoute::OpsV3 => raft_ops::handle_v3(app, bytes).await,
     }
 }
 
 /// Returns whether the request is local or carries the cluster secret as a bearer token.
 fn is_local_or_has_secret(app: &App, headers: &HeaderMap, peer: IpAddr) -> bool {
-    if caller::is_local(headers, peer) {
+    if client_address::is_local(headers, peer) {
         return true;
     }
     let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());

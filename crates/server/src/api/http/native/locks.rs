@@ -12,12 +12,12 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::response::{PLAIN_JSON, Response, json as answer_json, set_revision};
-use super::{body, response};
-use crate::access::{Caller, Denied};
-use crate::app::App;
-use crate::failure::OperationError;
-use crate::operations::lock::{self, LockName, MAX_TTL, Owner};
+use crate::api::http::body;
+use crate::api::http::response::{self, PLAIN_JSON, Response, json as answer_json, set_revision};
+use crate::api::state::App;
+use crate::auth::{Caller, Denied};
+use crate::domain::error::OperationError;
+use crate::domain::lock::{self, LockName, MAX_TTL, Owner};
 
 /// The lock routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -16,12 +16,12 @@ use super::super::response::{
     EarlyResponse, PLAIN_JSON, Response, STARTING, TEXT, default_to_no_store, error_page,
     json as answer_json, respond, unavailable,
 };
-use super::super::{body, caller};
-use super::{audit_login, login_response};
-use crate::access::{AuthState, AuthUnavailable, AuthorizationResponse, LoggedIn, OidcLoginError};
-use crate::app::App;
+use super::super::{body, client_address};
+use crate::api::http::nacos::login::{audit_login, login_response};
+use crate::api::state::App;
 use crate::audit::Actor;
-use crate::operations::logins;
+use crate::auth::{AuthState, AuthUnavailable, AuthorizationResponse, LoggedIn, OidcLoginError};
+use crate::domain::access::oidc_refresh;
 
 /// The OIDC login routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,12 +91,13 @@ async fn end(
     if !app.node.has_started() || app.auth.auth_state() == AuthState::Pending {
         return Err(Box::new(unavailable(STARTING)));
     }
-    let from = caller::verified_address(app, &parts.headers, peer);
+    let from = client_address::verified_address(app, &parts.headers, peer);
     let login_result = match app.auth.complete_login(&authorization, &console, from).await {
         Ok(login_result) => {
             // No actor is needed, because the login itself is recorded in the audit log.
             let no_actor = Actor::default();
-            let login = logins::store_login(app.access_transaction(&no_actor), &login_result).await;
+            let login =
+                oidc_refresh::store_login(app.access_transaction(&no_actor), &login_result).await;
             app.auth.issue_login_token(&login_result, login.as_deref())
         }
         Err(reason) => Err(reason),
@@ -142,7 +143,7 @@ fn read<T: DeserializeOwned>(
 ) -> Result<(String, T), EarlyResponse> {
     let path = parts.uri.path();
     let bad = |status, text: &str| Box::new(error_page(status, text, path));
-    if caller::is_cross_site(&parts.headers, peer) {
+    if client_address::is_cross_site(&parts.headers, peer) {
         let text = "cross-site request rejected: a page from another site cannot log in";
         return Err(bad(StatusCode::FORBIDDEN, text));
     }
@@ -159,7 +160,7 @@ fn read<T: DeserializeOwned>(
 /// Returns the page's origin. Browsers send `Origin` with every `POST`, and proxies do not rewrite
 /// it.
 fn page_origin(headers: &HeaderMap) -> Option<String> {
-    let origin = caller::header(headers, &ORIGIN)?;
+    let origin = client_address::header(headers, &ORIGIN)?;
     let is_web = origin.starts_with("http://") || origin.starts_with("https://");
     is_web.then(|| origin.to_owned())
 }

@@ -3,12 +3,12 @@
 
 mod clients;
 mod configs;
-mod draft;
 pub(crate) mod events;
 mod history;
-mod person;
+mod me;
 mod search;
 mod services;
+mod validate;
 
 use std::borrow::Cow;
 
@@ -20,21 +20,20 @@ use quorate_core::key::{GroupKey, NamespaceId, PUBLIC_NAMESPACE};
 use quorate_core::naming::ServiceKey;
 use serde_json::{Value, json};
 
-use super::body;
-use super::caller;
-use super::client::Client;
-use super::options::{InvalidOption, freshness};
-use super::response::{
+use crate::api::http::audit_subject::AuditSubject;
+use crate::api::http::body;
+use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
+use crate::api::http::request_context::Client;
+use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, attach_permit, json as answer_json, set_revision,
 };
-use super::subject::AuditSubject;
-use crate::app::{App, ScanError};
-use crate::budget::{BudgetPermit, COUNTED_BYTES};
-use crate::failure::OperationError;
-use crate::operations::config::await_consistency;
-use crate::operations::waited::Cancellation;
-use crate::parameters;
-use crate::text::pairs::{Form, FormError, FormParams};
+use crate::api::params;
+use crate::api::state::{App, ScanError};
+use crate::codec::form::{Form, FormError, FormParams};
+use crate::domain::cancel::Cancellation;
+use crate::domain::config::await_consistency;
+use crate::domain::error::OperationError;
+use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 
 /// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,9 +82,9 @@ where
         let parameters = ViewParameters::read(&parts)?;
         parameters.await_freshness(&app).await?;
         match route {
-            ViewRoute::Draft => draft::handle(buffered).await,
-            ViewRoute::Counts => person::counts(&app, client.caller).await,
-            ViewRoute::Me => person::handle(&app, &client, &parts, &parameters),
+            ViewRoute::Draft => validate::handle(buffered).await,
+            ViewRoute::Counts => me::counts(&app, client.caller).await,
+            ViewRoute::Me => me::handle(&app, &client, &parts, &parameters),
             ViewRoute::Services => services::handle(&app, client.caller, &parameters).await,
             ViewRoute::Instances => services::instances(&app, &client.caller, &parameters),
             ViewRoute::ChangeInstances => {
@@ -233,7 +232,7 @@ impl<'a> ViewParameters<'a> {
         let [namespace, group, data_id] =
             ["namespace", "group", "dataId"].map(|name| self.text(name));
         let (namespace, group) = (namespace?.unwrap_or_default(), group?.unwrap_or_default());
-        parameters::checked_key(&namespace, &data_id?.unwrap_or_default(), &group)
+        params::checked_key(&namespace, &data_id?.unwrap_or_default(), &group)
             .map_err(|reason| bad_request(&reason))
     }
 
@@ -253,8 +252,8 @@ impl<'a> ViewParameters<'a> {
 
 /// Validates and builds a service key. A blank namespace means `public`.
 fn service(namespace: &str, group: &str, name: &str) -> Result<ServiceKey, EarlyResponse> {
-    let named = parameters::naming::names(namespace, group, name);
-    named.map_err(|reason| bad_request(&parameters::with_valid_characters(reason)))?;
+    let named = params::naming::names(namespace, group, name);
+    named.map_err(|reason| bad_request(&params::with_valid_characters(reason)))?;
     let namespace = if namespace.trim().is_empty() { PUBLIC_NAMESPACE } else { namespace };
     ServiceKey::new(namespace, group, name).map_err(|reason| bad_request(&reason.to_string()))
 }

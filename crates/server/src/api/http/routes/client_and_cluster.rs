@@ -1,23 +1,23 @@
 //! The remaining routes: config clients, authentication, the cluster, health probes and Quorate's
 //! own API.
 
-use super::row::{
+use super::handler::HandlerId;
+use super::handler::HandlerId::*;
+use super::route::{
     AUTHENTICATED, LIST, OWN_ACCOUNT, PUBLIC, READ, RouteSpec, WRITE, console, read, table, write,
 };
-use crate::access::Area;
-use crate::http::audit::AuditRoute;
-use crate::http::changes::ChangesRoute;
-use crate::http::cluster::ClusterRoute;
-use crate::http::envelope::ApiVersion;
-use crate::http::locks::LockRoute;
-use crate::http::login::browser::OidcRoute;
-use crate::http::members::MembersRoute;
-use crate::http::probe::ProbeFormat;
-use crate::http::rights::AccessRoute;
-use crate::http::route::HandlerId;
-use crate::http::route::HandlerId::*;
-use crate::http::users::{UsersOperation, UsersRoute};
-use crate::http::views::ViewRoute;
+use crate::api::http::health::ProbeFormat;
+use crate::api::http::nacos::cluster_nodes::MembersRoute;
+use crate::api::http::nacos::envelope::ApiVersion;
+use crate::api::http::nacos::users::{UsersOperation, UsersRoute};
+use crate::api::http::native::access::AccessRoute;
+use crate::api::http::native::audit::AuditRoute;
+use crate::api::http::native::changes::ChangesRoute;
+use crate::api::http::native::cluster::ClusterRoute;
+use crate::api::http::native::locks::LockRoute;
+use crate::api::http::native::oidc_login::OidcRoute;
+use crate::api::http::native::queries::ViewRoute;
+use crate::auth::Area;
 
 /// Returns the handler of a v1 user operation.
 const fn v1(operation: UsersOperation) -> HandlerId {

@@ -1,12 +1,12 @@
 //! The admin and console routes for configs and namespaces. Their metric label is `Other`.
 
-use super::row::{
+use super::handler::HandlerId;
+use super::route::{
     ADMINISTER, AUTHENTICATED, ApiFamily, LIST, PUBLIC, READ, RouteSpec, WRITE, admin, console,
     read, table, write,
 };
-use crate::access::Area;
-use crate::http::manage::{ConfigOperation, ConfigRoute};
-use crate::http::route::HandlerId;
+use crate::api::http::nacos::admin::{ConfigOperation, ConfigRoute};
+use crate::auth::Area;
 
 macro_rules! configs {
     ($(

@@ -3,8 +3,8 @@
 
 use hyper::StatusCode;
 
-use super::response::{Response, error_page};
-use crate::app::{App, Limits};
+use crate::api::http::response::{Response, error_page};
+use crate::api::state::{App, Limits};
 
 /// A setting that can disable v1 and v2 routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,8 +72,8 @@ fn deprecated(replacement: &str, switch: &str, path: &str) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use super::super::response::tests::response_parts;
     use super::*;
+    use crate::api::http::response::tests::response_parts;
 
     #[test]
     fn deprecation_message_is_nested_json() {

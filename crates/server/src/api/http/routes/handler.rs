@@ -1,19 +1,19 @@
-//! Handler identifiers. Each row of the [`table`](super::table) names one, and
-//! [`dispatch`](super::dispatch) calls the handler.
+//! Handler identifiers. Each row of the [`table`](super) names one, and
+//! [`dispatch`](crate::api::http::dispatch) calls the handler.
 
-use super::audit::AuditRoute;
-use super::changes::ChangesRoute;
-use super::cluster::ClusterRoute;
-use super::envelope::ApiVersion;
-use super::locks::LockRoute;
-use super::login::browser::OidcRoute;
-use super::manage::ConfigRoute;
-use super::members::MembersRoute;
-use super::naming::{NamingOperation, NamingRoute};
-use super::probe::ProbeFormat;
-use super::rights::AccessRoute;
-use super::users::UsersRoute;
-use super::views::ViewRoute;
+use crate::api::http::health::ProbeFormat;
+use crate::api::http::nacos::admin::ConfigRoute;
+use crate::api::http::nacos::cluster_nodes::MembersRoute;
+use crate::api::http::nacos::envelope::ApiVersion;
+use crate::api::http::nacos::naming::{NamingOperation, NamingRoute};
+use crate::api::http::nacos::users::UsersRoute;
+use crate::api::http::native::access::AccessRoute;
+use crate::api::http::native::audit::AuditRoute;
+use crate::api::http::native::changes::ChangesRoute;
+use crate::api::http::native::cluster::ClusterRoute;
+use crate::api::http::native::locks::LockRoute;
+use crate::api::http::native::oidc_login::OidcRoute;
+use crate::api::http::native::queries::ViewRoute;
 
 /// The handler of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,11 +1,11 @@
 //! The routes for services and instances. Their metric label is `Naming`.
 
-use super::row::{
+use super::handler::HandlerId;
+use super::route::{
     ApiFamily, LIST, PUBLIC, READ, RouteSpec, WRITE, admin, console, read, table, write,
 };
-use crate::access::Area;
-use crate::http::naming::{NamingOperation, NamingRoute};
-use crate::http::route::HandlerId;
+use crate::api::http::nacos::naming::{NamingOperation, NamingRoute};
+use crate::auth::Area;
 
 macro_rules! naming {
     ($(

@@ -2,15 +2,15 @@
 
 use hyper::Method;
 
-use crate::access::{Action, Area, RequiredAccess};
-use crate::http::envelope::ApiVersion;
-use crate::http::gone::{Compatibility, Deprecation};
-use crate::http::route::HandlerId;
-use crate::metrics::Operation;
+use super::deprecated::{Compatibility, Deprecation};
+use super::handler::HandlerId;
+use crate::api::http::nacos::envelope::ApiVersion;
+use crate::auth::{Action, Area, RequiredAccess};
+use crate::telemetry::metrics::Operation;
 
 /// One route, with everything that is decided before its handler runs.
 #[derive(Debug)]
-pub(in crate::http) struct RouteSpec {
+pub(in crate::api::http) struct RouteSpec {
     pub(super) method: Method,
     pub(super) place: PathRoot,
     /// `{name}` matches one segment, and `{*name}` the rest of the path.
@@ -20,19 +20,19 @@ pub(in crate::http) struct RouteSpec {
     pub(super) selector: Option<(&'static str, &'static str)>,
     pub(super) generation: ApiFamily,
     /// The handler.
-    pub(in crate::http) route: HandlerId,
+    pub(in crate::api::http) route: HandlerId,
     /// The permission that is checked before any parameter is read.
-    pub(in crate::http) required_access: RequiredAccess,
+    pub(in crate::api::http) required_access: RequiredAccess,
     /// The `operation` label of the request metrics.
-    pub(in crate::http) counted: Operation,
+    pub(in crate::api::http) counted: Operation,
     /// The setting that can disable the route.
-    pub(in crate::http) switch: Option<Deprecation>,
+    pub(in crate::api::http) switch: Option<Deprecation>,
 }
 
 impl RouteSpec {
     /// Returns whether a large response needs a reservation in the memory budget. The result of a
     /// change is always sent.
-    pub(in crate::http) const fn needs_budget(&self) -> bool {
+    pub(in crate::api::http) const fn needs_budget(&self) -> bool {
         !self.route.bypasses_budget() && !self.required_access.is_write()
     }
 }
@@ -112,18 +112,18 @@ pub(super) const fn admin(replacement: &'static str) -> Deprecation {
 macro_rules! table {
     (@optional) => { None };
     (@optional $given:expr) => { Some($given) };
-    (@counted) => { $crate::metrics::Operation::Other };
-    (@counted $given:ident) => { $crate::metrics::Operation::$given };
+    (@counted) => { $crate::telemetry::metrics::Operation::Other };
+    (@counted $given:ident) => { $crate::telemetry::metrics::Operation::$given };
     ($(
         $method:ident $place:ident $path:literal $([$name:literal = $value:literal])?
         $generation:ident $route:expr, $need:expr $(, $switch:expr)? $(=> $counted:ident)?;
     )*) => {
         &[$(RouteSpec {
             method: hyper::Method::$method,
-            place: $crate::http::table::row::PathRoot::$place,
+            place: $crate::api::http::routes::route::PathRoot::$place,
             path: $path,
             selector: table!(@optional $(($name, $value))?),
-            generation: $crate::http::table::row::ApiFamily::$generation,
+            generation: $crate::api::http::routes::route::ApiFamily::$generation,
             route: $route,
             required_access: $need,
             counted: table!(@counted $($counted)?),

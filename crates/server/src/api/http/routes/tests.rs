@@ -4,11 +4,11 @@ use hyper::Request;
 use hyper::header::CONTENT_TYPE;
 
 use super::*;
-use crate::access::{Action, RequiredAccess};
-use crate::http::envelope::ApiVersion;
-use crate::http::manage::{ConfigOperation, ConfigRoute};
-use crate::http::naming::{NamingOperation, NamingRoute};
-use crate::http::probe::ProbeFormat;
+use crate::api::http::health::ProbeFormat;
+use crate::api::http::nacos::admin::{ConfigOperation, ConfigRoute};
+use crate::api::http::nacos::envelope::ApiVersion;
+use crate::api::http::nacos::naming::{NamingOperation, NamingRoute};
+use crate::auth::{Action, RequiredAccess};
 
 const CONFIGS: &str = "/nacos/v1/cs/configs";
 const STATUSES: NamingRoute =
@@ -121,7 +121,7 @@ fn list_of_routes_is_current() {
 
 #[test]
 fn console_routes_are_in_openapi() {
-    let text = include_str!("../../../../../docs/openapi.json");
+    let text = include_str!("../../../../../../docs/openapi.json");
     let described: serde_json::Value = serde_json::from_str(text).unwrap();
     for route_spec in routes()
         .filter(|route_spec| matches!(route_spec.route, HandlerId::View(_) | HandlerId::Events))

@@ -2,12 +2,12 @@
 
 use clap::{ArgGroup, ArgMatches, Command};
 
-use super::arguments::{login, option, other_cluster, switch};
-use super::cluster::{connect_options, server_flags};
-use crate::administer::access::AccessTask;
-use crate::administer::import::{ImportTask, UserSource};
+use super::{ImportTask, UserSource};
+use crate::cli::access::AccessTask;
+use crate::cli::args::{login, option, other_cluster, switch};
+use crate::cli::client::args::{connect_options, server_flags};
 
-pub(super) fn command() -> Command {
+pub(in crate::cli) fn command() -> Command {
     let import = Command::new("import")
         .about("Import users, roles and permissions from Nacos")
         .group(ArgGroup::new("origin").args(["from", "users"]).required(true))
@@ -40,7 +40,10 @@ pub(super) fn command() -> Command {
         .subcommand(import)
 }
 
-pub(super) fn task(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> AccessTask {
+pub(in crate::cli) fn task(
+    flags: &ArgMatches,
+    environment: impl Fn(&str) -> Option<String>,
+) -> AccessTask {
     let (connection, is_json) = (connect_options(flags, environment), flags.get_flag("json"));
     // clap guarantees that the subcommand is present.
     let flags = flags.subcommand().map_or(flags, |(_, flags)| flags);

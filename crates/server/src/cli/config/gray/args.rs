@@ -4,17 +4,17 @@ use std::net::{AddrParseError, IpAddr};
 
 use clap::{ArgAction, ArgGroup, ArgMatches, Command};
 
-use super::config::{config_name, source, source_arguments};
-use super::{
+use super::{GrayAction, GrayTarget, GrayTask};
+use crate::api::params;
+use crate::cli::args::{option, switch};
+use crate::cli::config::args::{config_name, source, source_arguments};
+use crate::cli::data_command::args::{
     context_path, context_path_flag, group, limit, name_argument, optional_text, row_limit,
     subcommand,
 };
-use crate::administer::data::{GrayAction, GrayTarget, GrayTask};
-use crate::cli::arguments::{option, switch};
-use crate::parameters;
 
 /// Defines `gray`, which inherits the global flags of `config`.
-pub(super) fn command() -> Command {
+pub(in crate::cli::config) fn command() -> Command {
     let tag = |help| option("tag", "tag", "TAG", help).value_parser(parse_tag);
     let selected = || tag("Select the release for this tag [default: the release by IP address]");
     let ips = option("ips", "ips", "IP,...", "Release to the clients at these IP addresses")
@@ -67,14 +67,17 @@ fn parse_ip(text: &str) -> Result<String, AddrParseError> {
 /// Validates a tag. The server ignores a blank tag and would change the regular version instead.
 fn parse_tag(text: &str) -> Result<String, &'static str> {
     let tag = text.trim();
-    if tag.is_empty() || parameters::tag(tag).is_err() {
+    if tag.is_empty() || params::tag(tag).is_err() {
         return Err("a tag has 1 to 16 letters, digits or the characters _ - . :");
     }
     Ok(tag.to_owned())
 }
 
 /// Builds the task from the matches of `gray`.
-pub(super) fn task(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> GrayTask {
+pub(in crate::cli) fn task(
+    flags: &ArgMatches,
+    environment: impl Fn(&str) -> Option<String>,
+) -> GrayTask {
     let (verb, flags) = flags.subcommand().unwrap_or(("list", flags));
     let (name, tag) = (name_argument(flags, "name"), optional_text(flags, "tag"));
     let action = match (verb, name) {

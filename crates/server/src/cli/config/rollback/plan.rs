@@ -5,10 +5,10 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::{RollbackSelector, RollbackTask};
-use crate::administer::data::name::ResourceName;
-use crate::administer::data::past::{self, HistoryEntry, HistoryOperation};
-use crate::administer::data::{CommandContext, PAGE_SIZE};
-use crate::text::pairs::encoded;
+use crate::cli::config::history::{self, HistoryEntry, HistoryOperation};
+use crate::cli::data_command::{CommandContext, PAGE_SIZE};
+use crate::cli::resource_name::ResourceName;
+use crate::codec::form::encoded;
 
 /// The changes of a rollback. Two plans are equal only if no affected configuration changed between
 /// them.
@@ -78,13 +78,13 @@ impl RollbackPlan {
         let (subject, entries, is_complete) = match &task.target {
             RollbackSelector::LastChange(name) => {
                 let name = ctx.name(name).map_err(Error::msg)?;
-                let mut entries = past::entries(ctx, &name).await.map_err(Error::msg)?;
+                let mut entries = history::entries(ctx, &name).await.map_err(Error::msg)?;
                 entries.truncate(1);
                 (format!("the last change to {name}"), entries, true)
             }
             RollbackSelector::Version { name, revision } => {
                 let name = ctx.name(name).map_err(Error::msg)?;
-                let entry = past::entry_at(ctx, &name, *revision).await.map_err(Error::msg)?;
+                let entry = history::entry_at(ctx, &name, *revision).await.map_err(Error::msg)?;
                 (format!("{name} as of revision {revision}"), Vec::from_iter(entry), true)
             }
             RollbackSelector::Entry(id) => {

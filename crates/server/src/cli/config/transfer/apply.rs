@@ -9,18 +9,19 @@ use anyhow::{Context as _, Error, Result, bail, ensure};
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
-use super::about::FileMetadata;
-use super::config::{is_up_to_date, publish};
-use super::difference::unified_diff;
-use super::exports::{DefaultNames, ExportFile, FileFormat, has_extension};
-use super::folder::{Folder, can_be_file};
-use super::name::ResourceName;
-use super::transfer::input::{InputConfig, Layout, TransferInput};
-use super::transfer::pluralize;
-use super::{CommandContext, CommandOutput, DEFAULT_NAMESPACE, saved};
-use crate::access::rules::RULES_GROUP;
-use crate::administer::show::{escape_control_chars, print_error, text};
-use crate::text::pairs::encoded;
+use super::input::{InputConfig, Layout, TransferInput};
+use super::pluralize;
+use crate::auth::policy::RULES_GROUP;
+use crate::cli::config::diff::unified_diff;
+use crate::cli::config::directory::{Folder, can_be_file};
+use crate::cli::config::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
+use crate::cli::config::metadata::FileMetadata;
+use crate::cli::config::{is_up_to_date, publish, text_file};
+use crate::cli::data_command::{CommandContext, DEFAULT_NAMESPACE};
+use crate::cli::outcome::CommandOutput;
+use crate::cli::output::{escape_control_chars, print_error, text};
+use crate::cli::resource_name::ResourceName;
+use crate::codec::form::encoded;
 
 /// Maximum number of changes in one atomic write.
 const MAX_CHANGES: usize = 1000;
@@ -29,7 +30,7 @@ const MAX_CHANGES: usize = 1000;
 const MAX_BATCH_BYTES: usize = 16 << 20;
 
 /// Splits changes into batches that each fit in one request. An atomic list is never split.
-pub(in crate::administer) fn split_batches(changes: &[Value], is_atomic: bool) -> Vec<&[Value]> {
+pub(in crate::cli) fn split_batches(changes: &[Value], is_atomic: bool) -> Vec<&[Value]> {
     let mut batches = Vec::new();
     let (mut start, mut bytes) = (0, 0);
     for (at, change) in changes.iter().enumerate() {
@@ -354,13 +355,13 @@ fn content_for(layout: &Layout, config: &InputConfig, stored: Option<&str>) -> S
     if *layout == Layout::Export {
         config.content.clone()
     } else {
-        saved::match_line_endings(&config.content, stored)
+        text_file::match_line_endings(&config.content, stored)
     }
 }
 
 /// Returns whether a row of the configuration list proves that a publish would change nothing. Rows
 /// omit some metadata, so `false` is inconclusive.
-pub(in crate::administer) fn row_matches(row: &Value, content: &str, about: &FileMetadata) -> bool {
+pub(in crate::cli) fn row_matches(row: &Value, content: &str, about: &FileMetadata) -> bool {
     row["md5"] == Md5::compute(content.as_bytes()).to_string()
         && about.fields().iter().all(|(value, key, _)| {
             value.as_deref().is_none_or(|value| row[*key].as_str() == Some(value))

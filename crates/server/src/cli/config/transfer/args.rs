@@ -4,10 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 
-use super::arguments::{option, switch};
-use crate::administer::data::transfer::{
-    ApplyMode, ApplyTask, DefaultNames, ExportTask, FileFormat, TransferTask,
-};
+use super::{ApplyMode, ApplyTask, ExportTask, TransferTask};
+use crate::cli::args::{option, switch};
+use crate::cli::config::import_formats::{DefaultNames, FileFormat};
 
 /// The values of `--format`.
 const FORMATS: [(&str, FileFormat); 5] = [
@@ -37,7 +36,7 @@ fn path_argument(help: &'static str) -> Arg {
 }
 
 /// Defines `apply`. The caller adds the connection flags, `--namespace`, `--group` and `--json`.
-pub(super) fn apply() -> Command {
+pub(in crate::cli) fn apply() -> Command {
     Command::new("apply")
         .about("Apply a directory of configuration files atomically")
         .after_help(
@@ -56,7 +55,7 @@ pub(super) fn apply() -> Command {
         .args([dry_run(), encoding()])
 }
 
-pub(super) fn import() -> Command {
+pub(in crate::cli::config) fn import() -> Command {
     Command::new("import")
         .about("Import configurations from a directory, a ZIP archive or a key-value export")
         .after_help(
@@ -78,7 +77,7 @@ pub(super) fn import() -> Command {
         ])
 }
 
-pub(super) fn export() -> Command {
+pub(in crate::cli::config) fn export() -> Command {
     Command::new("export")
         .about("Export configurations to a directory or a ZIP archive")
         .after_help("A ZIP archive holds one namespace. --group exports only that group.")
@@ -108,11 +107,11 @@ fn task(flags: &ArgMatches, prefix: String, mode: ApplyMode) -> TransferTask {
     })
 }
 
-pub(super) fn apply_task(flags: &ArgMatches) -> TransferTask {
+pub(in crate::cli) fn apply_task(flags: &ArgMatches) -> TransferTask {
     task(flags, String::new(), ApplyMode::Apply { prune: flags.get_flag("prune") })
 }
 
-pub(super) fn import_task(flags: &ArgMatches) -> TransferTask {
+pub(in crate::cli) fn import_task(flags: &ArgMatches) -> TransferTask {
     let requested = text(flags, "format");
     let format = FORMATS.into_iter().find(|(name, _)| requested.as_deref() == Some(name));
     let mode = ApplyMode::Import {
@@ -123,7 +122,7 @@ pub(super) fn import_task(flags: &ArgMatches) -> TransferTask {
     task(flags, text(flags, "prefix").unwrap_or_default(), mode)
 }
 
-pub(super) fn export_task(flags: &ArgMatches) -> TransferTask {
+pub(in crate::cli) fn export_task(flags: &ArgMatches) -> TransferTask {
     TransferTask::Export(ExportTask {
         path: path(flags),
         text: text(flags, "text"),

@@ -9,18 +9,18 @@ use anyhow::{Context as _, Error, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::super::CommandContext;
-use super::super::about::{FileMetadata, MetadataFile, content_type_for};
-use super::super::exports::{MAX_FILE_BYTES, has_extension, read_archive};
-use super::super::folder::can_be_file;
-use super::super::name::ResourceName;
+use super::super::directory::can_be_file;
+use super::super::import_formats::{MAX_FILE_BYTES, has_extension, read_archive};
+use super::super::metadata::{FileMetadata, MetadataFile, content_type_for};
 use super::input::is_migration_state;
 use super::pluralize;
-use crate::administer::show::print_error;
-use crate::archive::{self, ArchiveItem, Format};
-use crate::clock;
-use crate::text::date::zip_time;
-use crate::text::pairs::encoded;
+use crate::cli::data_command::CommandContext;
+use crate::cli::output::print_error;
+use crate::cli::resource_name::ResourceName;
+use crate::codec::archive::{self, ArchiveItem, Format};
+use crate::codec::date::zip_time;
+use crate::codec::form::encoded;
+use crate::platform::clock;
 
 /// The arguments of `quorate config export`.
 #[derive(Debug, Clone)]

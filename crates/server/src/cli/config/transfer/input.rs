@@ -6,26 +6,26 @@ use anyhow::{Error, Result};
 use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{DataId, Group, InvalidKey, NamespaceId};
 
-use super::super::about::FileMetadata;
-use super::super::name::ResourceName;
-use super::super::{CommandContext, DEFAULT_NAMESPACE};
-use crate::access::rules::{MIGRATION_DATA_ID, RULES_GROUP};
-use crate::administer::show::print_error;
-use crate::parameters::is_longer;
-use crate::text::pairs::encoded;
+use super::super::metadata::FileMetadata;
+use crate::api::params::is_longer;
+use crate::auth::policy::{MIGRATION_DATA_ID, RULES_GROUP};
+use crate::cli::data_command::{CommandContext, DEFAULT_NAMESPACE};
+use crate::cli::output::print_error;
+use crate::cli::resource_name::ResourceName;
+use crate::codec::form::encoded;
 
 /// One configuration in the input.
 #[derive(Debug)]
-pub(in crate::administer) struct InputConfig {
-    pub(in crate::administer) content: String,
-    pub(in crate::administer) about: FileMetadata,
+pub(in crate::cli) struct InputConfig {
+    pub(in crate::cli) content: String,
+    pub(in crate::cli) about: FileMetadata,
     /// The file or key that it came from, for messages.
-    pub(in crate::administer) source: String,
+    pub(in crate::cli) source: String,
 }
 
 /// The kind of an input, which determines what `--prune` may delete.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::administer) enum Layout {
+pub(in crate::cli) enum Layout {
     /// A directory of `NAMESPACE/GROUP/DATA-ID` files.
     #[default]
     Tree,
@@ -39,24 +39,24 @@ pub(in crate::administer) enum Layout {
 
 /// Everything in an input. Each file or key ends up in `configs`, `ignored`, `empty` or `invalid`.
 #[derive(Debug, Default)]
-pub(in crate::administer) struct TransferInput {
-    pub(in crate::administer) layout: Layout,
-    pub(in crate::administer) configs: BTreeMap<ResourceName, InputConfig>,
+pub(in crate::cli) struct TransferInput {
+    pub(in crate::cli) layout: Layout,
+    pub(in crate::cli) configs: BTreeMap<ResourceName, InputConfig>,
     /// The namespaces that the input covers, including those with an empty directory.
-    pub(in crate::administer) namespaces: BTreeSet<String>,
+    pub(in crate::cli) namespaces: BTreeSet<String>,
     /// Relative paths of files that are not configurations.
-    pub(in crate::administer) ignored: Vec<String>,
+    pub(in crate::cli) ignored: Vec<String>,
     /// Keys of an export that have no value. Other systems allow these.
-    pub(in crate::administer) empty: Vec<ResourceName>,
+    pub(in crate::cli) empty: Vec<ResourceName>,
     /// Entries that cannot be published, each as `source: reason`.
-    pub(in crate::administer) invalid: Vec<String>,
+    pub(in crate::cli) invalid: Vec<String>,
     /// Messages for standard error.
-    pub(in crate::administer) notes: Vec<String>,
+    pub(in crate::cli) notes: Vec<String>,
 }
 
 impl TransferInput {
     /// Returns an input without entries for an export that is imported into `namespace`.
-    pub(in crate::administer) fn exported(namespace: &str) -> Self {
+    pub(in crate::cli) fn exported(namespace: &str) -> Self {
         Self {
             layout: Layout::Export,
             namespaces: [namespace.to_owned()].into(),
@@ -69,7 +69,7 @@ impl TransferInput {
     ///
     /// # Errors
     /// Fails if the server must be asked about a name and is unreachable.
-    pub(in crate::administer) async fn validate(&mut self, ctx: &CommandContext) -> Result<()> {
+    pub(in crate::cli) async fn validate(&mut self, ctx: &CommandContext) -> Result<()> {
         for (name, config) in std::mem::take(&mut self.configs) {
             if is_migration_state(&name) {
                 print_error(&format!(
@@ -107,7 +107,7 @@ pub(super) fn is_migration_state(name: &ResourceName) -> bool {
 }
 
 /// Describes a content of `bytes` bytes that exceeds the server's limit.
-pub(in crate::administer) fn too_large(bytes: u64) -> String {
+pub(in crate::cli) fn too_large(bytes: u64) -> String {
     format!(
         "the content has {bytes} bytes, but a configuration is limited to {MAX_CONTENT_UNITS} \
          characters (10 MiB of ASCII text)"

@@ -8,18 +8,18 @@ use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
 use super::{Copier, deleted_in_quorate};
-use crate::administer::data::{
-    CurrentConfig, FileMetadata, ResourceName, check_content, is_up_to_date, publish, row_matches,
-    split_batches,
-};
-use crate::administer::migrate::CONCURRENCY;
-use crate::administer::migrate::baseline::PendingWrite;
-use crate::administer::migrate::inventory::{Inventory, SourceConfig};
-use crate::administer::migrate::item::{Fingerprint, ItemKey};
-use crate::administer::migrate::progress::Progress;
-use crate::administer::migrate::report::Tally;
-use crate::administer::migrate::sides::Side;
-use crate::administer::nacos::NacosApiError;
+use crate::cli::config::metadata::FileMetadata;
+use crate::cli::config::transfer::apply::{row_matches, split_batches};
+use crate::cli::config::{CurrentConfig, is_up_to_date, publish};
+use crate::cli::migrate::CONCURRENCY;
+use crate::cli::migrate::baseline::PendingWrite;
+use crate::cli::migrate::clusters::Side;
+use crate::cli::migrate::inventory::{Inventory, SourceConfig};
+use crate::cli::migrate::item::{Fingerprint, ItemKey};
+use crate::cli::migrate::progress::Progress;
+use crate::cli::migrate::report::Tally;
+use crate::cli::nacos_client::NacosApiError;
+use crate::cli::resource_name::{ResourceName, check_content};
 
 /// Configs whose earlier versions are written together.
 const HISTORY_BATCH: usize = 200;
@@ -256,7 +256,7 @@ fn version_change(name: &ResourceName, source: &SourceConfig, step: usize) -> Op
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::administer::show::text;
+    use crate::cli::output::text;
 
     #[test]
     fn versions_are_written_oldest_first_with_compare_and_set() {

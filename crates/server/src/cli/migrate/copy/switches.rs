@@ -8,9 +8,9 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::Copier;
-use crate::administer::migrate::report::Tally;
-use crate::administer::show::text;
-use crate::operations::naming::switches::Switches;
+use crate::cli::migrate::report::Tally;
+use crate::cli::output::text;
+use crate::domain::naming::switches::Switches;
 
 /// The name of each switch in responses, and its name in updates.
 const SWITCHES: [(&str, &str); 8] = [

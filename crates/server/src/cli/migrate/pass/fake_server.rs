@@ -8,12 +8,12 @@ use futures_util::future::LocalBoxFuture;
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
-use crate::administer::client::{ApiResponse, OutgoingRequest};
-use crate::administer::data::ResourceName;
-use crate::administer::migrate::item::ItemKey;
-use crate::administer::migrate::sides::Side;
-use crate::administer::nacos::{Address, NacosTransport};
-use crate::text::pairs::{Form, FormParams};
+use crate::cli::client::{ApiResponse, OutgoingRequest};
+use crate::cli::migrate::clusters::Side;
+use crate::cli::migrate::item::ItemKey;
+use crate::cli::nacos_client::{Address, NacosTransport};
+use crate::cli::resource_name::ResourceName;
+use crate::codec::form::{Form, FormParams};
 
 /// The data of one cluster. Each item is a string: the content of a config or beta release, the name of a
 /// namespace, or a metadata value of an instance.

@@ -13,11 +13,11 @@ use tokio::sync::Notify;
 
 use super::fake_server::{FakeCluster, FakeConnection, InjectedFault, Network, instance_key};
 use super::*;
-use crate::administer::migrate::baseline::{Baseline, state_name};
-use crate::administer::migrate::decision::SyncConflictPolicy;
-use crate::administer::migrate::log::SyncLogLevel;
-use crate::administer::migrate::sync::SyncOptions;
-use crate::administer::nacos::{NACOS, NacosLogin, QUORATE};
+use crate::cli::migrate::baseline::{Baseline, state_name};
+use crate::cli::migrate::decision::SyncConflictPolicy;
+use crate::cli::migrate::log::SyncLogLevel;
+use crate::cli::migrate::sync::SyncOptions;
+use crate::cli::nacos_client::{NACOS, NacosLogin, QUORATE};
 
 const SEEDS: u64 = 10;
 const RESTARTS: usize = 25;

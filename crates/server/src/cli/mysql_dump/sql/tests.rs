@@ -1,4 +1,4 @@
-//! Tests of the SQL reader. `tests/interop/database.rs` compares it with real databases.
+//! Tests of the SQL reader. `tests/interop/mariadb_migration.rs` compares it with real databases.
 
 use quorate_core::content::Md5;
 

@@ -2,7 +2,7 @@
 
 use quorate_raft::node::Node;
 
-use crate::operations::config::PublishRequest;
+use crate::domain::config::PublishRequest;
 
 /// Fills in the fields that an archive does not specify, because a publish erases empty fields.
 ///

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorate_core::store::State;
 use regex::{Regex, RegexBuilder};
 
-use crate::access::{ResourceKind, ResourcePath};
+use crate::auth::{ResourceKind, ResourcePath};
 
 /// Maximum number of expressions evaluated per request.
 const MAX_EXPRESSIONS: usize = 20;

@@ -4,13 +4,13 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::kind::cell::{KvKey, Table};
+use quorate_core::model::kv::{KvKey, Table};
 use quorate_core::naming::{Instance, ServiceKey};
 use quorate_core::store::{KvSnapshot, State};
-use quorate_raft::instances::WorkAssignment;
+use quorate_raft::ephemeral::sync::WorkAssignment;
 use tokio::time::Instant;
 
-use crate::operations::naming::switches::CheckIntervals;
+use crate::domain::naming::switches::CheckIntervals;
 
 /// The result of one health check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,10 +172,10 @@ fn initial_delay(name: &str) -> Duration {
 #[cfg(test)]
 mod tests {
     use quorate_core::command::{Command, Proposal, ProposalId};
-    use quorate_core::kind::cell::{KvOp, Mutation, Precondition};
+    use quorate_core::model::kv::{KvOp, Mutation, Precondition};
     use quorate_core::time::{Revision, Timestamp};
 
-    use crate::operations::naming::agreed::instance_key;
+    use crate::domain::naming::records::instance_key;
 
     use super::*;
 

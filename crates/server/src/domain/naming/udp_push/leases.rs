@@ -9,8 +9,8 @@ use std::time::Duration;
 use quorate_core::naming::ServiceKey;
 use tokio::time::Instant;
 
-use crate::clock;
-use crate::naming::info::ListFormat;
+use crate::domain::naming::service_info::ListFormat;
+use crate::platform::clock;
 
 /// Maximum number of leases.
 const MAX_LEASES: usize = 100_000;

@@ -1,6 +1,6 @@
 //! Determines from the `User-Agent` whether a client supports UDP pushes.
 
-use crate::operations::naming::switches::Switches;
+use crate::domain::naming::switches::Switches;
 
 /// Returns whether a client, such as `Nacos-Java-Client:v1.4.8`, supports UDP pushes.
 pub(super) fn supports_udp_push(agent: &str, switches: &Switches) -> bool {

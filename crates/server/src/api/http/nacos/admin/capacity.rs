@@ -5,10 +5,10 @@ use quorate_core::key::{Group, PUBLIC_NAMESPACE};
 use serde_json::json;
 
 use super::super::envelope::{ApiError, ApiVersion, rest, success};
-use super::super::response::{Response, malformed};
 use super::AdminRequest;
 use super::config::scan;
-use crate::operations::capacity::{self, CapacityChange, CapacityOwner};
+use crate::api::http::response::{Response, malformed};
+use crate::domain::config::capacity::{self, CapacityChange, CapacityOwner};
 
 /// Returns the owner of the requested capacity, its response field name, and its name. As in Nacos,
 /// the namespace takes precedence over the group.

@@ -5,23 +5,23 @@ use std::collections::BTreeMap;
 use hyper::StatusCode;
 use quorate_core::command::{Cause, ChangeItem, ConfigMetadata, WriteSource};
 use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::kind::config::ConfigEntry;
+use quorate_core::model::config::ConfigEntry;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, rest, result};
-use super::super::response::{self, PLAIN_JSON, Response};
 use super::AdminRequest;
 use super::config::{namespace_scope, scan};
-use crate::access::{Allowed, Denied, Write};
-use crate::budget::BudgetPermit;
-use crate::operations::bulk::{self, BulkError, BulkOutcome, ConflictPolicy};
-use crate::operations::config::{PublishRequest, check_fields, clone_metadata, into_change_items};
-use crate::operations::namespace;
-use crate::operations::search::{self, SearchHit};
-use crate::operations::waited::Cancellation;
-use crate::parameters;
-use crate::text::pairs::FormParams;
+use crate::api::http::response::{self, PLAIN_JSON, Response};
+use crate::api::params;
+use crate::auth::{Allowed, Denied, Write};
+use crate::codec::form::FormParams;
+use crate::domain::cancel::Cancellation;
+use crate::domain::config::bulk::{self, BulkError, BulkOutcome, ConflictPolicy};
+use crate::domain::config::search::{self, SearchHit};
+use crate::domain::config::{PublishRequest, check_fields, clone_metadata, into_change_items};
+use crate::domain::namespace;
+use crate::platform::memory_budget::BudgetPermit;
 
 /// The result code and message of a clone or import, in v1 and v3. The HTTP status is always 200.
 #[derive(Debug, Clone, Copy)]
@@ -244,7 +244,7 @@ fn read_clone(
             text.filter(|text| !text.trim().is_empty()).unwrap_or_else(|| old.to_owned())
         };
         let (data_id, group) = (or(item.data_id, key.data_id()), or(item.group, key.group()));
-        let key = parameters::checked_key(namespace.as_str(), &data_id, &group);
+        let key = params::checked_key(namespace.as_str(), &data_id, &group);
         let key = request.client.caller.authorize(key.map_err(ApiError::invalid)?);
         let key = key.map_err(Denied::redacted)?;
         copies.push(clone_request(key, &entry, write_source.clone(), policy));

@@ -8,30 +8,30 @@ use hyper::StatusCode;
 use hyper::header::CONTENT_TYPE;
 use quorate_core::command::{ChangeItem, ConfigMetadata, Remove};
 use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::kind::config::ConfigEntry;
+use quorate_core::model::config::ConfigEntry;
 use serde_json::{Value, json};
 
-use super::super::body;
+use super::super::config::publish_options::{self, InvalidOption, PublishOptions};
+use super::super::config::v1;
 use super::super::envelope::{
     ApiError, ApiVersion, PageBody, ResultCode, bare, empty, rest, result, success,
 };
-use super::super::large::with_content;
-use super::super::options::{self, InvalidOption, PublishOptions};
-use super::super::response::{JSON, Response, attach_permit, malformed};
-use super::super::{caller, v1};
-use super::copy::change_all;
-use super::{AdminRequest, rows};
-use crate::access::{Caller, Denied};
-use crate::app::App;
-use crate::budget::BudgetPermit;
-use crate::failure::OperationError;
-use crate::operations::bulk::ConflictPolicy;
-use crate::operations::config::{self, PublishRequest};
-use crate::operations::search::{self, ConfigFilter, NamespaceScope, TextMatcher};
-use crate::operations::waited::Cancellation;
-use crate::operations::{Page, dry_run};
-use crate::parameters;
-use crate::text::pairs::FormParams;
+use super::clone::change_all;
+use super::{AdminRequest, responses};
+use crate::api::http::response::{JSON, Response, attach_permit, malformed};
+use crate::api::http::response_budget::with_content;
+use crate::api::http::{body, client_address};
+use crate::api::params;
+use crate::api::state::App;
+use crate::auth::{Caller, Denied};
+use crate::codec::form::FormParams;
+use crate::domain::Page;
+use crate::domain::cancel::Cancellation;
+use crate::domain::config::bulk::ConflictPolicy;
+use crate::domain::config::search::{self, ConfigFilter, NamespaceScope, TextMatcher};
+use crate::domain::config::{self, PublishRequest, dry_run};
+use crate::domain::error::OperationError;
+use crate::platform::memory_budget::BudgetPermit;
 
 pub(super) async fn detail(request: &AdminRequest) -> Result<Response, ApiError> {
     let (key, entry) = {
@@ -51,9 +51,9 @@ pub(super) async fn detail(request: &AdminRequest) -> Result<Response, ApiError>
     };
     let bytes = entry.content_bytes();
     let write = move || match version {
-        ApiVersion::V1 => bare(rows::detail_v1(&key, &entry)),
+        ApiVersion::V1 => bare(responses::detail_v1(&key, &entry)),
         ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {
-            success(rows::detail_v3(&key, &entry))
+            success(responses::detail_v3(&key, &entry))
         }
     };
     Ok(with_content(&request.app, bytes, write).await?)
@@ -65,8 +65,9 @@ pub(super) async fn get(request: &AdminRequest) -> Result<Response, ApiError> {
     let (resolved, revision) = {
         let params = request.checked_params()?;
         let key = request.authorized_key(&params)?;
-        let tag = tag(request, &params, parameters::tag)?;
-        let labels = caller::labels(&request.parts.headers, request.client.peer, tag.as_deref());
+        let tag = tag(request, &params, params::tag)?;
+        let labels =
+            client_address::labels(&request.parts.headers, request.client.peer, tag.as_deref());
         let (resolved, revision) = config::get(&request.app.node, &key, || &labels, tag.is_some());
         request.app.read_tracker.record_read(&key, || labels.ip(), revision);
         (resolved, revision)
@@ -75,7 +76,7 @@ pub(super) async fn get(request: &AdminRequest) -> Result<Response, ApiError> {
         let ResultCode(code, message) = ResultCode::NOT_FOUND;
         let body = json!({"code": code, "message": message, "data": "config data not exist"});
         let body = format!("{body}\n");
-        let mut response = super::super::response::respond(StatusCode::NOT_FOUND, &JSON, body);
+        let mut response = crate::api::http::response::respond(StatusCode::NOT_FOUND, &JSON, body);
         response.headers_mut().remove(CONTENT_TYPE);
         return Ok(response);
     };
@@ -114,7 +115,7 @@ pub(super) async fn publish(request: AdminRequest) -> Result<Response, ApiError>
     app.metrics.record_publish(started.elapsed());
     let (_, delivery) = published?;
     let mut response = success(true);
-    options::add_delivery_headers(response.headers_mut(), delivery);
+    publish_options::add_delivery_headers(response.headers_mut(), delivery);
     Ok(response)
 }
 
@@ -123,13 +124,13 @@ fn read_publish(request: &AdminRequest) -> Result<(PublishRequest, PublishOption
     let key = request.authorized_key(&params)?;
     request.required(&params, "content")?;
     let content = params.first("content").map_err(malformed)?.unwrap_or_default();
-    parameters::content(&content).map_err(ApiError::invalid)?;
-    let tag = tag(request, &params, parameters::tag)?;
+    params::content(&content).map_err(ApiError::invalid)?;
+    let tag = tag(request, &params, params::tag)?;
     let headers = &request.parts.headers;
-    let (rule, expected) = options::conditions(headers, tag.as_deref());
+    let (rule, expected) = publish_options::conditions(headers, tag.as_deref());
     let content = Bytes::from(content.into_owned().into_bytes().into_boxed_slice());
     let (content_type, metadata) =
-        options::read_metadata(&params, "configTags").map_err(malformed)?;
+        publish_options::read_metadata(&params, "configTags").map_err(malformed)?;
     let options = PublishOptions::read(&params).map_err(|reason| match reason {
         InvalidOption::Malformed(reason) => ApiError::from(malformed(reason)),
         InvalidOption::Value(reason) => ApiError::invalid(reason),
@@ -168,7 +169,7 @@ pub(super) async fn remove(request: AdminRequest) -> Result<Response, ApiError> 
         let params = request.checked_params()?;
         (
             request.authorized_key(&params)?,
-            tag(&request, &params, parameters::gray_name)?,
+            tag(&request, &params, params::gray_name)?,
             request.write_source(&params)?,
         )
     };
@@ -247,7 +248,7 @@ pub(super) fn catalog(request: &AdminRequest) -> Result<Response, ApiError> {
     let params = request.checked_params()?;
     let key = request.authorized_key(&params)?;
     let entry = config::entry(&request.app.node, &key);
-    Ok(rest(200, None, entry.map(|entry| rows::metadata(&entry, true))))
+    Ok(rest(200, None, entry.map(|entry| responses::metadata(&entry, true))))
 }
 
 /// A search filter and the requested page.
@@ -270,7 +271,9 @@ fn read_search(request: &AdminRequest) -> Result<Search, ApiError> {
     if is_legacy {
         for name in ["dataId", "group", "pageNo", "pageSize"] {
             let value = params.first(name).map_err(malformed)?;
-            value.ok_or_else(|| super::super::response::missing(name, request.parts.uri.path()))?;
+            value.ok_or_else(|| {
+                crate::api::http::response::missing(name, request.parts.uri.path())
+            })?;
         }
     }
     let text = |text: String| {
@@ -356,10 +359,10 @@ fn list(
     let bytes = found.items.iter().map(|(_, entry)| ROW_BYTES + content(entry)).sum();
     respond_within_budget(app, bytes, || match version {
         ApiVersion::V1 | ApiVersion::V2 => {
-            bare(PageBody::new(found, |(key, entry)| rows::listed_v1(&key, &entry, with_key)))
+            bare(PageBody::new(found, |(key, entry)| responses::listed_v1(&key, &entry, with_key)))
         }
         ApiVersion::Admin | ApiVersion::Console => {
-            success(PageBody::new(found, |(key, entry)| rows::listed_v3(&key, &entry)))
+            success(PageBody::new(found, |(key, entry)| responses::listed_v3(&key, &entry)))
         }
     })
 }

@@ -2,14 +2,14 @@
 
 use hyper::StatusCode;
 use quorate_core::command::{Outcome, Reply};
-use quorate_core::kind::gray::BETA;
+use quorate_core::model::gray::BETA;
 
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, rest, result, success};
-use super::super::large::with_content;
-use super::super::response::Response;
-use super::{AdminRequest, rows};
-use crate::access::{Allowed, Read};
-use crate::operations::config;
+use super::{AdminRequest, responses};
+use crate::api::http::response::Response;
+use crate::api::http::response_budget::with_content;
+use crate::auth::{Allowed, Read};
+use crate::domain::config;
 
 pub(super) async fn beta(request: &AdminRequest) -> Result<Response, ApiError> {
     let key: Allowed<Read, _> = request.authorized_key(&request.checked_params()?)?;
@@ -27,9 +27,13 @@ pub(super) async fn beta(request: &AdminRequest) -> Result<Response, ApiError> {
     let write = move || {
         let (gray, kind) = (gray.as_ref(), formal.map(|entry| entry.content_type().as_str()));
         if version == ApiVersion::V1 {
-            return rest(200, Some("query beta ok"), gray.map(|gray| rows::beta_v1(&key, gray)));
+            return rest(
+                200,
+                Some("query beta ok"),
+                gray.map(|gray| responses::beta_v1(&key, gray)),
+            );
         }
-        success(gray.map(|gray| rows::gray_v3(&key, gray, kind)))
+        success(gray.map(|gray| responses::gray_v3(&key, gray, kind)))
     };
     Ok(with_content(&request.app, bytes, write).await?)
 }

@@ -9,10 +9,10 @@ use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, bare, result, success};
-use super::super::response::{Response, TEXT, respond};
 use super::{AdminRequest, ConfigOperation};
-use crate::ask::{Load, PeerQuery, query_all};
-use crate::parameters;
+use crate::api::http::response::{Response, TEXT, respond};
+use crate::api::params;
+use crate::domain::peer_query::{Load, PeerQuery, query_all};
 
 /// Timeout for a client metrics query: one second for the clients, plus the round trip between
 /// nodes.
@@ -39,7 +39,7 @@ pub(super) async fn metrics(request: AdminRequest) -> Result<Response, ApiError>
         let key = if is_all {
             None
         } else {
-            parameters::key("", &data_id, &group).map_err(ApiError::invalid)?;
+            params::key("", &data_id, &group).map_err(ApiError::invalid)?;
             Some(request.key(&params)?.to_string())
         };
         (ip.trim().to_owned(), key)

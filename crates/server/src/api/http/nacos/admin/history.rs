@@ -7,14 +7,15 @@ use quorate_core::key::GroupKey;
 use quorate_core::store::HistoryEntry;
 
 use super::super::envelope::{ApiError, ApiVersion, PageBody, ResultCode, bare, empty, success};
-use super::super::response::Response;
 use super::config::{ROW_BYTES, respond_within_budget, scan};
-use super::{AdminRequest, rows};
-use crate::access::{Allowed, Read};
-use crate::failure::OperationError;
-use crate::operations::search::SearchHit;
-use crate::operations::{Page, history, search};
-use crate::text::pairs::FormParams;
+use super::{AdminRequest, responses};
+use crate::api::http::response::Response;
+use crate::auth::{Allowed, Read};
+use crate::codec::form::FormParams;
+use crate::domain::Page;
+use crate::domain::config::history;
+use crate::domain::config::search::{self, SearchHit};
+use crate::domain::error::OperationError;
 
 /// Maximum number of history entries per page.
 const MAX_PAGE_SIZE: usize = 500;
@@ -45,8 +46,8 @@ pub(super) fn list(request: &AdminRequest) -> Result<Response, ApiError> {
     let items = items.iter().map(|entry| {
         let record = history::read(entry)?;
         Ok(match request.version {
-            ApiVersion::V1 | ApiVersion::V2 => rows::history_v1(&record, false),
-            ApiVersion::Admin | ApiVersion::Console => rows::history_v3(&record, false),
+            ApiVersion::V1 | ApiVersion::V2 => responses::history_v1(&record, false),
+            ApiVersion::Admin | ApiVersion::Console => responses::history_v3(&record, false),
         })
     });
     let items = items.collect::<Result<Vec<_>, OperationError>>()?;
@@ -80,10 +81,10 @@ fn render(
 ) -> Result<Response, ApiError> {
     let record = record.map(|entry| history::read(entry)).transpose()?;
     match (request.version, record.as_deref()) {
-        (ApiVersion::V1, Some(record)) => Ok(bare(rows::history_v1(record, true))),
+        (ApiVersion::V1, Some(record)) => Ok(bare(responses::history_v1(record, true))),
         (ApiVersion::V1, None) => Ok(empty()),
-        (ApiVersion::V2, record) => Ok(success(record.map(|it| rows::history_v1(it, true)))),
-        (_, Some(record)) => Ok(success(rows::history_v3(record, true))),
+        (ApiVersion::V2, record) => Ok(success(record.map(|it| responses::history_v1(it, true)))),
+        (_, Some(record)) => Ok(success(responses::history_v3(record, true))),
         (_, None) => Err(ApiError::invalid("Source must not be null")),
     }
 }
@@ -104,7 +105,7 @@ pub(super) fn detail(request: &AdminRequest) -> Result<Response, ApiError> {
         return Ok(success(None::<()>));
     };
     let next_version = history::content_after(&request.app.node, &entry)?;
-    Ok(success(rows::history_with_versions(&*history::read(&entry)?, next_version.as_ref())))
+    Ok(success(responses::history_with_versions(&*history::read(&entry)?, next_version.as_ref())))
 }
 
 pub(super) fn previous(request: &AdminRequest) -> Result<Response, ApiError> {
@@ -128,7 +129,7 @@ pub(super) async fn configs(request: AdminRequest) -> Result<Response, ApiError>
     let listed = scan(&request.app, move |app, cancellation| {
         let all = search::in_namespace(&app.node, &caller, &namespace, cancellation);
         respond_within_budget(app, ROW_BYTES * all.len(), || {
-            let row = |(key, entry): &SearchHit| rows::named_only(key, entry, version.is_v3());
+            let row = |(key, entry): &SearchHit| responses::named_only(key, entry, version.is_v3());
             let all: Vec<_> = all.iter().map(row).collect();
             if version == ApiVersion::V1 { bare(all) } else { success(all) }
         })

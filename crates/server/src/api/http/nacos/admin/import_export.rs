@@ -10,27 +10,27 @@ use quorate_core::key::NamespaceId;
 use quorate_raft::node::Node;
 use serde_json::{Map, Value, json};
 
-use super::super::body;
-use super::super::check;
+use super::super::config::publish_options::{NO_DRY_RUN, is_dry_run};
 use super::super::envelope::{ApiError, ApiVersion, ResultCode};
-use super::super::options::{NO_DRY_RUN, is_dry_run};
-use super::super::response::{Response, attach_permit, malformed, respond};
-use super::copy::{CopyOutcome, publish_all, read_policy, target};
+use super::super::param_check;
+use super::clone::{CopyOutcome, publish_all, read_policy, target};
 use super::{AdminRequest, ConfigOperation, config};
-use crate::access::Caller;
-use crate::app::App;
-use crate::archive::{self, Archive, ArchiveError, ArchiveItem, Format, Unrecognized};
-use crate::budget::BudgetPermit;
-use crate::clock;
-use crate::failure::OperationError;
-use crate::operations::bulk::ConflictPolicy;
-use crate::operations::config::{PublishRequest, check_fields, from_archive_item, to_archive_item};
-use crate::operations::import::metadata::keep_stored_metadata;
-use crate::operations::search::{self, ConfigFilter, NamespaceScope, SearchHit, TextMatcher};
-use crate::operations::waited::Cancellation;
-use crate::parameters;
-use crate::text::date::{compact, zip_time};
-use crate::text::pairs::Form;
+use crate::api::http::body;
+use crate::api::http::response::{Response, attach_permit, malformed, respond};
+use crate::api::params;
+use crate::api::state::App;
+use crate::auth::Caller;
+use crate::codec::archive::{self, Archive, ArchiveError, ArchiveItem, Format, Unrecognized};
+use crate::codec::date::{compact, zip_time};
+use crate::codec::form::Form;
+use crate::domain::access::import::metadata::keep_stored_metadata;
+use crate::domain::cancel::Cancellation;
+use crate::domain::config::bulk::ConflictPolicy;
+use crate::domain::config::search::{self, ConfigFilter, NamespaceScope, SearchHit, TextMatcher};
+use crate::domain::config::{PublishRequest, check_fields, from_archive_item, to_archive_item};
+use crate::domain::error::OperationError;
+use crate::platform::clock;
+use crate::platform::memory_budget::BudgetPermit;
 
 /// Maximum number of configurations in one export.
 const MAX_EXPORTED: usize = 20_000;
@@ -151,7 +151,7 @@ impl ExportSelection {
 
 fn read_selection(request: &AdminRequest) -> Result<ExportSelection, ApiError> {
     let params = request.params()?;
-    check::namespace(&params)?;
+    param_check::namespace(&params)?;
     let ids = config::ids(&params)?;
     if !ids.is_empty() {
         return Ok(ExportSelection::Ids(ids, config::namespace_scope(request, &params)?));
@@ -249,10 +249,10 @@ fn publish_requests(
     let (mut requests, mut problems, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
     for item in items {
         let name = format!("{}/{}", item.group, item.data_id);
-        let key = parameters::checked_key(namespace.as_str(), &item.data_id, &item.group);
+        let key = params::checked_key(namespace.as_str(), &item.data_id, &item.group);
         let (content, content_type, describe) = from_archive_item(item);
         let key = key.and_then(|key| {
-            parameters::content(&String::from_utf8_lossy(&content))?;
+            params::content(&String::from_utf8_lossy(&content))?;
             check_fields(&describe, writer).map_err(|failure| failure.to_string())?;
             // Names that differ only in surrounding whitespace have the same key.
             if !keys.insert(key.clone()) {
@@ -313,7 +313,7 @@ mod tests {
     use zip::DateTime;
 
     use super::*;
-    use crate::operations::waited::CancelGuard;
+    use crate::domain::cancel::CancelGuard;
 
     #[test]
     fn export_stops_when_client_disconnects() {

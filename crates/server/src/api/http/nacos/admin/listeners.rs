@@ -3,10 +3,11 @@
 use serde_json::json;
 
 use super::super::envelope::{ApiError, ApiVersion, bare, success};
-use super::super::response::{Response, malformed};
-use super::{AdminRequest, check};
-use crate::operations::listeners::{self, ClientHashes};
-use crate::text::pairs::FormParams;
+use super::AdminRequest;
+use crate::api::http::nacos::param_check;
+use crate::api::http::response::{Response, malformed};
+use crate::codec::form::FormParams;
+use crate::domain::config::listeners::{self, ClientHashes};
 use quorate_core::key::{GroupKey, PUBLIC_NAMESPACE};
 
 /// Renders listeners in the format of the API version. The misspelled field name is Nacos's.
@@ -34,7 +35,7 @@ pub(super) async fn by_key(request: AdminRequest) -> Result<Response, ApiError> 
             let group = request.required(&params, "group")?;
             let group = if group.trim().is_empty() { "DEFAULT_GROUP" } else { &group };
             let namespace = params.first("tenant").map_err(malformed)?.unwrap_or_default();
-            check::key(&namespace, &data_id, group)?
+            param_check::key(&namespace, &data_id, group)?
         } else {
             request.key(&params)?
         };

@@ -4,14 +4,14 @@ use hyper::StatusCode;
 use quorate_core::key::{NamespaceId, PUBLIC_NAMESPACE};
 
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, bare, rest, success};
-use super::super::response::{Response, check_failed, malformed, set_reason_header};
-use super::super::subject::FailedMarker;
 use super::config::scan;
-use super::{AdminRequest, rows};
-use crate::failure::OperationError;
-use crate::operations::namespace::{self, ListedNamespace};
-use crate::parameters::{NAMESPACE, NAMESPACE_NAME};
-use crate::text::pairs::FormParams;
+use super::{AdminRequest, responses};
+use crate::api::http::audit_subject::FailedMarker;
+use crate::api::http::response::{Response, check_failed, malformed, set_reason_header};
+use crate::api::params::{NAMESPACE, NAMESPACE_NAME};
+use crate::codec::form::FormParams;
+use crate::domain::error::OperationError;
+use crate::domain::namespace::{self, ListedNamespace};
 
 /// Maximum length of a namespace ID in characters, as in Nacos's controller.
 const MAX_ID_CHARS: usize = 128;
@@ -26,7 +26,7 @@ async fn listed(request: &AdminRequest) -> Result<Vec<ListedNamespace>, ApiError
 }
 
 pub(super) async fn list(request: &AdminRequest) -> Result<Response, ApiError> {
-    let all: Vec<_> = listed(request).await?.iter().map(rows::namespace).collect();
+    let all: Vec<_> = listed(request).await?.iter().map(responses::namespace).collect();
     Ok(if request.version == ApiVersion::V1 { rest(200, None, all) } else { success(all) })
 }
 
@@ -47,7 +47,7 @@ pub(super) async fn get(request: &AdminRequest) -> Result<Response, ApiError> {
         let text = format!("namespaceId [ {requested} ] not exist");
         return Err(ApiError::Status(StatusCode::NOT_FOUND, ResultCode::NO_NAMESPACE, text));
     };
-    let row = rows::namespace(&found);
+    let row = responses::namespace(&found);
     Ok(if request.version == ApiVersion::V1 { bare(row) } else { success(row) })
 }
 

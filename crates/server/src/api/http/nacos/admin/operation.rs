@@ -1,5 +1,5 @@
 //! The config administration operations and their API versions. Paths and permissions are in
-//! [`table`](super::super::table).
+//! [`table`](crate::api::http::routes).
 
 use super::super::envelope::ApiVersion;
 

@@ -6,9 +6,9 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, rest, result, success};
-use super::super::response::{JSON, Response, TEXT, respond};
 use super::{AdminRequest, ConfigOperation};
-use crate::telemetry;
+use crate::api::http::response::{JSON, Response, TEXT, respond};
+use crate::telemetry::logging;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -27,7 +27,7 @@ pub(super) fn set_log(request: &AdminRequest) -> Result<Response, ApiError> {
             LogLevelForm { log_name, log_level: request.required(&params, "logLevel")? }
         }
     };
-    telemetry::set_level(&log_name, &log_level).map_err(ApiError::invalid)?;
+    logging::set_level(&log_name, &log_level).map_err(ApiError::invalid)?;
     Ok(match (request.version, request.operation) {
         (ApiVersion::V1, _) => respond(StatusCode::OK, &TEXT, "200"),
         (ApiVersion::V2, _) => rest(200, None, serde_json::Value::Null),

@@ -1,14 +1,14 @@
 //! JSON representations of configs, history entries and namespaces, with fields in Nacos's order.
 
 use quorate_core::key::GroupKey;
-use quorate_core::kind::config::ConfigEntry;
-use quorate_core::kind::gray::{GrayRelease, GrayRule};
-use quorate_core::kind::history::{HistoryPayload, HistoryRecord};
+use quorate_core::model::config::ConfigEntry;
+use quorate_core::model::gray::{GrayRelease, GrayRule};
+use quorate_core::model::history::{HistoryPayload, HistoryRecord};
 use serde_json::{Map, Value, json};
 
-use crate::operations::namespace::ListedNamespace;
-use crate::operations::search::config_id;
-use crate::text::date::iso8601;
+use crate::codec::date::iso8601;
+use crate::domain::config::search::config_id;
+use crate::domain::namespace::ListedNamespace;
 
 /// Returns the string, or `null` if it is empty.
 fn null_if_empty(text: &str) -> Value {
@@ -330,7 +330,7 @@ pub(super) fn history_with_versions(
     record: &HistoryRecord,
     next: Option<&HistoryPayload>,
 ) -> Value {
-    use quorate_core::kind::history::Operation;
+    use quorate_core::model::history::Operation;
     let (app, _, publish_type) = payload_fields(&record.payload);
     let show = |payload: Option<&HistoryPayload>, absent: Value| match payload {
         None => [absent.clone(), absent.clone(), absent.clone(), absent],

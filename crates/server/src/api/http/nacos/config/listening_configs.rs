@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use crate::text::pairs::{decode, encode};
+use crate::codec::form::{decode, encode};
 
 /// The field separator.
 const FIELD_SEPARATOR: char = '\u{2}';

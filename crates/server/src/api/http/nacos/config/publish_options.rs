@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use quorate_core::command::{ConfigMetadata, ExpectedMd5};
-use quorate_core::content::ContentType;
-use quorate_core::content::Md5;
-use quorate_core::kind::gray::GrayRule;
+use quorate_core::content::{ContentType, Md5};
+use quorate_core::model::gray::GrayRule;
 use quorate_core::time::Revision;
 
-use crate::operations::config::{self, Consistency};
-use crate::operations::listeners::{DeliveryReport, ListenerPercent, Wait};
-use crate::text::pairs::{FormError, FormParams};
+use crate::codec::form::{FormError, FormParams};
+use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
+use crate::domain::config::{self, Consistency};
 
 static BETA_IPS: HeaderName = HeaderName::from_static("betaips");
 static CAS_MD5: HeaderName = HeaderName::from_static("casmd5");
@@ -165,7 +164,7 @@ pub(crate) fn read_metadata(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::text::pairs::Form;
+    use crate::codec::form::Form;
 
     #[test]
     fn options_are_parsed_or_rejected() {

@@ -15,27 +15,28 @@ use hyper::http::request::Parts;
 use quorate_core::command::WriteSource;
 use quorate_core::content::ContentType;
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::GrayRule;
+use quorate_core::model::gray::GrayRule;
 use quorate_core::store::ResolvedConfig;
 use quorate_core::time::Revision;
 
 pub(crate) use self::publish::publish;
-use super::body::{self, BufferedBody};
-use super::client::Client;
-use super::options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
-use super::response::{
+use super::publish_options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
+use crate::api::http::body::{self, BufferedBody};
+use crate::api::http::client_address;
+use crate::api::http::nacos::param_check;
+use crate::api::http::request_context::Client;
+use crate::api::http::response::{
     EarlyResponse, JSON, Response, TEXT, disable_sniffing, failed, forbid_caching, invalid,
     malformed, missing, respond, set_revision, value,
 };
-use super::{caller, check};
-use crate::access::{Read, Write};
-use crate::app::App;
-use crate::client_log::{self, PersistLine, RequestLine};
-use crate::clock;
-use crate::failure::OperationError;
-use crate::operations::config::{self, Consistency};
-use crate::text::date::rfc1123;
-use crate::text::pairs::{Form, FormParams, encoded};
+use crate::api::state::App;
+use crate::auth::{Read, Write};
+use crate::codec::date::rfc1123;
+use crate::codec::form::{Form, FormParams, encoded};
+use crate::domain::config::{self, Consistency};
+use crate::domain::error::OperationError;
+use crate::platform::clock;
+use crate::telemetry::client_log::{self, PersistLine, RequestLine};
 
 static CONFIG_TYPE: HeaderName = HeaderName::from_static("config-type");
 static CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5");
@@ -75,15 +76,15 @@ struct Get<'a> {
 
 fn read_get<'a>(query: &'a str, path: &str) -> Result<Get<'a>, EarlyResponse> {
     let params = FormParams::parse(query, Form::None).map_err(malformed)?;
-    check::parameters(&params)?;
+    param_check::parameters(&params)?;
     let data_id = required(&params, "dataId", path)?;
     let group = required(&params, "group", path)?;
     let tenant = match optional(&params, "namespaceId")? {
         Some(namespace) => namespace,
         None => optional(&params, "tenant")?.unwrap_or_default(),
     };
-    let key = check::key(&tenant, &data_id, &group)?;
-    let tag = check::tag(optional(&params, "tag")?)?;
+    let key = param_check::key(&tenant, &data_id, &group)?;
+    let tag = param_check::tag(optional(&params, "tag")?)?;
     Ok(Get { named: NamedKey { key, tenant }, freshness: freshness(&params)?, tag })
 }
 
@@ -94,7 +95,7 @@ pub(crate) fn parse_freshness(parts: &Parts) -> Result<Consistency, EarlyRespons
 }
 
 fn freshness(params: &FormParams<'_>) -> Result<Consistency, EarlyResponse> {
-    options::freshness(params).map_err(|reason| match reason {
+    publish_options::freshness(params).map_err(|reason| match reason {
         InvalidOption::Malformed(reason) => malformed(reason),
         InvalidOption::Value(text) => invalid(&text),
     })
@@ -152,11 +153,11 @@ fn respond_to_get(
     };
     let tenant = &tenant;
     // Most configs have no gray release, so compute the labels lazily.
-    let labels = LazyCell::new(|| caller::labels(headers, client.peer, tag.as_deref()));
+    let labels = LazyCell::new(|| client_address::labels(headers, client.peer, tag.as_deref()));
     let (resolved, revision) = config::get(&app.node, key, || &labels, tag.is_some());
     app.read_tracker.record_read(key, || labels.ip(), revision);
     if let Some(start) = start {
-        let (ip, app) = (labels.ip(), caller::app(headers));
+        let (ip, app) = (labels.ip(), client_address::app(headers));
         let line = RequestLine { elapsed: start.elapsed(), ip, key, tenant, app };
         line.get(resolved.as_ref().map(ResolvedConfig::md5));
     }
@@ -239,7 +240,7 @@ pub(crate) async fn remove(
             config::stop_gray(&app.node, key.clone(), names, write_source, app.deadline()).await
         }
     };
-    let requester = caller::app(&parts.headers);
+    let requester = client_address::app(&parts.headers);
     if client_log::is_enabled() {
         let line = RequestLine {
             elapsed: start.elapsed(),
@@ -271,16 +272,16 @@ fn read_remove<'a>(
     client: &Client,
 ) -> Result<(NamedKey<'a>, Option<String>, WriteSource), EarlyResponse> {
     let params = FormParams::parse(query, form).map_err(malformed)?;
-    check::parameters(&params)?;
+    param_check::parameters(&params)?;
     if is_dry_run(&params).map_err(malformed)? {
         return Err(invalid(NO_DRY_RUN));
     }
     let data_id = required(&params, "dataId", path)?;
     let group = required(&params, "group", path)?;
     let tenant = optional(&params, "tenant")?.unwrap_or_default();
-    let key = check::key(&tenant, &data_id, &group)?;
+    let key = param_check::key(&tenant, &data_id, &group)?;
     // Either the tag of a gray release (`blue`) or its full name (`tag_blue`).
-    let gray_name = check::gray_name(optional(&params, "tag")?)?.map(Cow::into_owned);
+    let gray_name = param_check::gray_name(optional(&params, "tag")?)?.map(Cow::into_owned);
     let write_source = write_source(&params, headers, client)?;
     Ok((NamedKey { key, tenant }, gray_name, write_source))
 }
@@ -296,7 +297,7 @@ fn write_source(
         None => optional(params, "username")?.filter(|_| client.is_username_author()),
     };
     let user = client.caller.author_name(reported.map(Cow::into_owned));
-    Ok(WriteSource { user, ip: caller::author_address(client, headers) })
+    Ok(WriteSource { user, ip: client_address::author_address(client, headers) })
 }
 
 #[cfg(test)]

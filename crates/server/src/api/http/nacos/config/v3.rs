@@ -4,18 +4,22 @@ use std::cell::LazyCell;
 
 use hyper::StatusCode;
 use hyper::http::request::Parts;
-use quorate_core::kind::gray::GrayRule;
+use quorate_core::model::gray::GrayRule;
 use quorate_core::store::ResolvedConfig;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::client::Client;
-use super::envelope::{ResultCode, result, success};
-use super::response::{EarlyResponse, Response, failed, invalid, malformed, set_revision};
-use super::{caller, check, large, v1};
-use crate::app::App;
-use crate::operations::config::{self, Consistency};
-use crate::text::pairs::{Form, FormParams};
+use super::v1;
+use crate::api::http::nacos::envelope::{ResultCode, result, success};
+use crate::api::http::nacos::param_check;
+use crate::api::http::request_context::Client;
+use crate::api::http::response::{
+    EarlyResponse, Response, failed, invalid, malformed, set_revision,
+};
+use crate::api::http::{client_address, response_budget};
+use crate::api::state::App;
+use crate::codec::form::{Form, FormParams};
+use crate::domain::config::{self, Consistency};
 
 /// Returns the version of the config that this client should receive.
 pub(crate) async fn get(app: App, client: Client, parts: Parts) -> Response {
@@ -74,7 +78,7 @@ fn found(resolved: &ResolvedConfig) -> Response {
 async fn read(app: &App, client: &Client, parts: &Parts) -> Result<Response, EarlyResponse> {
     let params =
         FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None).map_err(malformed)?;
-    check::parameters_untyped(&params)?;
+    param_check::parameters_untyped(&params)?;
     let required = |name: &str| {
         let value = params.first(name).map_err(malformed)?;
         let missing =
@@ -84,15 +88,15 @@ async fn read(app: &App, client: &Client, parts: &Parts) -> Result<Response, Ear
     let group = required("groupName")?;
     let data_id = required("dataId")?;
     let namespace = params.first("namespaceId").map_err(malformed)?.unwrap_or_default();
-    let key = client.caller.authorize(check::key(&namespace, &data_id, &group)?)?;
+    let key = client.caller.authorize(param_check::key(&namespace, &data_id, &group)?)?;
     // v3 has no tag label, so tag releases never match.
-    let labels = LazyCell::new(|| caller::labels(&parts.headers, client.peer, Some("")));
+    let labels = LazyCell::new(|| client_address::labels(&parts.headers, client.peer, Some("")));
     let (resolved, revision) = config::get(&app.node, &key, || &labels, false);
     app.read_tracker.record_read(&key, || labels.ip(), revision);
     let Some(resolved) = resolved else {
         return Ok(result(StatusCode::OK, ResultCode::NOT_FOUND, Value::Null));
     };
     let bytes = resolved.content().len();
-    let written = large::with_content(app, bytes, move || found(&resolved)).await;
+    let written = response_budget::with_content(app, bytes, move || found(&resolved)).await;
     written.map_err(|failure| Box::new(failed(&failure)))
 }

@@ -9,13 +9,13 @@ use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
 use super::super::envelope::{ApiError, ApiVersion};
-use super::super::response::Response;
-use super::{NamingRequest, rows};
-use crate::access::{Allowed, Read};
-use crate::ask::{PeerQuery, query_all};
-use crate::naming::subscribe::Subscriber;
-use crate::operations::naming::clients::{self, Publisher};
-use crate::operations::waited::Cancellation;
+use super::{NamingRequest, responses};
+use crate::api::http::response::Response;
+use crate::auth::{Allowed, Read};
+use crate::domain::cancel::Cancellation;
+use crate::domain::naming::publishers::{self, Publisher};
+use crate::domain::naming::subscribe::Subscriber;
+use crate::domain::peer_query::{PeerQuery, query_all};
 
 /// Timeout for other nodes to report their connections.
 const PEER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
@@ -35,7 +35,7 @@ pub(super) fn list(
     request: &NamingRequest,
     cancellation: &Cancellation,
 ) -> Result<Response, ApiError> {
-    let publishers = clients::publishers(&request.app.node, None, cancellation);
+    let publishers = publishers::publishers(&request.app.node, None, cancellation);
     let mut ids: BTreeSet<String> = publishers.into_iter().map(|it| it.client).collect();
     ids.extend(subscriptions(request).into_iter().map(|(_, it)| it.client));
     Ok(request.value(ids))
@@ -50,7 +50,7 @@ struct ClientSummary {
 
 fn find(request: &NamingRequest, cancellation: &Cancellation) -> Result<ClientSummary, ApiError> {
     let id = request.parameters()?.required("clientId", "String")?.into_owned();
-    let published = clients::publishers(&request.app.node, Some(&id), cancellation);
+    let published = publishers::publishers(&request.app.node, Some(&id), cancellation);
     let mut subscribed = subscriptions(request);
     subscribed.retain(|(_, subscriber)| subscriber.client == id);
     Ok(ClientSummary { id, published, subscribed })
@@ -152,7 +152,7 @@ pub(super) fn subscribed(
     }
     let version = request.route.version;
     let row = |(key, it): &(ServiceKey, Subscriber)| {
-        let address = rows::address(it);
+        let address = responses::address(it);
         if version == ApiVersion::V2 {
             let info = json!({"app": it.app, "agent": it.agent, "addr": address});
             return service_row(version, key, [("subscriberInfo", info), ("", Value::Null)]);
@@ -187,7 +187,7 @@ impl PublisherFilter {
 pub(super) fn list_publishers(request: &NamingRequest) -> Result<Response, ApiError> {
     let filter = PublisherFilter::read(request)?;
     let cluster = if request.route.version == ApiVersion::V2 { "cluster" } else { "clusterName" };
-    let publishers = clients::publishers_of(&request.app.node, &filter.key);
+    let publishers = publishers::publishers_of(&request.app.node, &filter.key);
     let mut rows = Vec::new();
     for Publisher { client, instances, .. } in &publishers {
         for it in instances.iter().filter(|it| filter.matches(&it.ip, it.port)) {
@@ -208,7 +208,7 @@ pub(super) fn list_subscribers(request: &NamingRequest) -> Result<Response, ApiE
         if is_v2 {
             return json!({"clientId": it.client, "ip": it.ip, "port": it.port});
         }
-        let address = rows::address(it);
+        let address = responses::address(it);
         json!({"clientId": it.client, "appName": it.app, "agent": it.agent, "address": address})
     };
     Ok(request.value(all.iter().map(row).collect::<Vec<_>>()))

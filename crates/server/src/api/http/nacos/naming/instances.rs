@@ -7,14 +7,14 @@ use quorate_core::naming::{ClientId, Instance, InstanceAddress, InstanceId, Serv
 use serde_json::json;
 
 use super::super::envelope::{ApiError, ApiVersion, result};
-use super::super::response::{PLAIN_JSON, Response, TEXT, check_failed, respond};
-use super::texts::{self, BeatInfo};
+use super::param_values::{self, BeatInfo};
 use super::{NamingOperation, NamingParams, NamingRequest, code};
-use crate::access::{Allowed, Write};
-use crate::operations::naming::NamingCode;
-use crate::operations::naming::agreed::InstanceOverride;
-use crate::operations::naming::instances::{self, BeatOutcome, MetadataEdit};
-use crate::parameters::naming as check;
+use crate::api::http::response::{PLAIN_JSON, Response, TEXT, check_failed, respond};
+use crate::api::params::naming as check;
+use crate::auth::{Allowed, Write};
+use crate::domain::naming::NamingCode;
+use crate::domain::naming::instances::{self, BeatOutcome, MetadataEdit};
+use crate::domain::naming::records::InstanceOverride;
 
 /// The service, the instance, and whether the instance is ephemeral.
 type InstanceTarget = (Allowed<Write, ServiceKey>, Instance, bool);
@@ -181,7 +181,7 @@ pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, A
         let parameters = request.parameters()?;
         parameters.required("metadata", "String")?;
         let addresses = parameters.text("instances")?.unwrap_or_default();
-        let addresses = texts::parse_addresses(&addresses).map_err(ApiError::invalid)?;
+        let addresses = param_values::parse_addresses(&addresses).map_err(ApiError::invalid)?;
         (request.authorized_key(&parameters)?, parameters.metadata()?, addresses)
     };
     let edit = if request.route.operation == NamingOperation::PutMetadata {

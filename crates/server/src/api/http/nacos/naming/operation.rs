@@ -1,5 +1,5 @@
 //! The naming operations and their API versions. Paths and permissions are in
-//! [`table`](super::super::table).
+//! [`table`](crate::api::http::routes).
 
 use super::super::envelope::ApiVersion;
 
@@ -76,7 +76,7 @@ pub(crate) enum NamingOperation {
 impl NamingOperation {
     /// Returns whether operators, rather than applications, perform this operation: manual
     /// registration, overrides and service settings.
-    pub(in crate::http) const fn is_operator_action(self, version: ApiVersion) -> bool {
+    pub(in crate::api::http) const fn is_operator_action(self, version: ApiVersion) -> bool {
         matches!(
             self,
             Self::Update

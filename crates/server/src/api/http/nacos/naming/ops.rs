@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use hyper::StatusCode;
 use quorate_core::naming::ClientId;
-use quorate_core::naming::registry::set::SetId;
-use quorate_raft::status::Status;
+use quorate_core::naming::registry::node_records::SetId;
+use quorate_raft::node::status::Status;
 use serde_json::{Map, Value, json};
 
+use super::super::cluster_nodes;
 use super::super::envelope::{ApiError, ApiVersion, ResultCode};
-use super::super::members;
-use super::super::response::{Response, TEXT, respond};
 use super::{NamingRequest, bare};
-use crate::access::{Action, Area, RequiredAccess};
-use crate::machine;
-use crate::operations::naming::{NamingError, clients, health, services, switches};
-use crate::operations::waited::Cancellation;
-use crate::telemetry;
+use crate::api::http::response::{Response, TEXT, respond};
+use crate::auth::{Action, Area, RequiredAccess};
+use crate::domain::cancel::Cancellation;
+use crate::domain::naming::{NamingError, health, publishers, services, switches};
+use crate::platform::cpu_stats;
+use crate::telemetry::logging;
 
 pub(super) fn greeting(
     request: &NamingRequest,
@@ -111,9 +111,9 @@ pub(super) async fn set_switch(request: &NamingRequest) -> Result<Response, ApiE
 fn count(
     request: &NamingRequest,
     cancellation: &Cancellation,
-) -> Result<(clients::PublicationCounts, usize), ApiError> {
+) -> Result<(publishers::PublicationCounts, usize), ApiError> {
     let node = &request.app.node;
-    Ok((clients::count(node, cancellation), services::count(node, cancellation)))
+    Ok((publishers::count(node, cancellation), services::count(node, cancellation)))
 }
 
 /// Returns the server status, plus counts and load if `onlyStatus=false`.
@@ -147,8 +147,8 @@ pub(super) async fn metrics(request: &Arc<NamingRequest>) -> Result<Response, Ap
     insert("responsibleClientCount", counts.own_clients.into());
     if !version.is_v3() {
         insert("cpu", naming.cpu.utilization().into());
-        insert("load", machine::load().into());
-        insert("mem", machine::memory().into());
+        insert("load", cpu_stats::load().into());
+        insert("mem", cpu_stats::memory().into());
     }
     Ok(request.value(row))
 }
@@ -170,13 +170,13 @@ pub(super) fn set_log(request: &NamingRequest) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
     let (log, level) =
         (parameters.required("logName", "String")?, parameters.required("logLevel", "String")?);
-    telemetry::set_level(&log, &level).map_err(ApiError::invalid)?;
+    logging::set_level(&log, &level).map_err(ApiError::invalid)?;
     Ok(request.done())
 }
 
 /// Lists the members in the format of Nacos 1.x.
 pub(super) fn members(request: &NamingRequest, name: &str) -> Response {
-    bare(json!({name: members::list(&request.app.node.status())}))
+    bare(json!({name: cluster_nodes::list(&request.app.node.status())}))
 }
 
 /// Returns the v1 error if a switch overrides the server status or blocks the URL. Operator routes

@@ -9,10 +9,10 @@ use quorate_core::naming::{DEFAULT_CLUSTER, InstanceAddress, Metadata};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::parameters::naming as check;
-use crate::text::fields::JsonFields;
+use crate::api::params::naming as check;
+use crate::codec::lenient_json::JsonFields;
 
-/// Parses most v1 instance flags. Unlike in [`flag`](crate::text::flag), `1` is false.
+/// Parses most v1 instance flags. Unlike in [`flag`](crate::codec::boolean), `1` is false.
 pub(super) fn parse_v1_flag(text: &str) -> bool {
     ["true", "y", "yes", "on", "t"].iter().any(|yes| text.eq_ignore_ascii_case(yes))
 }

@@ -8,12 +8,12 @@ use quorate_core::naming::instance::weight as weight_of;
 use quorate_core::naming::{DEFAULT_CLUSTER, Instance, InstanceId, Metadata, ServiceKey};
 
 use super::super::envelope::ApiError;
-use super::super::response::{check_failed, error_page, malformed};
-use super::{NamingOperation, NamingRequest, texts};
-use crate::operations::naming::{NamingCode, NamingError};
-use crate::parameters::{naming as check, with_valid_characters};
-use crate::text::flag;
-use crate::text::pairs::FormParams;
+use super::{NamingOperation, NamingRequest, param_values};
+use crate::api::http::response::{check_failed, error_page, malformed};
+use crate::api::params::{naming as check, with_valid_characters};
+use crate::codec::boolean;
+use crate::codec::form::FormParams;
+use crate::domain::naming::{NamingCode, NamingError};
 
 const PUBLIC: &str = "public";
 const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
@@ -111,14 +111,14 @@ impl<'a> NamingParams<'a> {
         if self.request.is_v1() {
             return Ok(in_v1(text));
         }
-        flag::parse(text)
+        boolean::parse(text)
             .ok_or_else(|| ApiError::invalid(format!("Invalid boolean value [{text}]")))
     }
 
     /// Parses a boolean, using the lenient v1 parser for instance flags.
     pub(super) fn flag(&self, names: &[&str], default: bool) -> Result<bool, ApiError> {
         let text = self.any_text(names)?;
-        text.map_or(Ok(default), |text| self.parse_bool(&text, texts::parse_v1_flag))
+        text.map_or(Ok(default), |text| self.parse_bool(&text, param_values::parse_v1_flag))
     }
 
     /// Parses a boolean that v1 treats as true only for `true`.
@@ -183,7 +183,7 @@ impl<'a> NamingParams<'a> {
         };
         let group;
         let (group, name) = if name.contains("@@") || self.request.route.requires_grouped_name() {
-            texts::grouped(&name).map_err(|reason| self.invalid_service_name(reason))?
+            param_values::grouped(&name).map_err(|reason| self.invalid_service_name(reason))?
         } else {
             group = self.group()?;
             (&*group, &*name)
@@ -206,7 +206,7 @@ impl<'a> NamingParams<'a> {
     /// Parses and validates the `metadata` parameter.
     pub(super) fn metadata(&self) -> Result<Metadata, ApiError> {
         let text = self.text("metadata")?.unwrap_or_default();
-        let metadata = texts::metadata(&text)
+        let metadata = param_values::metadata(&text)
             .map_err(|reason| NamingError::new(NamingCode::Metadata, reason))?;
         let max = self.request.max_metadata();
         check::metadata(&metadata, max).map_err(|reason| ApiError::from(check_failed(&reason)))?;

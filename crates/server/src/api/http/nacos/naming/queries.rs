@@ -4,22 +4,22 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use hyper::StatusCode;
 use hyper::header::{HeaderName, USER_AGENT};
-use quorate_core::naming::listing::InstanceFilter;
+use quorate_core::naming::filter::InstanceFilter;
 use quorate_core::naming::{DEFAULT_CLUSTER, ServiceKey};
 use serde_json::json;
 
-use super::super::caller;
 use super::super::envelope::ApiError;
-use super::super::forwarded::is_forwarded;
-use super::super::response::{PLAIN_JSON, Response, malformed, respond};
-use super::{NamingOperation, NamingParams, NamingRequest, bare, texts};
-use crate::access::{Allowed, Read};
-use crate::naming::info::{Host, ListFormat, MetadataJson};
-use crate::naming::udp::UdpClient;
-use crate::operations::naming::{instances, services};
-use crate::operations::waited::Cancellation;
-use crate::parameters::naming as check;
-use crate::text::pairs::decode;
+use super::{NamingOperation, NamingParams, NamingRequest, bare, param_values};
+use crate::api::http::client_address;
+use crate::api::http::forwarded::is_forwarded;
+use crate::api::http::response::{PLAIN_JSON, Response, malformed, respond};
+use crate::api::params::naming as check;
+use crate::auth::{Allowed, Read};
+use crate::codec::form::decode;
+use crate::domain::cancel::Cancellation;
+use crate::domain::naming::service_info::{Host, ListFormat, MetadataJson};
+use crate::domain::naming::udp_push::UdpClient;
+use crate::domain::naming::{instances, services};
 
 static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
 
@@ -57,7 +57,7 @@ pub(super) fn list(request: &NamingRequest) -> Result<Response, ApiError> {
 /// plugin and the Go SDK v1.
 fn is_legacy_client(request: &NamingRequest) -> bool {
     const GO: &str = "Nacos-Go-Client:v1";
-    let agent = caller::header(&request.parts.headers, &USER_AGENT);
+    let agent = client_address::header(&request.parts.headers, &USER_AGENT);
     let agent = agent.and_then(|agent| agent.get(..GO.len()));
     request.parts.uri.path().ends_with("/api/srvIPXT")
         || agent.is_some_and(|agent| agent.eq_ignore_ascii_case(GO))
@@ -84,8 +84,9 @@ fn subscribe_over_udp(
     let name = if request.is_v1() { "clientIP" } else { "ip" };
     let ip = parameters.text(name)?.unwrap_or_default();
     let headers = &request.parts.headers;
-    let agent = caller::header(headers, &USER_AGENT).filter(|agent| !agent.is_empty());
-    let agent = agent.or_else(|| caller::header(headers, &CLIENT_VERSION)).unwrap_or_default();
+    let agent = client_address::header(headers, &USER_AGENT).filter(|agent| !agent.is_empty());
+    let agent =
+        agent.or_else(|| client_address::header(headers, &CLIENT_VERSION)).unwrap_or_default();
     let app = parameters.text("app")?.unwrap_or_default();
     let is_legacy_client = is_legacy_client(request);
     // A forwarded request is not local, so it may not direct pushes to another address.
@@ -139,7 +140,7 @@ pub(super) fn statuses(request: &NamingRequest) -> Result<Response, ApiError> {
         decode(last.as_bytes()).map_err(malformed)?
     };
     let (namespace, grouped) = named.split_once("##").unwrap_or(("public", &named));
-    let (group, name) = texts::grouped(grouped).map_err(ApiError::invalid)?;
+    let (group, name) = param_values::grouped(grouped).map_err(ApiError::invalid)?;
     let key = ServiceKey::new(namespace, group, name)
         .map_err(|_| ApiError::invalid("Param 'key' is illegal"))?;
     let service = services::snapshot(&request.app.node, &request.client.caller.authorize(key)?);

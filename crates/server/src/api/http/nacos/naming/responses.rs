@@ -5,10 +5,10 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::super::envelope::ApiVersion;
-use crate::naming::info::{Host, MetadataJson};
-use crate::naming::subscribe::Subscriber;
-use crate::operations::Page;
-use crate::operations::naming::agreed::{Selector, Service};
+use crate::domain::Page;
+use crate::domain::naming::records::{Selector, Service};
+use crate::domain::naming::service_info::{Host, MetadataJson};
+use crate::domain::naming::subscribe::Subscriber;
 
 /// One page of results in the v3 format.
 #[derive(Debug, Serialize)]

@@ -8,17 +8,16 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::super::envelope::{ApiError, ApiVersion, rest};
-use super::super::response::Response;
 use super::parameters::NamingParams;
-use super::rows::{self, NamingPage};
+use super::responses::{self, NamingPage};
 use super::{NamingRequest, bare};
-use crate::access::{Allowed, Read};
-use crate::naming::subscribe;
-use crate::operations::Page;
-use crate::operations::naming::agreed::{Checker, Cluster, Selector, ServiceSettings};
-use crate::operations::naming::{NamingCode, NamingError, services};
-use crate::operations::waited::Cancellation;
-use crate::text::pairs::decode;
+use crate::api::http::response::Response;
+use crate::auth::{Allowed, Read};
+use crate::codec::form::decode;
+use crate::domain::Page;
+use crate::domain::cancel::Cancellation;
+use crate::domain::naming::records::{Checker, Cluster, Selector, ServiceSettings};
+use crate::domain::naming::{NamingCode, NamingError, services, subscribe};
 
 /// Timeout for other nodes to report their subscribers.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -98,7 +97,7 @@ pub(super) fn get(request: &NamingRequest) -> Result<Response, ApiError> {
         return Err(services::not_in_catalog(&key).into());
     }
     let service = services::get(node, &key)?;
-    Ok(request.value(rows::service(&service, request.route.version)))
+    Ok(request.value(responses::service(&service, request.route.version)))
 }
 
 /// Gets a service in the format of the v1 console.
@@ -108,7 +107,7 @@ pub(super) fn catalog_service(request: &NamingRequest) -> Result<Response, ApiEr
     if !services::exists(node, &key) {
         return Err(services::not_in_catalog(&key).into());
     }
-    Ok(bare(rows::catalog_service(&services::get(node, &key)?)))
+    Ok(bare(responses::catalog_service(&services::get(node, &key)?)))
 }
 
 pub(super) async fn set_cluster(request: &NamingRequest) -> Result<Response, ApiError> {
@@ -154,7 +153,7 @@ pub(super) async fn subscribers(request: &NamingRequest) -> Result<Response, Api
     if request.is_v1() {
         let rows = page.items.iter().map(|it| {
             json!({
-                "addrStr": rows::address(it),
+                "addrStr": responses::address(it),
                 "agent": it.agent,
                 "app": it.app,
                 "ip": it.ip,
@@ -176,7 +175,7 @@ pub(super) async fn subscribers(request: &NamingRequest) -> Result<Response, Api
             "port": it.port,
             "agent": it.agent,
             "appName": it.app,
-            "address": rows::address(it),
+            "address": responses::address(it),
         })
     })))
 }
@@ -193,7 +192,7 @@ pub(super) fn all_names(
 ) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
     let namespace = parameters.text("namespaceId")?;
-    let pattern = rows::NamePattern::new(&parameters.text("expr")?.unwrap_or_default());
+    let pattern = responses::NamePattern::new(&parameters.text("expr")?.unwrap_or_default());
     let mut names = std::collections::BTreeMap::<_, Vec<String>>::new();
     let mut count = 0;
     let (node, caller) = (&request.app.node, &request.client.caller);
@@ -229,7 +228,7 @@ pub(super) fn list(
     let namespace = parameters.namespace()?;
     let (page, size) = parameters.page(100)?;
     let pattern = |name| {
-        Ok::<_, ApiError>(rows::NamePattern::new(&parameters.text(name)?.unwrap_or_default()))
+        Ok::<_, ApiError>(responses::NamePattern::new(&parameters.text(name)?.unwrap_or_default()))
     };
     let (name, group) = (pattern("serviceNameParam")?, pattern("groupNameParam")?);
     let hides = if request.is_v1() { "hasIpCount" } else { "ignoreEmptyService" };
@@ -247,9 +246,9 @@ pub(super) fn list(
     let row = |key: &_| {
         let service = services::snapshot(node, key);
         if with_instances {
-            rows::with_instances(&service, request.route.version)
+            responses::with_instances(&service, request.route.version)
         } else {
-            rows::counts(&service)
+            responses::counts(&service)
         }
     };
     if !request.is_v1() {
@@ -287,17 +286,17 @@ pub(super) fn instances(request: &NamingRequest) -> Result<Response, ApiError> {
     });
     let all = std::mem::take(&mut service.instances);
     if version == ApiVersion::Admin {
-        return Ok(request.value(rows::hosts(&service, &all)));
+        return Ok(request.value(responses::hosts(&service, &all)));
     }
     let page = Page::select(all, page, size);
     let member = match version {
         ApiVersion::V1 => "list",
         ApiVersion::V2 => "instances",
         ApiVersion::Admin | ApiVersion::Console => {
-            let rows = rows::hosts(&service, &page.items);
+            let rows = responses::hosts(&service, &page.items);
             return Ok(request.value(NamingPage::from_rows(&page, rows)));
         }
     };
-    let rows = rows::hosts(&service, &page.items);
+    let rows = responses::hosts(&service, &page.items);
     Ok(request.value(json!({member: rows, "count": page.total})))
 }

@@ -2,14 +2,14 @@
 
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
-use quorate_raft::backup::{Backup, BackupError, MAX_CHUNK_BYTES};
+use quorate_raft::admin::backup::{Backup, BackupError, MAX_CHUNK_BYTES};
 use serde::Serialize;
 
-use super::super::response::{
+use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, error_page, json, malformed, missing, respond,
 };
-use crate::app::App;
-use crate::text::pairs::{Form, FormParams};
+use crate::api::state::App;
+use crate::codec::form::{Form, FormParams};
 
 static BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 

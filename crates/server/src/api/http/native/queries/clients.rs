@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::super::response::EarlyResponse;
 use super::ViewParameters;
-use crate::access::Caller;
-use crate::app::App;
-use crate::operations::clients::{self, ListeningClient};
+use crate::api::http::response::EarlyResponse;
+use crate::api::state::App;
+use crate::auth::Caller;
+use crate::domain::config::listener_clients::{self, ListeningClient};
 
 /// Default and maximum number of clients per response.
 const CLIENT_LIMITS: (usize, usize) = (1000, 10_000);
@@ -18,7 +18,7 @@ pub(super) async fn handle(
 ) -> Result<Value, EarlyResponse> {
     let key = caller.authorize(parameters.key()?)?;
     let max = parameters.number("limit", CLIENT_LIMITS.0, CLIENT_LIMITS.1)?;
-    let (all, unreachable_nodes) = clients::list_all(&app.node, &key, max).await;
+    let (all, unreachable_nodes) = listener_clients::list_all(&app.node, &key, max).await;
     let rows: Vec<Value> = all.clients.iter().map(|(node, it)| row(node, it)).collect();
     Ok(json!({
         "total": all.total,

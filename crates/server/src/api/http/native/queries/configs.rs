@@ -2,12 +2,14 @@
 
 use serde_json::{Value as Json, json};
 
-use super::super::response::EarlyResponse;
 use super::{SEPARATOR, ViewParameters, decode_cursor, encode_cursor, invalid_cursor, row, scan};
-use crate::access::Caller;
-use crate::app::App;
-use crate::operations::catalog::{self, CatalogCursor, CatalogFilter, CatalogRow, Sort, SortValue};
-use crate::operations::search::{ConfigFilter, NamespaceScope, TextMatcher, config_id};
+use crate::api::http::response::EarlyResponse;
+use crate::api::state::App;
+use crate::auth::Caller;
+use crate::domain::config::list::{
+    self, CatalogCursor, CatalogFilter, CatalogRow, Sort, SortValue,
+};
+use crate::domain::config::search::{ConfigFilter, NamespaceScope, TextMatcher, config_id};
 
 /// Default and maximum number of rows per response.
 pub(super) const ROW_LIMITS: (usize, usize) = (100, 1000);
@@ -19,7 +21,7 @@ pub(super) async fn handle(
 ) -> Result<Json, EarlyResponse> {
     let query = read(parameters)?;
     let page = scan(app, move |app, cancellation| {
-        catalog::list_page(&app.node, &caller, &query, cancellation)
+        list::list_page(&app.node, &caller, &query, cancellation)
     })
     .await?;
     let rows: Vec<Json> = page.rows.iter().map(render).collect();

@@ -7,20 +7,20 @@ use std::time::Duration;
 use hyper::StatusCode;
 use hyper::http::request::Parts;
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::ClientLabels;
-use quorate_core::naming::registry::set::SetId;
-use quorate_core::poll::PollRejected;
+use quorate_core::long_poll::PollRejected;
+use quorate_core::model::gray::ClientLabels;
+use quorate_core::naming::registry::node_records::SetId;
 use quorate_core::time::Revision;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::super::response::{
+use super::{SEPARATOR, ViewParameters, error_response, invalid_cursor, row};
+use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, json as answer_json, set_revision,
 };
-use super::{SEPARATOR, ViewParameters, error_response, invalid_cursor, row};
-use crate::access::Caller;
-use crate::app::App;
-use crate::operations::news::{EventBatch, EventCursor, POLL_INTERVAL, StaleList};
+use crate::api::state::App;
+use crate::auth::Caller;
+use crate::domain::events::{EventBatch, EventCursor, POLL_INTERVAL, StaleList};
 
 /// Default and maximum wait, in milliseconds.
 const WAIT_LIMITS_MS: (usize, usize) = (30_000, 60_000);

@@ -1,15 +1,15 @@
 //! Lists the history of all configurations.
 
 use quorate_core::command::Cause;
-use quorate_core::kind::history::{HistoryPayload, Operation};
+use quorate_core::model::history::{HistoryPayload, Operation};
 use serde_json::{Value, json};
 
-use super::super::response::EarlyResponse;
 use super::{ViewParameters, bad_request, invalid_cursor, row, scan};
-use crate::access::Caller;
-use crate::app::App;
-use crate::operations::history::{self, HistoryFilter, LoadedEntry};
-use crate::operations::search::TextMatcher;
+use crate::api::http::response::EarlyResponse;
+use crate::api::state::App;
+use crate::auth::Caller;
+use crate::domain::config::history::{self, HistoryFilter, LoadedEntry};
+use crate::domain::config::search::TextMatcher;
 
 /// The default and the maximum number of entries per response.
 const DEFAULT_AND_MAX_LIMIT: (usize, usize) = (50, 200);

@@ -3,12 +3,13 @@
 use hyper::http::request::Parts;
 use serde_json::{Map, Value, json};
 
-use super::super::response::EarlyResponse;
-use super::{Client, ViewParameters, caller, scan};
-use crate::access::{Action, Area, AuthState, Caller, Resource};
-use crate::app::App;
-use crate::operations::counts::{self, Counts, NamespaceCounts};
-use crate::operations::namespace;
+use super::{Client, ViewParameters, scan};
+use crate::api::http::client_address;
+use crate::api::http::response::EarlyResponse;
+use crate::api::state::App;
+use crate::auth::{Action, Area, AuthState, Caller, Resource};
+use crate::domain::namespace;
+use crate::domain::overview::{self, Counts, NamespaceCounts};
 
 /// Returns the permitted actions as permission letters.
 fn action_letters(is_allowed: impl Fn(Action) -> bool) -> String {
@@ -31,8 +32,8 @@ pub(super) fn handle(
     };
     // Unless access control is enforced, anyone can read the cluster state, and only local callers
     // can change it.
-    let is_here =
-        caller::is_local(&parts.headers, *peer) && caller::has_loopback_host(&parts.headers);
+    let is_here = client_address::is_local(&parts.headers, *peer)
+        && client_address::has_loopback_host(&parts.headers);
     let is_for_all = |area, action| {
         action == Action::Read && matches!(area, Area::Members | Area::Metrics | Area::State)
     };
@@ -81,7 +82,7 @@ pub(super) async fn counts(app: &App, principal: Caller) -> Result<Value, EarlyR
     let status = app.node.status();
     let reachable = status.members.iter().filter(|it| it.is_reachable).count();
     let counts =
-        scan(app, move |app, cancellation| counts::count(&app.node, &principal, cancellation))
+        scan(app, move |app, cancellation| overview::count(&app.node, &principal, cancellation))
             .await?;
     let Counts { namespaces, configs, services, instances, healthy_instances } = counts;
     let row = |NamespaceCounts { id, name, configs, services }: &NamespaceCounts| json!({"id": id, "name": name, "configs": configs, "services": services});

@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::super::response::EarlyResponse;
 use super::{ViewParameters, bad_request, encode_cursor, row, scan};
-use crate::access::Caller;
-use crate::app::App;
-use crate::operations::lines::{self, LineMatch, LineQuery, MatchedLine, Needle};
+use crate::api::http::response::EarlyResponse;
+use crate::api::state::App;
+use crate::auth::Caller;
+use crate::domain::config::content_search::{self, LineMatch, LineQuery, MatchedLine, Needle};
 
 /// Default and maximum number of matches per response. `LINE_LIMITS` holds the same limits per config.
 const MATCH_LIMITS: (usize, usize) = (100, 500);
@@ -26,9 +26,10 @@ pub(super) async fn handle(
         matches: parameters.number("limit", MATCH_LIMITS.0, MATCH_LIMITS.1)?,
         lines: parameters.number("lines", LINE_LIMITS.0, LINE_LIMITS.1)?,
     };
-    let found =
-        scan(app, move |app, cancellation| lines::find(&app.node, &caller, &query, cancellation))
-            .await?;
+    let found = scan(app, move |app, cancellation| {
+        content_search::find(&app.node, &caller, &query, cancellation)
+    })
+    .await?;
     let rows: Vec<Value> = found.matches.iter().map(render).collect();
     Ok(json!({"matches": rows, "next": found.next.as_ref().map(encode_cursor)}))
 }

@@ -9,18 +9,18 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::super::response::EarlyResponse;
 use super::configs::ROW_LIMITS;
 use super::{ViewParameters, bad_request, error_response, failed, scan};
-use crate::access::{Allowed, Caller, Read};
-use crate::app::App;
-use crate::naming::info::MetadataJson;
-use crate::naming::subscribe::{self, Subscriber};
-use crate::operations::ListSlice;
-use crate::operations::naming::NamingError;
-use crate::operations::naming::found::{self, ServiceFilter, ServiceSummary};
-use crate::operations::naming::several::{self, InstanceUpdate};
-use crate::parameters::naming as check;
+use crate::api::http::response::EarlyResponse;
+use crate::api::params::naming as check;
+use crate::api::state::App;
+use crate::auth::{Allowed, Caller, Read};
+use crate::domain::ListSlice;
+use crate::domain::naming::NamingError;
+use crate::domain::naming::batch_update::{self, InstanceUpdate};
+use crate::domain::naming::search::{self, ServiceFilter, ServiceSummary};
+use crate::domain::naming::service_info::MetadataJson;
+use crate::domain::naming::subscribe::{self, Subscriber};
 
 /// Timeout for other nodes to report their subscribers.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ pub(super) async fn handle(
         limit: max,
     };
     let found =
-        scan(app, move |app, cancellation| found::find(&app.node, &caller, &filter, cancellation))
+        scan(app, move |app, cancellation| search::find(&app.node, &caller, &filter, cancellation))
             .await?;
     Ok(render_slice("services", found, |row| {
         let ServiceSummary {
@@ -99,7 +99,7 @@ pub(super) fn instances(
     let key = authorized_service(caller, parameters)?;
     let (cluster, address) = (parameters.text("cluster")?, parameters.text("address")?);
     let filter = (cluster.as_deref(), address.as_deref().unwrap_or_default());
-    let found = found::instances(&app.node, &key, filter, slice_bounds(parameters)?);
+    let found = search::instances(&app.node, &key, filter, slice_bounds(parameters)?);
     let (found, is_ephemeral) = found.ok_or_else(|| {
         let (namespace, group, name) = (key.namespace(), key.group(), key.name());
         let text =
@@ -179,7 +179,7 @@ pub(super) async fn change(
     let max = app.limits.metadata.unwrap_or(check::METADATA_OVER_GRPC);
     check::metadata(&put, max).map_err(|reason| bad_request(&reason))?;
     let update = InstanceUpdate { weight, enabled: is_enabled, put, removed };
-    let changed = several::change(&app.node, &key, &addresses, &update, app.deadline()).await;
+    let changed = batch_update::change(&app.node, &key, &addresses, &update, app.deadline()).await;
     let revision = changed.map_err(|invalid| match invalid {
         NamingError::Rejected { status, text, .. } => error_response(status, &text),
         NamingError::Failed(failure) => failed(&failure),

@@ -4,10 +4,10 @@ use quorate_core::content::ContentType;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::super::body::{BufferedBody, LARGE_BYTES, off_thread};
-use super::super::response::EarlyResponse;
 use super::bad_request;
-use crate::operations::validation::{SyntaxError, check_syntax};
+use crate::api::http::body::{BufferedBody, LARGE_BYTES, off_thread};
+use crate::api::http::response::EarlyResponse;
+use crate::domain::config::validation::{SyntaxError, check_syntax};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -14,24 +14,25 @@ use hyper::header::{HeaderMap, HeaderName};
 use hyper::http::request::Parts;
 use hyper::{Request, StatusCode};
 use quorate_core::key::GroupKey;
-use quorate_core::kind::gray::ClientLabels;
-use quorate_core::poll::{LongPoll, PollResult, PolledKey};
+use quorate_core::long_poll::{LongPoll, PollResult, PolledKey};
+use quorate_core::model::gray::ClientLabels;
 use quorate_core::watch::{ClientMd5, Notification};
 use tokio::time::{Instant, sleep};
 
-use super::super::client::Client;
-use super::super::long_poll::{self, ListenLine, write_changed};
-use super::super::response::{
+use super::super::listening_configs::{self, ListenLine, write_changed};
+use crate::api::http::nacos::param_check;
+use crate::api::http::request_context::Client;
+use crate::api::http::response::{
     EarlyResponse, JSON, Response, error_page, forbid_caching, invalid, malformed, respond,
     set_revision, value,
 };
-use super::super::{body, caller, check};
-use crate::access::{Allowed, Caller, Read, Resource};
-use crate::app::App;
-use crate::client_log::{self, PollLine};
-use crate::metrics::PollOutcome;
-use crate::operations::listen::{self, RegisteredPoll};
-use crate::text::pairs::{Form, FormParams};
+use crate::api::http::{body, client_address};
+use crate::api::state::App;
+use crate::auth::{Allowed, Caller, Read, Resource};
+use crate::codec::form::{Form, FormParams};
+use crate::domain::config::long_poll::{self, RegisteredPoll};
+use crate::telemetry::client_log::{self, PollLine};
+use crate::telemetry::metrics::PollOutcome;
 
 static TIMEOUT: HeaderName = HeaderName::from_static("long-pulling-timeout");
 static NO_HANG_UP: HeaderName = HeaderName::from_static("long-pulling-timeout-no-hangup");
@@ -102,8 +103,8 @@ where
     B: Body<Data = Bytes> + Unpin,
 {
     let start = Instant::now();
-    let labels = caller::labels(&parts.headers, client.peer, None);
-    let labels = labels.with_app(caller::app(&parts.headers).unwrap_or_default());
+    let labels = client_address::labels(&parts.headers, client.peer, None);
+    let labels = labels.with_app(client_address::app(&parts.headers).unwrap_or_default());
     let ip = client_log::is_enabled().then(|| labels.ip().to_owned());
     let buffered = match body::read(&app, body, parts.uri.path()).await {
         Ok(buffered) => buffered,
@@ -140,7 +141,8 @@ fn parse(
     if parameter.trim().is_empty() {
         return Err(invalid_listening_configs());
     }
-    let text = long_poll::decode_again(&parameter).map_err(|_| invalid_listening_configs())?;
+    let text =
+        listening_configs::decode_again(&parameter).map_err(|_| invalid_listening_configs())?;
     check_lines(&text, path)?;
     let (keys, invalid_keys, count) = keys(&text, limit)?;
     Ok(PollForm {
@@ -151,9 +153,9 @@ fn parse(
         timeout: headers
             .get(&TIMEOUT)
             .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()),
-        no_hang_up: caller::header(headers, &NO_HANG_UP)
+        no_hang_up: client_address::header(headers, &NO_HANG_UP)
             .is_some_and(|value| value.eq_ignore_ascii_case("true")),
-        version: version(caller::header(headers, &CLIENT_VERSION).unwrap_or("2.0.0")),
+        version: version(client_address::header(headers, &CLIENT_VERSION).unwrap_or("2.0.0")),
     })
 }
 
@@ -164,12 +166,12 @@ fn invalid_listening_configs() -> EarlyResponse {
 /// Runs the parameter check. As in Nacos, it parses all lines before validating any, and reports a
 /// syntax error as an error page.
 fn check_lines(text: &str, path: &str) -> Result<(), EarlyResponse> {
-    if long_poll::checked_lines(text).any(|line| line.is_err()) {
+    if listening_configs::checked_lines(text).any(|line| line.is_err()) {
         let status = StatusCode::INTERNAL_SERVER_ERROR;
         return Err(Box::new(error_page(status, "invalid probeModify", path)));
     }
-    for line in long_poll::checked_lines(text).flatten() {
-        check::listen_line(line.data_id, line.group, line.tenant.unwrap_or_default())?;
+    for line in listening_configs::checked_lines(text).flatten() {
+        param_check::listen_line(line.data_id, line.group, line.tenant.unwrap_or_default())?;
     }
     Ok(())
 }
@@ -179,7 +181,7 @@ fn keys(text: &str, limit: usize) -> Result<(Vec<PolledKey>, String, usize), Ear
     let mut keys: Vec<PolledKey> = Vec::new();
     let mut indexes: HashMap<GroupKey, usize> = HashMap::new();
     let (mut invalid_keys, mut invalid_count) = (String::new(), 0);
-    for line in long_poll::lines(text) {
+    for line in listening_configs::lines(text) {
         let line = line.map_err(|_| invalid_listening_configs())?;
         let md5 = ClientMd5::parse(line.md5);
         let tag = if line.tenant.trim().is_empty() { UNNAMED } else { NAMED };
@@ -241,7 +243,7 @@ fn decide(
     };
     let Some(timeout) = timeout else {
         app.metrics.record_poll(PollOutcome::Short);
-        let changed = listen::compare(store, &keys, labels);
+        let changed = long_poll::compare(store, &keys, labels);
         let changed: Vec<_> = changed.iter().filter_map(|index| keys.get(*index)).collect();
         return PollStep::Respond(Box::new(short(app, &changed, invalid_keys, version)));
     };
@@ -264,7 +266,7 @@ fn decide(
         PollStep::Respond(Box::new(unchanged(app)))
     };
     if !invalid_keys.is_empty() || no_hang_up {
-        let changed = listen::compare(store, &keys, labels);
+        let changed = long_poll::compare(store, &keys, labels);
         let changed: Vec<_> =
             changed.iter().filter_map(|index| keys.get(*index)).cloned().collect();
         if !changed.is_empty() || !invalid_keys.is_empty() {
@@ -275,7 +277,7 @@ fn decide(
         }
         return empty_now(PollOutcome::NoHangup);
     }
-    match listen::register(app.node.polls(), store, keys, labels) {
+    match long_poll::register(app.node.polls(), store, keys, labels) {
         RegisteredPoll::Changed(changed) => instant(&changed, invalid_keys),
         RegisteredPoll::Full => PollStep::Deny,
         RegisteredPoll::Closed => empty_now(PollOutcome::Closed),
@@ -302,7 +304,7 @@ fn hold_fixed(
 ) -> PollStep {
     // Register without keys, because changes are ignored until the interval ends.
     let none = Allowed::unchecked(Vec::new());
-    match listen::register(app.node.polls(), app.node.store(), none, &ClientLabels::default()) {
+    match long_poll::register(app.node.polls(), app.node.store(), none, &ClientLabels::default()) {
         RegisteredPoll::Held(poll) => {
             let fixed = Some(Box::new(fixed));
             let deadline = Instant::now() + interval.min(MAX_HOLD);
@@ -378,7 +380,7 @@ fn timed_out(
         log_line.line.fixed(log_line.start.elapsed());
     }
     let FixedPoll { keys, invalid_keys, labels } = *fixed;
-    let changed = listen::compare(app.node.store(), &keys, &labels);
+    let changed = long_poll::compare(app.node.store(), &keys, &labels);
     let changed = changed.iter().filter_map(|index| keys.get(*index));
     let changed: Vec<_> =
         changed.filter(|polled| app.auth.can_still_read(caller, &polled.key)).cloned().collect();

@@ -10,20 +10,20 @@ use hyper::header::HeaderMap;
 use hyper::http::request::Parts;
 use quorate_core::key::GroupKey;
 
-use super::super::body::{self, BufferedBody};
-use super::super::client::Client;
-use super::super::options::{self, InvalidOption, PublishOptions};
-use super::super::response::{
+use super::super::publish_options::{self, InvalidOption, PublishOptions};
+use super::{done, failure_response, optional, required, write_source};
+use crate::api::http::body::{self, BufferedBody};
+use crate::api::http::client_address;
+use crate::api::http::nacos::param_check;
+use crate::api::http::request_context::Client;
+use crate::api::http::response::{
     EarlyResponse, JSON, Response, invalid, json, malformed, set_revision,
 };
-use super::super::{caller, check};
-use super::{done, failure_response, optional, required, write_source};
-use crate::app::App;
-use crate::client_log::{self, PersistLine, RequestLine};
-use crate::clock;
-use crate::operations::config::{self, PublishRequest};
-use crate::operations::dry_run;
-use crate::text::pairs::{Form, FormParams};
+use crate::api::state::App;
+use crate::codec::form::{Form, FormParams};
+use crate::domain::config::{self, PublishRequest, dry_run};
+use crate::platform::clock;
+use crate::telemetry::client_log::{self, PersistLine, RequestLine};
 
 /// A parsed publish request, and the namespace as the client sent it.
 pub(super) struct PublishForm {
@@ -40,7 +40,7 @@ pub(crate) async fn publish(
     buffered: BufferedBody,
 ) -> Response {
     let start = Instant::now();
-    let requester = caller::app(&parts.headers).map(str::to_owned);
+    let requester = client_address::app(&parts.headers).map(str::to_owned);
     // The body is dropped after parsing, but its reservation is held until the publish completes.
     let large = buffered.bytes.len() > body::LARGE_BYTES;
     let decoded = body::off_thread(large, move || {
@@ -79,7 +79,7 @@ pub(crate) async fn publish(
                 PersistLine { self_ip, key, tenant, app: requester, at_ms }.published(md5);
             }
             let mut response = done(reply.revision);
-            options::add_delivery_headers(response.headers_mut(), delivery);
+            publish_options::add_delivery_headers(response.headers_mut(), delivery);
             response
         }
     }
@@ -93,17 +93,17 @@ pub(super) fn read(
     client: &Client,
 ) -> Result<PublishForm, EarlyResponse> {
     let params = FormParams::parse(query, form).map_err(malformed)?;
-    check::parameters(&params)?;
+    param_check::parameters(&params)?;
     let data_id = required(&params, "dataId", path)?;
     let group = required(&params, "group", path)?;
     let tenant = optional(&params, "tenant")?.unwrap_or_default();
     let content = required(&params, "content", path)?;
-    let key = check::key(&tenant, &data_id, &group)?;
-    check::content(&content)?;
-    let tag = check::tag(optional(&params, "tag")?)?;
-    let (rule, expected) = options::conditions(headers, tag.as_deref());
+    let key = param_check::key(&tenant, &data_id, &group)?;
+    param_check::content(&content)?;
+    let tag = param_check::tag(optional(&params, "tag")?)?;
+    let (rule, expected) = publish_options::conditions(headers, tag.as_deref());
     let (content_type, metadata) =
-        options::read_metadata(&params, "config_tags").map_err(malformed)?;
+        publish_options::read_metadata(&params, "config_tags").map_err(malformed)?;
     let content = into_exact_bytes(content);
     let key = client.caller.authorize(key)?;
     let request = PublishRequest {

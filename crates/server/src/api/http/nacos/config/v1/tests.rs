@@ -9,9 +9,9 @@ use quorate_core::content::Md5;
 use quorate_core::store::Store;
 use quorate_core::time::Timestamp;
 
-use super::super::response::tests::response_parts;
 use super::*;
-use crate::access::Caller;
+use crate::api::http::response::tests::response_parts;
+use crate::auth::Caller;
 
 const PATH: &str = "/nacos/v1/cs/configs";
 

@@ -3,8 +3,8 @@
 
 use http_body_util::Full;
 
-use super::super::super::response::tests::response_parts;
 use super::*;
+use crate::api::http::response::tests::response_parts;
 
 const PATH: &str = "/nacos/v1/cs/configs/listener";
 

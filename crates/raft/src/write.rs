@@ -1,0 +1,11 @@
+//! The write path.
+//!
+//! - [`propose`]: submits a command and waits for its result.
+//! - [`pending`]: tracks this node's proposals until they are applied.
+//! - [`forward`]: sends proposals from a follower to the leader.
+//! - [`batch`]: queues proposals on the leader and appends them in batches.
+
+pub(crate) mod batch;
+pub(crate) mod forward;
+pub(crate) mod pending;
+mod propose;

@@ -1,0 +1,12 @@
+//! The protocol servers. A handler parses a request, calls [`crate::domain`] and formats the result.
+//!
+//! - [`http`], [`grpc`], [`dns`]: one module for each protocol.
+//! - [`state`]: the state that all handlers share.
+//! - [`params`], [`rate_limit`]: parameter checks and rate limits.
+
+pub(crate) mod dns;
+pub(crate) mod grpc;
+pub(crate) mod http;
+pub(crate) mod params;
+mod rate_limit;
+pub(crate) mod state;

@@ -1,0 +1,20 @@
+//! Handlers of the Nacos-compatible HTTP API.
+//!
+//! - [`config`], [`naming`]: configurations and service discovery.
+//! - [`admin`]: administration of configurations and namespaces.
+//! - [`login`], [`users`]: logins, users, roles and permissions.
+//! - [`cluster_nodes`], [`legacy_raft`], [`raft_ops`]: cluster status and Raft operations.
+//! - [`prometheus_sd`]: service discovery for Prometheus.
+//! - [`param_check`], [`envelope`]: the generic parameter check and the response formats.
+
+pub(super) mod admin;
+pub(super) mod cluster_nodes;
+pub(super) mod config;
+pub(super) mod envelope;
+pub(super) mod legacy_raft;
+pub(super) mod login;
+pub(super) mod naming;
+mod param_check;
+pub(super) mod prometheus_sd;
+pub(super) mod raft_ops;
+pub(super) mod users;

@@ -1,0 +1,14 @@
+//! Handlers of Quorate's own HTTP API, `/quorate/v1`.
+//!
+//! - [`queries`]: read-only queries for the console and the CLI.
+//! - [`changes`], [`locks`]: atomic changes, rollback and locks.
+//! - [`access`], [`oidc_login`], [`audit`]: access control, OIDC login and the audit log.
+//! - [`cluster`]: status, membership and backups.
+
+pub(super) mod access;
+pub(super) mod audit;
+pub(super) mod changes;
+pub(super) mod cluster;
+pub(super) mod locks;
+pub(crate) mod oidc_login;
+pub(super) mod queries;

@@ -1,0 +1,16 @@
+//! Administration of access control. [`crate::auth`] enforces the result.
+//!
+//! - [`users`], [`issuers`], [`mode`]: users, roles, tokens, OIDC providers and the auth mode.
+//! - [`transaction`], [`audit`]: commit a change with its audit record, and query the audit log.
+//! - [`import`], [`warnings`]: import from Nacos, and warnings about likely mistakes.
+//! - [`oidc_refresh`], [`maintenance`]: background tasks.
+
+pub(crate) mod audit;
+pub(crate) mod import;
+pub(crate) mod issuers;
+pub(crate) mod maintenance;
+pub(crate) mod mode;
+pub(crate) mod oidc_refresh;
+pub(crate) mod transaction;
+pub(crate) mod users;
+pub(crate) mod warnings;

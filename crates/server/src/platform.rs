@@ -1,0 +1,13 @@
+//! Access to the operating system and the network.
+//!
+//! - [`tls`]: certificates, keys and their verification.
+//! - [`http_client`]: outbound HTTP requests.
+//! - [`clock`], [`cpu_stats`]: wall-clock time and CPU usage.
+//! - [`fd_limit`], [`memory_budget`]: limits on file descriptors and buffered bytes.
+
+pub(crate) mod clock;
+pub(crate) mod cpu_stats;
+pub(crate) mod fd_limit;
+pub(crate) mod http_client;
+pub(crate) mod memory_budget;
+pub(crate) mod tls;

@@ -1,0 +1,17 @@
+//! Tests of authentication, authorization and the audit log.
+
+mod access_changes;
+mod audit;
+pub(crate) mod authorization;
+mod cli_input;
+mod information_disclosure;
+mod login_limits;
+mod nacos_import;
+mod oidc_login;
+mod oidc_providers;
+pub(crate) mod oidc_tokens;
+mod permission_scope;
+mod revocation;
+mod route_coverage;
+mod secret_leaks;
+mod tenant_isolation;

@@ -1,0 +1,6 @@
+//! Tests of configuration history, listeners and long polls.
+
+mod history;
+mod listener_reconnect;
+mod listeners;
+pub(crate) mod long_poll;

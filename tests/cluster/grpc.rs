@@ -1,0 +1,4 @@
+//! Tests of gRPC connections and configuration clients.
+
+mod config_client;
+mod fuzzy_watch_and_connections;

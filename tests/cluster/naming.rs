@@ -1,0 +1,7 @@
+//! Tests of service discovery over HTTP, gRPC, UDP and DNS.
+
+pub(crate) mod dns;
+mod http_instances;
+mod prometheus_sd;
+mod service_discovery;
+mod udp_push;

@@ -1,0 +1,22 @@
+//! Tests of consensus: bootstrap, elections, failover, membership, reads, locks and upgrades.
+
+mod bootstrap;
+mod cluster_conflict;
+pub(crate) mod cluster_secret;
+mod election;
+mod endurance;
+mod failover;
+mod give_up_data;
+mod leader_transfer;
+mod leader_transfer_duplicates;
+mod lock_expiry;
+mod locks;
+mod membership;
+mod network_latency;
+mod node_identity;
+mod peer_certificates;
+mod peer_errors;
+mod read_consistency;
+pub(crate) mod snapshot_catch_up;
+mod snapshots;
+mod upgrade;

@@ -1,0 +1,9 @@
+//! Tests of data on disk: crash recovery, corruption, disk faults, backup and restore.
+
+mod backup;
+pub(crate) mod corruption;
+mod crash_recovery;
+pub(crate) mod disk_faults;
+mod fd_exhaustion;
+mod file_modes;
+mod restore_revision;

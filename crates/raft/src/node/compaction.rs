@@ -42,7 +42,7 @@ pub(crate) struct Maintenance {
     appended_at_last_snapshot: u64,
     last_attempt: Instant,
     /// Counts toward the first snapshot of this process.
-    backlog: Backlog,
+    backlog: CompactionBacklog,
     retry_delay: Duration,
     rebuilt_at: Option<Instant>,
 }
@@ -50,14 +50,14 @@ pub(crate) struct Maintenance {
 /// Progress that earlier processes made toward the next snapshot. Without it, a node that restarts
 /// often would never take a snapshot or purge its log.
 #[derive(Debug, Default)]
-struct Backlog {
+struct CompactionBacklog {
     /// Size of the log entries that follow the newest snapshot.
     bytes: u64,
     /// Age of the newest snapshot, or of the log if there is no snapshot.
     age: Duration,
 }
 
-impl Backlog {
+impl CompactionBacklog {
     fn read(inner: &NodeState, data_dir: &Path) -> Self {
         let newest = inner.replica.snapshots.current();
         let covered = newest.as_ref().and_then(|newest| newest.meta.last_log_id);
@@ -79,7 +79,7 @@ impl Backlog {
 impl Maintenance {
     pub(crate) fn new(inner: Arc<NodeState>, settings: &NodeSettings) -> Self {
         let appended_at_last_snapshot = inner.log.metrics().appended_bytes.get();
-        let backlog = Backlog::read(&inner, &settings.data_dir);
+        let backlog = CompactionBacklog::read(&inner, &settings.data_dir);
         Self {
             inner,
             threshold_bytes: settings.snapshot_threshold_bytes,
@@ -135,7 +135,7 @@ impl Maintenance {
         } else if !is_due {
             return;
         }
-        (self.appended_at_last_snapshot, self.backlog) = (appended, Backlog::default());
+        (self.appended_at_last_snapshot, self.backlog) = (appended, CompactionBacklog::default());
         self.last_attempt = Instant::now();
         if let Err(error) = self.inner.take_snapshot().await {
             tracing::error!(%error, "failed to build a snapshot; keeping the previous one");

@@ -57,14 +57,14 @@ pub(in crate::store) struct FileRecord {
 }
 
 /// The header that precedes a row.
-struct RecordHeader {
+struct HistoryRecordHeader {
     crc: u32,
     length: u32,
     index: u64,
     id: u64,
 }
 
-impl RecordHeader {
+impl HistoryRecordHeader {
     fn decode(header: [u8; HEADER_BYTES]) -> Self {
         let [c0, c1, c2, c3, l0, l1, l2, l3, rest @ ..] = header;
         let [i0, i1, i2, i3, i4, i5, i6, i7, id @ ..] = rest;
@@ -91,7 +91,8 @@ impl FileRecord {
 
     /// Decodes a record. Returns `None` if its length or checksum is wrong.
     pub(in crate::store) fn decode(record: &Bytes) -> Option<Self> {
-        let RecordHeader { crc, length, index, id } = RecordHeader::decode(*record.first_chunk()?);
+        let HistoryRecordHeader { crc, length, index, id } =
+            HistoryRecordHeader::decode(*record.first_chunk()?);
         let (_, covered) = record.split_at_checked(4)?;
         let is_complete =
             record.len() == HEADER_BYTES + length as usize && crc == crc32c::crc32c(covered);
@@ -143,7 +144,7 @@ impl RecordReader {
         if self.offset < MAGIC_BYTES || !is_complete(self.source.read_exact(&mut header))? {
             return Ok(None);
         }
-        let RecordHeader { length, index, .. } = RecordHeader::decode(header);
+        let HistoryRecordHeader { length, index, .. } = HistoryRecordHeader::decode(header);
         if length > MAX_ROW_BYTES || Some(index) > self.applied {
             return Ok(None);
         }

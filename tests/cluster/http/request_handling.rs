@@ -12,7 +12,10 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Endpoint;
 use tonic_prost::ProstCodec;
 
-use crate::harness::{Cluster, Key, quorate};
+use crate::auth::authorization::{AuthCluster, config_path};
+use crate::harness::{
+    Cluster, GrpcClient, Key, Options, READY_TIMEOUT, TestResponse, payload, wait_until, within,
+};
 
 const CROSS_SITE_ORIGIN: (&str, &str) = ("Origin", "http://other.example");
 

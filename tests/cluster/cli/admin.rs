@@ -284,6 +284,10 @@ async fn denial_names_user_action_and_resource() {
         quorate_with(&words, &[("QUORATE_TOKEN", guarded.token("dev"))], "").await.expect_failure();
     let expected = r#"user "dev" does not have read permission on config "prod:orders:app.yml""#;
     assert!(error.contains(expected), "{error}");
+    let words = ["config", "publish", words[2], "--server", words[4]];
+    let token = [("QUORATE_TOKEN", guarded.token("dev"))];
+    let error = quorate_with(&words, &token, "a: 1").await.expect_failure();
+    assert!(error.contains(&expected.replace("read", "write")), "{error}");
 }
 
 #[tokio::test]

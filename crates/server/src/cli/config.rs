@@ -109,6 +109,24 @@ impl CommandContext {
         Ok(CurrentConfig(details))
     }
 
+    /// Reads a configuration that the command is about to change. If the user may neither read nor
+    /// write it, the error names the write permission, because that is what the user attempted.
+    pub(super) async fn fetch_for_write(
+        &self,
+        name: &ResourceName,
+    ) -> Result<CurrentConfig, String> {
+        let error = match self.fetch_current(name).await {
+            Err(error) if error.starts_with("permission denied") => error,
+            result => return result,
+        };
+        let form = format!("{}&content=probe", name.v3_query("dataId"));
+        let dry_run = self.server.post_form("/v3/console/cs/config?dry-run=true", form).await?;
+        if dry_run.status == 403 {
+            parse_response(&dry_run)?;
+        }
+        Err(format!("{error}. This command reads the configuration before it changes it"))
+    }
+
     pub(super) async fn fetch_existing(
         &self,
         name: &ResourceName,

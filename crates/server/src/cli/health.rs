@@ -115,6 +115,7 @@ async fn check(node: &ServerEndpoint, tls: Option<ClientConfig>, timeout: Durati
     let error = match response.as_ref().map(|response| response.status().as_u16()) {
         Ok(200) => None,
         Ok(404) => Some("HTTP status 404 (check the path in the server URL)".to_owned()),
+        Ok(500) => Some("HTTP status 500 (the node has no leader or has not caught up)".to_owned()),
         Ok(status) => Some(format!("HTTP status {status}")),
         Err(HttpError::Timeout(_)) => Some("timed out".to_owned()),
         Err(error @ HttpError::Connect(_)) => {
@@ -228,7 +229,9 @@ mod tests {
             ),
             (
                 &["HTTP/1.1 500 \r\nQuorate-Problem: x\r\n\r\n"],
-                Err("AT: HTTP status 500\nproblem: x"),
+                Err(
+                    "AT: HTTP status 500 (the node has no leader or has not caught up)\nproblem: x",
+                ),
             ),
             (
                 &["SSH-2.0-OpenSSH_9"],

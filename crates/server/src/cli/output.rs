@@ -201,7 +201,7 @@ mod tests {
              "matchingIndex": 7, "waits": "becomes a voter after catching up"},
         ]}));
         assert!(shown.contains("learner  yes        7    2"), "{shown}");
-        assert!(shown.contains("learner a: votes once"), "{shown}");
+        assert!(shown.contains("learner a: becomes a voter after catching up"), "{shown}");
     }
 
     #[test]

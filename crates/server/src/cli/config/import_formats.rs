@@ -129,6 +129,11 @@ impl ExportFile<'_> {
 
     fn publish_hint(&self) -> String {
         let (name, path) = (self.file_name(), self.path.display());
+        if has_extension(self.path, "sql") {
+            return format!(
+                "For a Nacos database dump, run `quorate migrate copy --tables {path}`"
+            );
+        }
         format!(
             "To store the file as one configuration, run `quorate config publish {name} {path}`"
         )

@@ -35,7 +35,7 @@ impl PublishTask {
         let name = ctx.name(&name)?;
         let content = text_file::read_content(&source.file, source.encoding.as_deref())?;
         check_content(&name, &content)?;
-        let current = ctx.fetch_current(&name).await?;
+        let current = ctx.fetch_for_write(&name).await?;
         if must_be_new && current.content().is_some() {
             return Err(format!(
                 "{name} already exists: use `quorate config publish` to replace it"

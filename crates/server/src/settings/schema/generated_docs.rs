@@ -26,6 +26,7 @@ opens a port. Restart a node to apply a change, unless the description says that
 - **Durations** are in seconds, or have the unit `ms`, `s`, `m`, `h` or `d`.
 - **Addresses** have an IPv4 address, an IPv6 address in brackets, or a host name. Port 0 selects a free port, which
   the node writes to `ports.json` in the data directory.
+- **Booleans** need `=` when you pass a value to the flag: `--param-check=false`.
 - **Paths** are relative to the working directory.
 
 The last column names the closest Nacos property. Its unit and format can differ.

@@ -340,7 +340,10 @@ async fn overwrite_keeps_metadata_that_the_archive_omits() {
 async fn import_accepts_archive_repacked_on_another_system() {
     let cluster = Cluster::start_standalone(&Options::default()).await;
     let client = cluster.client(0);
-    let archive = zip_entries(&[("export\\G\\a", "1"), ("__MACOSX/._export", "resource fork")]);
+    let archive = zip_entries(&[
+        ("nacos_config_export_1\\G\\a", "1"),
+        ("__MACOSX/._export", "resource fork"),
+    ]);
     let response = body(&upload(client.address(), V1, Some(&archive)).await);
     let expected = json!({"succCount": 1, "skipCount": 0, "unrecognizedCount": 1,
         "unrecognizedData": [{"itemName": "__MACOSX/._export"}]});

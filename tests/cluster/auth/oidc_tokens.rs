@@ -281,7 +281,7 @@ async fn oidc_token_is_accepted_only_when_valid() {
     for _ in 0..5 {
         let (status, text) =
             get_with_bearer(&auth_cluster, &Signer::ec("third").sign(&claims), &path).await;
-        assert!(status == 503 && text.contains("issuer"), "{status} {text}");
+        assert!(status == 503 && text.contains("identity provider"), "{status} {text}");
     }
     assert_eq!(
         issuer.jwks_fetches.load(Ordering::SeqCst),

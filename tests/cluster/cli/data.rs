@@ -239,7 +239,7 @@ async fn service_register_warns_about_ephemeral_instance() {
     .await;
     let cli = Cli::new(&cluster);
     let line = "service register web [::1]:80 --ephemeral";
-    cli.fails(line, "--context-path").await;
+    Cli::check(&cli.run(line, "").await, 0, "the CLI sends no heartbeats");
     let printed = cli.run(&format!("{line} --context-path ctx/"), "").await;
     Cli::check(&printed, 0, "the CLI sends no heartbeats");
     assert_eq!(cli.json("service show web").await[0]["isEphemeral"], true);

@@ -44,8 +44,7 @@ pub(crate) const IP: ParamRule = ParamRule {
     allowed: "all characters except whitespace, control characters and Chinese characters",
 };
 
-const PLAIN: &str =
-    "letters, digits, _ - . and : (non-ASCII letters require the setting param_check = false)";
+const PLAIN: &str = "letters, digits, _ - . and :";
 
 /// Returns the valid characters for an "illegal characters" error. The Nacos text omits them, and
 /// must stay unchanged because clients may compare it.
@@ -65,6 +64,10 @@ pub(crate) fn allowed(message: &str) -> Option<&'static str> {
 /// Appends the valid characters to an error, for responses whose text is not fixed by Nacos.
 pub(crate) fn with_valid_characters(message: String) -> String {
     match allowed(&message) {
+        Some(PLAIN) if ASCII_NAMES_ONLY.load(Ordering::Relaxed) => format!(
+            "{message} Valid characters: {PLAIN} (non-ASCII letters require the setting \
+             param_check = false)."
+        ),
         Some(allowed) => format!("{message} Valid characters: {allowed}."),
         None => message,
     }

@@ -147,6 +147,7 @@ enum ClientCredentials {
 pub(super) struct IssuedToken {
     pub(super) access_token: String,
     /// The token's lifetime in seconds.
+    #[serde(default)]
     pub(super) token_ttl: u64,
 }
 

@@ -11,7 +11,10 @@ fn invocations(line: &str) -> Vec<Vec<String>> {
     let quoted = Regex::new(r#"'[^']*'|"[^"]*""#).unwrap();
     let line = quoted.replace_all(line, "VALUE");
     let invocation = Regex::new(r"(?:^|\| |\$\(|&& |sudo |=\S+ )quorate ([^|;&<>#)]*)").unwrap();
-    let words = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+    // An unquoted variable can expand to any number of arguments, so it cannot be checked.
+    let words = |text: &str| {
+        text.split_whitespace().filter(|word| !word.starts_with('$')).map(str::to_owned).collect()
+    };
     invocation.captures_iter(&line).map(|found| words(&found[1])).collect()
 }
 

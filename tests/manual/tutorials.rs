@@ -43,6 +43,9 @@ fn script(page: &Page) -> String {
             assert!(!is_script || repository_root().join(&line).exists(), "{line} is missing");
         } else if line.starts_with("quorate serve") {
             script.push_str(&format!("start_node {line}\n"));
+        } else if line.starts_with("quorate config diff") {
+            // Like diff(1), the command exits with 1 when it finds a difference.
+            script.push_str(&format!("{line} || [ $? = 1 ]\n"));
         } else if line.starts_with("quorate user ") {
             script.push_str(&format!("echo correct-horse-battery | {line}\n"));
         } else {

@@ -141,7 +141,13 @@ pub(crate) fn parse_response(bytes: &[u8]) -> anyhow::Result<Option<ParsedRespon
         }
         if name.eq_ignore_ascii_case(b"transfer-encoding") {
             let length = chunked_length(body)?;
-            return Ok(length.map(|length| ParsedResponse { status, body: 0..0, length }));
+            // Nacos sends short bodies as one chunk, which can be returned like an unchunked body.
+            let start = head.len() + find(body, b"\r\n").map_or(0, |end| end + 2);
+            let is_one_chunk = |length| bytes.get(start + length..) == Some(b"\r\n0\r\n\r\n");
+            return Ok(length.map(|length| {
+                let body = if is_one_chunk(length) { start..start + length } else { 0..0 };
+                ParsedResponse { status, body, length }
+            }));
         }
     }
     if status == 204 {

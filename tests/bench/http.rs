@@ -114,7 +114,7 @@ fn hex_md5(content: &str) -> String {
 /// The status of a response and the position of its body in the read buffer.
 pub(crate) struct ParsedResponse {
     pub(crate) status: u16,
-    /// Empty for a chunked response, which the benchmark does not reassemble.
+    /// Empty for a response with several chunks, which the benchmark does not reassemble.
     pub(crate) body: Range<usize>,
     /// Content length in bytes, also for a chunked response.
     pub(crate) length: usize,

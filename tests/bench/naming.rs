@@ -159,7 +159,7 @@ impl Fleet for NamingFleet {
         for index in indices {
             let address = *self.nodes.get(index % self.nodes.len().max(1)).context("no node")?;
             let transport = if self.workload == NamingWorkload::RegisterGrpc {
-                Transport::Grpc(GrpcClient::set_up(address).await?)
+                Transport::Grpc(GrpcClient::connect_naming(address).await?)
             } else {
                 let mut connection = Connection::new(address);
                 connection.open().await?;
@@ -311,7 +311,7 @@ async fn subscribe(
 ) -> anyhow::Result<()> {
     let mut listening = JoinSet::new();
     for _ in 0..count {
-        let mut client = GrpcClient::set_up(address).await?;
+        let mut client = GrpcClient::connect_naming(address).await?;
         client.subscribe("reach").await?;
         progress.ready.fetch_add(1, Ordering::AcqRel);
         listening.spawn(listen(client, Arc::clone(progress)));
@@ -345,7 +345,7 @@ fn register_all(address: SocketAddr, progress: &SubscriberProgress) -> anyhow::R
     };
     wait_for_all("all clients to subscribe", &progress.ready)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let mut publisher = runtime.block_on(GrpcClient::set_up(address))?;
+    let mut publisher = runtime.block_on(GrpcClient::connect_naming(address))?;
     let mut times = Vec::new();
     for port in 1..=REGISTRATIONS {
         // Wait longer than any window in which a server batches changes.

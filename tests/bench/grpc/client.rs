@@ -93,11 +93,20 @@ struct Host {
 }
 
 impl GrpcClient {
-    /// Connects and sends the connection setup request.
+    /// Opens a connection for config requests.
     pub(crate) async fn set_up(address: SocketAddr) -> anyhow::Result<Self> {
+        Self::connect_module(address, "config").await
+    }
+
+    /// Opens a connection for naming requests. Nacos rejects them on a config connection.
+    pub(crate) async fn connect_naming(address: SocketAddr) -> anyhow::Result<Self> {
+        Self::connect_module(address, "naming").await
+    }
+
+    async fn connect_module(address: SocketAddr, module: &str) -> anyhow::Result<Self> {
         let setup = r#"{"clientVersion":"Bench:v1","abilityTable":{},
-            "labels":{"source":"sdk","module":"config","AppName":"bench"}}"#;
-        let setup = message("ConnectionSetupRequest", setup.to_owned(), "");
+            "labels":{"source":"sdk","module":"MODULE","AppName":"bench"}}"#;
+        let setup = message("ConnectionSetupRequest", setup.replace("MODULE", module), "");
         for _ in 0..MAX_SETUP_ATTEMPTS {
             let connection = RawConnection::open(address, &setup).await?;
             let mut client = Self { connection, token: String::new() };

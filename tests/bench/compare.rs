@@ -61,6 +61,9 @@ fn against_nacos(options: &Options, results: &mut Results) -> anyhow::Result<()>
     }
 
     let mut throughput = |workload: &str, measure: &dyn Fn(&Cluster) -> anyhow::Result<Window>| {
+        if !options.includes_workload(workload) {
+            return;
+        }
         report::progress(workload);
         // These rounds are discarded. They let the JVM compile the code that this workload runs.
         measure_in_turn(&mut servers, options, measure);
@@ -75,6 +78,9 @@ fn against_nacos(options: &Options, results: &mut Results) -> anyhow::Result<()>
     });
 
     let mut latency = |workload: &str, measure: &dyn Fn(&Cluster) -> anyhow::Result<Vec<f64>>| {
+        if !options.includes_workload(workload) {
+            return;
+        }
         report::progress(workload);
         let mut medians = Vec::new();
         for server in &servers {
@@ -99,6 +105,9 @@ fn against_etcd(options: &Options, results: &mut Results) {
     for &clients in &options.clients {
         let noun = if clients == 1 { "client" } else { "clients" };
         let workload = format!("Publish to three nodes, {clients} {noun}");
+        if !options.includes_workload(&workload) {
+            continue;
+        }
         report::progress(&workload);
         let plan = options.plan(clients, None);
         let measure =

@@ -312,7 +312,11 @@ async fn subscribe(
     let mut listening = JoinSet::new();
     for _ in 0..count {
         let mut client = GrpcClient::connect_naming(address).await?;
-        client.subscribe("reach").await?;
+        // Nacos can accept a connection shortly before its naming module knows the client.
+        if client.subscribe("reach").await.is_err() {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            client.subscribe("reach").await?;
+        }
         progress.ready.fetch_add(1, Ordering::AcqRel);
         listening.spawn(listen(client, Arc::clone(progress)));
     }

@@ -61,7 +61,7 @@ pub(crate) struct Options {
     /// Number of windows per system and workload. The median is printed.
     #[arg(long, default_value_t = 3)]
     pub(crate) rounds: usize,
-    /// For `grpc`, `naming` and `rights`: run only the workloads whose name contains this text,
+    /// For `compare`, `grpc`, `naming` and `rights`: run only the workloads whose name contains this text,
     /// such as "register, gRPC". "fan-out", "listeners", "reach" and "memory" select the additional
     /// tables.
     #[arg(long)]

@@ -2,7 +2,7 @@
 //! restart them.
 //!
 //! The tests are grouped by subject: [`raft`], [`storage`], [`auth`], [`config`], [`naming`], [`http`],
-//! [`grpc`], [`cli`] and [`node`].
+//! [`grpc`], [`cli`], [`node`] and [`released`].
 
 #![cfg(test)]
 
@@ -17,4 +17,5 @@ mod http;
 mod naming;
 mod node;
 mod raft;
+mod released;
 mod storage;

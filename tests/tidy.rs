@@ -130,8 +130,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Maximum lines in a source file whose header gives no `Long file:` reason. Comment lines are not
-/// counted, so that the limit never discourages a clear explanation.
+/// Maximum lines in a source file whose header gives no `Long file:` reason.
 const MAX_FILE_LINES: usize = 500;
 
 fn root() -> PathBuf {
@@ -204,7 +203,7 @@ fn assert_none(what: &str, findings: &[String]) {
 #[test]
 fn source_files_stay_within_line_limit() {
     let long = |file: &File| {
-        let lines = file.text.lines().filter(|line| !line.trim_start().starts_with("//")).count();
+        let lines = file.text.lines().count();
         let excused = file.text.lines().take(20).any(|line| line.contains("Long file:"));
         (lines > MAX_FILE_LINES && !excused).then(|| format!("{}: {lines} lines", file.path))
     };

@@ -1,6 +1,9 @@
 //! The transport between nodes. Entries, control traffic (heartbeats and votes) and bulk data use
 //! separate connections.
 //!
+//! Long file: it holds the whole openraft network implementation, whose calls share their
+//! connection state.
+//!
 //! Each call carries the cluster secret and the node IDs of both ends. The receiver rejects a
 //! mismatch, so that a node that took over an address is never mistaken for its predecessor.
 //! [`service`] is the receiving side.

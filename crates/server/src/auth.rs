@@ -3,6 +3,8 @@
 //! Operations accept only the result ([`Allowed`]), so the check cannot be bypassed. The check
 //! applies to the key that is read or written, never to the raw request.
 //!
+//! Long file: authentication and the session cache must agree on when a credential becomes invalid.
+//!
 //! Users, roles and tokens are replicated KV entries. Any write to them invalidates the session
 //! cache, so a request that arrives after a change is applied is authorized against that change.
 //!
@@ -114,7 +116,7 @@ pub(crate) struct AuthSettings {
 pub(crate) enum AuthState {
     /// All requests are allowed.
     Off,
-    /// The mode is not set yet. Clients are told to retry.
+    /// The mode is not set yet. Clients receive a retryable error.
     Pending,
     /// All requests are allowed, and those that `Enforcing` would deny are recorded.
     Observing,
@@ -344,7 +346,7 @@ impl Auth {
         })
     }
 
-    /// Returns the cached session for a key, or creates it with `make`. The flag tells whether the
+    /// Returns the cached session for a key, or creates it with `make`. The flag indicates whether the
     /// key is a client's token. The cache is valid until the access records change.
     fn cached_session(
         &self,

@@ -1,5 +1,7 @@
 //! Authentication and authorization with access control enforced, and the shared fixture for such
 //! tests.
+//!
+//! Long file: it holds both the fixture and the basic tests of it.
 
 use std::net::Ipv4Addr;
 

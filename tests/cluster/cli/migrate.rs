@@ -1,5 +1,7 @@
 //! `quorate migrate`. A Quorate node stands in for Nacos 3.x, or, behind a proxy that passes only API v1, for
 //! Nacos 2.x.
+//!
+//! Long file: it holds both the migration fixture and the end-to-end tests.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -1,6 +1,8 @@
 //! Tests of long polls: completion, cleanup, and the race between registering and comparing. The
 //! index itself is tested in `watch/tests.rs`.
 //!
+//! Long file: all of these tests share one fixture.
+//!
 //! In tests that start paused, `sleep` only advances the simulated clock.
 
 use std::collections::BTreeMap;

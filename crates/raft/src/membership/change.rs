@@ -1,5 +1,7 @@
 //! Membership changes and leadership transfers. The leader validates and executes them one at a
 //! time.
+//!
+//! Long file: all changes share one sequence of validation and execution.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

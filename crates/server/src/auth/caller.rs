@@ -1,4 +1,6 @@
 //! The caller of a request, and the authorization checks on it.
+//!
+//! Long file: the checks are kept together so that they can be audited in one place.
 
 use std::collections::BTreeSet;
 use std::fmt;

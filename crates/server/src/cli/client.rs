@@ -1,4 +1,6 @@
 //! The CLI's API client: authenticates requests and fails over between the nodes of a cluster.
+//!
+//! Long file: credential renewal, failover and context path detection share one retry path.
 
 pub(super) mod args;
 pub(super) mod denial;

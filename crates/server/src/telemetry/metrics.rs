@@ -1,4 +1,6 @@
 //! The server's Prometheus metrics. The raft crate adds its own to the same registry.
+//!
+//! Long file: it is the single list of metric names and labels.
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;

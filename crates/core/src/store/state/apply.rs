@@ -1,5 +1,7 @@
 //! Applies commands to the state. Apply is deterministic and never fails: it uses no clock or
 //! randomness, and reports a rejection in the reply.
+//!
+//! Long file: every state transition is here, so that determinism can be reviewed in one place.
 
 use std::sync::Arc;
 

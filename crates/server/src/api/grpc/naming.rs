@@ -1,5 +1,7 @@
 //! Naming requests over gRPC. Each handler parses the fields, calls a domain operation, and renders
 //! the response. A connection's registrations and subscriptions end when it closes.
+//!
+//! Long file: the naming handlers share their field parsing.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};

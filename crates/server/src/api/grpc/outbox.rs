@@ -2,6 +2,8 @@
 //! at most one notification in flight. Unacknowledged notifications are retried with increasing
 //! delays.
 //!
+//! Long file: queueing, acknowledgment and retry form one state machine.
+//!
 //! An acknowledgment does not prove that the client acted: the Go, Python and C# SDKs drop a
 //! notification that arrives while they listen or read. A client that neither listens to the key
 //! again nor reads it is notified again.

@@ -388,7 +388,7 @@ async fn issuer_add_validates_claims_and_roles() {
     assert!(add(&issuer.url, &twice).await.expect_failure().contains("one pattern"));
     add(&issuer.url, &both).await.expect_success();
     assert!(add(&issuer.url, &both).await.expect_failure().contains("already"));
-    // Who gets the role again later does not come in by what was said of the old one.
+    // A role that is created again must not inherit the mappings of the deleted role.
     admin_ok(&auth_cluster.cluster, &["role", "remove", "developer"]).await;
     let listed = admin_ok(&auth_cluster.cluster, &["issuer", "--json", "list"]).await;
     let listed: Value = serde_json::from_str(&listed).unwrap();

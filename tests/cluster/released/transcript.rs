@@ -19,7 +19,7 @@ pub(super) fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/released").join(name)
 }
 
-/// How closely output must match the recording. Additional fields and array elements always pass.
+/// Strictness of the comparison with the recording. Additional fields and array elements always pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Match {
     Types,

@@ -119,7 +119,7 @@ impl ConfigEntry {
     }
 
     /// Returns the version, which starts at 1 and increases with each publish. Nacos 1.x calls it
-    /// the datum's `timestamp`.
+    /// the entry's `timestamp`.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.fixed().version

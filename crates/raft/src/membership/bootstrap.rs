@@ -149,7 +149,7 @@ impl NodeState {
         futures_util::future::join_all(requests).await
     }
 
-    /// Looks for a member of the cluster that this node was told to join.
+    /// Looks for a member of the cluster that this node was instructed to join.
     async fn find_join_target(&self, target: &JoinTarget) -> BootstrapStep {
         let replies = self.hello_peers(Some(&target.address)).await;
         let is_target = |reply: &HelloResult| {

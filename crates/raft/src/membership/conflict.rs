@@ -387,7 +387,7 @@ impl Node {
 }
 
 impl NodeState {
-    /// Returns whether this node was told to join a cluster and has not joined it yet.
+    /// Returns whether this node was instructed to join a cluster and has not joined it yet.
     pub(super) async fn has_join_target(&self) -> bool {
         self.identity.lock().await.target().is_some()
     }

@@ -105,7 +105,7 @@ pub(crate) struct KnownPeers {
     pub(crate) members: BTreeSet<String>,
 }
 
-/// The cluster that an operator told the node to join.
+/// The cluster that an operator instructed the node to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct JoinTarget {
     pub(crate) cluster: u64,
@@ -363,7 +363,7 @@ impl Identity {
         self.write()
     }
 
-    /// Returns the cluster that the node was told to join and has not joined yet.
+    /// Returns the cluster that the node was instructed to join and has not joined yet.
     pub(crate) const fn target(&self) -> Option<&JoinTarget> {
         self.target.as_ref()
     }

@@ -35,7 +35,7 @@ pub struct MemberStatus {
     pub round_trip: Option<Duration>,
     /// The last index known to be in the member's log. Only the leader knows it for other members.
     pub matching_index: Option<LogIndex>,
-    /// Why a learner does not vote yet, and what an operator can do about it.
+    /// The reason that a learner is not a voter yet, and the recommended action.
     pub learner_reason: Option<String>,
     /// The member's release, if it has reported one.
     pub release: Option<String>,

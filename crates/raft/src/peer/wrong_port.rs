@@ -43,7 +43,7 @@ pub(super) fn failed_handshake(error: &io::Error) -> bool {
 /// Returns whether an HTTP/1 server listens at `address`. The caller sets the timeout.
 ///
 /// An HTTP port closes a plaintext HTTP/2 connection without a response, and so does a peer that
-/// requires the cluster secret. Only an HTTP/1 request tells them apart.
+/// requires the cluster secret. Only an HTTP/1 request distinguishes them.
 pub(crate) async fn serves_http(address: &str) -> bool {
     let probe = async {
         let mut stream = TcpStream::connect(address).await?;

@@ -50,7 +50,7 @@ use crate::auth::policy::RULES_GROUP;
 /// Concurrent requests to one cluster.
 const CONCURRENCY: usize = 16;
 
-/// Where the data comes from.
+/// The source of the migration.
 #[derive(Debug, Clone)]
 pub(crate) enum MigrationSource {
     Server {

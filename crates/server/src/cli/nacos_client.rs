@@ -38,7 +38,7 @@ const DEFAULT_CONTEXT_PATH: &str = "/nacos";
 const PAGE_ROWS: usize = 100;
 /// Stops a listing from a server that ignores the page number.
 const MAX_PAGES: u64 = 10_000;
-/// How often a list is read again because rows were deleted during paging.
+/// Maximum retries of a list when rows were deleted during paging.
 const MAX_LIST_RETRIES: usize = 3;
 
 /// A table row, by column name. Null columns are absent.
@@ -348,7 +348,7 @@ fn split_path(urls: &str) -> (String, String) {
     (servers.join(","), paths.into_iter().next().unwrap_or_default())
 }
 
-/// Returns true if a response says that the resource does not exist. A 404 for the route itself, from
+/// Returns true if a response reports that the resource does not exist. A 404 for the route itself, from
 /// a proxy or from a server that is starting, does not: it must never be taken for a deletion.
 fn is_not_found(response: &ApiResponse) -> bool {
     let page: Value = serde_json::from_slice(&response.body).unwrap_or_default();

@@ -118,7 +118,7 @@ pub(crate) fn md5_for(
 /// Publishes a config. Returns once the write is committed and this node has applied it.
 ///
 /// # Errors
-/// [`OperationError`] says whether anything may have been written.
+/// The [`OperationError`] variant indicates whether the write may have been applied.
 pub(crate) async fn publish(
     node: &Node,
     request: PublishRequest,
@@ -219,7 +219,7 @@ pub(crate) async fn check(node: &Node, request: &PublishRequest) -> Result<(), O
 /// Updates a config's tags and description. `None` leaves a field unchanged.
 ///
 /// # Errors
-/// [`OperationError::NotFound`] if the config does not exist. Any other failure says whether the write may
+/// [`OperationError::NotFound`] if the config does not exist. Any other error indicates whether the write may
 /// have been applied.
 pub(crate) async fn update_metadata(
     node: &Node,
@@ -264,7 +264,7 @@ pub(crate) fn gray_names_for(tag: String) -> Vec<String> {
 /// Stops the first of the named gray releases that exists. Succeeds if none does.
 ///
 /// # Errors
-/// [`OperationError`] says whether anything may have been written.
+/// The [`OperationError`] variant indicates whether the write may have been applied.
 pub(crate) async fn stop_gray(
     node: &Node,
     key: Allowed<Write, GroupKey>,
@@ -295,7 +295,7 @@ pub(crate) async fn stop_gray(
 /// Deletes a config. Succeeds if it does not exist.
 ///
 /// # Errors
-/// [`OperationError`] says whether anything may have been written.
+/// The [`OperationError`] variant indicates whether the write may have been applied.
 pub(crate) async fn remove(
     node: &Node,
     key: Allowed<Write, GroupKey>,
@@ -325,7 +325,7 @@ fn ignore_not_found(
 /// Proposes a command if the cluster supports it, and converts a rejection to an error.
 ///
 /// # Errors
-/// [`OperationError`] says whether anything may have been written.
+/// The [`OperationError`] variant indicates whether the write may have been applied.
 pub(crate) async fn propose(
     node: &Node,
     subject: Subject,

@@ -44,7 +44,7 @@ const DROPS_NOTIFICATIONS: [&str; 6] = [
 ];
 /// Clients that stop receiving while three notifications are pending.
 const ONE_PUSH_AT_A_TIME: [&str; 1] = ["Nacos-Hyperf-Client"];
-/// How long a request waits for a setup that was sent earlier but has not arrived yet.
+/// Maximum time that a request waits for its connection's setup message.
 const SETUP_WAIT: Duration = Duration::from_millis(300);
 
 /// The client information from `ConnectionSetupRequest`.
@@ -299,7 +299,7 @@ impl Connection {
         self.streams.fetch_add(1, Ordering::SeqCst) + 1
     }
 
-    /// Returns whether this stream receives the pushes. The first stream to ask does, until it
+    /// Returns whether this stream receives the pushes. The first stream to call this does, until it
     /// closes.
     pub(super) fn claim_pushes(&self, number: u32) -> bool {
         let taken =

@@ -36,7 +36,7 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(6);
 /// Size of the read buffer, which limits the request headers and the read-ahead of a body.
 const MAX_HEADER_BYTES: usize = 128 << 10;
 
-/// How long sent data may stay unread by the client. A large response stays in memory until then.
+/// Timeout for the client to read sent data. A large response stays in memory until then.
 const SEND_TIMEOUT_MS: u32 = 60_000;
 
 /// Header timeout of an overflow connection, which is accepted after the client limit is reached.

@@ -74,7 +74,7 @@ impl GrayTarget {
 #[derive(Debug, PartialEq, Eq)]
 struct Release {
     rule: GrayTarget,
-    /// `None` for a tag release whose content cannot be told apart from the beta release's.
+    /// `None` for a tag release whose content is indistinguishable from the beta release's.
     content: Option<String>,
     /// `None` for a tag release, because the client read returns it in a header.
     encrypted_data_key: Option<String>,

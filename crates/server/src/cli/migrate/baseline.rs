@@ -39,7 +39,7 @@ pub(super) struct BaselineEntry {
 }
 
 /// A write that is recorded before it is sent. If the process dies before it records the result, the next
-/// run can tell this write from a user's change.
+/// run can distinguish this write from a user's change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct PendingWrite {

@@ -7,7 +7,7 @@ use super::clusters::{PerSide, Side};
 /// A side that lost more items than this, and more than a tenth of them, may have been reset.
 const MAX_TRUSTED_LOSSES: usize = 10;
 
-/// What to do with an item that changed on both sides.
+/// The policy for an item that changed on both sides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SyncConflictPolicy {
     Nacos,

@@ -21,11 +21,11 @@ use crate::cli::outcome::CommandOutput;
 
 /// Retries per request. They are few, because the next pass tries again.
 pub(super) const MAX_RETRIES: u32 = 4;
-/// How long a rejected login is retried. Unlike an outage, it rarely ends by itself.
+/// Retry period for a rejected login. Unlike an outage, it rarely ends by itself.
 const MAX_LOGIN_FAILURE: Duration = Duration::from_secs(60);
 /// The pause after a failed pass doubles up to this limit, unless `--every` is longer.
 const MAX_FAILURE_PAUSE: Duration = Duration::from_secs(5);
-/// How long the current pass may continue after a signal.
+/// Grace period for the current pass after a signal.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
 /// The options of `follow`.
@@ -33,7 +33,7 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 pub(crate) struct FollowOptions {
     /// The pause between passes.
     pub(crate) interval: Duration,
-    /// How long passes may fail before the command exits.
+    /// Maximum duration of consecutive failures before the command exits.
     pub(crate) fail_after: Duration,
     pub(crate) sync: SyncOptions,
 }

@@ -19,7 +19,7 @@ use crate::cli::data_command::DEFAULT_NAMESPACE;
 use crate::cli::nacos_client::{GrayRelease, NacosApiError, NacosClient, NacosService, Namespace};
 use crate::cli::resource_name::ResourceName;
 
-/// What no Nacos API can show.
+/// Describes the data that no Nacos API lists.
 pub(super) const API_LIMITS: &str = "Nacos has no API that lists gray releases without a base configuration, or \
     tag releases that are no longer in its history; to include them, run this command with --tables on a \
     database dump";
@@ -71,7 +71,7 @@ pub(super) struct Inventory {
     /// Null if the source has no naming switches.
     pub(super) switches: Value,
     pub(super) access: Option<AccessTables>,
-    /// What will not be copied, and why.
+    /// Items that will not be copied, with the reasons.
     pub(super) notes: Vec<String>,
     pub(super) warnings: Vec<String>,
 }

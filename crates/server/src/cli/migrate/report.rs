@@ -41,7 +41,7 @@ impl Tally {
 pub(super) struct CopyReport {
     pub(super) kinds: Vec<(&'static str, Tally)>,
     pub(super) access: Option<AccessReport>,
-    /// What is not copied, and why.
+    /// Items that are not copied, with the reasons.
     pub(super) notes: Vec<String>,
     pub(super) warnings: Vec<String>,
 }

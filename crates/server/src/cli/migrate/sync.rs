@@ -36,7 +36,7 @@ type Fingerprints = PerSide<Option<Fingerprint>>;
 /// digests of its config.
 pub(super) type Candidates = BTreeMap<ItemKey, PerSide<Option<String>>>;
 
-/// How `follow` treats differences.
+/// Options that control how `follow` resolves differences.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct SyncOptions {
     /// `None` if `--on-conflict` was not given.
@@ -95,7 +95,7 @@ impl ReadHealth {
     fn record(&mut self, error: Option<&NacosApiError>) {
         match error {
             None => (self.consecutive_failures, self.has_succeeded) = (0, true),
-            // An invalid name says nothing about the server.
+            // An invalid name does not indicate a server failure.
             Some(error) if error.is_invalid_request() => {}
             Some(error) => {
                 self.consecutive_failures = self.consecutive_failures.saturating_add(1);

@@ -16,7 +16,7 @@ pub(in crate::cli) fn json_flag() -> Arg {
     switch("json", "json", "Print JSON; same as --output json").global(true)
 }
 
-/// Adds `--output` beside each `--json` in `command` and its subcommands.
+/// Adds `--output` to `command` and its subcommands, wherever `--json` is defined.
 pub(in crate::cli) fn with_output_flag(command: Command) -> Command {
     let command = command.mut_subcommands(with_output_flag);
     let json = command.get_arguments().find(|arg| arg.get_id() == "json");

@@ -111,7 +111,7 @@ fn read(state: &State, owner: &CapacityOwner) -> Option<Capacity> {
 /// Sets the limits of a namespace or group. Existing configs are not affected.
 ///
 /// # Errors
-/// [`OperationError`] says whether anything may have been written.
+/// The [`OperationError`] variant indicates whether the write may have been applied.
 pub(crate) async fn set(
     node: &Node,
     owner: &CapacityOwner,

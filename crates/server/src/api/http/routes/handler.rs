@@ -42,7 +42,7 @@ pub(crate) enum HandlerId {
     Readiness(ProbeFormat),
     /// `GET /nacos/v1/console/health/liveness` and its aliases
     Liveness(ProbeFormat),
-    /// `GET /nacos/v1/console/server/state` and its aliases. The flag says whether the response has
+    /// `GET /nacos/v1/console/server/state` and its aliases. The flag indicates whether the response has
     /// an envelope.
     ServerState(bool),
     /// `GET /nacos/`, where Nacos had its console. Scripts use it as a liveness check.

@@ -1,4 +1,4 @@
-//! Works out what a rollback would change, from the history and the current configurations.
+//! Computes the changes of a rollback from the history and the current configurations.
 
 use anyhow::{Error, Result, ensure};
 use serde::Deserialize;

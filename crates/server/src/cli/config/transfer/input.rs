@@ -68,7 +68,7 @@ impl TransferInput {
     /// migration state with a warning.
     ///
     /// # Errors
-    /// Fails if the server must be asked about a name and is unreachable.
+    /// Fails if a name needs validation by the server and the server is unreachable.
     pub(in crate::cli) async fn validate(&mut self, ctx: &CommandContext) -> Result<()> {
         for (name, config) in std::mem::take(&mut self.configs) {
             if is_migration_state(&name) {
@@ -134,7 +134,7 @@ async fn name_problem(ctx: &CommandContext, name: &ResourceName) -> Result<Optio
     if passes_strict_check(name) {
         return Ok(None);
     }
-    // The answer depends on the server's settings. A read applies the same check as a write.
+    // Validity depends on the server's settings. A read applies the same check as a write.
     let [namespace, group, data_id] = [namespace, group, data_id].map(|part| encoded(part));
     let path =
         format!("/v3/console/cs/config?namespaceId={namespace}&groupName={group}&dataId={data_id}");

@@ -71,7 +71,7 @@ impl Copier<'_> {
         let rejections = if self.is_dry_run {
             self.dry_run(&planned).await?
         } else {
-            // If the copy is interrupted, `follow` can still tell which configs it wrote.
+            // If the copy is interrupted, `follow` can still identify the copied configs.
             for it in &planned {
                 let value = Some(it.source.fingerprint());
                 let pending = PendingWrite { target: Side::Quorate, value, last_record_id: None };

@@ -183,7 +183,7 @@ pub(super) fn instance_key(port: u64) -> ItemKey {
     ItemKey::Instance(ResourceName::new("public", "G", "db"), address)
 }
 
-/// What happens to a request.
+/// The simulated outcome of a request.
 pub(super) enum InjectedFault {
     None,
     /// The server returns this response without handling the request.

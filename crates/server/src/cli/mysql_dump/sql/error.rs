@@ -3,7 +3,7 @@
 /// The reason why one statement cannot be applied.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Cause {
-    /// The text is not SQL that the reader can parse in the current dialect.
+    /// A syntax error in the current SQL dialect.
     #[error("{0}")]
     Syntax(String),
     /// The statement was understood, but its result is unknown or invalid.

@@ -10,7 +10,7 @@ use super::statement::Statement;
 use super::table::{MAX_COLUMNS, RowId, StoredRow, Table, agree};
 use super::value::{SqlValue, SqlValues};
 
-/// What an insert does with a row whose key exists.
+/// The behavior of an insert on a duplicate key.
 pub(super) enum OnConflict {
     /// Stores both rows. The caller of the reader reports those that differ.
     KeepBoth,

@@ -60,7 +60,7 @@ async fn log_in(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), rest: usize)
         match *payload.first()? {
             ERROR => return Some(()),
             OK => return stream.write_all(&packet(0, QUIT)?).await.ok(),
-            // Answer a method switch or a request for more data with an empty password.
+            // Respond to a method switch or a request for more data with an empty password.
             SWITCH => stream.write_all(&packet(number.wrapping_add(1), &[])?).await.ok()?,
             _ => stream.write_all(&packet(number.wrapping_add(1), &[0])?).await.ok()?,
         }

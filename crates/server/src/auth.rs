@@ -9,6 +9,7 @@
 //! cache, so a request that arrives after a change is applied is authorized against that change.
 //!
 //! - [`caller`], [`authorized`], [`policy`]: the caller, its authorized keys and the permission rules.
+//! - [`session`]: the identity and permissions of a credential.
 //! - [`login`], [`passwords`], [`tokens`], [`request_signing`], [`oidc`], [`ldap`]: credentials.
 //! - [`records`], [`encryption`]: the stored records and their secrets.
 //! - [`cache`], [`connection_cache`]: caches of authenticated callers.
@@ -31,6 +32,7 @@ mod passwords;
 pub(crate) mod policy;
 pub(crate) mod records;
 pub(crate) mod request_signing;
+mod session;
 mod session_lookup;
 pub(crate) mod tokens;
 
@@ -47,28 +49,26 @@ use quorate_raft::node::Node;
 use subtle::ConstantTimeEq;
 
 pub(crate) use self::authorized::{ActionMarker, Allowed, Read, Resource, Write};
-pub(crate) use self::caller::{
-    Caller, Denied, MAX_AUTHOR_UNITS, RequestOrigin, RequiredAccess, Session,
-};
+use self::cache::SessionCache;
+pub(crate) use self::caller::{Caller, Denied, MAX_AUTHOR_UNITS, RequestOrigin, RequiredAccess};
 pub(crate) use self::connection_cache::LastCaller;
 pub(crate) use self::denials::{DenialSummary, Denials, RECENT_MS};
+use self::last_used::LastUsed;
+use self::ldap::LdapClient;
 pub(crate) use self::ldap::{BindAccount, LdapSettings};
 pub(crate) use self::login::{Credentials, LoggedIn};
 pub(crate) use self::nacos_token_key::NacosTokenKey;
 pub(crate) use self::oidc::code_flow::{AuthorizationResponse, OidcLogin, OidcLoginError};
 pub(crate) use self::oidc::files::{ClientSecrets, IssuerFiles};
 pub(crate) use self::oidc::refresh::{RefreshFailures, RefreshOutcome};
-pub(crate) use self::passwords::{AuthUnavailable, MAX_PASSWORD_BYTES, is_hash};
-pub(crate) use self::policy::{Action, Area, ResourceKind, ResourcePath};
-
-use self::cache::SessionCache;
-use self::last_used::LastUsed;
-use self::ldap::LdapClient;
 use self::oidc::{KEY_NOT_FOUND, OidcKeyCache};
 use self::passwords::Passwords;
+pub(crate) use self::passwords::{AuthUnavailable, MAX_PASSWORD_BYTES, is_hash};
 use self::policy::PermissionSet;
+pub(crate) use self::policy::{Action, Area, ResourceKind, ResourcePath};
 use self::records::{AuthMode, ModeRecord, Role, User};
 use self::request_signing::NonceCache;
+pub(crate) use self::session::Session;
 use crate::audit::AuditLog;
 use crate::platform::clock;
 

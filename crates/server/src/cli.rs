@@ -2,14 +2,16 @@
 //!
 //! A command's module executes it, and its `args` submodule defines and parses its arguments.
 //!
-//! - Data: [`config`], [`service`] and [`namespace`], which share [`data_command`],
-//!   [`resource_name`] and [`namespace_check`].
+//! - Data: [`config`], [`service`] and [`namespace`], which [`data_command`] dispatches. They share
+//!   [`data_args`], [`command_context`], [`watch`], [`resource_name`], [`seen_namespaces`] and
+//!   [`namespace_check`].
 //! - Administration: [`cluster`], [`backup`], [`health`], [`access`], [`audit`] and [`session`].
 //! - Migration: [`migrate`], which reads Nacos through [`nacos_client`] or [`mysql_dump`].
 //! - [`serve`]: the flags of `quorate serve`. [`crate::settings`] validates them later, so that all
 //!   invalid values are reported together.
 //! - Shared: [`client`] calls a node, [`output`] prints results, [`outcome`] sets the exit code,
-//!   [`args`] has common arguments, and [`shortcuts`] rewrites the arguments before parsing.
+//!   [`prompt`] reads passwords, [`args`] has common arguments, and [`shortcuts`] rewrites the
+//!   arguments before parsing.
 #![expect(
     clippy::indexing_slicing,
     reason = "indexing a JSON value returns null for a missing key"
@@ -21,7 +23,9 @@ mod audit;
 pub(crate) mod backup;
 pub(crate) mod client;
 mod cluster;
+mod command_context;
 mod config;
+mod data_args;
 pub(crate) mod data_command;
 mod health;
 pub(crate) mod migrate;
@@ -31,13 +35,16 @@ mod namespace;
 mod namespace_check;
 mod outcome;
 pub(crate) mod output;
+mod prompt;
 #[cfg(test)]
 mod reference;
 mod resource_name;
+mod seen_namespaces;
 mod serve;
 mod service;
 pub(crate) mod session;
 mod shortcuts;
+mod watch;
 
 use std::ffi::OsString;
 

@@ -4,14 +4,15 @@
 //! - [`config`], [`naming`], [`namespace`], [`lock`]: the data that clients read and write.
 //! - [`access`]: changes to users, roles, tokens and the auth mode.
 //! - [`events`], [`overview`]: recent changes and totals.
-//! - [`error`], [`propose`], [`cancel`], [`peer_query`]: the error type, retries of conflicting
-//!   writes, cancellation of scans, and queries to other nodes.
+//! - [`error`], [`propose`], [`kv`], [`cancel`], [`peer_query`]: the error type, replicated writes,
+//!   KV records, cancellation of scans, and queries to other nodes.
 
 pub(crate) mod access;
 pub(crate) mod cancel;
 pub(crate) mod config;
 pub(crate) mod error;
 pub(crate) mod events;
+pub(crate) mod kv;
 pub(crate) mod lock;
 pub(crate) mod namespace;
 pub(crate) mod naming;

@@ -7,10 +7,12 @@
 
 pub(super) mod directory;
 pub(super) mod history;
+mod merged_batch;
 mod queue;
 mod rebuild;
 mod rows;
 mod scan;
+mod shared;
 mod sled_tree;
 mod writer;
 
@@ -30,7 +32,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use self::queue::Message;
-use self::writer::{DiskWriter, WriterShared};
+use self::shared::WriterShared;
+use self::writer::DiskWriter;
 use super::{RowChange, State, Store};
 use crate::file_io;
 use crate::proto::RecordError;

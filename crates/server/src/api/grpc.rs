@@ -7,6 +7,7 @@
 mod client_admin;
 mod config;
 mod connection;
+mod connection_services;
 mod driver;
 mod fuzzy_watch;
 mod http2;
@@ -15,6 +16,7 @@ mod message_reader;
 mod naming;
 mod outbox;
 mod payload;
+mod request;
 mod status;
 mod stream;
 mod unary;

@@ -1,5 +1,5 @@
-//! The HTTP server. [`connection`] accepts connections, [`routes`] finds a request's route, [`auth`]
-//! authenticates and authorizes the caller, and [`dispatch`] calls the handler.
+//! The HTTP server. [`connection`] accepts connections, [`entry`] looks a request up in [`routes`],
+//! [`auth`] authenticates and authorizes the caller, and [`dispatch`] calls the handler.
 //!
 //! The server has its own accept loop over hyper's `http1`. That keeps waiting long polls cheap,
 //! and is the only way to get a header timeout and a connection limit.
@@ -17,6 +17,7 @@ mod context_path;
 mod credentials;
 mod denial;
 mod dispatch;
+mod entry;
 mod forwarded;
 mod health;
 mod nacos;

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -14,6 +13,7 @@ use super::authorized::{ActionMarker, Allowed, Resource};
 use super::denial::{DenialReason, MissingPermission};
 use super::denials::Denials;
 use super::policy::{Action, Area, PermissionSet, ResourcePath};
+use super::session::Session;
 
 /// Maximum number of groups for which one list request records a denial.
 const MAX_RECORDED_GROUPS: usize = 100;
@@ -28,35 +28,6 @@ pub(super) fn truncate_utf16(text: &str, mut max_units: usize) -> String {
         left.is_some()
     };
     text.chars().take_while(fits).collect()
-}
-
-/// The identity and permissions of a credential at one version of the access records.
-#[derive(Debug)]
-pub(crate) struct Session {
-    /// Empty for an unauthenticated caller.
-    pub(super) user: Box<str>,
-    /// The ID of the password or API token, or the reserved name for an unauthenticated caller. If
-    /// it is empty, the session is valid for the life of the process.
-    pub(super) credential: Box<str>,
-    pub(super) permissions: Arc<PermissionSet>,
-    /// Expiry of the credential, in Unix seconds.
-    pub(super) expires_at: u64,
-    /// Whether the session has all of the user's permissions. Some tokens have a subset.
-    pub(super) is_unrestricted: bool,
-    /// The reason authentication failed, if `user` is empty.
-    pub(super) auth_error: &'static str,
-    /// Time of the last use, in Unix seconds.
-    pub(super) last_used: AtomicU64,
-}
-
-impl Session {
-    pub(super) fn is_used_since(&self, then: u64) -> bool {
-        self.last_used.load(Ordering::Relaxed) > then
-    }
-
-    pub(super) fn mark_used(&self, now: u64) {
-        self.last_used.store(now, Ordering::Relaxed);
-    }
 }
 
 /// The source of a request.

@@ -3,11 +3,10 @@
 pub(super) mod args;
 pub(crate) mod import;
 
-use std::io::{BufRead, IsTerminal, Write};
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -17,6 +16,7 @@ use super::client::{ApiClient, ConnectOptions};
 use super::config::text_file;
 use super::outcome::{CommandOutput, parse_response, run_command};
 use super::output::{self, print_error, row, table};
+use super::prompt::prompt_without_echo;
 use super::session::Identity;
 use crate::codec::date::iso8601;
 use crate::codec::form::encoded;
@@ -383,33 +383,6 @@ pub(super) fn read_password(password: Password) -> Result<Option<String>, String
         }
     };
     Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()))
-}
-
-/// Reads a line from standard input. On a terminal, shows `prompt` and disables echo.
-pub(super) fn prompt_without_echo(prompt: &str) -> Result<String, String> {
-    let input = std::io::stdin();
-    let before = if input.is_terminal() { tcgetattr(&input).ok() } else { None };
-    if let Some(before) = &before {
-        drop(write!(std::io::stderr(), "{prompt}"));
-        let mut silent = before.clone();
-        silent.local_modes.remove(LocalModes::ECHO);
-        // If echo cannot be disabled, the password is still read.
-        tcsetattr(&input, OptionalActions::Now, &silent).unwrap_or_default();
-    }
-    let mut line = String::new();
-    let read = input.lock().read_line(&mut line);
-    if let Some(before) = &before {
-        tcsetattr(&input, OptionalActions::Now, before).unwrap_or_default();
-        drop(writeln!(std::io::stderr()));
-    }
-    match read {
-        Ok(0) => {
-            Err("no password was given: type it at the prompt, or pipe it to standard input"
-                .to_owned())
-        }
-        Ok(_) => Ok(line),
-        Err(error) => Err(format!("cannot read the password: {error}")),
-    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! `quorate config`: reads, lists, deletes and watches configurations.
 
 pub(super) mod args;
+mod content_args;
 mod diff;
 mod directory;
 mod edit;
@@ -21,11 +22,11 @@ use serde_json::{Value, json};
 use self::diff::unified_diff;
 use self::metadata::{FileMetadata, content_type_for};
 use self::publishing::PublishTask;
-use super::data_command::{CommandContext, format_time, pluralize, truncation_note};
-use super::namespace_check;
+use super::command_context::CommandContext;
 use super::outcome::{CommandOutput, parse_response};
-use super::output::{row, table, text};
+use super::output::{format_time, pluralize, row, table, text, truncation_note};
 use super::resource_name::ResourceName;
+use super::seen_namespaces;
 use crate::codec::form::encoded;
 
 /// Content above this size may not fit in the socket buffers, so the server can interrupt its upload.
@@ -104,7 +105,7 @@ impl CommandContext {
         let query = name.v3_query("dataId");
         let details = self.get(&format!("/v3/console/cs/config?{query}")).await?["data"].take();
         if details.is_null() {
-            namespace_check::note(&name.namespace);
+            seen_namespaces::note(&name.namespace);
         }
         Ok(CurrentConfig(details))
     }
@@ -147,7 +148,7 @@ impl CommandContext {
         }
         let result = self.post("/quorate/v1/changes", &request).await?;
         let namespaces = changes.iter().filter_map(|it| it["publish"]["namespace"].as_str());
-        namespaces.for_each(namespace_check::note);
+        namespaces.for_each(seen_namespaces::note);
         Ok(result)
     }
 
@@ -352,7 +353,7 @@ async fn search(
 async fn listeners(ctx: &CommandContext, name: &ResourceName) -> Result<String, String> {
     let response = ctx.listeners(name).await?;
     if response["total"] == 0 {
-        namespace_check::note(&name.namespace);
+        seen_namespaces::note(&name.namespace);
     }
     if ctx.is_json {
         return Ok(format!("{response:#}\n"));

@@ -4,10 +4,11 @@ pub(super) mod args;
 
 use serde_json::Value;
 
-use super::data_command::{CommandContext, DEFAULT_NAMESPACE};
+use super::command_context::CommandContext;
 use super::namespace_check;
 use super::outcome::parse_response;
 use super::output::{row, table, text};
+use super::resource_name::DEFAULT_NAMESPACE;
 use crate::codec::form::encoded;
 
 /// A `namespace` subcommand. `name` is the display name.

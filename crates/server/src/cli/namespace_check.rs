@@ -5,24 +5,14 @@
 //! nothing. Outside a [`scope`], as in `quorate migrate`, nothing is recorded or checked.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use super::data_command::{CommandContext, DEFAULT_NAMESPACE};
+use super::command_context::CommandContext;
 use super::output::print_error;
+use super::seen_namespaces::{SEEN_NAMESPACES, note};
 use crate::api::params;
-use crate::codec::form::{Form, FormParams, encoded};
-
-#[derive(Default)]
-struct SeenNamespaces {
-    seen: BTreeSet<String>,
-    unchecked: Vec<String>,
-}
-
-tokio::task_local! {
-    static SEEN_NAMESPACES: RefCell<SeenNamespaces>;
-}
+use crate::codec::form::encoded;
 
 #[derive(Deserialize)]
 struct DataEnvelope<T> {
@@ -47,27 +37,6 @@ pub(super) async fn scope<T>(ctx: &CommandContext, command: impl Future<Output =
         result
     };
     SEEN_NAMESPACES.scope(RefCell::default(), checked).await
-}
-
-/// Records a namespace to check. Each namespace is checked once per command.
-pub(super) fn note(id: &str) {
-    let record = |noted: &RefCell<SeenNamespaces>| {
-        let mut noted = noted.borrow_mut();
-        if id != DEFAULT_NAMESPACE && !id.trim().is_empty() && noted.seen.insert(id.to_owned()) {
-            noted.unchecked.push(id.to_owned());
-        }
-    };
-    SEEN_NAMESPACES.try_with(record).unwrap_or_default();
-}
-
-/// Records the namespace in the `namespace` parameter of a request path, if there is one.
-pub(super) fn note_query(path: &str) {
-    let query = path.split_once('?').map_or("", |(_, query)| query);
-    if let Ok(pairs) = FormParams::parse(query, Form::None)
-        && let Ok(Some(id)) = pairs.first("namespace")
-    {
-        note(&id);
-    }
 }
 
 fn is_valid(id: &str) -> bool {

@@ -6,6 +6,8 @@ use std::io::Write as _;
 
 use serde_json::Value;
 
+use crate::codec::date::iso8601;
+
 pub(crate) fn print(text: &str) {
     // A closed pipe, as with `| head`, is not an error.
     drop(std::io::stdout().lock().write_all(text.as_bytes()));
@@ -176,6 +178,22 @@ pub(super) fn format_check(response: &Value) -> String {
         out.push_str("healthy: all members responded and their state hashes match\n");
     }
     out
+}
+
+/// Formats a timestamp in milliseconds since the Unix epoch.
+pub(super) fn format_time(ms: &Value) -> String {
+    iso8601(ms.as_u64().unwrap_or_default())
+}
+
+/// Returns the note that follows a truncated list, or "".
+pub(super) const fn truncation_note(is_truncated: bool) -> &'static str {
+    if is_truncated { "the list is truncated: raise --limit to see more rows\n" } else { "" }
+}
+
+/// Formats a count with its noun, such as "1 client" or "2 clients".
+pub(super) fn pluralize(count: impl TryInto<u64>, noun: &str) -> String {
+    let count = count.try_into().unwrap_or(u64::MAX);
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

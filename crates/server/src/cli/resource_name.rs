@@ -5,6 +5,9 @@ use std::fmt;
 
 use crate::codec::form::encoded;
 
+/// The default namespace.
+pub(super) const DEFAULT_NAMESPACE: &str = "public";
+
 /// The default group.
 pub(super) const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
 

@@ -8,11 +8,11 @@ use quorate_core::naming::DEFAULT_CLUSTER;
 use serde_json::{Value, json};
 
 use super::client::ApiResponse;
-use super::data_command::{CommandContext, DEFAULT_NAMESPACE, pluralize, truncation_note};
-use super::namespace_check;
+use super::command_context::CommandContext;
 use super::outcome::{CommandOutput, parse_response};
-use super::output::{print_error, row, table, text};
-use super::resource_name::ResourceName;
+use super::output::{pluralize, print_error, row, table, text, truncation_note};
+use super::resource_name::{DEFAULT_NAMESPACE, ResourceName};
+use super::seen_namespaces;
 use crate::codec::form::encoded;
 
 /// A `service` subcommand. Names have the form `[[NAMESPACE/]GROUP/]SERVICE`.
@@ -68,7 +68,7 @@ impl ServiceTask {
                 let name = service(ctx, &name)?;
                 let form = name.v3_query("serviceName");
                 let result = parse_response(&ctx.server.post_form(NACOS_SERVICE, form).await?)?;
-                namespace_check::note(&name.namespace);
+                seen_namespaces::note(&name.namespace);
                 ctx.format_result(&result, format!("created service {name}\n"))
             }
             Self::Delete { name } => delete(ctx, &service(ctx, &name)?).await?,
@@ -153,7 +153,7 @@ async fn register(
     let response = ctx.server.post_form(&format!("{context_path}{NACOS_INSTANCE}"), form).await?;
     let result = instance_result(&response)
         .map_err(|error| format!("cannot register {address} in service {name}: {error}"))?;
-    namespace_check::note(&name.namespace);
+    seen_namespaces::note(&name.namespace);
     let kind = if *is_ephemeral {
         print_error(
             "warning: the CLI sends no heartbeats. Unless another program does, the instance \
@@ -228,7 +228,7 @@ async fn update(
     };
     request[field] = value;
     let result = ctx.post(&format!("{PATH}/instances"), &request).await?;
-    namespace_check::note(&name.namespace);
+    seen_namespaces::note(&name.namespace);
     // The change is committed, so a failed check must not fail the command.
     if matches!(change, InstanceChange::Enabled(false))
         && let Ok(instances) = all(ctx, name, "").await
@@ -268,7 +268,7 @@ async fn all(
     };
     // `rows` returns only a message, so the status takes a second request.
     if ctx.server.get(&format!("{path}limit=1")).await.is_ok_and(|it| it.status == 404) {
-        namespace_check::note(&name.namespace);
+        seen_namespaces::note(&name.namespace);
         return Err(name.not_found("service"));
     }
     Err(error)

@@ -33,9 +33,7 @@ use crate::auth;
 use crate::auth::tokens::random_string;
 use crate::domain::access::{audit, maintenance, oidc_refresh};
 use crate::domain::naming::health_check::allowlist::HealthCheckPolicy;
-use crate::domain::naming::{
-    health_check, metadata_gc, state as naming_state, subscribe, udp_push,
-};
+use crate::domain::naming::{health_check, metadata_gc, notify, state as naming_state, udp_push};
 use crate::domain::{events, lock};
 use crate::platform::tls::expiry::ExpiryMonitor;
 use crate::platform::{clock, fd_limit};
@@ -197,8 +195,7 @@ fn spawn_background_tasks(app: &App, tasks: &TaskTracker, stop: &CancellationTok
             .run_until_cancelled_owned(naming_state::run_maintenance(Arc::clone(&app.naming))),
     );
     tasks.spawn(
-        stop.clone()
-            .run_until_cancelled_owned(subscribe::run_notifications(Arc::clone(&app.naming))),
+        stop.clone().run_until_cancelled_owned(notify::run_notifications(Arc::clone(&app.naming))),
     );
     tasks.spawn(
         stop.clone().run_until_cancelled_owned(events::run_polling(Arc::clone(&app.naming.events))),

@@ -35,7 +35,7 @@ pub(crate) use self::request::{
     stored_metadata, to_archive_item,
 };
 use super::error::{OperationError, Subject};
-use super::propose::compare_and_set;
+use super::propose::{compare_and_set, propose};
 use crate::auth::{Allowed, MAX_AUTHOR_UNITS, Read, Write};
 
 /// The consistency level of a read.
@@ -319,57 +319,6 @@ fn ignore_not_found(
             Ok(Reply { revision, version: 0, outcome: Outcome::Absent })
         }
         result => result,
-    }
-}
-
-/// Proposes a command if the cluster supports it, and converts a rejection to an error.
-///
-/// # Errors
-/// The [`OperationError`] variant indicates whether the write may have been applied.
-pub(crate) async fn propose(
-    node: &Node,
-    subject: Subject,
-    command: Command,
-    deadline: Instant,
-) -> Result<Reply, OperationError> {
-    check_level(node, &command, deadline).await?;
-    match node.propose(command, deadline).await {
-        Ok(reply) => reply_to_result(reply, subject),
-        Err(cause) => Err(OperationError::Propose { subject, cause }),
-    }
-}
-
-/// Waits until the cluster's feature level supports a command.
-///
-/// # Errors
-/// [`OperationError::FeatureLevel`] if a member is too old.
-pub(crate) async fn check_level(
-    node: &Node,
-    command: &Command,
-    deadline: Instant,
-) -> Result<(), OperationError> {
-    let required = command.level();
-    if node.wait_for_level(required, deadline).await {
-        return Ok(());
-    }
-    Err(OperationError::FeatureLevel { required, has: node.feature_level() })
-}
-
-/// Converts a reply to a result.
-///
-/// # Errors
-/// The failure that corresponds to the reply's outcome.
-pub(crate) fn reply_to_result(reply: Reply, subject: Subject) -> Result<Reply, OperationError> {
-    match reply.outcome {
-        Outcome::Done => Ok(reply),
-        Outcome::Absent => {
-            Err(OperationError::NotFound { part: reply.version, revision: reply.revision })
-        }
-        Outcome::CasMismatch => Err(OperationError::CasMismatch { part: reply.version }),
-        Outcome::Exists => Err(OperationError::Exists { part: reply.version }),
-        Outcome::TooManyGrayReleases => Err(OperationError::TooManyGrayReleases),
-        Outcome::InUse => Err(OperationError::InUse),
-        Outcome::Superseded => Err(OperationError::Superseded { subject }),
     }
 }
 

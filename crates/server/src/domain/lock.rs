@@ -16,8 +16,8 @@ use quorate_raft::node::Node;
 use quorate_raft::node::status::Role;
 use tokio::time::{Instant, sleep};
 
-use super::config::propose;
 use super::error::{OperationError, Subject};
+use super::propose::propose;
 use crate::auth::policy::LOCK_GROUP;
 use crate::auth::{Allowed, Resource, ResourceKind, ResourcePath, Write};
 

@@ -10,8 +10,8 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::cancel::Cancellation;
-use super::config::propose;
 use super::error::{OperationError, Subject};
+use super::propose::propose;
 use crate::auth::{Action, Area, Caller};
 
 /// A namespace as it appears in listings.

@@ -2,16 +2,19 @@
 //! registry and are visible at once. Everything else is replicated as KV entries.
 //!
 //! - [`instances`], [`services`], [`batch_update`], [`health`], [`switches`]: the operations.
-//! - [`search`], [`publishers`], [`service_info`]: queries and cached instance lists.
+//! - [`search`], [`publishers`], [`service_info`], [`instance_list`]: queries and cached instance lists.
 //! - [`records`]: the replicated records.
-//! - [`state`]: the state of the background tasks, which are [`subscribe`], [`udp_push`],
+//! - [`subscribe`]: the subscribers of each service.
+//! - [`state`]: the state of the background tasks, which are [`notify`], [`udp_push`],
 //!   [`health_check`] and [`metadata_gc`].
 
 pub(crate) mod batch_update;
 pub(crate) mod health;
 pub(crate) mod health_check;
+mod instance_list;
 pub(crate) mod instances;
 pub(crate) mod metadata_gc;
+pub(crate) mod notify;
 pub(crate) mod publishers;
 pub(crate) mod records;
 pub(crate) mod search;
@@ -29,8 +32,8 @@ use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::config::propose;
 use super::error::{OperationError, Subject};
+use super::propose::propose;
 
 /// The reason a naming operation failed.
 #[derive(Debug, thiserror::Error)]

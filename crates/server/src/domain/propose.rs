@@ -1,14 +1,13 @@
-//! Optimistic read-modify-write of replicated state. On a conflict, reads the state again and
-//! retries until the deadline.
+//! Proposes writes to the replicated state. On a conflict, an optimistic read-modify-write reads
+//! the state again and retries until the deadline.
 
-use quorate_core::command::Command;
+use quorate_core::command::{Command, Outcome, Reply};
 use quorate_core::model::kv::KvOp;
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::config::propose;
 use super::error::{OperationError, Subject};
 
 /// Atomically commits the writes that `decide` derives from the state, and returns its result with
@@ -60,4 +59,55 @@ pub(crate) const fn is_conflict(failure: &OperationError) -> bool {
             | OperationError::Exists { .. }
             | OperationError::NotFound { .. }
     )
+}
+
+/// Proposes a command if the cluster supports it, and converts a rejection to an error.
+///
+/// # Errors
+/// [`OperationError`] says whether anything may have been written.
+pub(crate) async fn propose(
+    node: &Node,
+    subject: Subject,
+    command: Command,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
+    check_level(node, &command, deadline).await?;
+    match node.propose(command, deadline).await {
+        Ok(reply) => reply_to_result(reply, subject),
+        Err(cause) => Err(OperationError::Propose { subject, cause }),
+    }
+}
+
+/// Waits until the cluster's feature level supports a command.
+///
+/// # Errors
+/// [`OperationError::FeatureLevel`] if a member is too old.
+pub(crate) async fn check_level(
+    node: &Node,
+    command: &Command,
+    deadline: Instant,
+) -> Result<(), OperationError> {
+    let required = command.level();
+    if node.wait_for_level(required, deadline).await {
+        return Ok(());
+    }
+    Err(OperationError::FeatureLevel { required, has: node.feature_level() })
+}
+
+/// Converts a reply to a result.
+///
+/// # Errors
+/// The failure that corresponds to the reply's outcome.
+pub(crate) fn reply_to_result(reply: Reply, subject: Subject) -> Result<Reply, OperationError> {
+    match reply.outcome {
+        Outcome::Done => Ok(reply),
+        Outcome::Absent => {
+            Err(OperationError::NotFound { part: reply.version, revision: reply.revision })
+        }
+        Outcome::CasMismatch => Err(OperationError::CasMismatch { part: reply.version }),
+        Outcome::Exists => Err(OperationError::Exists { part: reply.version }),
+        Outcome::TooManyGrayReleases => Err(OperationError::TooManyGrayReleases),
+        Outcome::InUse => Err(OperationError::InUse),
+        Outcome::Superseded => Err(OperationError::Superseded { subject }),
+    }
 }

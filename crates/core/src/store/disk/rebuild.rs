@@ -4,8 +4,9 @@
 use std::path::Path;
 use std::time::Duration;
 
+use super::merged_batch::MergedBatch;
+use super::shared::WriterShared;
 use super::sled_tree::SledTree;
-use super::writer::{MergedBatch, WriterShared};
 use super::{DiskOptions, StorageError, directory, rows};
 use crate::failpoint;
 use crate::store::{State, Store};

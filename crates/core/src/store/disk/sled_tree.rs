@@ -9,8 +9,8 @@ use std::time::Duration;
 use prost::Message as _;
 
 use super::history::HistoryFiles;
+use super::merged_batch::MergedBatch;
 use super::rows::{self, FORMAT, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
-use super::writer::MergedBatch;
 use super::{DiskOptions, StorageError, directory};
 use crate::store::{HistoryEntry, RowChange, State};
 use crate::{failpoint, proto};

@@ -4,22 +4,21 @@
 //! A sled error is never returned to apply. The thread closes sled, logs the error, and keeps
 //! draining the queue until a rebuild is requested.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
-use parking_lot::Mutex;
-
 use super::history::HistoryFiles;
-use super::queue::{Message, Queue, QueuePermit};
+use super::merged_batch::MergedBatch;
+use super::queue::{Message, QueuePermit};
 use super::rebuild::{rebuild, write_diff};
+use super::shared::{NO_INDEX, WriterShared};
 use super::sled_tree::{CompactionNeed, SledTree, catch_sled_panic, decode_applied_index};
-use super::{Batch, DiskError, DiskOptions, StorageError, change_bytes, directory, rows};
+use super::{Batch, DiskError, DiskOptions, StorageError, directory};
 use crate::failpoint;
-use crate::store::{HistoryEntry, RowChange, Store};
+use crate::store::{HistoryEntry, Store};
 
 /// Time without a batch after which the disk is considered idle.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
@@ -27,100 +26,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
 const COMPACTION_STEP_BYTES: (u64, u64) = (1024 * 1024, 16 * 1024 * 1024);
 /// Length of one member's compaction turn, in log entries.
 const TURN_ENTRIES: u64 = 4096;
-/// The value of [`WriterShared::written`] before anything is written.
-const NO_INDEX: u64 = u64::MAX;
-
-/// State shared by the handle and the writer thread.
-pub(super) struct WriterShared {
-    pub(super) queue: Queue,
-    suspended: AtomicBool,
-    written: AtomicU64,
-    /// This node's position among the members, and their number. Determines its compaction turns.
-    compaction_turn: Mutex<(u64, u64)>,
-    /// Makes the next writes fail.
-    #[cfg(test)]
-    pub(super) inject_disk_full: AtomicBool,
-    /// Blocks a rebuild in progress.
-    #[cfg(test)]
-    pub(super) rebuild_paused: AtomicBool,
-}
-
-impl WriterShared {
-    pub(super) fn new(options: DiskOptions) -> Self {
-        Self {
-            queue: Queue::new(options),
-            suspended: AtomicBool::new(false),
-            written: AtomicU64::new(NO_INDEX),
-            compaction_turn: Mutex::new((0, 1)),
-            #[cfg(test)]
-            inject_disk_full: AtomicBool::new(false),
-            #[cfg(test)]
-            rebuild_paused: AtomicBool::new(false),
-        }
-    }
-
-    pub(super) fn is_suspended(&self) -> bool {
-        self.suspended.load(Ordering::Acquire)
-    }
-
-    pub(super) fn written(&self) -> Option<u64> {
-        Some(self.written.load(Ordering::Acquire)).filter(|index| *index != NO_INDEX)
-    }
-
-    pub(super) fn set_compaction_turn(&self, position: u64, members: u64) {
-        *self.compaction_turn.lock() = (position, members.max(1));
-    }
-
-    /// Blocks while `rebuild_paused` is set. Polls, because closing the queue wakes only its consumer.
-    #[cfg(test)]
-    pub(super) fn wait_while_paused(&self) {
-        while self.rebuild_paused.load(Ordering::Acquire) && !self.queue.is_closed() {
-            std::thread::sleep(Duration::from_millis(1));
-        }
-    }
-}
-
-/// Merged batches: the last change to each key, and the last header.
-#[derive(Default)]
-pub(super) struct MergedBatch {
-    changes: BTreeMap<Vec<u8>, RowChange>,
-    header: Option<Bytes>,
-    bytes: u64,
-    permits: Vec<QueuePermit>,
-}
-
-impl MergedBatch {
-    fn add(&mut self, batch: Batch, permit: QueuePermit) {
-        batch.changes.into_iter().for_each(|change| self.put(change));
-        self.set_header(batch.header);
-        self.permits.push(permit);
-    }
-
-    pub(super) fn put(&mut self, change: RowChange) {
-        self.bytes = self.bytes.saturating_add(change_bytes(&change));
-        let key = rows::key_for_change(&change);
-        if let Some(before) = self.changes.insert(key, change) {
-            self.bytes = self.bytes.saturating_sub(change_bytes(&before));
-        }
-    }
-
-    /// Sets the header that covers the changes.
-    pub(super) fn set_header(&mut self, header: Bytes) {
-        self.header = Some(header);
-    }
-
-    pub(super) const fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    pub(super) fn changes(&self) -> impl Iterator<Item = (&Vec<u8>, &RowChange)> {
-        self.changes.iter()
-    }
-
-    pub(super) fn header(&self) -> &[u8] {
-        self.header.as_deref().unwrap_or_default()
-    }
-}
 
 pub(super) struct DiskWriter {
     dir: PathBuf,

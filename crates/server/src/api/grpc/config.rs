@@ -17,7 +17,7 @@ use quorate_raft::node::Node;
 use super::connection::Connection;
 use super::outbox::{TENANT_ABSENT, TENANT_NAMED};
 use super::payload::{GrpcError, JsonObject};
-use super::unary::{HandlerOutput, RequestContext, off_thread};
+use super::request::{HandlerOutput, RequestContext, off_thread};
 use crate::api::params;
 use crate::auth::{Allowed, Caller, Read, Resource as _};
 use crate::codec::form::encoded;

@@ -21,10 +21,9 @@ use quorate_raft::node::Node;
 use tokio::sync::Notify;
 use tokio::time::{Duration, Instant, timeout};
 
-pub(super) use self::auth::RevokedResource;
-
 use self::auth::ConnectionAuth;
-use super::naming::ConnectionServices;
+pub(super) use self::auth::RevokedResource;
+use super::connection_services::ConnectionServices;
 use super::outbox::Outbox;
 use crate::auth::{LastCaller, RequestOrigin};
 use crate::platform::clock;

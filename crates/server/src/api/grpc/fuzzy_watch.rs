@@ -17,7 +17,7 @@ use super::outbox::PatternKey;
 use super::outbox::fuzzy_sync::MAX_MATCHES;
 use super::outbox::topic::{Module, Topic};
 use super::payload::{GrpcError, JsonObject};
-use super::unary::{HandlerOutput, RequestContext};
+use super::request::{HandlerOutput, RequestContext};
 use crate::auth::Caller;
 use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::config::{self, search};

@@ -15,7 +15,7 @@ use self::wait_queue::Waiter;
 use super::Server;
 use super::connection::Connection;
 use super::payload::{GrpcError, JsonObject};
-use super::unary::{HandlerOutput, RequestContext};
+use super::request::{HandlerOutput, RequestContext};
 use crate::auth::{Allowed, Write};
 use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::error::OperationError;

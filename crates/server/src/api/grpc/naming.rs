@@ -4,7 +4,7 @@
 //! Long file: the naming handlers share their field parsing.
 
 use std::borrow::Cow;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ use tokio::time::Instant;
 
 use super::Server;
 use super::connection::{Connection, RevokedResource};
+use super::connection_services::ConnectionServices;
 use super::payload::{GrpcError, JsonObject};
-use super::stream::truncate;
-use super::unary::{HandlerOutput, RequestContext};
+use super::request::{HandlerOutput, RequestContext, truncate};
 use crate::api::params::naming as check;
 use crate::auth::{Allowed, Caller, Read, Write};
 use crate::codec::lenient_json::{JsonError, JsonFields};
@@ -57,27 +57,6 @@ impl DisconnectedClients {
             });
             !clients.is_empty()
         });
-    }
-}
-
-/// The registrations and subscriptions of a connection.
-#[derive(Debug, Default)]
-pub(super) struct ConnectionServices {
-    published: HashSet<ServiceKey>,
-    /// The subscribed services, each with its cluster filter.
-    subscribed: HashMap<ServiceKey, InstanceFilter>,
-    /// Recent subscriptions that still need their first push, and when they were made.
-    fresh: Vec<(Instant, ServiceKey)>,
-}
-
-impl ConnectionServices {
-    /// Returns the filter of the subscription to a service, if there is one.
-    pub(super) fn subscription_filter(&self, service: &ServiceKey) -> Option<&InstanceFilter> {
-        self.subscribed.get(service)
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.published.is_empty() && self.subscribed.is_empty()
     }
 }
 

@@ -11,11 +11,12 @@ use quorate_core::naming::ServiceKey;
 use tokio::time::Instant;
 
 use super::connection::{Connection, Setup};
+use super::connection_services::ConnectionServices;
 use super::http2::Message;
-use super::naming::ConnectionServices;
 use super::outbox::PushSource;
 use super::outbox::topic::Topic;
 use super::payload::{JsonObject, Payload, parts, push};
+use super::request::truncate;
 use super::status::{GrpcCode, Status};
 use super::{Server, fuzzy_watch};
 use crate::codec::lenient_json::{JsonError, JsonFields};
@@ -155,12 +156,6 @@ fn read_setup(body: &Bytes, client_ip: String) -> Result<(Setup, bool), JsonErro
 
 fn label<'a>(labels: &'a [(String, String)], name: &str) -> &'a str {
     labels.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
-}
-
-/// Truncates a client string to 128 characters, because each subscription keeps a copy.
-pub(super) fn truncate(text: String) -> String {
-    const MAX_CHARS: usize = 128;
-    if text.len() <= MAX_CHARS { text } else { text.chars().take(MAX_CHARS).collect() }
 }
 
 /// Looks up the content of pushes.

@@ -11,6 +11,7 @@ use super::connection::Connection;
 use super::http2::Message;
 use super::outbox::topic::Module;
 use super::payload::{GrpcError, JsonObject, Payload, encode_response, parts};
+use super::request::{HandlerOutput, RequestContext, off_thread};
 use super::{Server, fuzzy_watch, lock, naming};
 use crate::api::rate_limit::RATE_LIMITED;
 use crate::auth::{Action, AuthState, AuthUnavailable, Caller, Credentials, RequiredAccess};
@@ -109,22 +110,6 @@ const CLUSTER_INTERNAL: [&str; 5] = [
     "ConfigChangeClusterSyncRequest",
 ];
 
-/// The outcome of a handler and its response body.
-#[derive(Debug)]
-pub(super) struct HandlerOutput {
-    pub(super) outcome: Result<(), GrpcError>,
-    /// The response fields so far. `success` is appended later.
-    pub(super) body: JsonObject,
-}
-
-/// The context of a request: the server, the connection and the caller.
-#[derive(Clone, Copy)]
-pub(super) struct RequestContext<'a> {
-    pub(super) server: &'a Server,
-    pub(super) connection: &'a Arc<Connection>,
-    pub(super) caller: &'a Caller,
-}
-
 /// Authenticates the request's credentials, and records the caller on the connection.
 async fn authenticate(
     server: &Server,
@@ -164,21 +149,6 @@ fn error_output(kind: RequestKind, rejection: GrpcError) -> HandlerOutput {
         body
     };
     HandlerOutput { outcome, body }
-}
-
-/// Size above which parsing a request or building a response takes long enough (0.5 ms or more) to
-/// move off the request threads.
-pub(super) const LARGE_BYTES: usize = 256 * 1024;
-
-/// Runs `read` inline, or on a blocking thread if the request is large.
-pub(super) async fn off_thread<T: Send + 'static>(
-    bytes: usize,
-    read: impl FnOnce() -> Result<T, JsonError> + Send + 'static,
-) -> Result<T, JsonError> {
-    if bytes <= LARGE_BYTES {
-        return read();
-    }
-    Box::pin(tokio::task::spawn_blocking(read)).await.unwrap_or(Err(JsonError::Malformed))
 }
 
 /// Handles one unary request.

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, info};
 
-use super::dispatch::{handle, handle_overflow};
+use super::entry::{handle, handle_overflow};
 use super::parse_errors::ErrorBodyStream;
 use super::response::Response;
 use super::response_future::ResponseFuture;

@@ -7,12 +7,10 @@ use http_body_util::Full;
 use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Request, Uri};
 
+use super::console;
 use super::response::{ErrorPageMark, Response, body_bytes};
 use super::routes::handler::HandlerId;
-use super::{console, routes};
-
-/// The default context path of Nacos clients. The route table always uses this one.
-pub(super) const DEFAULT_CONTEXT_PATH: &str = "/nacos";
+use super::routes::{self, DEFAULT_CONTEXT_PATH};
 
 /// Maps a path below `context` to the same path below [`DEFAULT_CONTEXT_PATH`]. Returns `None` if the path stays
 /// unchanged.

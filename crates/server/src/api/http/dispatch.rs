@@ -1,6 +1,4 @@
-//! Request dispatch: runs the checks common to all routes, then calls the route's handler.
-
-use std::net::IpAddr;
+//! Request dispatch: calls the route's handler and finishes its response.
 
 use bytes::Bytes;
 use hyper::body::Body;
@@ -8,60 +6,18 @@ use hyper::header::ALLOW;
 use hyper::http::request::Parts;
 use hyper::{Method, Request, StatusCode};
 
-use super::auth::{self, RequestBody};
 use super::nacos::config::{v1, v3};
 use super::nacos::{admin, cluster_nodes, legacy_raft, login, naming, prometheus_sd, users};
 use super::native::{access, audit, changes, cluster, locks, oidc_login, queries};
 use super::request_context::Client;
 use super::response::{
-    Response, STARTING, TEXT, default_to_no_store, error_page, respond, set_retry_after,
-    unavailable, value,
+    Response, TEXT, default_to_no_store, error_page, respond, set_retry_after, value,
 };
 use super::response_future::ResponseFuture;
 use super::routes::handler::HandlerId;
 use super::routes::{self, RouteSpec, deprecated};
-use super::{body, client_address, console, context_path, health, response_budget};
+use super::{body, console, context_path, health, response_budget};
 use crate::api::state::App;
-use crate::auth::LastCaller;
-
-/// Handles one request from `peer`.
-pub(super) fn handle<B>(
-    app: &App,
-    peer: IpAddr,
-    last: &LastCaller,
-    mut request: Request<B>,
-) -> ResponseFuture
-where
-    B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
-{
-    super::forwarded::normalize(&mut request, peer, &app.http);
-    if app.http.context_path == context_path::DEFAULT_CONTEXT_PATH {
-        return handle_canonical(app, peer, last, request);
-    }
-    let requested = request.uri().path().to_owned();
-    context_path::rewrite_request(&app.http.context_path, &mut request);
-    let inner = request.uri().path().to_owned();
-    let future = handle_canonical(app, peer, last, request);
-    future.map(move |response| context_path::restore_path(response, &inner, &requested))
-}
-
-/// Handles a request whose path has been rewritten to the default context path.
-fn handle_canonical<B>(
-    app: &App,
-    peer: IpAddr,
-    last: &LastCaller,
-    request: Request<B>,
-) -> ResponseFuture
-where
-    B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
-{
-    let (method, uri) = (request.method(), request.uri());
-    let spec = routes::find(method, uri.path(), uri.query());
-    if let Some(rejection) = reject_early(app, peer, spec, &request) {
-        return respond_now(app, spec, rejection);
-    }
-    auth::authenticate_and_serve(app, peer, last, spec, request.map(RequestBody::Streaming))
-}
 
 /// Calls the handler for a request that passed the route's authorization check.
 pub(super) fn serve<B>(
@@ -203,55 +159,6 @@ where
         v1::remove(app.clone(), client, parts, buffered).await
     };
     finish(&app, spec, response)
-}
-
-/// Returns an error if the node cannot serve data yet, or if the request is a cross-site write.
-fn reject_early<B>(
-    app: &App,
-    peer: IpAddr,
-    spec: &RouteSpec,
-    request: &Request<B>,
-) -> Option<Response> {
-    if spec.route.serves_data() && !app.node.may_serve() {
-        return Some(health::cluster_conflict());
-    }
-    // Writes are not rejected here, because they wait for a leader.
-    if spec.route.serves_data() && !spec.required_access.is_write() && !app.node.has_state() {
-        return Some(unavailable(STARTING));
-    }
-    let is_cross_site =
-        spec.required_access.is_write() && client_address::is_cross_site(request.headers(), peer);
-    is_cross_site.then(|| {
-        let message = "cross-site request rejected: a page from another site cannot make changes";
-        error_page(StatusCode::FORBIDDEN, message, request.uri().path())
-    })
-}
-
-/// Handles a request on an overflow connection. Only health probes, metrics and cluster
-/// administration are served.
-pub(super) fn handle_overflow<B>(app: &App, peer: IpAddr, request: Request<B>) -> ResponseFuture
-where
-    B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
-{
-    let context = &app.http.context_path;
-    let spec =
-        routes::find(request.method(), &context_path::inner(context, request.uri().path()), None);
-    if matches!(
-        spec.route,
-        HandlerId::Readiness(_)
-            | HandlerId::Liveness(_)
-            | HandlerId::ServerState(_)
-            | HandlerId::RaftState
-            | HandlerId::Metrics
-            | HandlerId::Cluster(_)
-    ) {
-        return handle(app, peer, &LastCaller::default(), request);
-    }
-    app.metrics.connections_rejected.inc();
-    let mut response =
-        respond(StatusCode::SERVICE_UNAVAILABLE, &TEXT, "caused: too many connections;");
-    set_retry_after(&mut response);
-    ResponseFuture::from_ready(response)
 }
 
 /// Handles the routes that read no body and never wait.

@@ -19,8 +19,10 @@ use self::handler::HandlerId;
 pub(super) use self::route::RouteSpec;
 use self::route::{ApiFamily, PathRoot};
 use super::body;
-use super::context_path::DEFAULT_CONTEXT_PATH;
 use crate::codec::form::{Form, FormParams};
+
+/// The default context path of Nacos clients. The route table always uses this one.
+pub(super) const DEFAULT_CONTEXT_PATH: &str = "/nacos";
 
 fn routes() -> impl Iterator<Item = &'static RouteSpec> {
     [client_and_cluster::TABLE, configs::TABLE, naming::TABLE].into_iter().flatten()

@@ -8,14 +8,15 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use super::{PATH, Password, prompt_without_echo, read_password};
+use super::{PATH, Password, read_password};
 use crate::auth::is_hash;
 use crate::cli::client::{ApiClient, ConnectOptions};
 use crate::cli::mysql_dump;
 use crate::cli::nacos_client::{ColumnValues, NacosClient, PERMISSIONS, ROLES, USERS};
 use crate::cli::outcome::parse_response;
 use crate::cli::output::print_error;
-use crate::domain::access::users::{ADMIN_ROLE, check_name};
+use crate::cli::prompt::prompt_without_echo;
+use crate::domain::access::names::{ADMIN_ROLE, check_name};
 
 /// Number of users or roles per request.
 const BATCH_SIZE: usize = 500;

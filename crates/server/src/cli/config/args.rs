@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgGroup, ArgMatches, Command, value_parser};
 
+use super::content_args::{config_name, encoding, file_flag, source, source_arguments};
 use super::gray::args as gray_args;
 use super::metadata::FileMetadata;
 use super::publishing::PublishTask;
@@ -11,7 +12,7 @@ use super::rollback::{RollbackSelector, RollbackTask};
 use super::transfer::args as transfer_args;
 use super::{ConfigTask, ContentSource, DiffTarget};
 use crate::cli::args::{option, switch};
-use crate::cli::data_command::args::{
+use crate::cli::data_args::{
     command_group, default_group, group, limit, name_argument, optional_text, query, row_limit,
     subcommand, text, with_group,
 };
@@ -77,40 +78,8 @@ pub(in crate::cli) fn command() -> Command {
         ])
 }
 
-pub(super) fn config_name() -> Arg {
-    Arg::new("name")
-        .value_name("NAME")
-        .required(true)
-        .help("Configuration, as [[NAMESPACE/]GROUP/]DATA-ID")
-}
-
 fn revision(help: &'static str) -> Arg {
     option("revision", "revision", "N", help).value_parser(value_parser!(u64))
-}
-
-fn encoding() -> Arg {
-    option(
-        "encoding",
-        "encoding",
-        "NAME",
-        "Encoding of a file without a byte order mark, such as gbk or latin1 [default: utf-8]",
-    )
-}
-
-fn file_flag(help: &'static str) -> Arg {
-    option("file", "file", "FILE", help).short('f').value_parser(value_parser!(PathBuf))
-}
-
-/// Returns the arguments that select the content to publish. [`source`] reads them.
-pub(super) fn source_arguments() -> [Arg; 3] {
-    [
-        Arg::new("path")
-            .value_name("FILE")
-            .value_parser(value_parser!(PathBuf))
-            .help("File with the content [default: standard input]"),
-        file_flag("Same as the FILE argument; - is standard input").conflicts_with("path"),
-        encoding(),
-    ]
 }
 
 fn with_publish_arguments(command: Command) -> Command {
@@ -183,15 +152,6 @@ fn rollback() -> Command {
             switch("yes", "yes", "Do not ask for confirmation").short('y'),
         ])
         .group(ArgGroup::new("target").args(["name", "id", "revision"]).required(true))
-}
-
-/// Returns the content source selected by [`source_arguments`].
-pub(super) fn source(flags: &ArgMatches) -> ContentSource {
-    let file = flags.get_one::<PathBuf>("file").or_else(|| flags.get_one("path"));
-    ContentSource {
-        file: file.cloned().unwrap_or_else(|| "-".into()),
-        encoding: optional_text(flags, "encoding"),
-    }
 }
 
 /// Maps a file extension that is used as a content type, such as `yml`, to the type's name.

@@ -14,8 +14,7 @@ use quorate_core::content::MAX_CONTENT_UNITS;
 use super::metadata::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
 use super::text_file;
 use super::transfer::input::{InputConfig, Layout, TransferInput, too_large};
-use crate::cli::data_command::DEFAULT_NAMESPACE;
-use crate::cli::resource_name::ResourceName;
+use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 
 /// A larger file cannot fit in a configuration: UTF-8 needs at most three bytes per UTF-16 code
 /// unit, and three for a byte order mark.

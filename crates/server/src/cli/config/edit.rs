@@ -10,7 +10,7 @@ use super::diff::unified_diff;
 use super::metadata::content_type_for;
 use super::{CurrentConfig, text_file};
 use crate::auth::tokens::random_id;
-use crate::cli::data_command::CommandContext;
+use crate::cli::command_context::CommandContext;
 use crate::cli::output::{print, print_error};
 use crate::cli::resource_name::ResourceName;
 

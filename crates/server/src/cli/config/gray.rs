@@ -20,11 +20,11 @@ use super::metadata::{FileMetadata, content_type_for};
 use super::publishing::warn_if_invalid;
 use super::{ContentSource, is_up_to_date, publish, text_file};
 use crate::cli::client::{FORM, OutgoingRequest};
-use crate::cli::data_command::{CommandContext, truncation_note};
-use crate::cli::namespace_check;
+use crate::cli::command_context::CommandContext;
 use crate::cli::outcome::parse_response;
-use crate::cli::output::{print_error, row, table, text};
+use crate::cli::output::{print_error, row, table, text, truncation_note};
 use crate::cli::resource_name::{ResourceName, check_content};
+use crate::cli::seen_namespaces;
 use crate::codec::form::encoded;
 
 const CONFIG: &str = "/v3/console/cs/config";
@@ -197,7 +197,7 @@ async fn start(
     let request =
         OutgoingRequest { method: Method::POST, path: CONFIG, form: FORM, body, headers: &headers };
     parse_response(&ctx.server.send(&request).await?)?;
-    namespace_check::note(&name.namespace);
+    seen_namespaces::note(&name.namespace);
     if live.content().is_none() {
         print_error(&format!(
             "warning: {name} has no regular version, so other clients will not find it"
@@ -316,7 +316,7 @@ impl Releases<'_> {
 
     async fn existing(&self, name: &ResourceName, tag: Option<&str>) -> Result<Release> {
         self.find(name, tag).await?.with_context(|| {
-            namespace_check::note(&name.namespace);
+            seen_namespaces::note(&name.namespace);
             match tag {
                 Some(tag) => name.not_found(&format!("gray release for tag {tag:?} of")),
                 None => name.not_found("beta release of") + ". For a tag release, pass --tag",

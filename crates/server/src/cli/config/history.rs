@@ -8,9 +8,9 @@ use serde_json::json;
 
 use super::diff::unified_diff;
 use super::{ContentSource, DiffTarget, name_of, text_file};
-use crate::cli::data_command::{CommandContext, format_time, truncation_note};
+use crate::cli::command_context::CommandContext;
 use crate::cli::outcome::CommandOutput;
-use crate::cli::output::{row, table, text};
+use crate::cli::output::{format_time, row, table, text, truncation_note};
 use crate::cli::resource_name::ResourceName;
 
 /// A row of `GET /quorate/v1/history`.

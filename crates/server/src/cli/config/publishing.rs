@@ -6,11 +6,11 @@ use super::diff::unified_diff;
 use super::edit::edit;
 use super::metadata::FileMetadata;
 use super::{ContentSource, is_up_to_date, publish, text_file};
-use crate::cli::data_command::{CommandContext, pluralize};
-use crate::cli::namespace_check;
+use crate::cli::command_context::CommandContext;
 use crate::cli::outcome::CommandOutput;
-use crate::cli::output::{print_error, text};
+use crate::cli::output::{pluralize, print_error, text};
 use crate::cli::resource_name::{ResourceName, check_content};
+use crate::cli::{namespace_check, seen_namespaces};
 
 /// The arguments of `config publish` and `config create`.
 #[derive(Debug, Clone)]
@@ -43,7 +43,7 @@ impl PublishTask {
         }
         let content = text_file::match_line_endings(&content, current.content());
         if is_up_to_date(&content, &metadata, &current) {
-            namespace_check::note(&name.namespace);
+            seen_namespaces::note(&name.namespace);
             return Ok(unchanged(ctx, &name).into());
         }
         let change = publish(&name, &content, &metadata, &current);
@@ -58,7 +58,7 @@ impl PublishTask {
             )
             .into());
         }
-        namespace_check::note(&name.namespace);
+        seen_namespaces::note(&name.namespace);
         let before = (&*name.to_string(), current.content().unwrap_or_default());
         let diff = unified_diff(before, (&source.file.to_string_lossy(), &content));
         let clients = ctx.listeners(&name).await?["total"].take();

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use self::plan::{RollbackAction, RollbackPlan, RollbackStep};
 use super::diff::unified_diff;
 use super::edit::prompt_choice;
-use crate::cli::data_command::{CommandContext, pluralize};
-use crate::cli::namespace_check;
+use crate::cli::command_context::CommandContext;
 use crate::cli::outcome::parse_response;
-use crate::cli::output::{escape_control_chars, print_error, row, table, text};
+use crate::cli::output::{escape_control_chars, pluralize, print_error, row, table, text};
+use crate::cli::seen_namespaces;
 
 /// The change to revert, or the version to restore.
 #[derive(Debug, Clone)]
@@ -102,7 +102,7 @@ impl RollbackTask {
             );
         }
         if let (Some(other), true) = (plan.skipped.first(), plan.steps.is_empty()) {
-            ctx.namespace.iter().for_each(|id| namespace_check::note(id));
+            ctx.namespace.iter().for_each(|id| seen_namespaces::note(id));
             bail!(
                 "{subject} changed nothing in {scope}. It changed {} elsewhere, such as {other}. Nothing was rolled back",
                 pluralize(plan.skipped.len(), "configuration")

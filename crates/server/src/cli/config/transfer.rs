@@ -7,7 +7,7 @@ pub(super) mod input;
 
 pub(crate) use self::apply::{ApplyMode, ApplyTask};
 pub(crate) use self::export::ExportTask;
-use crate::cli::data_command::CommandContext;
+use crate::cli::command_context::CommandContext;
 use crate::cli::outcome::CommandOutput;
 
 /// A command that transfers configurations between files and the server.

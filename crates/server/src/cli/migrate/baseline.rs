@@ -16,9 +16,8 @@ use crate::api::params::is_longer;
 use crate::auth::policy::{MIGRATION_DATA_ID, RULES_GROUP};
 use crate::cli::config::CurrentConfig;
 use crate::cli::config::metadata::FileMetadata;
-use crate::cli::data_command::DEFAULT_NAMESPACE;
 use crate::cli::nacos_client::NacosClient;
-use crate::cli::resource_name::ResourceName;
+use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 
 /// The format of the state. Earlier releases wrote no version and no baseline.
 const VERSION: u32 = 1;

@@ -9,9 +9,8 @@ use super::item::canonical_type;
 use super::{is_reserved, reserved_note};
 use crate::cli::access::import::AccessTables;
 use crate::cli::config::metadata::FileMetadata;
-use crate::cli::data_command::DEFAULT_NAMESPACE;
 use crate::cli::nacos_client::{ColumnValues, GrayRelease, GrayRule, Namespace};
-use crate::cli::resource_name::ResourceName;
+use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 
 type Tables = BTreeMap<String, Vec<ColumnValues>>;
 

@@ -15,9 +15,8 @@ use super::{CONCURRENCY, is_reserved, reserved_note};
 use crate::cli::access::import::AccessTables;
 use crate::cli::config::CurrentConfig;
 use crate::cli::config::metadata::FileMetadata;
-use crate::cli::data_command::DEFAULT_NAMESPACE;
 use crate::cli::nacos_client::{GrayRelease, NacosApiError, NacosClient, NacosService, Namespace};
-use crate::cli::resource_name::ResourceName;
+use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 
 /// Describes the data that no Nacos API lists.
 pub(super) const API_LIMITS: &str = "Nacos has no API that lists gray releases without a base configuration, or \

@@ -17,9 +17,8 @@ use super::item::{Fingerprint, ItemKey, ItemKind};
 use super::log::SyncEvent;
 use super::sync::{Candidates, Syncer};
 use super::{is_reserved, reserved_note};
-use crate::cli::data_command::DEFAULT_NAMESPACE;
 use crate::cli::nacos_client::{NacosApiError, NacosClient};
-use crate::cli::resource_name::ResourceName;
+use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 
 /// Lists omit metadata and beta releases, so each pass reads those of this many configs, in rotation.
 const ROTATION_CONFIGS: usize = 100;

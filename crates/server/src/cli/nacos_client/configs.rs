@@ -16,9 +16,8 @@ use super::{NacosApiError, NacosClient, form_body, is_not_found};
 use crate::cli::client::{FORM, OutgoingRequest};
 use crate::cli::config::metadata::FileMetadata;
 use crate::cli::config::{CurrentConfig, publish};
-use crate::cli::data_command::DEFAULT_NAMESPACE;
 use crate::cli::output::text;
-use crate::cli::resource_name::ResourceName;
+use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::codec::form::encoded;
 
 /// Page size of config lists, whose rows include the content in API v1.

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::configs::{PAGE_ROWS, row_namespace};
 use super::{NAMESPACES, NacosApiError, NacosClient};
-use crate::cli::data_command::DEFAULT_NAMESPACE;
+use crate::cli::resource_name::DEFAULT_NAMESPACE;
 use crate::codec::form::encoded;
 
 /// Clients whose registrations are read concurrently.

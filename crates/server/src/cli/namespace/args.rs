@@ -4,7 +4,7 @@ use clap::{Arg, ArgMatches, Command};
 
 use super::NamespaceTask;
 use crate::cli::args::{option, switch};
-use crate::cli::data_command::args::{command_group, optional_text, subcommand, text};
+use crate::cli::data_args::{command_group, optional_text, subcommand, text};
 
 pub(in crate::cli) fn command() -> Command {
     let id = || Arg::new("id").value_name("ID").required(true).help("Namespace ID");

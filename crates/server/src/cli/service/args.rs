@@ -4,7 +4,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
 use super::{InstanceChange, Registration, ServiceTask};
 use crate::cli::args::{option, switch};
-use crate::cli::data_command::args::{
+use crate::cli::data_args::{
     command_group, context_path, context_path_flag, default_group, group, limit, name_argument,
     optional_text, query, row_limit, subcommand, text,
 };

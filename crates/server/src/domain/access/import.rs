@@ -10,17 +10,18 @@ use quorate_core::model::kv::{KvOp, Table};
 use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
+use super::names::{ADMIN_ROLE, check_name};
 use super::transaction::{
     AccessChangeError, AccessTransaction, delete_op, invalid, read_versioned,
 };
-use super::users::{ADMIN_ROLE, MAX_RESOURCE_BYTES, check_name, check_user_name};
+use super::users::{MAX_RESOURCE_BYTES, check_user_name};
 use crate::auth::policy::is_valid_resource;
 use crate::auth::records::{
     self, ApiToken, Credential, Permission, Role, User, role_key, token_key, user_key,
 };
 use crate::auth::tokens::random_id;
 use crate::auth::{ANONYMOUS_ROLE, DNS_ROLE, is_hash};
-use crate::domain::naming::records::put;
+use crate::domain::kv::put;
 use crate::platform::clock;
 
 /// Maximum total number of users and roles in one request.

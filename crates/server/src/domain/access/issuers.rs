@@ -5,11 +5,11 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
+use super::names::{ADMIN_ROLE, check_name};
 use super::transaction::{AccessChangeError, AccessTransaction, delete_op, invalid};
-use super::users::{ADMIN_ROLE, check_name};
 use crate::auth::oidc::{GROUPS, LDAP_ISSUER, ProviderUrl, RESERVED_PARAMETERS};
 use crate::auth::records::{self, Issuer, Role, issuer_key, role_key};
-use crate::domain::naming::records::put;
+use crate::domain::kv::put;
 
 /// Maximum number of role mappings.
 const MAX_MAPPINGS: usize = 100;

@@ -10,7 +10,7 @@ use crate::auth::records::{
     self, AuthMode, ModeRecord, OldSalt, Permission, Role, Salts, mode_key, role_key, salts_key,
 };
 use crate::auth::tokens::random_string;
-use crate::domain::naming::records::put;
+use crate::domain::kv::put;
 use crate::platform::clock;
 
 /// Maximum number of previous keys. Exceeding it takes that many rotations within two token

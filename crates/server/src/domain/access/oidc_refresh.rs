@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use quorate_core::command::Command;
 use quorate_core::model::kv::{KvKey, KvOp, Precondition};
 use quorate_core::store::State;
@@ -19,10 +18,9 @@ use crate::audit::Actor;
 use crate::auth::records::{self, Login, RefreshToken, login_key, refresh_token_key};
 use crate::auth::tokens::random_id;
 use crate::auth::{Auth, OidcLogin, RefreshFailures, RefreshOutcome};
-use crate::domain::config::propose;
 use crate::domain::error::{OperationError, Subject};
-use crate::domain::naming::records::put;
-use crate::domain::propose::{is_conflict, update_kv};
+use crate::domain::kv::put;
+use crate::domain::propose::{is_conflict, propose, update_kv};
 
 /// Maximum number of concurrent revalidations.
 const MAX_CONCURRENT: usize = 8;

@@ -9,6 +9,7 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 
 use super::issuers;
+use super::names::{ADMIN_ROLE, check_name};
 pub(crate) use super::transaction::{AccessChangeError, AccessTransaction};
 use super::transaction::{delete_op, invalid, read_versioned};
 use crate::auth::policy::is_unmatchable_lock;
@@ -18,35 +19,17 @@ use crate::auth::records::{
 };
 use crate::auth::tokens::{api_token, random_id, token_digest};
 use crate::auth::{ANONYMOUS_ROLE, Auth, DNS_ROLE, MAX_PASSWORD_BYTES};
-use crate::domain::naming::records::put;
+use crate::domain::kv::put;
 use crate::platform::clock;
 
 /// The name of the first administrator, as in Nacos.
 pub(crate) const FIRST_ADMIN: &str = "nacos";
-/// Nacos's role name for administrators.
-pub(crate) const ADMIN_ROLE: &str = "ROLE_ADMIN";
-/// Maximum length of a user or role name, in characters.
-const MAX_NAME_CHARS: usize = 64;
 /// Maximum length of a permission's resource, in bytes.
 pub(super) const MAX_RESOURCE_BYTES: usize = 512;
 /// Maximum lifetime of an expiring API token.
 pub(crate) const MAX_TOKEN_LIFETIME: Duration = Duration::from_hours(366 * 24);
 /// Maximum number of passwords that are valid for one user at a time.
 const MAX_PASSWORDS: usize = 4;
-
-pub(crate) fn check_name(field: &str, name: &str) -> Result<(), AccessChangeError> {
-    if name.trim().is_empty() {
-        return invalid(format!("{field} is blank"));
-    }
-    let is_plain = |character: char| !character.is_control() && !character.is_whitespace();
-    if name.chars().count() > MAX_NAME_CHARS || !name.chars().all(is_plain) {
-        return invalid(format!(
-            "{field} must be at most {MAX_NAME_CHARS} characters long, without whitespace or \
-             control characters"
-        ));
-    }
-    Ok(())
-}
 
 /// Validates a user name, and rejects the reserved names, which cannot have credentials.
 pub(super) fn check_user_name(name: &str) -> Result<(), AccessChangeError> {

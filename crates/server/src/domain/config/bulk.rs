@@ -11,9 +11,9 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::changes::{self, MAX_PARTS};
-use super::propose;
 use crate::auth::{Allowed, Write};
 use crate::domain::error::{OperationError, Subject};
+use crate::domain::propose::propose;
 
 /// Maximum content bytes in a batch. A larger item gets a batch of its own.
 const MAX_BATCH_BYTES: usize = 8 * 1024 * 1024;

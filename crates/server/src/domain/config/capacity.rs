@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::auth::{Action, Caller};
 use crate::domain::error::{ExceededCapacity, OperationError, Subject};
-use crate::domain::naming::records;
+use crate::domain::kv;
 use crate::domain::propose::update_kv;
 
 /// Key prefix of the capacity records.
@@ -129,7 +129,7 @@ pub(crate) async fn set(
         ] {
             *field = value.unwrap_or(*field);
         }
-        Ok((vec![records::put(owner.kv_key(), &capacity, existing)], ()))
+        Ok((vec![kv::put(owner.kv_key(), &capacity, existing)], ()))
     });
     set.await.map(drop)
 }

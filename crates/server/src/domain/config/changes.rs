@@ -16,11 +16,11 @@ use tokio::time::Instant;
 
 use super::listeners::{AwaitedListeners, DeliveryReport, Wait};
 use super::{
-    await_types, capacity, check_author, history, propose, resolve_type, stored_metadata,
-    validation,
+    await_types, capacity, check_author, history, resolve_type, stored_metadata, validation,
 };
 use crate::auth::{Allowed, Write};
 use crate::domain::error::{OperationError, Subject};
+use crate::domain::propose::propose;
 
 /// Maximum number of parts in a change, which is applied in one step.
 pub(crate) const MAX_PARTS: usize = 1000;

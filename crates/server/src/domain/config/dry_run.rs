@@ -9,8 +9,8 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::{PublishRequest, listeners};
-use crate::domain::config;
 use crate::domain::error::Subject;
+use crate::domain::{config, propose};
 
 /// The report of a dry run.
 #[derive(Debug, Serialize)]
@@ -66,10 +66,10 @@ pub(crate) async fn predict(
     };
     let command = request.into_command();
     let (applied, _) = node.store().snapshot().dry_run(&command);
-    let can_be_applied = config::check_level(node, &command, deadline).await;
+    let can_be_applied = propose::check_level(node, &command, deadline).await;
     // Report a conflict before a validation error: the content was based on another version.
     let result = can_be_applied
-        .and_then(|()| config::reply_to_result(applied.reply, Subject::Config(key.clone())))
+        .and_then(|()| propose::reply_to_result(applied.reply, Subject::Config(key.clone())))
         .and(checked);
     let outcome = match (&result, current_md5) {
         (Err(_), _) => "refuse",

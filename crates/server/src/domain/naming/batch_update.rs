@@ -9,6 +9,7 @@ use super::records::{self, InstanceOverride, Versioned};
 use super::{NamingCode, NamingError};
 use crate::auth::{Allowed, Write};
 use crate::domain::error::{OperationError, Subject};
+use crate::domain::kv;
 use crate::domain::propose::update_kv;
 
 /// A change to instance overrides. Fields that are not set stay unchanged.
@@ -77,7 +78,7 @@ pub(crate) async fn change(
                 // Without an override, start from the instance's own values.
                 None => (InstanceOverride::neutral_for(instance), None),
             };
-            records::put(kv_key, &change.apply_to(&before), at)
+            kv::put(kv_key, &change.apply_to(&before), at)
         };
         Ok((instances.iter().map(write).collect(), ()))
     });

@@ -8,6 +8,7 @@ use super::records::{self, Versioned};
 use super::{NamingCode, NamingError};
 use crate::auth::{Allowed, Write};
 use crate::domain::error::Subject;
+use crate::domain::kv;
 use crate::domain::propose::update_kv;
 
 /// Sets a persistent instance's health manually. Its cluster must have health checks disabled.
@@ -44,7 +45,7 @@ pub(crate) async fn write_health(
             records::instance(state, &kv_key).filter(|current| current.value.healthy != is_healthy);
         let write = current.map(|Versioned { value, revision: at }| {
             let next = Instance { healthy: is_healthy, ..value };
-            records::put(kv_key.clone(), &next, Some(at))
+            kv::put(kv_key.clone(), &next, Some(at))
         });
         Ok((write.into_iter().collect(), ()))
     });

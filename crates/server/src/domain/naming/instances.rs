@@ -14,6 +14,7 @@ use super::records::{self, InstanceOverride, Service, Versioned, snapshot};
 use super::{NamingCode, NamingError, write_kv};
 use crate::auth::{Allowed, Write};
 use crate::domain::error::{OperationError, Subject};
+use crate::domain::kv;
 use crate::domain::propose::update_kv;
 
 /// Validates an instance that is registered individually.
@@ -255,7 +256,7 @@ pub(crate) async fn register_persistent(
 ) -> Result<(), NamingError> {
     check_kind(node, key, false, "register")?;
     let kv_key = records::instance_key(key, &instance.ip, instance.port);
-    let write = KvOp { precondition: Precondition::Any, ..records::put(kv_key, instance, None) };
+    let write = KvOp { precondition: Precondition::Any, ..kv::put(kv_key, instance, None) };
     write_kv(node, key, vec![write], deadline).await?;
     Ok(())
 }
@@ -295,7 +296,7 @@ async fn retain_empty_service(node: &Node, key: &ServiceKey, deadline: Instant) 
         return;
     }
     let value = records::ServiceSettings::default();
-    let mut write = records::put(records::service_key(key), &value, None);
+    let mut write = kv::put(records::service_key(key), &value, None);
     if let Mutation::Put { ttl_ms: lifetime_ms, .. } = &mut write.mutation {
         *lifetime_ms = Some(EMPTY_SERVICE_TTL_MS);
     }
@@ -370,7 +371,7 @@ pub(crate) async fn update_override(
             Some(Versioned { value, revision: at }) => (value, Some(at)),
             None => (initial.clone(), None),
         };
-        Ok((vec![records::put(kv_key.clone(), &change(before), at)], ()))
+        Ok((vec![kv::put(kv_key.clone(), &change(before), at)], ()))
     });
     changed.await.map(drop)
 }

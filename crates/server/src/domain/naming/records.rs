@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use quorate_core::model::kv::{KvEntry, KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
+use quorate_core::model::kv::{KvEntry, KvKey, SEPARATOR, Table};
 use quorate_core::naming::{Instance, Metadata, ServiceKey};
 use quorate_core::store::{State, Store};
 use quorate_core::time::Revision;
@@ -181,15 +180,6 @@ fn read<T: DeserializeOwned>(kv_key: &KvEntry) -> Option<Versioned<T>> {
     }
 }
 
-/// Returns a write that succeeds only if the entry is still at revision `revision`, or absent for
-/// `None`.
-pub(crate) fn put(key: KvKey, value: &impl Serialize, revision: Option<Revision>) -> KvOp {
-    let expected = revision.map_or(Precondition::Absent, Precondition::Written);
-    // Serializing strings and numbers cannot fail.
-    let value = serde_json::to_vec(value).map(Bytes::from).unwrap_or_default();
-    KvOp { key, precondition: expected, mutation: Mutation::Put { value, ttl_ms: None } }
-}
-
 /// Returns the key of a service's settings.
 pub(crate) fn service_key(service: &ServiceKey) -> KvKey {
     KvKey::new(Table::Service, service.as_str())
@@ -348,6 +338,7 @@ mod tests {
     use quorate_core::time::Timestamp;
 
     use super::*;
+    use crate::domain::kv::put;
 
     #[test]
     fn empty_service_takes_the_kind_of_its_first_instance() {

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -11,15 +10,10 @@ use quorate_core::naming::{Instance, Metadata, ServiceKey};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::records::{Service, snapshot};
-use super::state::Naming;
-use crate::auth::{Allowed, Read};
+use super::records::Service;
 
 /// Maximum total size of the cached bodies. Beyond it the cache is cleared.
 const MAX_CACHE_BYTES: usize = 64 << 20;
-/// Maximum age of a cached body. Some clients treat a list with an unchanged `lastRefTime` as stale
-/// and keep requesting it.
-const MAX_BODY_AGE: Duration = Duration::from_millis(500);
 /// Maximum number of cached bodies per service. Clients use few combinations of clusters.
 const MAX_BODIES_PER_SERVICE: usize = 16;
 
@@ -128,7 +122,12 @@ struct ServiceInfo<'a> {
 }
 
 /// Serializes a service's instance list.
-fn write(service: &Service, form: ListFormat, filter: &InstanceFilter, cache_millis: u64) -> Bytes {
+pub(super) fn write(
+    service: &Service,
+    form: ListFormat,
+    filter: &InstanceFilter,
+    cache_millis: u64,
+) -> Bytes {
     let listing = filter.apply(&service.instances, service.threshold());
     let grouped = service.key.grouped_name();
     let host = |it: &'_ Cow<'_, Instance>| -> Instance { it.as_ref().clone() };
@@ -162,14 +161,14 @@ fn write(service: &Service, form: ListFormat, filter: &InstanceFilter, cache_mil
 }
 
 #[derive(Debug)]
-struct CachedBody {
-    form: ListFormat,
-    filter: InstanceFilter,
+pub(super) struct CachedBody {
+    pub(super) form: ListFormat,
+    pub(super) filter: InstanceFilter,
     /// The registry's change counter when the body was built.
-    changed: u64,
-    built_at: Instant,
-    cache_millis: u64,
-    body: Bytes,
+    pub(super) changed: u64,
+    pub(super) built_at: Instant,
+    pub(super) cache_millis: u64,
+    pub(super) body: Bytes,
 }
 
 #[derive(Debug, Default)]
@@ -183,7 +182,11 @@ struct BodyCache {
 pub(crate) struct InstanceListCache(Mutex<BodyCache>);
 
 impl InstanceListCache {
-    fn get(&self, key: &ServiceKey, predicate: impl Fn(&CachedBody) -> bool) -> Option<Bytes> {
+    pub(super) fn get(
+        &self,
+        key: &ServiceKey,
+        predicate: impl Fn(&CachedBody) -> bool,
+    ) -> Option<Bytes> {
         let cache = self.0.lock();
         cache
             .bodies
@@ -193,7 +196,7 @@ impl InstanceListCache {
             .map(|cached| cached.body.clone())
     }
 
-    fn insert(&self, key: &ServiceKey, cached: CachedBody) {
+    pub(super) fn insert(&self, key: &ServiceKey, cached: CachedBody) {
         let mut cache = self.0.lock();
         if cache.bytes > MAX_CACHE_BYTES {
             *cache = BodyCache::default();
@@ -216,38 +219,5 @@ impl InstanceListCache {
             *bytes += cached.body.len();
             entries.push(cached);
         }
-    }
-}
-
-impl Naming {
-    /// Returns a service's serialized instance list.
-    pub(crate) fn info(
-        &self,
-        key: &Allowed<Read, ServiceKey>,
-        form: ListFormat,
-        filter: &InstanceFilter,
-    ) -> Bytes {
-        let (changed, cache_millis) =
-            (self.node.naming().last_change(key), self.switches().default_push_cache_millis);
-        let is_match = |cached: &CachedBody| {
-            cached.changed == changed
-                && cached.form == form
-                && cached.filter == *filter
-                && cached.cache_millis == cache_millis
-                && cached.built_at.elapsed() < MAX_BODY_AGE
-        };
-        if let Some(body) = self.bodies.get(key, is_match) {
-            return body;
-        }
-        let service = snapshot(&self.node, key);
-        let body = write(&service, form, filter, cache_millis);
-        // Do not cache unknown services, because clients can request arbitrary names.
-        if service.exists {
-            let (changed, filter, body) = (service.changed, filter.clone(), body.clone());
-            let built_at = Instant::now();
-            let cached = CachedBody { form, filter, changed, built_at, cache_millis, body };
-            self.bodies.insert(key, cached);
-        }
-        body
     }
 }

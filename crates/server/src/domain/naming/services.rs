@@ -13,6 +13,7 @@ use super::{NamingCode, NamingError, write_kv};
 use crate::auth::{Allowed, Caller, Read, Write};
 use crate::domain::cancel::Cancellation;
 use crate::domain::error::{OperationError, Subject};
+use crate::domain::kv;
 use crate::domain::peer_query::{PeerQuery, query_all};
 use crate::domain::propose::update_kv;
 
@@ -35,7 +36,7 @@ pub(crate) async fn create(
     }
     let settings =
         ServiceSettings { protect_threshold: finite(settings.protect_threshold), ..settings };
-    let write = records::put(records::service_key(key), &settings, None);
+    let write = kv::put(records::service_key(key), &settings, None);
     match write_kv(node, key, vec![write], deadline).await {
         Ok(_) => Ok(()),
         Err(OperationError::Exists { .. }) => Err(exists()),
@@ -68,7 +69,7 @@ async fn change(
             }
             None => (ServiceSettings { is_ephemeral, ..ServiceSettings::default() }, None),
         };
-        Ok((vec![records::put(records::service_key(key), &change(before), at)], ()))
+        Ok((vec![kv::put(records::service_key(key), &change(before), at)], ()))
     });
     changed.await.map(drop)
 }

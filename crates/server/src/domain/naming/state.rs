@@ -17,7 +17,7 @@ use super::health_check::allowlist::HealthCheckPolicy;
 use super::service_info::InstanceListCache;
 use super::subscribe::Subscriptions;
 use super::switches::{self, Switches};
-use super::udp_push::UdpPush;
+use super::udp_push::shared::UdpPush;
 use super::{NamingError, records};
 use crate::domain::events::EventFeed;
 use crate::platform::cpu_stats::CpuUsage;

@@ -12,8 +12,9 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::super::propose::update_kv;
-use super::{NamingError, records};
+use super::NamingError;
 use crate::domain::error::Subject;
+use crate::domain::kv;
 
 /// The bounds of the health check interval in milliseconds, and the weight of the previous interval
 /// in its moving average.
@@ -131,7 +132,7 @@ pub(crate) async fn set(
         let mut after = before.clone();
         after.set(entry, value)?;
         let revision = state.kv_entry(&SWITCHES_KEY).map(|kv_entry| kv_entry.modify_revision);
-        let write = (after != before).then(|| records::put(SWITCHES_KEY.clone(), &after, revision));
+        let write = (after != before).then(|| kv::put(SWITCHES_KEY.clone(), &after, revision));
         Ok::<_, NamingError>((write.into_iter().collect(), ()))
     });
     set.await.map(drop)

@@ -5,6 +5,7 @@
 //! is opened on the first subscription.
 
 mod leases;
+pub(super) mod shared;
 mod user_agent;
 
 use std::io::{self, Write};
@@ -14,15 +15,14 @@ use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use parking_lot::Mutex;
 use quorate_core::naming::ServiceKey;
 use quorate_core::naming::filter::InstanceFilter;
 use serde::{Deserialize, Serialize};
 use tokio::net::UdpSocket;
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::leases::{LeaseKey, LeaseStep, LeasedList, Leases};
+use self::leases::{LeaseKey, LeaseStep, LeasedList};
+use self::shared::UdpPush;
 use super::service_info::ListFormat;
 use super::state::Naming;
 use super::subscribe::{ServiceListener, Subscriber};
@@ -74,14 +74,6 @@ impl UdpClient<'_> {
         let is_unicast = !ip.is_unspecified() && !ip.is_broadcast() && !ip.is_multicast();
         (is_unicast && self.port > 0).then(|| SocketAddrV4::new(ip, self.port).into())
     }
-}
-
-/// The UDP subscriptions.
-#[derive(Debug, Default)]
-pub(crate) struct UdpPush {
-    leases: Mutex<Leases>,
-    /// Wakes the sender when a push becomes due earlier than scheduled.
-    rescheduled: Notify,
 }
 
 /// One client's subscription to one service.

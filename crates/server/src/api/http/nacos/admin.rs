@@ -13,6 +13,7 @@ mod namespaces;
 mod operation;
 mod ops;
 mod responses;
+mod scan;
 
 use std::borrow::Cow;
 

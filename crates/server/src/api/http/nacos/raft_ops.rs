@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use hyper::StatusCode;
 use quorate_raft::membership::MembershipChange;
@@ -12,9 +13,11 @@ use tokio::time::Instant;
 
 use super::super::audit_subject::FailedMarker;
 use super::super::response::{PLAIN_JSON, Response, json};
-use crate::api::http::native::cluster::CHANGE_TIMEOUT;
 use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
+
+/// Timeout for a membership change, which may need an election and two commits.
+pub(in crate::api::http) const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -19,8 +19,9 @@ use crate::auth::tokens::random_string;
 use crate::codec::form::FormParams;
 use crate::codec::glob::matches;
 use crate::domain::Page;
+use crate::domain::access::names::ADMIN_ROLE;
 use crate::domain::access::transaction::AccessChangeError;
-use crate::domain::access::users::{self, ADMIN_ROLE, AccessRecords, FIRST_ADMIN};
+use crate::domain::access::users::{self, AccessRecords, FIRST_ADMIN};
 
 /// The user, role and permission operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

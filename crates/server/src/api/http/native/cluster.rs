@@ -7,7 +7,6 @@
 mod backup;
 
 use std::net::IpAddr;
-use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::StatusCode;
@@ -25,7 +24,7 @@ use tokio::time::Instant;
 use crate::api::http::audit_subject::AuditSubject;
 use crate::api::http::denial::forbidden;
 use crate::api::http::nacos::legacy_raft::{address, role};
-use crate::api::http::nacos::raft_ops;
+use crate::api::http::nacos::raft_ops::{self, CHANGE_TIMEOUT};
 use crate::api::http::request_context::Client;
 use crate::api::http::response::{PLAIN_JSON, Response, error_page, json};
 use crate::api::http::{body, client_address, credentials};
@@ -56,9 +55,6 @@ pub(crate) enum ClusterRoute {
     /// `POST /nacos/v3/admin/core/ops/raft`
     OpsV3,
 }
-
-/// Timeout for a membership change, which may need an election and two commits.
-pub(in crate::api::http) const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Error for a non-local request without the cluster secret.
 const LOCAL_OR_SECRET_REQUIRED: &str =

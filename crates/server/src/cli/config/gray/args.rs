@@ -7,8 +7,8 @@ use clap::{ArgAction, ArgGroup, ArgMatches, Command};
 use super::{GrayAction, GrayTarget, GrayTask};
 use crate::api::params;
 use crate::cli::args::{option, switch};
-use crate::cli::config::args::{config_name, source, source_arguments};
-use crate::cli::data_command::args::{
+use crate::cli::config::content_args::{config_name, source, source_arguments};
+use crate::cli::data_args::{
     context_path, context_path_flag, group, limit, name_argument, optional_text, row_limit,
     subcommand,
 };

@@ -5,8 +5,8 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::{RollbackSelector, RollbackTask};
+use crate::cli::command_context::{CommandContext, PAGE_SIZE};
 use crate::cli::config::history::{self, HistoryEntry, HistoryOperation};
-use crate::cli::data_command::{CommandContext, PAGE_SIZE};
 use crate::cli::resource_name::ResourceName;
 use crate::codec::form::encoded;
 

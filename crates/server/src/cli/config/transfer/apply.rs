@@ -12,15 +12,15 @@ use serde_json::{Value, json};
 use super::input::{InputConfig, Layout, TransferInput};
 use super::pluralize;
 use crate::auth::policy::RULES_GROUP;
+use crate::cli::command_context::CommandContext;
 use crate::cli::config::diff::unified_diff;
 use crate::cli::config::directory::{Folder, can_be_file};
 use crate::cli::config::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
 use crate::cli::config::metadata::FileMetadata;
 use crate::cli::config::{is_up_to_date, publish, text_file};
-use crate::cli::data_command::{CommandContext, DEFAULT_NAMESPACE};
 use crate::cli::outcome::CommandOutput;
 use crate::cli::output::{escape_control_chars, print_error, text};
-use crate::cli::resource_name::ResourceName;
+use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::codec::form::encoded;
 
 /// Maximum number of changes in one atomic write.

@@ -14,7 +14,7 @@ use super::super::import_formats::{MAX_FILE_BYTES, has_extension, read_archive};
 use super::super::metadata::{FileMetadata, MetadataFile, content_type_for};
 use super::input::is_migration_state;
 use super::pluralize;
-use crate::cli::data_command::CommandContext;
+use crate::cli::command_context::CommandContext;
 use crate::cli::output::print_error;
 use crate::cli::resource_name::ResourceName;
 use crate::codec::archive::{self, ArchiveItem, Format};

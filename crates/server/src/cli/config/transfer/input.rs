@@ -9,9 +9,9 @@ use quorate_core::key::{DataId, Group, InvalidKey, NamespaceId};
 use super::super::metadata::FileMetadata;
 use crate::api::params::is_longer;
 use crate::auth::policy::{MIGRATION_DATA_ID, RULES_GROUP};
-use crate::cli::data_command::{CommandContext, DEFAULT_NAMESPACE};
+use crate::cli::command_context::CommandContext;
 use crate::cli::output::print_error;
-use crate::cli::resource_name::ResourceName;
+use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::codec::form::encoded;
 
 /// One configuration in the input.

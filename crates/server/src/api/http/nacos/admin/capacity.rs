@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::super::envelope::{ApiError, ApiVersion, rest, success};
 use super::AdminRequest;
-use super::config::scan;
+use super::scan::scan;
 use crate::api::http::response::{Response, malformed};
 use crate::domain::config::capacity::{self, CapacityChange, CapacityOwner};
 

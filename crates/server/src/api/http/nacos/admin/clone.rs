@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, rest, result};
 use super::AdminRequest;
-use super::config::{namespace_scope, scan};
+use super::scan::{namespace_scope, scan};
 use crate::api::http::response::{self, PLAIN_JSON, Response};
 use crate::api::params;
 use crate::auth::{Allowed, Denied, Write};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::CONTENT_TYPE;
 use quorate_core::command::{ChangeItem, ConfigMetadata, Remove};
-use quorate_core::key::{GroupKey, NamespaceId};
+use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
 use serde_json::{Value, json};
 
@@ -17,6 +17,7 @@ use super::super::envelope::{
     ApiError, ApiVersion, PageBody, ResultCode, bare, empty, rest, result, success,
 };
 use super::clone::change_all;
+use super::scan::{namespace_scope, scan};
 use super::{AdminRequest, responses};
 use crate::api::http::response::{JSON, Response, attach_permit, malformed};
 use crate::api::http::response_budget::with_content;
@@ -26,7 +27,6 @@ use crate::api::state::App;
 use crate::auth::{Caller, Denied};
 use crate::codec::form::FormParams;
 use crate::domain::Page;
-use crate::domain::cancel::Cancellation;
 use crate::domain::config::bulk::ConflictPolicy;
 use crate::domain::config::search::{self, ConfigFilter, NamespaceScope, TextMatcher};
 use crate::domain::config::{self, PublishRequest, dry_run};
@@ -197,18 +197,6 @@ pub(super) fn ids(params: &FormParams<'_>) -> Result<BTreeSet<u64>, ApiError> {
     Ok(ids)
 }
 
-/// Returns the namespace to which v3 restricts a lookup by ID. `None` means all namespaces.
-pub(super) fn namespace_scope(
-    request: &AdminRequest,
-    params: &FormParams<'_>,
-) -> Result<Option<NamespaceId>, ApiError> {
-    let name = request.version.namespace();
-    if !request.version.is_v3() || request.non_blank(params, name)?.is_none() {
-        return Ok(None);
-    }
-    request.namespace(params, name).map(Some)
-}
-
 pub(super) async fn remove_many(request: AdminRequest) -> Result<Response, ApiError> {
     let (ids, namespace_scope, write_source) = {
         let params = request.checked_params()?;
@@ -311,14 +299,6 @@ fn read_search(request: &AdminRequest) -> Result<Search, ApiError> {
         size,
         is_accurate,
     })
-}
-
-/// Runs a scan over all configs on a blocking thread.
-pub(super) async fn scan<T: Send + 'static>(
-    app: &App,
-    work: impl FnOnce(&App, &Cancellation) -> Result<T, ApiError> + Send + 'static,
-) -> Result<T, ApiError> {
-    app.scan_blocking(&app.searches, work).await?
 }
 
 pub(super) async fn search(request: AdminRequest) -> Result<Response, ApiError> {

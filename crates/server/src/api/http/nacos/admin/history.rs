@@ -7,7 +7,8 @@ use quorate_core::key::GroupKey;
 use quorate_core::store::HistoryEntry;
 
 use super::super::envelope::{ApiError, ApiVersion, PageBody, ResultCode, bare, empty, success};
-use super::config::{ROW_BYTES, respond_within_budget, scan};
+use super::config::{ROW_BYTES, respond_within_budget};
+use super::scan::scan;
 use super::{AdminRequest, responses};
 use crate::api::http::response::Response;
 use crate::auth::{Allowed, Read};

@@ -14,6 +14,7 @@ use super::super::config::publish_options::{NO_DRY_RUN, is_dry_run};
 use super::super::envelope::{ApiError, ApiVersion, ResultCode};
 use super::super::param_check;
 use super::clone::{CopyOutcome, publish_all, read_policy, target};
+use super::scan::{namespace_scope, scan};
 use super::{AdminRequest, ConfigOperation, config};
 use crate::api::http::body;
 use crate::api::http::response::{Response, attach_permit, malformed, respond};
@@ -48,7 +49,7 @@ pub(super) async fn export(request: AdminRequest) -> Result<Response, ApiError> 
     let format = if is_v1_format { Format::Old } else { Format::New { with_tags } };
     let now = clock::unix_ms();
     let caller = request.client.caller.clone();
-    let zip_bytes = config::scan(&request.app, move |app, cancellation| {
+    let zip_bytes = scan(&request.app, move |app, cancellation| {
         let found = selection.find(&app.node, &caller, cancellation);
         let bytes: usize = found.iter().map(|(_, datum)| datum.content_bytes()).sum();
         let mut permit = BudgetPermit::default();
@@ -154,7 +155,7 @@ fn read_selection(request: &AdminRequest) -> Result<ExportSelection, ApiError> {
     param_check::namespace(&params)?;
     let ids = config::ids(&params)?;
     if !ids.is_empty() {
-        return Ok(ExportSelection::Ids(ids, config::namespace_scope(request, &params)?));
+        return Ok(ExportSelection::Ids(ids, namespace_scope(request, &params)?));
     }
     let non_blank =
         |name: &str| Ok::<_, ApiError>(request.non_blank(&params, name)?.unwrap_or_default());

@@ -4,7 +4,7 @@ use hyper::StatusCode;
 use quorate_core::key::{NamespaceId, PUBLIC_NAMESPACE};
 
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, bare, rest, success};
-use super::config::scan;
+use super::scan::scan;
 use super::{AdminRequest, responses};
 use crate::api::http::audit_subject::FailedMarker;
 use crate::api::http::response::{Response, check_failed, malformed, set_reason_header};

@@ -1,0 +1,51 @@
+//! Merges submitted batches, so that each key is written once.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::queue::QueuePermit;
+use super::{Batch, change_bytes, rows};
+use crate::store::RowChange;
+
+/// Merged batches: the last change to each key, and the last header.
+#[derive(Default)]
+pub(super) struct MergedBatch {
+    pub(super) changes: BTreeMap<Vec<u8>, RowChange>,
+    pub(super) header: Option<Bytes>,
+    pub(super) bytes: u64,
+    permits: Vec<QueuePermit>,
+}
+
+impl MergedBatch {
+    pub(super) fn add(&mut self, batch: Batch, permit: QueuePermit) {
+        batch.changes.into_iter().for_each(|change| self.put(change));
+        self.set_header(batch.header);
+        self.permits.push(permit);
+    }
+
+    pub(super) fn put(&mut self, change: RowChange) {
+        self.bytes = self.bytes.saturating_add(change_bytes(&change));
+        let key = rows::key_for_change(&change);
+        if let Some(before) = self.changes.insert(key, change) {
+            self.bytes = self.bytes.saturating_sub(change_bytes(&before));
+        }
+    }
+
+    /// Sets the header that covers the changes.
+    pub(super) fn set_header(&mut self, header: Bytes) {
+        self.header = Some(header);
+    }
+
+    pub(super) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(super) fn changes(&self) -> impl Iterator<Item = (&Vec<u8>, &RowChange)> {
+        self.changes.iter()
+    }
+
+    pub(super) fn header(&self) -> &[u8] {
+        self.header.as_deref().unwrap_or_default()
+    }
+}

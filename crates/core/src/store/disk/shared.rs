@@ -1,0 +1,61 @@
+//! The state that the disk store shares with its writer thread.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use super::DiskOptions;
+use super::queue::Queue;
+
+/// The value of [`WriterShared::written`] before anything is written.
+pub(super) const NO_INDEX: u64 = u64::MAX;
+
+/// State shared by the handle and the writer thread.
+pub(super) struct WriterShared {
+    pub(super) queue: Queue,
+    pub(super) suspended: AtomicBool,
+    pub(super) written: AtomicU64,
+    /// This node's position among the members, and their number. Determines its compaction turns.
+    pub(super) compaction_turn: Mutex<(u64, u64)>,
+    /// Makes the next writes fail.
+    #[cfg(test)]
+    pub(super) inject_disk_full: AtomicBool,
+    /// Blocks a rebuild in progress.
+    #[cfg(test)]
+    pub(super) rebuild_paused: AtomicBool,
+}
+
+impl WriterShared {
+    pub(super) fn new(options: DiskOptions) -> Self {
+        Self {
+            queue: Queue::new(options),
+            suspended: AtomicBool::new(false),
+            written: AtomicU64::new(NO_INDEX),
+            compaction_turn: Mutex::new((0, 1)),
+            #[cfg(test)]
+            inject_disk_full: AtomicBool::new(false),
+            #[cfg(test)]
+            rebuild_paused: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn is_suspended(&self) -> bool {
+        self.suspended.load(Ordering::Acquire)
+    }
+
+    pub(super) fn written(&self) -> Option<u64> {
+        Some(self.written.load(Ordering::Acquire)).filter(|index| *index != NO_INDEX)
+    }
+
+    pub(super) fn set_compaction_turn(&self, position: u64, members: u64) {
+        *self.compaction_turn.lock() = (position, members.max(1));
+    }
+
+    /// Blocks while `rebuild_paused` is set. Polls, because closing the queue wakes only its consumer.
+    #[cfg(test)]
+    pub(super) fn wait_while_paused(&self) {
+        while self.rebuild_paused.load(Ordering::Acquire) && !self.queue.is_closed() {
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
+    }
+}

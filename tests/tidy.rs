@@ -10,6 +10,8 @@ mod authorization;
 mod cycles_and_type_names;
 #[path = "tidy/filters.rs"]
 mod filters;
+#[path = "tidy/imports.rs"]
+mod imports;
 #[path = "tidy/layers.rs"]
 mod layers;
 

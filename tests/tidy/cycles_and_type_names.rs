@@ -1,15 +1,16 @@
-//! Checks that type names are unique, and that `crates/core` and `crates/raft` have no import
-//! cycles between files.
+//! Checks that no crate has an import cycle between files, and that type names are unique.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::imports::{imported_paths, module_of};
 use super::{File, assert_none, files};
 
-const CRATES: &[&str] = &["crates/core/src/", "crates/raft/src/"];
+const CORE: &str = "crates/core/src/";
+const RAFT: &str = "crates/raft/src/";
+const SERVER: &str = "crates/server/src/";
 
-/// The one allowed cycle: the disk writer thread, the tree that it writes, and the tree's rebuild.
-const ALLOWED_CYCLE: &[&str] =
-    &["core::store::disk::rebuild", "core::store::disk::sled_tree", "core::store::disk::writer"];
+/// The paths that each module of a crate imports.
+type Imports = BTreeMap<Vec<String>, Vec<Vec<String>>>;
 
 /// Returns a file's module path, such as `raft::peer::codec`, and its code without comments and
 /// unit tests.
@@ -34,103 +35,80 @@ fn modules(crates: &[&str]) -> BTreeMap<String, String> {
     modules
 }
 
-/// Expands the use tree `a::{b::C, d}` to `a::b::C` and `a::d`.
-fn expand(tree: &str, into: &mut Vec<String>) {
-    let Some((before, inside)) = tree.split_once('{') else {
-        into.extend(tree.split_whitespace().next().map(str::to_owned));
-        return;
-    };
-    let inside = inside.rsplit_once('}').map_or(inside, |it| it.0);
-    let mut depth = 0;
-    let parts = inside.split(|character| {
-        depth += i32::from(character == '{') - i32::from(character == '}');
-        character == ',' && depth == 0
-    });
-    for part in parts.filter(|part| !part.trim().is_empty()) {
-        expand(&format!("{}{}", before.trim(), part.trim()), into);
+/// Returns the module that defines an item, following re-exports from submodules.
+fn defining_module<'a>(imports: &'a Imports, path: &[String]) -> Option<&'a [String]> {
+    let (module, own) =
+        (1..=path.len()).rev().find_map(|length| imports.get_key_value(&path[..length]))?;
+    let item = path.get(module.len());
+    let reexport = own
+        .iter()
+        .find(|it| it.starts_with(module) && it.len() > module.len() + 1 && it.last() == item);
+    match reexport {
+        Some(further) if further != path => defining_module(imports, further),
+        _ => Some(module),
     }
 }
 
-/// Returns the paths within its own crate that a module refers to, each starting with the crate
-/// name.
-fn named(module: &str, code: &str) -> Vec<String> {
-    let mut names = Vec::new();
-    let statements = code.split(';').filter_map(|it| it.rsplit_once("use ").map(|it| it.1));
-    statements.for_each(|tree| expand(tree, &mut names));
-    let is_path =
-        |character: char| character.is_alphanumeric() || character == '_' || character == ':';
-    for rest in code.split("crate::").skip(1) {
-        let path = rest.split(|character| !is_path(character)).next().unwrap_or_default();
-        names.push(format!("crate::{path}"));
-    }
-    let full = |name: String| {
-        let (first, mut rest) = name.split_once("::")?;
-        let mut from = match first {
-            "crate" => module.split("::").next()?,
-            "self" => module,
-            "super" => module.rsplit_once("::")?.0,
-            _ => return None,
-        };
-        while let Some(further) = rest.strip_prefix("super::") {
-            (from, rest) = (from.rsplit_once("::")?.0, further);
-        }
-        Some(format!("{from}::{rest}"))
+/// Returns each import that is part of a cycle, as `a imports b`.
+fn cyclic_imports(imports: &Imports) -> Vec<String> {
+    let sources = |module: &[String]| -> BTreeSet<&[String]> {
+        let sources = imports[module].iter().filter_map(|path| defining_module(imports, path));
+        // A module may import from its own submodules.
+        sources.filter(|source| !source.starts_with(module)).collect()
     };
-    names.into_iter().filter_map(full).collect()
+    let graph: BTreeMap<_, _> = imports.keys().map(|it| (it.as_slice(), sources(it))).collect();
+    let mut findings = Vec::new();
+    for start in graph.keys() {
+        let (mut reachable, mut open) = (BTreeSet::new(), vec![*start]);
+        while let Some(module) = open.pop() {
+            open.extend(graph[module].iter().filter(|next| reachable.insert(**next)));
+        }
+        for module in reachable.into_iter().filter(|module| graph[module].contains(start)) {
+            findings.push(format!("{} imports {}", module.join("::"), start.join("::")));
+        }
+    }
+    findings.sort();
+    findings
 }
 
-/// Returns the module that defines an item, following re-exports.
-fn defining_module<'a>(names: &'a BTreeMap<String, Vec<String>>, name: &str) -> Option<&'a str> {
-    let mut path = name;
-    loop {
-        if let Some((module, own)) = names.get_key_value(path) {
-            let item = name.strip_prefix(path)?;
-            let reexport = own.iter().find(|it| {
-                !item.is_empty() && it.starts_with(&format!("{path}::")) && it.ends_with(item)
-            });
-            return match reexport {
-                Some(further) if further != name => defining_module(names, further),
-                _ => Some(module),
-            };
-        }
-        path = path.rsplit_once("::")?.0;
-    }
+fn parse_imports<'a>(sources: impl IntoIterator<Item = (&'a str, &'a str)>) -> Imports {
+    let parse = |(path, text)| {
+        let module = module_of(path);
+        let paths = imported_paths(text, &module);
+        (module, paths)
+    };
+    sources.into_iter().map(parse).collect()
 }
 
 #[test]
 fn modules_have_no_import_cycles() {
-    let modules = modules(CRATES);
-    let named: BTreeMap<_, _> =
-        modules.iter().map(|(name, code)| (name.clone(), named(name, code))).collect();
-    let imports_of = |module: &str| -> BTreeSet<&str> {
-        let below = format!("{module}::");
-        let sources = named[module].iter().filter_map(|name| defining_module(&named, name));
-        // A module may import from its own submodules.
-        sources.filter(|other| *other != module && !other.starts_with(&below)).collect()
-    };
-    let direct: BTreeMap<&str, BTreeSet<&str>> =
-        named.keys().map(|module| (module.as_str(), imports_of(module))).collect();
-    assert!(
-        direct.values().map(BTreeSet::len).sum::<usize>() > 400,
-        "found too few imports; the import parser may be broken"
-    );
-    let mut cycles = Vec::new();
-    for start in direct.keys() {
-        let (mut visited, mut open) = (BTreeSet::new(), vec![*start]);
-        while let Some(module) = open.pop() {
-            open.extend(direct[module].iter().filter(|next| visited.insert(**next)));
-        }
-        if visited.contains(start) && !ALLOWED_CYCLE.contains(start) {
-            cycles.push(format!("{start} is part of an import cycle"));
-        }
+    let files = files();
+    for directory in [CORE, RAFT, SERVER] {
+        let sources = files.iter().filter(|it| it.is_source() && !it.path.contains("/tests"));
+        let imports = parse_imports(
+            sources.filter_map(|it| Some((it.path.strip_prefix(directory)?, it.text.as_str()))),
+        );
+        let count = imports.values().map(Vec::len).sum::<usize>();
+        assert!(count > 200, "found only {count} imports in {directory}; the parser may be broken");
+        assert_none(&format!("break the import cycles in {directory}"), &cyclic_imports(&imports));
     }
-    assert_none("break these import cycles", &cycles);
+}
+
+#[test]
+fn cycle_check_follows_reexports() {
+    let imports = parse_imports([
+        ("a.rs", "pub use self::inner::A;"),
+        ("a/inner.rs", "use crate::b::B;"),
+        ("b.rs", "fn b() { crate::a::A::new(); }"),
+        ("c.rs", "use crate::{a::A, b::B};"),
+    ]);
+    assert_eq!(cyclic_imports(&imports), ["a::inner imports b", "b imports a::inner"]);
 }
 
 #[test]
 fn type_names_are_unique() {
-    assert_unique_type_names(CRATES);
-    assert_unique_type_names(&["crates/server/src/"]);
+    assert_unique_type_names(&[CORE, RAFT]);
+    assert_unique_type_names(&[SERVER]);
 }
 
 fn assert_unique_type_names(crates: &[&str]) {

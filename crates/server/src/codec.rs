@@ -13,5 +13,7 @@ pub(crate) mod encoding;
 pub(crate) mod form;
 pub(crate) mod format;
 pub(crate) mod glob;
+#[cfg(test)]
+pub(crate) mod golden;
 pub(crate) mod lenient_json;
 pub(crate) mod position;

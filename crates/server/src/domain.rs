@@ -19,6 +19,8 @@ pub(crate) mod naming;
 pub(crate) mod overview;
 pub(crate) mod peer_query;
 pub(crate) mod propose;
+#[cfg(test)]
+mod released_records;
 
 /// A slice of a list, selected by offset.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -491,4 +491,22 @@ mod tests {
         assert!(counts.values().all(|count| (800..1200).contains(count)), "{counts:?}");
         assert_eq!(owner("a", &[]), None);
     }
+
+    #[test]
+    fn messages_keep_released_json() {
+        let set = serde_json::json!({"node": 1, "epoch": 2});
+        let known = serde_json::json!({"set": set, "version": 3});
+        for request in [
+            serde_json::json!({"News": {"known": known, "beats": [4]}}),
+            serde_json::json!({"Now": {"known": known}}),
+            serde_json::json!({"Silent": {"own": set}}),
+            serde_json::json!({"Part": {"set": set, "since": 4}}),
+        ] {
+            let parsed: SyncRequest = serde_json::from_value(request.clone()).unwrap();
+            assert_eq!(serde_json::to_value(parsed).unwrap(), request);
+        }
+        let response = serde_json::json!({"own": set, "is_settled": true, "sets": [[set, 4]]});
+        let parsed: Silent = serde_json::from_value(response.clone()).unwrap();
+        assert_eq!(serde_json::to_value(parsed).unwrap(), response);
+    }
 }

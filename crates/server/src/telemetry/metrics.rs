@@ -501,4 +501,26 @@ mod tests {
             assert!(text.lines().any(|found| found == line), "{line} in {text}");
         }
     }
+
+    #[test]
+    fn poll_outcomes_keep_released_labels() {
+        let mut registry = Registry::default();
+        let metrics = Metrics::register(&mut registry);
+        for (outcome, label) in [
+            (PollOutcome::Instant, "Instant"),
+            (PollOutcome::NoHangup, "NoHangup"),
+            (PollOutcome::InAdvance, "InAdvance"),
+            (PollOutcome::Timeout, "Timeout"),
+            (PollOutcome::Fixed, "Fixed"),
+            (PollOutcome::Closed, "Closed"),
+            (PollOutcome::Refused, "Refused"),
+            (PollOutcome::Short, "Short"),
+        ] {
+            metrics.record_poll(outcome);
+            let mut text = String::new();
+            prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
+            let line = format!("quorate_polls_total{{answer=\"{label}\"}} 1");
+            assert!(text.lines().any(|found| found == line), "{line} in {text}");
+        }
+    }
 }

@@ -166,3 +166,14 @@ pub(crate) async fn release(
     })
     .await
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Ownership;
+    use crate::codec::golden::assert_round_trip;
+
+    #[test]
+    fn ownership_keeps_released_json() {
+        assert_round_trip::<Ownership>(&serde_json::json!({"owner": "a", "count": 2}));
+    }
+}

@@ -64,7 +64,7 @@ pub(crate) const fn is_conflict(failure: &OperationError) -> bool {
 /// Proposes a command if the cluster supports it, and converts a rejection to an error.
 ///
 /// # Errors
-/// [`OperationError`] says whether anything may have been written.
+/// The [`OperationError`] variant indicates whether the write may have been applied.
 pub(crate) async fn propose(
     node: &Node,
     subject: Subject,

@@ -38,7 +38,7 @@ fn modules(crates: &[&str]) -> BTreeMap<String, String> {
 /// Returns the module that defines an item, following re-exports from submodules.
 fn defining_module<'a>(imports: &'a Imports, path: &[String]) -> Option<&'a [String]> {
     let (module, own) =
-        (1..=path.len()).rev().find_map(|length| imports.get_key_value(&path[..length]))?;
+        (1..=path.len()).rev().find_map(|length| imports.get_key_value(path.get(..length)?))?;
     let item = path.get(module.len());
     let reexport = own
         .iter()
@@ -57,13 +57,14 @@ fn cyclic_imports(imports: &Imports) -> Vec<String> {
         sources.filter(|source| !source.starts_with(module)).collect()
     };
     let graph: BTreeMap<_, _> = imports.keys().map(|it| (it.as_slice(), sources(it))).collect();
+    let edges = |module| graph.get(&module).into_iter().flatten().copied();
     let mut findings = Vec::new();
     for start in graph.keys() {
         let (mut reachable, mut open) = (BTreeSet::new(), vec![*start]);
         while let Some(module) = open.pop() {
-            open.extend(graph[module].iter().filter(|next| reachable.insert(**next)));
+            open.extend(edges(module).filter(|next| reachable.insert(*next)));
         }
-        for module in reachable.into_iter().filter(|module| graph[module].contains(start)) {
+        for module in reachable.into_iter().filter(|module| edges(*module).any(|it| it == *start)) {
             findings.push(format!("{} imports {}", module.join("::"), start.join("::")));
         }
     }

@@ -41,7 +41,7 @@ const LAYERS: &[(&str, &[&str])] = &[
 /// Returns the layer of a module or item, which is that of the closest listed module around it.
 fn layer(path: &[String]) -> Option<usize> {
     (1..=path.len()).rev().find_map(|length| {
-        let module = path[..length].join("::");
+        let module = path.get(..length)?.join("::");
         LAYERS.iter().position(|(_, modules)| modules.contains(&module.as_str()))
     })
 }

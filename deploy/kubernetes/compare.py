@@ -10,7 +10,7 @@ import sys
 
 import yaml
 
-OF_A_CHART = ("helm.sh/chart", "app.kubernetes.io/managed-by", "app.kubernetes.io/version")
+CHART_LABELS = ("helm.sh/chart", "app.kubernetes.io/managed-by", "app.kubernetes.io/version")
 CHECKSUM = "checksum/settings"
 
 
@@ -20,15 +20,15 @@ def without_chart(value):
         return [without_chart(item) for item in value]
     if not isinstance(value, dict):
         return value
-    kept = {key: without_chart(item) for key, item in value.items()}
-    labels, annotations = kept.get("labels"), kept.get("annotations")
+    stripped = {key: without_chart(item) for key, item in value.items()}
+    labels, annotations = stripped.get("labels"), stripped.get("annotations")
     if isinstance(labels, dict):
-        kept["labels"] = {key: item for key, item in labels.items() if key not in OF_A_CHART}
+        stripped["labels"] = {key: item for key, item in labels.items() if key not in CHART_LABELS}
     if isinstance(annotations, dict):
         annotations.pop(CHECKSUM, None)
         if not annotations:
-            del kept["annotations"]
-    return kept
+            del stripped["annotations"]
+    return stripped
 
 
 def read(paths):

@@ -9,13 +9,13 @@ LOGIN = {
     "password": os.environ.get("CLIENT_PASSWORD", "nacos"),
 }
 # Longer than the long-poll timeout of 1.x clients.
-SOON = 45
+TIMEOUT_SECONDS = 45
 UNICODE = "配置 ✓ 😀 \n\t&=+%#\"'<>"
 
 failed = 0
 
 
-def told(name, error=None):
+def report(name, error=None):
     """Prints the result of a case."""
     global failed
     if error is None:
@@ -25,11 +25,11 @@ def told(name, error=None):
         print("FAIL", name, repr(error)[:300], flush=True)
 
 
-def same(expected, found):
+def assert_equal(expected, found):
     assert expected == found, f"expected {expected!r:.80}, found {found!r:.80}"
 
 
-def shown(instances):
+def describe(instances):
     """Formats instances as sorted port=version pairs, such as "1=a 2=b"."""
     return " ".join(sorted(f"{port}={version}" for port, version in instances))
 

@@ -300,7 +300,7 @@ async fn check_tls(client: Client) {
          -Dnacos.remote.client.rpc.tls.trustCollectionChainPath=file:{ca} -Dtls.enable=true \
          -Dtls.client.authServer=true -Dtls.client.trustCertPath={ca}"
     );
-    command.env("JAVA_TOOL_OPTIONS", flags).env("TLS_FOLDER", fixtures);
+    command.env("JAVA_TOOL_OPTIONS", flags).env("TLS_DIR", fixtures);
     let (mut cluster, mut tasks) = (Cluster::start_with(1, &options).await, JoinSet::new());
     let address = start_proxy_at_certificate_address(&cluster, &mut tasks).await;
     let output = run_client_at(&name, command, &mut cluster, &[format!("https://{address}")]).await;
@@ -355,7 +355,7 @@ async fn clients_keep_working_after_signing_key_rotation() {
         std::fs::create_dir(&client_home).unwrap();
         command
             .arg(&address)
-            .env("LASTS", "260")
+            .env("DURATION_SECONDS", "260")
             .env("HOME", &client_home)
             .current_dir(&client_home);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());

@@ -31,13 +31,13 @@ static CONFIG_TABLE: Table = Table {
         ("unicode", "unicode"),
         ("1 MiB", "1 MiB"),
         ("remove", "remove"),
-        ("namespaces are apart", "spaces"),
+        ("namespaces are isolated", "spaces"),
         ("compare and set", "cas"),
-        ("a listener hears of creation, change and removal", "listen"),
-        ("the same content is silent", "silent"),
+        ("a listener is notified of creation, change and removal", "listen"),
+        ("unchanged content sends no notification", "silent"),
         ("500 keys", "500"),
         ("publish, get with a node killed", "killed"),
-        ("a listener hears with a node killed", "relisten"),
+        ("a listener is notified with a node killed", "relisten"),
     ],
     with_kill: 2,
     clients: 9,
@@ -48,17 +48,17 @@ static NAMING_TABLE: Table = Table {
     title: "services",
     cases: &[
         ("register, list, deregister", "register"),
-        ("a subscriber hears of an instance added, changed, removed", "hear"),
-        ("unsubscribe", "unhear"),
+        ("a subscriber is notified of instance changes", "notify"),
+        ("unsubscribe", "unsub"),
         ("batch registration", "batch"),
         ("weights", "weights"),
         ("disabled instances", "disabled"),
-        ("groups and namespaces are apart", "spaces"),
+        ("groups and namespaces are isolated", "spaces"),
         ("a persistent instance survives its client", "persist"),
-        ("the end of a client removes its instance", "end"),
+        ("closing a client removes its instance", "end"),
         ("20 subscribers", "20"),
         ("register with a node killed", "killed"),
-        ("subscribers hear with a node killed", "rehear"),
+        ("subscribers are notified with a node killed", "resub"),
         ("no instance is missed with a node killed", "missed"),
     ],
     with_kill: 3,
@@ -80,7 +80,7 @@ pub(crate) fn record(client: &str, suite: Suite, output: &[String], with_kill: b
     let mut row = Row::default();
     let mut missing = Vec::new();
     for (case, _) in &table.cases[..count] {
-        let unsupported_prefix = format!("lacks {case}: ");
+        let unsupported_prefix = format!("unsupported {case}: ");
         if output.contains(&format!("ok   {case}")) {
             row.cells.push("ok");
         } else if let Some(reason) =
@@ -96,7 +96,7 @@ pub(crate) fn record(client: &str, suite: Suite, output: &[String], with_kill: b
     // Client-specific cases have no column and are listed as notes.
     let is_known = |line: &&String| table.cases.iter().any(|(case, _)| line.contains(case));
     let others =
-        output.iter().filter(|line| line.starts_with("ok   ") || line.starts_with("lacks "));
+        output.iter().filter(|line| line.starts_with("ok   ") || line.starts_with("unsupported "));
     row.notes.extend(others.filter(|line| !is_known(line)).cloned());
     if with_kill {
         table.put(client, row);

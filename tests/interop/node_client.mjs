@@ -19,7 +19,7 @@ import assert from 'node:assert/strict';
 import nacos from 'nacos';
 
 const GROUP = 'interop';
-const SOON = 45_000;
+const TIMEOUT_MS = 45_000;
 
 let clients = 0;
 let failed = 0;
@@ -37,7 +37,7 @@ async function check(name, body) {
 }
 
 async function connect(serverAddr, namespace) {
-  const made = new nacos.NacosConfigClient({
+  const created = new nacos.NacosConfigClient({
     serverAddr,
     // Used only as a name: clients with the same name in one process share a connection.
     endpoint: `client-${(clients += 1)}`,
@@ -49,12 +49,12 @@ async function connect(serverAddr, namespace) {
     cacheDir: `${process.cwd()}/cache`,
   });
   // The client reports an unreachable node here, then tries the next one.
-  made.on('error', () => {});
-  await made.ready();
-  return made;
+  created.on('error', () => {});
+  await created.ready();
+  return created;
 }
 
-async function becomes(client, key, expected) {
+async function awaitValue(client, key, expected) {
   let found;
   for (let left = 100; left > 0; left -= 1) {
     found = await client.getConfig(key, GROUP);
@@ -73,82 +73,82 @@ async function eventually(action) {
     }
     await sleep(500);
   }
-  assert.fail('never answered');
+  assert.fail('no response');
 }
 
 const nodes = process.argv.slice(2);
 const servers = nodes.join(',');
 const client = await connect(servers);
 const other = await connect(nodes.at(-1));
-const heard = [];
+const received = [];
 
-async function hears(expected) {
-  for (const until = Date.now() + SOON; Date.now() < until; await sleep(20)) {
-    if (heard.length > 0 && heard.shift() === expected) return;
+async function receives(expected) {
+  for (const until = Date.now() + TIMEOUT_MS; Date.now() < until; await sleep(20)) {
+    if (received.length > 0 && received.shift() === expected) return;
   }
-  assert.fail(`not heard: ${expected}`);
+  assert.fail(`no notification for ${expected}`);
 }
 
 await check('publish, get', async () => {
   for (const node of nodes) {
     const publisher = await connect(node);
     assert.equal(await publisher.publishSingle('plain', GROUP, node, { type: 'properties' }), true);
-    await becomes(client, 'plain', node);
-    await becomes(other, 'plain', node);
+    await awaitValue(client, 'plain', node);
+    await awaitValue(other, 'plain', node);
   }
   assert.equal(await client.getConfig('absent', GROUP), null);
 });
 await check('unicode', async () => {
   const content = '配置 ✓ 😀 \n\t&=+%#"\'<>';
   assert.equal(await client.publishSingle('unicode', GROUP, content), true);
-  await becomes(other, 'unicode', content);
+  await awaitValue(other, 'unicode', content);
 });
 await check('1 MiB', async () => {
   const content = '0123456789abcdef'.repeat(64 * 1024);
   assert.equal(await client.publishSingle('large', GROUP, content), true);
-  await becomes(other, 'large', content);
+  await awaitValue(other, 'large', content);
 });
 await check('remove', async () => {
   assert.equal(await client.publishSingle('removed', GROUP, 'x'), true);
-  await becomes(client, 'removed', 'x');
+  await awaitValue(client, 'removed', 'x');
   assert.equal(await client.remove('removed', GROUP), true);
-  await becomes(client, 'removed', null);
+  await awaitValue(client, 'removed', null);
   assert.equal(await client.remove('removed', GROUP), true);
 });
-await check('namespaces are apart', async () => {
-  const inside = await connect(servers, 'space-1');
-  assert.equal(await inside.publishSingle('plain', GROUP, 'inside'), true);
-  await becomes(inside, 'plain', 'inside');
-  await becomes(client, 'plain', nodes.at(-1));
+await check('namespaces are isolated', async () => {
+  const namespaced = await connect(servers, 'space-1');
+  assert.equal(await namespaced.publishSingle('plain', GROUP, 'inside'), true);
+  await awaitValue(namespaced, 'plain', 'inside');
+  await awaitValue(client, 'plain', nodes.at(-1));
 });
-console.log('lacks compare and set: not supported by this client');
-await check('a listener hears of creation, change and removal', async () => {
-  client.subscribe({ dataId: 'heard', group: GROUP }, (content) => heard.push(content));
+console.log('unsupported compare and set: not supported by this client');
+await check('a listener is notified of creation, change and removal', async () => {
+  client.subscribe({ dataId: 'watched', group: GROUP }, (content) => received.push(content));
   for (const content of ['created', 'changed']) {
-    assert.equal(await other.publishSingle('heard', GROUP, content), true);
-    await hears(content);
+    assert.equal(await other.publishSingle('watched', GROUP, content), true);
+    await receives(content);
   }
-  assert.equal(await other.remove('heard', GROUP), true);
-  await hears(null);
-  assert.equal(await other.publishSingle('heard', GROUP, 'again'), true);
-  await hears('again');
+  assert.equal(await other.remove('watched', GROUP), true);
+  await receives(null);
+  assert.equal(await other.publishSingle('watched', GROUP, 'again'), true);
+  await receives('again');
 });
-await check('the same content is silent', async () => {
-  assert.equal(await other.publishSingle('heard', GROUP, 'again'), true);
+await check('unchanged content sends no notification', async () => {
+  assert.equal(await other.publishSingle('watched', GROUP, 'again'), true);
   await sleep(3000);
-  assert.deepEqual(heard, []);
+  assert.deepEqual(received, []);
 });
 await check('500 keys', async () => {
   const left = new Set(Array.from({ length: 500 }, (_, number) => number));
   for (const number of left) {
     client.subscribe({ dataId: `many-${number}`, group: GROUP }, (content) => {
-      if (content === 'told') left.delete(number);
+      if (content === 'notified') left.delete(number);
     });
   }
   for (let number = 0; number < 500; number += 1) {
-    assert.equal(await other.publishSingle(`many-${number}`, GROUP, 'told'), true);
+    assert.equal(await other.publishSingle(`many-${number}`, GROUP, 'notified'), true);
   }
-  for (const until = Date.now() + 2 * SOON; left.size > 0 && Date.now() < until; ) await sleep(100);
+  for (const until = Date.now() + 2 * TIMEOUT_MS; left.size > 0 && Date.now() < until; ) await sleep(100);
   assert.equal(left.size, 0);
 });
 if (nodes.length > 1) {
@@ -156,11 +156,11 @@ if (nodes.length > 1) {
   await new Promise((resolve) => process.stdin.once('data', resolve));
   await check('publish, get with a node killed', async () => {
     await eventually(() => client.publishSingle('plain', GROUP, 'after'));
-    await becomes(client, 'plain', 'after');
+    await awaitValue(client, 'plain', 'after');
   });
-  await check('a listener hears with a node killed', async () => {
-    await eventually(() => client.publishSingle('heard', GROUP, 'after'));
-    await hears('after');
+  await check('a listener is notified with a node killed', async () => {
+    await eventually(() => client.publishSingle('watched', GROUP, 'after'));
+    await receives('after');
   });
 }
 console.log(failed === 0 ? 'all passed' : `${failed} failed`);

@@ -13,7 +13,7 @@ import assert from 'node:assert/strict';
 import nacos from 'nacos';
 
 const GROUP = 'interop';
-const SOON = 45_000;
+const TIMEOUT_MS = 45_000;
 
 let failed = 0;
 
@@ -34,32 +34,32 @@ async function connect(serverList, namespace = 'public') {
   // This client sends its credentials with every request.
   const { CLIENT_USER: username = 'nacos', CLIENT_PASSWORD: password = 'nacos' } = process.env;
   const user = { username, password };
-  const made = new nacos.NacosNamingClient({ logger: silent, serverList, namespace, ...user });
+  const created = new nacos.NacosNamingClient({ logger: silent, serverList, namespace, ...user });
   // The client reports an unreachable node here, then tries the next one.
-  made.on('error', () => {});
-  made._hostReactor.on('error', () => {});
-  await made.ready();
-  return made;
+  created.on('error', () => {});
+  created._hostReactor.on('error', () => {});
+  await created.ready();
+  return created;
 }
 
 function instance(port, version = 'a', more = {}) {
   return { ip: '10.0.0.1', port, ...more, metadata: { version, ...more.metadata } };
 }
 
-const shown = (hosts) => hosts.map((host) => `${host.port}=${host.metadata.version}`).sort().join(' ');
+const describe = (hosts) => hosts.map((host) => `${host.port}=${host.metadata.version}`).sort().join(' ');
 
 /** Queries the server through a new client, which has no cached list. */
 async function listed(servers, service, group = GROUP, namespace = 'public') {
-  const asking = await connect(servers, namespace);
-  const hosts = await asking.getAllInstances(service, group, '', false);
-  await asking.close();
+  const reader = await connect(servers, namespace);
+  const hosts = await reader.getAllInstances(service, group, '', false);
+  await reader.close();
   return hosts ?? [];
 }
 
-async function becomes(expected, ...asked) {
+async function awaitValue(expected, ...query) {
   let found;
-  for (const until = Date.now() + SOON; Date.now() < until; await sleep(50)) {
-    found = shown(await listed(...asked));
+  for (const until = Date.now() + TIMEOUT_MS; Date.now() < until; await sleep(50)) {
+    found = describe(await listed(...query));
     if (found === expected) return;
   }
   assert.equal(found, expected);
@@ -77,24 +77,24 @@ async function eventually(action) {
   return action();
 }
 
-class Heard {
+class RecordingListener {
   lists = [];
 
   constructor(client, serviceName) {
-    this.listener = (hosts) => this.lists.push(shown(hosts));
+    this.listener = (hosts) => this.lists.push(describe(hosts));
     client.subscribe({ serviceName, groupName: GROUP }, this.listener);
   }
 
-  async hears(expected) {
+  async receives(expected) {
     const others = new Set();
-    for (const until = Date.now() + SOON; Date.now() < until; await sleep(20)) {
+    for (const until = Date.now() + TIMEOUT_MS; Date.now() < until; await sleep(20)) {
       while (this.lists.length > 0) {
         const found = this.lists.shift();
         if (found === expected) return;
         others.add(found);
       }
     }
-    assert.fail(`not heard: ${expected}, but ${[...others]}`);
+    assert.fail(`no notification for ${expected}, but ${[...others]}`);
   }
 }
 
@@ -105,103 +105,103 @@ const other = await connect(nodes.at(-1));
 
 await check('register, list, deregister', async () => {
   await client.registerInstance('plain', instance(1), GROUP);
-  for (const node of nodes) await becomes('1=a', node, 'plain');
+  for (const node of nodes) await awaitValue('1=a', node, 'plain');
   assert.equal(await client.getServerStatus(), 'UP');
   await client.deregisterInstance('plain', instance(1), GROUP);
-  await becomes('', nodes.at(-1), 'plain');
+  await awaitValue('', nodes.at(-1), 'plain');
 });
-await check('a subscriber hears of an instance added, changed, removed', async () => {
-  const heard = new Heard(client, 'heard');
-  await other.registerInstance('heard', instance(1), GROUP);
-  await heard.hears('1=a');
-  await other.registerInstance('heard', instance(2), GROUP);
-  await heard.hears('1=a 2=a');
-  await other.registerInstance('heard', instance(1, 'b'), GROUP);
-  await heard.hears('1=b 2=a');
-  assert.equal(shown(await client.getAllInstances('heard', GROUP, 'DEFAULT')), '1=b 2=a');
-  await other.deregisterInstance('heard', instance(1), GROUP);
-  await heard.hears('2=a');
+await check('a subscriber is notified of instance changes', async () => {
+  const received = new RecordingListener(client, 'watched');
+  await other.registerInstance('watched', instance(1), GROUP);
+  await received.receives('1=a');
+  await other.registerInstance('watched', instance(2), GROUP);
+  await received.receives('1=a 2=a');
+  await other.registerInstance('watched', instance(1, 'b'), GROUP);
+  await received.receives('1=b 2=a');
+  assert.equal(describe(await client.getAllInstances('watched', GROUP, 'DEFAULT')), '1=b 2=a');
+  await other.deregisterInstance('watched', instance(1), GROUP);
+  await received.receives('2=a');
 });
 await check('unsubscribe', async () => {
-  const heard = new Heard(client, 'unheard');
+  const received = new RecordingListener(client, 'unheard');
   await other.registerInstance('unheard', instance(1), GROUP);
-  await heard.hears('1=a');
-  client.unSubscribe({ serviceName: 'unheard', groupName: GROUP }, heard.listener);
+  await received.receives('1=a');
+  client.unSubscribe({ serviceName: 'unheard', groupName: GROUP }, received.listener);
   await other.registerInstance('unheard', instance(1, 'b'), GROUP);
-  await becomes('1=b', servers, 'unheard');
+  await awaitValue('1=b', servers, 'unheard');
   await sleep(2000);
-  assert.deepEqual(heard.lists, []);
+  assert.deepEqual(received.lists, []);
 });
-console.log('lacks batch registration: not supported by this client');
+console.log('unsupported batch registration: not supported by this client');
 await check('weights', async () => {
   await client.registerInstance('weights', instance(1, 'a', { weight: 2.5 }), GROUP);
-  await becomes('1=a', servers, 'weights');
+  await awaitValue('1=a', servers, 'weights');
   assert.equal((await listed(servers, 'weights'))[0].weight, 2.5);
 });
 await check('disabled instances', async () => {
   await client.registerInstance('disabled', instance(1, 'a', { enabled: false }), GROUP);
   await client.registerInstance('enabled', instance(1), GROUP);
-  await becomes('1=a', servers, 'enabled');
+  await awaitValue('1=a', servers, 'enabled');
   assert.deepEqual(await listed(servers, 'disabled'), []);
   await client.registerInstance('disabled', instance(1, 'b'), GROUP);
-  await becomes('1=b', servers, 'disabled');
+  await awaitValue('1=b', servers, 'disabled');
 });
-await check('groups and namespaces are apart', async () => {
-  const inside = await connect(servers, 'space-1');
-  await inside.registerInstance('apart', instance(1), GROUP);
+await check('groups and namespaces are isolated', async () => {
+  const namespaced = await connect(servers, 'space-1');
+  await namespaced.registerInstance('apart', instance(1), GROUP);
   await client.registerInstance('apart', instance(2), GROUP);
   await client.registerInstance('apart', instance(3), 'another');
-  await becomes('1=a', servers, 'apart', GROUP, 'space-1');
-  await becomes('2=a', servers, 'apart');
-  await becomes('3=a', servers, 'apart', 'another');
+  await awaitValue('1=a', servers, 'apart', GROUP, 'space-1');
+  await awaitValue('2=a', servers, 'apart');
+  await awaitValue('3=a', servers, 'apart', 'another');
 });
 await check('a persistent instance survives its client', async () => {
   const persistent = instance(1, 'a', { ephemeral: false });
-  const brief = await connect(servers);
-  await brief.registerInstance('persistent', persistent, GROUP);
-  await brief.close();
+  const shortLived = await connect(servers);
+  await shortLived.registerInstance('persistent', persistent, GROUP);
+  await shortLived.close();
   await sleep(1000);
-  assert.equal(shown(await listed(nodes.at(-1), 'persistent')), '1=a');
+  assert.equal(describe(await listed(nodes.at(-1), 'persistent')), '1=a');
   await other.deregisterInstance('persistent', persistent, GROUP);
-  await becomes('', servers, 'persistent');
+  await awaitValue('', servers, 'persistent');
 });
-await check('the end of a client removes its instance', async () => {
+await check('closing a client removes its instance', async () => {
   const soon = {
     'preserved.heart.beat.interval': '1000',
     'preserved.heart.beat.timeout': '3000',
     'preserved.ip.delete.timeout': '5000',
   };
-  const brief = await connect(servers);
-  await brief.registerInstance('brief', instance(1, 'a', { metadata: soon }), GROUP);
-  await becomes('1=a', servers, 'brief');
-  await brief.close();
-  await becomes('', servers, 'brief');
+  const shortLived = await connect(servers);
+  await shortLived.registerInstance('brief', instance(1, 'a', { metadata: soon }), GROUP);
+  await awaitValue('1=a', servers, 'brief');
+  await shortLived.close();
+  await awaitValue('', servers, 'brief');
 });
 const subscribers = [];
-const whole = [];
+const expectedInstances = [];
 await check('20 subscribers', async () => {
   for (let port = 100; port < 120; port += 1) {
     const one = await connect(servers);
-    subscribers.push(new Heard(one, 'lasting'));
+    subscribers.push(new RecordingListener(one, 'lasting'));
     await one.registerInstance('lasting', instance(port), GROUP);
-    whole.push(`${port}=a`);
+    expectedInstances.push(`${port}=a`);
   }
-  for (const one of subscribers) await one.hears(whole.join(' '));
+  for (const one of subscribers) await one.receives(expectedInstances.join(' '));
 });
 if (nodes.length > 1) {
   console.log('KILL');
   await new Promise((resolve) => process.stdin.once('data', resolve));
   await check('register with a node killed', async () => {
     await eventually(() => client.registerInstance('after', instance(1), GROUP));
-    await becomes('1=a', nodes.at(-1), 'after');
+    await awaitValue('1=a', nodes.at(-1), 'after');
   });
-  await check('subscribers hear with a node killed', async () => {
+  await check('subscribers are notified with a node killed', async () => {
     await eventually(() => client.registerInstance('lasting', instance(200, 'b'), GROUP));
-    for (const one of subscribers) await one.hears([...whole, '200=b'].join(' '));
+    for (const one of subscribers) await one.receives([...expectedInstances, '200=b'].join(' '));
   });
   await check('no instance is missed with a node killed', async () => {
-    const heard = subscribers.flatMap((one) => one.lists);
-    assert.deepEqual(heard.filter((list) => !list.startsWith(whole.join(' '))), []);
+    const received = subscribers.flatMap((one) => one.lists);
+    assert.deepEqual(received.filter((list) => !list.startsWith(expectedInstances.join(' '))), []);
   });
 }
 console.log(failed === 0 ? 'all passed' : `${failed} failed`);

@@ -22,18 +22,18 @@ import sys
 import threading
 import time
 
-from cases import GROUP, LOGIN, SOON, UNICODE, end, same, told
+from cases import GROUP, LOGIN, TIMEOUT_SECONDS, UNICODE, end, assert_equal, report
 from nacos import NacosClient
 
-used = []
+clients = []
 
 
 def check(name, body):
     try:
         body()
-        told(name)
+        report(name)
     except Exception as error:  # report any failure as a result  # noqa: BLE001
-        told(name, error)
+        report(name, error)
 
 
 def connect(servers, namespace=""):
@@ -45,18 +45,18 @@ def connect(servers, namespace=""):
         logDir=os.path.join(os.getcwd(), "logs"),
     )
     made.set_options(no_snapshot=True)
-    used.append(made)
+    clients.append(made)
     return made
 
 
-def becomes(client, key, expected):
+def await_value(client, key, expected):
     found = None
     for _ in range(100):
         found = client.get_config(key, GROUP)
         if found == expected:
             return
         time.sleep(0.05)
-    same(expected, found)
+    assert_equal(expected, found)
 
 
 def eventually(action):
@@ -73,91 +73,91 @@ def eventually(action):
 def main(nodes):
     servers = ",".join(nodes)
     client, other = connect(servers), connect(nodes[-1])
-    heard = queue.Queue()
+    received = queue.Queue()
 
-    def hears(expected):
+    def receives(expected):
         for _ in range(10):
-            if heard.get(timeout=SOON) == expected:
+            if received.get(timeout=TIMEOUT_SECONDS) == expected:
                 return
         raise AssertionError(f"too many notifications other than {expected}")
 
     def publish_get():
         for node in nodes:
-            same(True, connect(node).publish_config("plain", GROUP, node, config_type="properties"))
-            becomes(client, "plain", node)
-            becomes(other, "plain", node)
-        same(None, client.get_config("absent", GROUP))
+            assert_equal(True, connect(node).publish_config("plain", GROUP, node, config_type="properties"))
+            await_value(client, "plain", node)
+            await_value(other, "plain", node)
+        assert_equal(None, client.get_config("absent", GROUP))
 
     def unicode():
-        same(True, client.publish_config("unicode", GROUP, UNICODE))
-        becomes(other, "unicode", UNICODE)
+        assert_equal(True, client.publish_config("unicode", GROUP, UNICODE))
+        await_value(other, "unicode", UNICODE)
 
     def remove():
-        same(True, client.publish_config("removed", GROUP, "x"))
-        becomes(client, "removed", "x")
-        same(True, client.remove_config("removed", GROUP))
-        becomes(client, "removed", None)
-        same(True, client.remove_config("removed", GROUP))
+        assert_equal(True, client.publish_config("removed", GROUP, "x"))
+        await_value(client, "removed", "x")
+        assert_equal(True, client.remove_config("removed", GROUP))
+        await_value(client, "removed", None)
+        assert_equal(True, client.remove_config("removed", GROUP))
 
     def namespaces():
-        inside = connect(servers, "space-1")
-        same(True, inside.publish_config("plain", GROUP, "inside"))
-        becomes(inside, "plain", "inside")
-        becomes(client, "plain", nodes[-1])
+        namespaced = connect(servers, "space-1")
+        assert_equal(True, namespaced.publish_config("plain", GROUP, "inside"))
+        await_value(namespaced, "plain", "inside")
+        await_value(client, "plain", nodes[-1])
 
     def listen():
-        client.add_config_watcher("heard", GROUP, lambda event: heard.put(event["content"]))
+        client.add_config_watcher("watched", GROUP, lambda event: received.put(event["content"]))
         for content in ("created", "changed"):
-            same(True, other.publish_config("heard", GROUP, content))
-            hears(content)
-        same(True, other.remove_config("heard", GROUP))
-        hears(None)
-        same(True, other.publish_config("heard", GROUP, "again"))
-        hears("again")
+            assert_equal(True, other.publish_config("watched", GROUP, content))
+            receives(content)
+        assert_equal(True, other.remove_config("watched", GROUP))
+        receives(None)
+        assert_equal(True, other.publish_config("watched", GROUP, "again"))
+        receives("again")
 
     def silent():
-        same(True, other.publish_config("heard", GROUP, "again"))
+        assert_equal(True, other.publish_config("watched", GROUP, "again"))
         time.sleep(3)
-        same(True, heard.empty())
+        assert_equal(True, received.empty())
 
     def many():
-        left, all_told = set(range(500)), threading.Event()
+        left, all_notified = set(range(500)), threading.Event()
 
         def listener(event):
-            if event["content"] == "told":
+            if event["content"] == "notified":
                 left.discard(int(event["data_id"].removeprefix("many-")))
                 if not left:
-                    all_told.set()
+                    all_notified.set()
 
         for number in range(500):
             client.add_config_watcher(f"many-{number}", GROUP, listener)
         for number in range(500):
-            same(True, other.publish_config(f"many-{number}", GROUP, "told"))
-        assert all_told.wait(2 * SOON), f"{len(left)} listeners were not notified"
+            assert_equal(True, other.publish_config(f"many-{number}", GROUP, "notified"))
+        assert all_notified.wait(2 * TIMEOUT_SECONDS), f"{len(left)} listeners were not notified"
 
     def after():
         eventually(lambda: client.publish_config("plain", GROUP, "after"))
-        becomes(client, "plain", "after")
+        await_value(client, "plain", "after")
 
     def listen_after():
-        eventually(lambda: client.publish_config("heard", GROUP, "after"))
-        hears("after")
+        eventually(lambda: client.publish_config("watched", GROUP, "after"))
+        receives("after")
 
     check("publish, get", publish_get)
     check("unicode", unicode)
-    print("lacks 1 MiB: the client puts the content into the request's line, which is limited")
+    print("unsupported 1 MiB: the client puts the content into the request's line, which is limited")
     check("remove", remove)
-    check("namespaces are apart", namespaces)
-    print("lacks compare and set: not supported by this client")
-    check("a listener hears of creation, change and removal", listen)
-    check("the same content is silent", silent)
+    check("namespaces are isolated", namespaces)
+    print("unsupported compare and set: not supported by this client")
+    check("a listener is notified of creation, change and removal", listen)
+    check("unchanged content sends no notification", silent)
     check("500 keys", many)
     if len(nodes) > 1:
         print("KILL", flush=True)
         sys.stdin.readline()
         check("publish, get with a node killed", after)
-        check("a listener hears with a node killed", listen_after)
-    for one in used:
+        check("a listener is notified with a node killed", listen_after)
+    for one in clients:
         # Stop the client's helper process, which would outlive this one.
         if getattr(one, "process_mgr", None):
             one.process_mgr.shutdown()

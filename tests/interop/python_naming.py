@@ -13,7 +13,7 @@ import queue
 import sys
 import time
 
-from cases import GROUP, LOGIN, SOON, end, same, shown, told
+from cases import GROUP, LOGIN, TIMEOUT_SECONDS, end, assert_equal, describe, report
 from nacos import NacosClient
 from nacos.listener import SubscribeListener
 
@@ -29,9 +29,9 @@ BEATS = {
 def check(name, body):
     try:
         body()
-        told(name)
+        report(name)
     except Exception as error:  # report any failure as a result  # noqa: BLE001
-        told(name, error)
+        report(name, error)
 
 
 def connect(servers, namespace=""):
@@ -42,11 +42,11 @@ def connect(servers, namespace=""):
 def register(client, service, port, version="a", beats=1, **more):
     more = {"group_name": GROUP, "heartbeat_interval": beats, **more}
     metadata = {"version": version, **BEATS}
-    same(True, client.add_naming_instance(service, IP, port, metadata=metadata, **more))
+    assert_equal(True, client.add_naming_instance(service, IP, port, metadata=metadata, **more))
 
 
 def deregister(client, service, port, **more):
-    same(True, client.remove_naming_instance(service, IP, port, group_name=GROUP, **more))
+    assert_equal(True, client.remove_naming_instance(service, IP, port, group_name=GROUP, **more))
 
 
 def listed(client, service, group=GROUP):
@@ -54,17 +54,17 @@ def listed(client, service, group=GROUP):
 
 
 def ports(instances):
-    return shown((one["port"], one["metadata"]["version"]) for one in instances)
+    return describe((one["port"], one["metadata"]["version"]) for one in instances)
 
 
-def becomes(client, service, expected, group=GROUP):
+def await_value(client, service, expected, group=GROUP):
     found = None
-    for _ in range(20 * SOON):
+    for _ in range(20 * TIMEOUT_SECONDS):
         found = ports(listed(client, service, group))
         if found == expected:
             return
         time.sleep(0.05)
-    same(expected, found)
+    assert_equal(expected, found)
 
 
 def eventually(action):
@@ -77,12 +77,12 @@ def eventually(action):
         time.sleep(0.5)
 
 
-class Heard:
+class RecordingListener:
     """Subscribes to a service and tracks its notifications."""
 
     def __init__(self, client, service):
         self.events = queue.Queue()
-        listener = SubscribeListener(fn=self.take, listener_name="heard")
+        listener = SubscribeListener(fn=self.take, listener_name="watched")
         client.subscribe(listener, 0.5, service, group_name=GROUP)
         # The client's polling timer would stop permanently if a killed node aborted a response.
         for timer in client.subscribe_timer_manager.all_timers().values():
@@ -92,11 +92,11 @@ class Heard:
         found = instance.instance
         self.events.put(f"{event} {found['port']}={found['metadata']['version']}")
 
-    def hears(self, expected):
+    def receives(self, expected):
         others = []
         while True:
             try:
-                found = self.events.get(timeout=SOON)
+                found = self.events.get(timeout=TIMEOUT_SECONDS)
             except queue.Empty:
                 raise AssertionError(f"no notification for {expected}; received {others}") from None
             if found == expected:
@@ -111,114 +111,114 @@ def main(nodes):
     def first():
         register(client, "plain", 1)
         for node in nodes:
-            becomes(connect(node), "plain", "1=a")
+            await_value(connect(node), "plain", "1=a")
         deregister(client, "plain", 1)
-        becomes(other, "plain", "")
+        await_value(other, "plain", "")
 
-    def hear():
-        register(other, "heard", 9)
-        becomes(client, "heard", "9=a")
-        heard = Heard(client, "heard")
+    def receive():
+        register(other, "watched", 9)
+        await_value(client, "watched", "9=a")
+        received = RecordingListener(client, "watched")
         time.sleep(1)
-        register(other, "heard", 1)
-        heard.hears("ADDED 1=a")
-        register(other, "heard", 1, "b")
-        heard.hears("MODIFIED 1=b")
-        deregister(other, "heard", 1)
-        heard.hears("DELETED 1=b")
+        register(other, "watched", 1)
+        received.receives("ADDED 1=a")
+        register(other, "watched", 1, "b")
+        received.receives("MODIFIED 1=b")
+        deregister(other, "watched", 1)
+        received.receives("DELETED 1=b")
 
-    def unhear():
+    def unsubscribes():
         register(other, "unheard", 9)
-        becomes(client, "unheard", "9=a")
-        heard = Heard(client, "unheard")
+        await_value(client, "unheard", "9=a")
+        received = RecordingListener(client, "unheard")
         time.sleep(1)
         client.unsubscribe("unheard")
         register(other, "unheard", 1)
-        becomes(client, "unheard", "1=a 9=a")
+        await_value(client, "unheard", "1=a 9=a")
         time.sleep(2)
-        same(True, heard.events.empty())
+        assert_equal(True, received.events.empty())
 
     def weights():
         register(client, "weights", 1, weight=2.5)
-        becomes(other, "weights", "1=a")
-        same(2.5, listed(other, "weights")[0]["weight"])
+        await_value(other, "weights", "1=a")
+        assert_equal(2.5, listed(other, "weights")[0]["weight"])
         register(client, "weights", 1, "b", weight=0)
-        becomes(other, "weights", "1=b")
+        await_value(other, "weights", "1=b")
 
     def disabled():
         register(client, "disabled", 1, enable=False)
         register(client, "enabled", 1)
-        becomes(other, "enabled", "1=a")
-        same("", ports(listed(other, "disabled")))
+        await_value(other, "enabled", "1=a")
+        assert_equal("", ports(listed(other, "disabled")))
         register(client, "disabled", 1, "b")
-        becomes(other, "disabled", "1=b")
+        await_value(other, "disabled", "1=b")
 
-    def apart():
-        inside = connect(servers, "space-1")
-        register(inside, "apart", 1)
+    def isolation():
+        namespaced = connect(servers, "space-1")
+        register(namespaced, "apart", 1)
         register(client, "apart", 2)
         register(client, "apart", 3, group_name="another")
-        becomes(inside, "apart", "1=a")
-        becomes(other, "apart", "2=a")
-        becomes(other, "apart", "3=a", "another")
+        await_value(namespaced, "apart", "1=a")
+        await_value(other, "apart", "2=a")
+        await_value(other, "apart", "3=a", "another")
 
     def persistent():
         register(client, "persistent", 1, ephemeral=False)
         time.sleep(8)
-        same("1=a", ports(listed(other, "persistent")))
+        assert_equal("1=a", ports(listed(other, "persistent")))
         deregister(other, "persistent", 1, ephemeral=False)
-        becomes(client, "persistent", "")
+        await_value(client, "persistent", "")
 
-    def gone():
+    def deregistered():
         # Registering without heartbeats simulates a client that has exited.
         register(client, "brief", 1, beats=None)
-        becomes(other, "brief", "1=a")
-        becomes(other, "brief", "")
+        await_value(other, "brief", "1=a")
+        await_value(other, "brief", "")
 
-    subscribers, whole = [], []
+    subscribers, expected_instances = [], []
 
     def twenty():
         register(other, "lasting", 9)
-        subscribers.extend(Heard(connect(servers), "lasting") for _ in range(20))
+        subscribers.extend(RecordingListener(connect(servers), "lasting") for _ in range(20))
         time.sleep(1)
         for port in range(100, 120):
             register(client, "lasting", port)
-            whole.append(f"{port}=a")
+            expected_instances.append(f"{port}=a")
         for one in subscribers:
-            for instance in whole:
-                one.hears(f"ADDED {instance}")
+            for instance in expected_instances:
+                one.receives(f"ADDED {instance}")
 
     def after():
         eventually(lambda: register(client, "after", 1))
-        becomes(other, "after", "1=a")
+        await_value(other, "after", "1=a")
 
-    def hear_after():
+    def receive_after_failure():
         eventually(lambda: register(client, "lasting", 200, "b"))
         for one in subscribers:
-            one.hears("ADDED 200=b")
+            one.receives("ADDED 200=b")
 
     def nothing_missed():
         # Longer than the heartbeat timeout.
         time.sleep(6)
         for one in subscribers:
             while not one.events.empty():
-                same("", one.events.get())
+                assert_equal("", one.events.get())
 
     check("register, list, deregister", first)
-    check("a subscriber hears of an instance added, changed, removed", hear)
-    check("unsubscribe", unhear)
-    print("lacks batch registration: not supported by this client")
+    check("a subscriber is notified of instance changes", receive)
+    check("unsubscribe", unsubscribes)
+    print("unsupported batch registration: not supported by this client")
     check("weights", weights)
     check("disabled instances", disabled)
-    check("groups and namespaces are apart", apart)
+    check("groups and namespaces are isolated", apart)
     check("a persistent instance survives its client", persistent)
-    check("the end of a client removes its instance", gone)
+    check("closing a client removes its instance", deregistered)
     check("20 subscribers", twenty)
     if len(nodes) > 1:
         print("KILL", flush=True)
         sys.stdin.readline()
         check("register with a node killed", after)
-        check("subscribers hear with a node killed", hear_after)
+        check("subscribers are notified with a node killed", receive_after_failure)
         check("no instance is missed with a node killed", nothing_missed)
     os._exit(end())
 

@@ -29,7 +29,7 @@ fn readme_properties(servers: &str) -> String {
 
 async fn wait_for_greeting(app: &Client, expected: &str) {
     let response = async || {
-        let response = app.get_path("/said").await.ok()?;
+        let response = app.get_path("/greeting").await.ok()?;
         (response.status == 200 && response.text() == expected).then_some(())
     };
     wait_until(expected, REFRESH_TIMEOUT, response).await;
@@ -43,7 +43,7 @@ async fn spring_boot_application_registers_and_refreshes_config() {
         Err(reason) => return println!("SKIP a Spring Boot application: {reason}"),
     };
     let mut cluster = Cluster::start(3).await;
-    let content = "greeting: hello\nlimits:\n  most: 3\n";
+    let content = "greeting: hello\nlimits:\n  max: 3\n";
     cluster.client(1).publish(&key(), content).await.acknowledged();
     cluster.wait_converged().await;
     let servers: Vec<String> =
@@ -82,12 +82,12 @@ async fn spring_boot_application_registers_and_refreshes_config() {
             list.text().contains(&format!("\"port\":{port}")).then_some(())
         };
         wait_until("the application to register", REFRESH_TIMEOUT, registered).await;
-        let content = "greeting: hi\nlimits:\n  most: 4\n";
+        let content = "greeting: hi\nlimits:\n  max: 4\n";
         cluster.client(0).publish(&key(), content).await.acknowledged();
         wait_for_greeting(&app, "hi 4").await;
         println!("spring: refreshed after a change: ok");
         cluster.node(0).kill();
-        let content = "greeting: hey\nlimits:\n  most: 5\n";
+        let content = "greeting: hey\nlimits:\n  max: 5\n";
         let published = async || {
             cluster.client(1).publish(&key(), content).await.is_acknowledged().then_some(())
         };

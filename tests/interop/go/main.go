@@ -22,11 +22,11 @@ import (
 )
 
 const (
-	group = "interop"
-	soon  = 45 * time.Second
+	group   = "interop"
+	timeout = 45 * time.Second
 )
 
-var made, failed int
+var clientCount, failed int
 
 func check(name string, body func() error) {
 	if err := body(); err != nil {
@@ -38,7 +38,7 @@ func check(name string, body func() error) {
 }
 
 // Returns a credential from the environment, or the default.
-func given(name string) string {
+func envOrDefault(name string) string {
 	if value := os.Getenv(name); value != "" {
 		return value
 	}
@@ -46,7 +46,7 @@ func given(name string) string {
 }
 
 func parameters(servers []string, namespace string) vo.NacosClientParam {
-	made++
+	clientCount++
 	var configs []constant.ServerConfig
 	for _, server := range servers {
 		address, isSecure := strings.CutPrefix(server, "https://")
@@ -58,22 +58,22 @@ func parameters(servers []string, namespace string) vo.NacosClientParam {
 		number, _ := strconv.ParseUint(port, 10, 64)
 		configs = append(configs, *constant.NewServerConfig(host, number, constant.WithScheme(scheme)))
 	}
-	here := fmt.Sprintf("client-%d", made)
+	clientDir := fmt.Sprintf("client-%d", clientCount)
 	config := constant.NewClientConfig(
 		constant.WithNamespaceId(namespace),
 		// A client with credentials logs in before its first request.
-		constant.WithUsername(given("CLIENT_USER")),
-		constant.WithPassword(given("CLIENT_PASSWORD")),
+		constant.WithUsername(envOrDefault("CLIENT_USER")),
+		constant.WithPassword(envOrDefault("CLIENT_PASSWORD")),
 		constant.WithTimeoutMs(5000),
 		constant.WithNotLoadCacheAtStart(true),
 		constant.WithDisableUseSnapShot(true),
 		// Otherwise the client ignores the removal of a service's last instance.
 		constant.WithUpdateCacheWhenEmpty(true),
-		constant.WithLogDir(here+"/log"),
-		constant.WithCacheDir(here+"/cache"),
+		constant.WithLogDir(clientDir+"/log"),
+		constant.WithCacheDir(clientDir+"/cache"),
 	)
-	if folder := os.Getenv("TLS_FOLDER"); folder != "" {
-		config.TLSCfg = constant.TLSConfig{Appointed: true, Enable: true, CaFile: folder + "/ca.pem"}
+	if directory := os.Getenv("TLS_DIR"); directory != "" {
+		config.TLSCfg = constant.TLSConfig{Appointed: true, Enable: true, CaFile: directory + "/ca.pem"}
 	}
 	return vo.NacosClientParam{ClientConfig: config, ServerConfigs: configs}
 }
@@ -87,16 +87,16 @@ func connect(servers []string, namespace string) config_client.IConfigClient {
 	return client
 }
 
-func publish(used config_client.IConfigClient, dataID, content string) error {
-	done, err := used.PublishConfig(vo.ConfigParam{DataId: dataID, Group: group, Content: content})
+func publish(client config_client.IConfigClient, dataID, content string) error {
+	done, err := client.PublishConfig(vo.ConfigParam{DataId: dataID, Group: group, Content: content})
 	if err == nil && !done {
 		err = errors.New("publish of " + dataID + ": false")
 	}
 	return err
 }
 
-func remove(used config_client.IConfigClient, dataID string) error {
-	done, err := used.DeleteConfig(vo.ConfigParam{DataId: dataID, Group: group})
+func remove(client config_client.IConfigClient, dataID string) error {
+	done, err := client.DeleteConfig(vo.ConfigParam{DataId: dataID, Group: group})
 	if err == nil && !done {
 		err = errors.New("removal of " + dataID + ": false")
 	}
@@ -104,11 +104,11 @@ func remove(used config_client.IConfigClient, dataID string) error {
 }
 
 // Retries a read until it returns the expected content, because another node may lag briefly.
-func becomes(used config_client.IConfigClient, dataID, wanted string) error {
+func awaitValue(client config_client.IConfigClient, dataID, expected string) error {
 	var found string
 	for tries := 0; tries < 100; tries++ {
-		found, _ = used.GetConfig(vo.ConfigParam{DataId: dataID, Group: group})
-		if found == wanted {
+		found, _ = client.GetConfig(vo.ConfigParam{DataId: dataID, Group: group})
+		if found == expected {
 			return nil
 		}
 		time.Sleep(50 * time.Millisecond)
@@ -153,22 +153,22 @@ func main() {
 
 func configurations(nodes []string) {
 	client, other := connect(nodes, ""), connect(nodes[len(nodes)-1:], "")
-	publishes := func(used config_client.IConfigClient, dataID, content string) func() error {
-		return func() error { return publish(used, dataID, content) }
+	publishes := func(client config_client.IConfigClient, dataID, content string) func() error {
+		return func() error { return publish(client, dataID, content) }
 	}
-	reads := func(used config_client.IConfigClient, dataID, content string) func() error {
-		return func() error { return becomes(used, dataID, content) }
+	reads := func(client config_client.IConfigClient, dataID, content string) func() error {
+		return func() error { return awaitValue(client, dataID, content) }
 	}
-	// With LASTS set, publish and read for that many seconds.
-	if lasts, err := strconv.Atoi(os.Getenv("LASTS")); err == nil {
-		last := time.Now().Add(time.Duration(lasts) * time.Second)
-		check("publish, get all the time", func() error {
-			for turn := 0; time.Now().Before(last); turn++ {
-				content := fmt.Sprintf("turn %d", turn)
+	// With DURATION_SECONDS set, publish and read for that many seconds.
+	if duration, err := strconv.Atoi(os.Getenv("DURATION_SECONDS")); err == nil {
+		last := time.Now().Add(time.Duration(duration) * time.Second)
+		check("publish and get continuously", func() error {
+			for iteration := 0; time.Now().Before(last); iteration++ {
+				content := fmt.Sprintf("turn %d", iteration)
 				if err := publish(client, "lasting-go", content); err != nil {
 					return err
 				}
-				if err := becomes(client, "lasting-go", content); err != nil {
+				if err := awaitValue(client, "lasting-go", content); err != nil {
 					return err
 				}
 				time.Sleep(time.Second)
@@ -177,17 +177,17 @@ func configurations(nodes []string) {
 		})
 		return
 	}
-	heard := make(chan string, 1000)
-	hears := func(wanted string) func() error {
+	received := make(chan string, 1000)
+	receives := func(expected string) func() error {
 		return func() error {
 			for {
 				select {
-				case found := <-heard:
-					if found == wanted {
+				case found := <-received:
+					if found == expected {
 						return nil
 					}
-				case <-time.After(soon):
-					return errors.New("no notification for " + wanted)
+				case <-time.After(timeout):
+					return errors.New("no notification for " + expected)
 				}
 			}
 		}
@@ -216,9 +216,9 @@ func configurations(nodes []string) {
 		return all(publishes(client, "removed", "x"), reads(client, "removed", "x"), removes,
 			reads(client, "removed", ""), removes)
 	})
-	check("namespaces are apart", func() error {
-		inside := connect(nodes, "space-1")
-		return all(publishes(inside, "plain", "inside"), reads(inside, "plain", "inside"),
+	check("namespaces are isolated", func() error {
+		namespaced := connect(nodes, "space-1")
+		return all(publishes(namespaced, "plain", "inside"), reads(namespaced, "plain", "inside"),
 			reads(client, "plain", nodes[len(nodes)-1]))
 	})
 	check("compare and set", func() error {
@@ -235,38 +235,38 @@ func configurations(nodes []string) {
 		if done, _ := cas("3"); done {
 			return errors.New("a wrong MD5 was accepted")
 		}
-		return becomes(client, "cas", "2")
+		return awaitValue(client, "cas", "2")
 	})
-	check("a listener hears of creation, change and removal", func() error {
-		err := client.ListenConfig(vo.ConfigParam{DataId: "heard", Group: group,
-			OnChange: func(_, _, _, content string) { heard <- content }})
+	check("a listener is notified of creation, change and removal", func() error {
+		err := client.ListenConfig(vo.ConfigParam{DataId: "watched", Group: group,
+			OnChange: func(_, _, _, content string) { received <- content }})
 		if err != nil {
 			return err
 		}
 		// This client does not report removals, so check that the next content arrives.
-		return all(publishes(other, "heard", "created"), hears("created"),
-			publishes(other, "heard", "changed"), hears("changed"),
-			func() error { return remove(other, "heard") },
-			publishes(other, "heard", "again"), hears("again"))
+		return all(publishes(other, "watched", "created"), receives("created"),
+			publishes(other, "watched", "changed"), receives("changed"),
+			func() error { return remove(other, "watched") },
+			publishes(other, "watched", "again"), receives("again"))
 	})
-	check("the same content is silent", func() error {
-		if err := publish(other, "heard", "again"); err != nil {
+	check("unchanged content sends no notification", func() error {
+		if err := publish(other, "watched", "again"); err != nil {
 			return err
 		}
 		select {
-		case found := <-heard:
+		case found := <-received:
 			return errors.New("unexpected notification: " + found)
 		case <-time.After(3 * time.Second):
 			return nil
 		}
 	})
 	check("500 keys", func() error {
-		var told sync.Map
+		var notified sync.Map
 		var count atomic.Int64
 		listen := func(number int) error {
 			return client.ListenConfig(vo.ConfigParam{DataId: fmt.Sprintf("many-%d", number), Group: group,
 				OnChange: func(_, _, _, _ string) {
-					if _, again := told.LoadOrStore(number, true); !again {
+					if _, again := notified.LoadOrStore(number, true); !again {
 						count.Add(1)
 					}
 				}})
@@ -280,7 +280,7 @@ func configurations(nodes []string) {
 		// five minutes. Retry in that case.
 		for round := range 3 {
 			for number := range 500 {
-				if _, heard := told.Load(number); heard {
+				if _, received := notified.Load(number); received {
 					continue
 				}
 				if round > 0 {
@@ -292,7 +292,7 @@ func configurations(nodes []string) {
 						return err
 					}
 				}
-				if err := publish(other, fmt.Sprintf("many-%d", number), fmt.Sprint("told ", round)); err != nil {
+				if err := publish(other, fmt.Sprintf("many-%d", number), fmt.Sprint("round ", round)); err != nil {
 					return err
 				}
 			}
@@ -312,8 +312,8 @@ func configurations(nodes []string) {
 			return all(func() error { return eventually(publishes(client, "plain", "after")) },
 				reads(client, "plain", "after"))
 		})
-		check("a listener hears with a node killed", func() error {
-			return all(func() error { return eventually(publishes(client, "heard", "after")) }, hears("after"))
+		check("a listener is notified with a node killed", func() error {
+			return all(func() error { return eventually(publishes(client, "watched", "after")) }, receives("after"))
 		})
 	}
 }

@@ -49,7 +49,7 @@ func deregisters(client naming_client.INamingClient, service string, port uint64
 }
 
 // Formats instances as sorted port=version pairs, such as "1=a 2=b".
-func shown(instances []model.Instance) string {
+func describe(instances []model.Instance) string {
 	var all []string
 	for _, one := range instances {
 		all = append(all, fmt.Sprintf("%d=%s", one.Port, one.Metadata["version"]))
@@ -64,41 +64,41 @@ func listed(client naming_client.INamingClient, service, group string) []model.I
 	return found
 }
 
-func lists(client naming_client.INamingClient, service, group, wanted string) func() error {
+func lists(client naming_client.INamingClient, service, group, expected string) func() error {
 	return func() error {
 		var found string
-		for until := time.Now().Add(soon); time.Now().Before(until); time.Sleep(50 * time.Millisecond) {
-			if found = shown(listed(client, service, group)); found == wanted {
+		for until := time.Now().Add(timeout); time.Now().Before(until); time.Sleep(50 * time.Millisecond) {
+			if found = describe(listed(client, service, group)); found == expected {
 				return nil
 			}
 		}
-		return fmt.Errorf("%s has %q, not %q", service, found, wanted)
+		return fmt.Errorf("%s has %q, not %q", service, found, expected)
 	}
 }
 
-type hearing struct {
+type subscription struct {
 	lists chan string
 	param *vo.SubscribeParam
 }
 
-func subscriber(service string) hearing {
-	heard := make(chan string, 1000)
-	return hearing{heard, &vo.SubscribeParam{ServiceName: service, GroupName: group,
-		SubscribeCallback: func(found []model.Instance, _ error) { heard <- shown(found) }}}
+func subscriber(service string) subscription {
+	received := make(chan string, 1000)
+	return subscription{received, &vo.SubscribeParam{ServiceName: service, GroupName: group,
+		SubscribeCallback: func(found []model.Instance, _ error) { received <- describe(found) }}}
 }
 
-func (heard hearing) hears(wanted string) func() error {
+func (received subscription) receives(expected string) func() error {
 	return func() error {
 		var others []string
 		for {
 			select {
-			case found := <-heard.lists:
-				if found == wanted {
+			case found := <-received.lists:
+				if found == expected {
 					return nil
 				}
 				others = append(others, found)
-			case <-time.After(soon):
-				return fmt.Errorf("no notification for %q; received %q", wanted, others)
+			case <-time.After(timeout):
+				return fmt.Errorf("no notification for %q; received %q", expected, others)
 			}
 		}
 	}
@@ -121,24 +121,24 @@ func naming(nodes []string) {
 		}
 		return all(deregisters(client, "plain", 1, true), lists(other, "plain", group, ""))
 	})
-	heard := subscriber("heard")
-	check("a subscriber hears of an instance added, changed, removed", func() error {
+	received := subscriber("watched")
+	check("a subscriber is notified of instance changes", func() error {
 		third := connectNaming(nodes, "")
-		return all(func() error { return client.Subscribe(heard.param) },
-			registers(other, instance("heard", 1, "a")), heard.hears("1=a"),
-			registers(third, instance("heard", 2, "a")), heard.hears("1=a 2=a"),
-			registers(other, instance("heard", 1, "b")), heard.hears("1=b 2=a"),
-			deregisters(other, "heard", 1, true), heard.hears("2=a"),
-			deregisters(third, "heard", 2, true), heard.hears(""))
+		return all(func() error { return client.Subscribe(received.param) },
+			registers(other, instance("watched", 1, "a")), received.receives("1=a"),
+			registers(third, instance("watched", 2, "a")), received.receives("1=a 2=a"),
+			registers(other, instance("watched", 1, "b")), received.receives("1=b 2=a"),
+			deregisters(other, "watched", 1, true), received.receives("2=a"),
+			deregisters(third, "watched", 2, true), received.receives(""))
 	})
 	check("unsubscribe", func() error {
-		err := all(func() error { return client.Unsubscribe(heard.param) },
-			registers(other, instance("heard", 3, "a")), lists(other, "heard", group, "3=a"))
+		err := all(func() error { return client.Unsubscribe(received.param) },
+			registers(other, instance("watched", 3, "a")), lists(other, "watched", group, "3=a"))
 		if err != nil {
 			return err
 		}
 		select {
-		case found := <-heard.lists:
+		case found := <-received.lists:
 			return fmt.Errorf("unexpected notification: %q", found)
 		case <-time.After(2 * time.Second):
 			return nil
@@ -184,50 +184,50 @@ func naming(nodes []string) {
 			lists(other, "enabled", group, "1=a"), lists(other, "disabled", group, ""),
 			registers(client, instance("disabled", 1, "b")), lists(other, "disabled", group, "1=b"))
 	})
-	check("groups and namespaces are apart", func() error {
-		inside, another := connectNaming(nodes, "space-1"), instance("apart", 3, "a")
+	check("groups and namespaces are isolated", func() error {
+		namespaced, another := connectNaming(nodes, "space-1"), instance("apart", 3, "a")
 		another.GroupName = "another"
-		return all(registers(inside, instance("apart", 1, "a")), registers(client, instance("apart", 2, "a")),
-			registers(client, another), lists(inside, "apart", group, "1=a"),
+		return all(registers(namespaced, instance("apart", 1, "a")), registers(client, instance("apart", 2, "a")),
+			registers(client, another), lists(namespaced, "apart", group, "1=a"),
 			lists(other, "apart", group, "2=a"), lists(other, "apart", "another", "3=a"))
 	})
 	check("a persistent instance survives its client", func() error {
-		brief, persistent := connectNaming(nodes, ""), instance("persistent", 1, "a")
+		shortLived, persistent := connectNaming(nodes, ""), instance("persistent", 1, "a")
 		persistent.Ephemeral = false
-		if err := all(registers(brief, persistent), lists(other, "persistent", group, "1=a")); err != nil {
+		if err := all(registers(shortLived, persistent), lists(other, "persistent", group, "1=a")); err != nil {
 			return err
 		}
-		brief.CloseClient()
+		shortLived.CloseClient()
 		time.Sleep(time.Second)
 		return all(lists(connectNaming(nodes, ""), "persistent", group, "1=a"),
 			deregisters(other, "persistent", 1, false), lists(client, "persistent", group, ""))
 	})
-	check("the end of a client removes its instance", func() error {
-		brief := connectNaming(nodes, "")
-		if err := all(registers(brief, instance("brief", 1, "a")), lists(other, "brief", group, "1=a")); err != nil {
+	check("closing a client removes its instance", func() error {
+		shortLived := connectNaming(nodes, "")
+		if err := all(registers(shortLived, instance("brief", 1, "a")), lists(other, "brief", group, "1=a")); err != nil {
 			return err
 		}
-		brief.CloseClient()
+		shortLived.CloseClient()
 		return lists(other, "brief", group, "")()
 	})
-	var whole []string
-	var subscribers []hearing
+	var expectedInstances []string
+	var subscribers []subscription
 	check("20 subscribers", func() error {
 		var many []naming_client.INamingClient
 		for range 20 {
-			one, heard := connectNaming(nodes, ""), subscriber("lasting")
-			if err := one.Subscribe(heard.param); err != nil {
+			one, received := connectNaming(nodes, ""), subscriber("lasting")
+			if err := one.Subscribe(received.param); err != nil {
 				return err
 			}
-			many, subscribers = append(many, one), append(subscribers, heard)
+			many, subscribers = append(many, one), append(subscribers, received)
 		}
 		for at, one := range many {
-			whole = append(whole, fmt.Sprintf("%d=a", 100+at))
+			expectedInstances = append(expectedInstances, fmt.Sprintf("%d=a", 100+at))
 			if err := registers(one, instance("lasting", uint64(100+at), "a"))(); err != nil {
 				return err
 			}
 		}
-		return allHear(subscribers, strings.Join(whole, " "))
+		return allReceive(subscribers, strings.Join(expectedInstances, " "))
 	})
 	if len(nodes) > 1 {
 		fmt.Println("KILL")
@@ -236,16 +236,16 @@ func naming(nodes []string) {
 			return all(func() error { return eventually(registers(client, instance("after", 1, "a"))) },
 				lists(other, "after", group, "1=a"))
 		})
-		check("subscribers hear with a node killed", func() error {
+		check("subscribers are notified with a node killed", func() error {
 			if err := eventually(registers(client, instance("lasting", 200, "b"))); err != nil {
 				return err
 			}
-			return allHear(subscribers, strings.Join(whole, " ")+" 200=b")
+			return allReceive(subscribers, strings.Join(expectedInstances, " ")+" 200=b")
 		})
 		check("no instance is missed with a node killed", func() error {
 			for _, one := range subscribers {
 				for len(one.lists) > 0 {
-					if found := <-one.lists; !strings.HasPrefix(found, strings.Join(whole, " ")) {
+					if found := <-one.lists; !strings.HasPrefix(found, strings.Join(expectedInstances, " ")) {
 						return fmt.Errorf("unexpected notification: %q", found)
 					}
 				}
@@ -255,9 +255,9 @@ func naming(nodes []string) {
 	}
 }
 
-func allHear(subscribers []hearing, wanted string) error {
+func allReceive(subscribers []subscription, expected string) error {
 	for _, one := range subscribers {
-		if err := one.hears(wanted)(); err != nil {
+		if err := one.receives(expected)(); err != nil {
 			return err
 		}
 	}

@@ -20,16 +20,16 @@ use tokio::time::{sleep, timeout};
 const GROUP: &str = "interop";
 /// Longer than the one-minute interval at which the client resends its MD5s, including after a
 /// failover.
-const SOON: Duration = Duration::from_secs(75);
+const TIMEOUT: Duration = Duration::from_secs(75);
 
-type Failed = Box<dyn Error>;
-type Done = Result<(), Failed>;
+type CaseError = Box<dyn Error>;
+type CaseResult = Result<(), CaseError>;
 
 /// Prints the result of a case.
-fn told(name: &str, done: Done) {
+fn report(name: &str, done: CaseResult) {
     match done {
         Ok(()) => println!("ok   {name}"),
-        Err(why) => println!("FAIL {name}: {}", why.to_string().replace('\n', " ")),
+        Err(reason) => println!("FAIL {name}: {}", reason.to_string().replace('\n', " ")),
     }
 }
 
@@ -51,31 +51,31 @@ fn props(servers: &str, namespace: &str) -> ClientProps {
         .auth_password(given("CLIENT_PASSWORD"))
 }
 
-async fn connect(servers: &str, namespace: &str) -> Result<ConfigService, Failed> {
+async fn connect(servers: &str, namespace: &str) -> Result<ConfigService, CaseError> {
     Ok(ConfigServiceBuilder::new(props(servers, namespace))
         .enable_auth_plugin_http()
         .build()
         .await?)
 }
 
-async fn publish(client: &ConfigService, key: &str, content: &str) -> Done {
+async fn publish(client: &ConfigService, key: &str, content: &str) -> CaseResult {
     let done = client.publish_config(key.into(), GROUP.into(), content.into(), None).await?;
     if done { Ok(()) } else { Err(format!("publish of {key}: false").into()) }
 }
 
-async fn remove(client: &ConfigService, key: &str) -> Done {
+async fn remove(client: &ConfigService, key: &str) -> CaseResult {
     let done = client.remove_config(key.into(), GROUP.into()).await?;
     if done { Ok(()) } else { Err(format!("removal of {key}: false").into()) }
 }
 
 /// Retries a read until it returns `wanted`, because another node may lag briefly. An empty string
 /// means absent.
-async fn becomes(client: &ConfigService, key: &str, wanted: &str) -> Done {
+async fn await_value(client: &ConfigService, key: &str, expected: &str) -> CaseResult {
     let mut found = String::new();
     for _ in 0..100 {
         let read = client.get_config(key.into(), GROUP.into()).await;
         found = read.map(|read| read.content().clone()).unwrap_or_default();
-        if found == wanted {
+        if found == expected {
             return Ok(());
         }
         sleep(Duration::from_millis(50)).await;
@@ -83,7 +83,7 @@ async fn becomes(client: &ConfigService, key: &str, wanted: &str) -> Done {
     Err(format!("{key} is {found:.80?}").into())
 }
 
-async fn eventually(client: &ConfigService, key: &str, content: &str) -> Done {
+async fn eventually(client: &ConfigService, key: &str, content: &str) -> CaseResult {
     for _ in 0..20 {
         if publish(client, key, content).await.is_ok() {
             return Ok(());
@@ -93,72 +93,72 @@ async fn eventually(client: &ConfigService, key: &str, content: &str) -> Done {
     Err("all attempts failed".into())
 }
 
-struct Heard(mpsc::UnboundedSender<String>);
+struct RecordingListener(mpsc::UnboundedSender<String>);
 
-impl ConfigChangeListener for Heard {
+impl ConfigChangeListener for RecordingListener {
     fn notify(&self, response: ConfigResponse) {
         let _ = self.0.send(response.content().clone());
     }
 }
 
-struct Many(Arc<Mutex<HashSet<String>>>);
+struct KeyRecorder(Arc<Mutex<HashSet<String>>>);
 
-impl ConfigChangeListener for Many {
+impl ConfigChangeListener for KeyRecorder {
     fn notify(&self, response: ConfigResponse) {
-        if response.content() == "told" {
+        if response.content() == "notified" {
             self.0.lock().unwrap().remove(response.data_id());
         }
     }
 }
 
-struct World {
+struct Fixture {
     nodes: Vec<String>,
     servers: String,
     client: ConfigService,
     other: ConfigService,
-    heard: mpsc::UnboundedReceiver<String>,
+    received: mpsc::UnboundedReceiver<String>,
 }
 
-impl World {
-    async fn hears(&mut self, wanted: &str) -> Done {
-        while let Some(found) = timeout(SOON, self.heard.recv()).await? {
-            if found == wanted {
+impl Fixture {
+    async fn receives(&mut self, expected: &str) -> CaseResult {
+        while let Some(found) = timeout(TIMEOUT, self.received.recv()).await? {
+            if found == expected {
                 return Ok(());
             }
         }
-        Err(format!("no notification for {wanted}").into())
+        Err(format!("no notification for {expected}").into())
     }
 
-    async fn publish_get(&self) -> Done {
+    async fn publish_get(&self) -> CaseResult {
         for node in &self.nodes {
             publish(&connect(node, "").await?, "plain", node).await?;
-            becomes(&self.client, "plain", node).await?;
-            becomes(&self.other, "plain", node).await?;
+            await_value(&self.client, "plain", node).await?;
+            await_value(&self.other, "plain", node).await?;
         }
         Ok(())
     }
 
-    async fn whole(&self, key: &str, content: &str) -> Done {
+    async fn round_trip(&self, key: &str, content: &str) -> CaseResult {
         publish(&self.client, key, content).await?;
-        becomes(&self.other, key, content).await
+        await_value(&self.other, key, content).await
     }
 
-    async fn removal(&self) -> Done {
+    async fn removal(&self) -> CaseResult {
         publish(&self.client, "removed", "x").await?;
-        becomes(&self.client, "removed", "x").await?;
+        await_value(&self.client, "removed", "x").await?;
         remove(&self.client, "removed").await?;
-        becomes(&self.client, "removed", "").await?;
+        await_value(&self.client, "removed", "").await?;
         remove(&self.client, "removed").await
     }
 
-    async fn namespaces(&self) -> Done {
-        let inside = connect(&self.servers, "space-1").await?;
-        publish(&inside, "plain", "inside").await?;
-        becomes(&inside, "plain", "inside").await?;
-        becomes(&self.client, "plain", self.nodes.last().unwrap()).await
+    async fn namespaces(&self) -> CaseResult {
+        let namespaced = connect(&self.servers, "space-1").await?;
+        publish(&namespaced, "plain", "inside").await?;
+        await_value(&namespaced, "plain", "inside").await?;
+        await_value(&self.client, "plain", self.nodes.last().unwrap()).await
     }
 
-    async fn compare_and_set(&self) -> Done {
+    async fn compare_and_set(&self) -> CaseResult {
         // The md5 of "1".
         const FIRST: &str = "c4ca4238a0b923820dcc509a6f75849b";
         publish(&self.client, "cas", "1").await?;
@@ -172,38 +172,38 @@ impl World {
         if cas("3").await.unwrap_or_default() {
             return Err("a wrong MD5 was accepted".into());
         }
-        becomes(&self.client, "cas", "2").await
+        await_value(&self.client, "cas", "2").await
     }
 
-    async fn listen(&mut self, listener: Arc<Heard>) -> Done {
-        self.client.add_listener("heard".into(), GROUP.into(), listener).await?;
+    async fn listen(&mut self, listener: Arc<RecordingListener>) -> CaseResult {
+        self.client.add_listener("watched".into(), GROUP.into(), listener).await?;
         // The client sends the listen request before it stores the key, so a push in between is
         // lost.
         sleep(Duration::from_secs(1)).await;
         // The client does not notify listeners of the first content or of a removal.
-        publish(&self.other, "heard", "created").await?;
-        becomes(&self.client, "heard", "created").await?;
+        publish(&self.other, "watched", "created").await?;
+        await_value(&self.client, "watched", "created").await?;
         sleep(Duration::from_secs(1)).await;
-        publish(&self.other, "heard", "changed").await?;
-        self.hears("changed").await?;
+        publish(&self.other, "watched", "changed").await?;
+        self.receives("changed").await?;
         // The client's reported MD5 can be a minute old. A return to earlier content must still be
         // pushed.
-        publish(&self.other, "heard", "created").await?;
-        self.hears("created").await?;
-        remove(&self.other, "heard").await?;
-        publish(&self.other, "heard", "again").await?;
-        self.hears("again").await
+        publish(&self.other, "watched", "created").await?;
+        self.receives("created").await?;
+        remove(&self.other, "watched").await?;
+        publish(&self.other, "watched", "again").await?;
+        self.receives("again").await
     }
 
-    async fn silent(&mut self) -> Done {
-        publish(&self.other, "heard", "again").await?;
-        match timeout(Duration::from_secs(3), self.heard.recv()).await {
+    async fn silent(&mut self) -> CaseResult {
+        publish(&self.other, "watched", "again").await?;
+        match timeout(Duration::from_secs(3), self.received.recv()).await {
             Ok(found) => Err(format!("unexpected notification: {found:?}").into()),
             Err(_) => Ok(()),
         }
     }
 
-    async fn many(&self) -> Done {
+    async fn many(&self) -> CaseResult {
         let names = (0..500).map(|number| format!("many-{number}"));
         let left = Arc::new(Mutex::new(names.clone().collect::<HashSet<_>>()));
         for name in names.clone() {
@@ -211,12 +211,12 @@ impl World {
             publish(&self.other, &name, "before").await?;
         }
         for name in names.clone() {
-            becomes(&self.client, &name, "before").await?;
-            let listener = Arc::new(Many(Arc::clone(&left)));
+            await_value(&self.client, &name, "before").await?;
+            let listener = Arc::new(KeyRecorder(Arc::clone(&left)));
             self.client.add_listener(name, GROUP.into(), listener).await?;
         }
         for name in names {
-            publish(&self.other, &name, "told").await?;
+            publish(&self.other, &name, "notified").await?;
         }
         for _ in 0..900 {
             if left.lock().unwrap().is_empty() {
@@ -227,57 +227,57 @@ impl World {
         Err(format!("{} listeners were not notified", left.lock().unwrap().len()).into())
     }
 
-    async fn after(&self) -> Done {
+    async fn after(&self) -> CaseResult {
         eventually(&self.client, "plain", "after").await?;
-        becomes(&self.client, "plain", "after").await
+        await_value(&self.client, "plain", "after").await
     }
 
-    async fn listen_after(&mut self) -> Done {
-        eventually(&self.client, "heard", "after").await?;
-        self.hears("after").await
+    async fn listen_after(&mut self) -> CaseResult {
+        eventually(&self.client, "watched", "after").await?;
+        self.receives("after").await
     }
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Failed> {
+async fn main() -> Result<(), CaseError> {
     let subject = std::env::args().nth(1).ok_or("no subject")?;
     let nodes: Vec<String> = std::env::args().skip(2).collect();
     let failed = match subject.as_str() {
         "config" => configurations(nodes).await?,
         "naming" => naming::run(nodes).await?,
-        _ => return naming::stay(&nodes.join(",")).await,
+        _ => return naming::stay_registered(&nodes.join(",")).await,
     };
     println!("{}", if failed == 0 { "all passed".to_owned() } else { format!("{failed} failed") });
     std::process::exit(i32::from(failed > 0));
 }
 
 /// Runs all config cases and returns the number of failures.
-async fn configurations(nodes: Vec<String>) -> Result<usize, Failed> {
+async fn configurations(nodes: Vec<String>) -> Result<usize, CaseError> {
     let servers = nodes.join(",");
     let (client, other) =
         (connect(&servers, "").await?, connect(nodes.last().ok_or("no nodes")?, "").await?);
-    let (tell, heard) = mpsc::unbounded_channel();
-    let mut world = World { nodes, servers, client, other, heard };
+    let (sender, received) = mpsc::unbounded_channel();
+    let mut fixture = Fixture { nodes, servers, client, other, received };
     let mut failed = 0;
-    let mut check = |name: &str, done: Done| {
+    let mut check = |name: &str, done: CaseResult| {
         failed += usize::from(done.is_err());
-        told(name, done);
+        report(name, done);
     };
-    check("publish, get", world.publish_get().await);
-    check("unicode", world.whole("unicode", "配置 ✓ 😀 \n\t&=+%#\"'<>").await);
-    check("1 MiB", world.whole("large", &"0123456789abcdef".repeat(64 * 1024)).await);
-    check("remove", world.removal().await);
-    check("namespaces are apart", world.namespaces().await);
-    check("compare and set", world.compare_and_set().await);
-    let listener = Arc::new(Heard(tell));
-    check("a listener hears of creation, change and removal", world.listen(listener).await);
-    check("the same content is silent", world.silent().await);
-    check("500 keys", world.many().await);
-    if world.nodes.len() > 1 {
+    check("publish, get", fixture.publish_get().await);
+    check("unicode", fixture.round_trip("unicode", "配置 ✓ 😀 \n\t&=+%#\"'<>").await);
+    check("1 MiB", fixture.round_trip("large", &"0123456789abcdef".repeat(64 * 1024)).await);
+    check("remove", fixture.removal().await);
+    check("namespaces are isolated", fixture.namespaces().await);
+    check("compare and set", fixture.compare_and_set().await);
+    let listener = Arc::new(RecordingListener(sender));
+    check("a listener is notified of creation, change and removal", fixture.listen(listener).await);
+    check("unchanged content sends no notification", fixture.silent().await);
+    check("500 keys", fixture.many().await);
+    if fixture.nodes.len() > 1 {
         println!("KILL");
         std::io::stdin().lock().read_line(&mut String::new())?;
-        check("publish, get with a node killed", world.after().await);
-        check("a listener hears with a node killed", world.listen_after().await);
+        check("publish, get with a node killed", fixture.after().await);
+        check("a listener is notified with a node killed", fixture.listen_after().await);
     }
     Ok(failed)
 }

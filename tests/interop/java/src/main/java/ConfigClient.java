@@ -20,15 +20,15 @@ public class ConfigClient {
   }
 
   /** Longer than the long-poll timeout of 1.x clients. */
-  static final int SOON = 45;
+  static final int TIMEOUT_SECONDS = 45;
   static final String GROUP = "interop";
 
   static int failed;
 
   /** Thrown when a case is unsupported, with the reason. */
-  static class Lacks extends RuntimeException {
-    Lacks(String why) {
-      super(why);
+  static class Unsupported extends RuntimeException {
+    Unsupported(String reason) {
+      super(reason);
     }
   }
 
@@ -36,21 +36,21 @@ public class ConfigClient {
     try {
       body.run();
       System.out.println("ok   " + name);
-    } catch (Lacks lacks) {
-      System.out.println("lacks " + name + ": " + lacks.getMessage());
+    } catch (Unsupported unsupported) {
+      System.out.println("unsupported " + name + ": " + unsupported.getMessage());
     } catch (Throwable error) {
       failed++;
       System.out.println("FAIL " + name + ": " + error);
     }
   }
 
-  static void same(Object expected, Object found) {
+  static void assertEqual(Object expected, Object found) {
     if (expected == null ? found != null : !expected.equals(found)) {
-      throw new AssertionError("expected " + shown(expected) + ", found " + shown(found));
+      throw new AssertionError("expected " + describe(expected) + ", found " + describe(found));
     }
   }
 
-  static String shown(Object value) {
+  static String describe(Object value) {
     String text = String.valueOf(value);
     return text.length() < 80 ? text : text.substring(0, 80) + "…";
   }
@@ -72,7 +72,7 @@ public class ConfigClient {
     return NacosFactory.createConfigService(properties);
   }
 
-  static class Heard implements Listener {
+  static class RecordingListener implements Listener {
     final BlockingQueue<String> contents = new LinkedBlockingQueue<>();
 
     @Override
@@ -85,18 +85,18 @@ public class ConfigClient {
       contents.add(content == null ? "" : content);
     }
 
-    void hears(String expected) throws Exception {
+    void receives(String expected) throws Exception {
       // A client may report intermediate states.
       for (int left = 10; left > 0; left--) {
-        String content = contents.poll(SOON, TimeUnit.SECONDS);
+        String content = contents.poll(TIMEOUT_SECONDS, TimeUnit.SECONDS);
         if (content == null) {
-          throw new AssertionError("no notification for " + shown(expected));
+          throw new AssertionError("no notification for " + describe(expected));
         }
         if (content.equals(expected)) {
           return;
         }
       }
-      throw new AssertionError("too many notifications other than " + shown(expected));
+      throw new AssertionError("too many notifications other than " + describe(expected));
     }
   }
 
@@ -110,7 +110,7 @@ public class ConfigClient {
   }
 
   /** Retries a read until it returns the expected content, because another node may lag briefly. */
-  static void becomes(ConfigService client, String key, String expected) throws Exception {
+  static void awaitValue(ConfigService client, String key, String expected) throws Exception {
     String found = null;
     for (int left = 100; left > 0; left--) {
       found = client.getConfig(key, GROUP, 5000);
@@ -119,15 +119,15 @@ public class ConfigClient {
       }
       Thread.sleep(50);
     }
-    same(expected, found);
+    assertEqual(expected, found);
   }
 
   /** Publishes and reads continuously for the given number of seconds. */
-  static void allTheTime(ConfigService client, long seconds) throws Exception {
+  static void runContinuously(ConfigService client, long seconds) throws Exception {
     long last = System.nanoTime() + TimeUnit.SECONDS.toNanos(seconds);
-    for (int turn = 0; System.nanoTime() < last; turn++) {
-      same(true, client.publishConfig("lasting-java", GROUP, "turn " + turn));
-      becomes(client, "lasting-java", "turn " + turn);
+    for (int iteration = 0; System.nanoTime() < last; iteration++) {
+      assertEqual(true, client.publishConfig("lasting-java", GROUP, "turn " + iteration));
+      awaitValue(client, "lasting-java", "turn " + iteration);
       Thread.sleep(1000);
     }
   }
@@ -136,40 +136,40 @@ public class ConfigClient {
     String servers = String.join(",", nodes);
     ConfigService client = connect(servers, null);
     ConfigService other = connect(servers, null);
-    String lasts = System.getenv("LASTS");
-    if (lasts != null) {
-      check("publish, get all the time", () -> allTheTime(client, Long.parseLong(lasts)));
+    String duration = System.getenv("DURATION_SECONDS");
+    if (duration != null) {
+      check("publish and get continuously", () -> runContinuously(client, Long.parseLong(duration)));
       System.exit(failed == 0 ? 0 : 1);
     }
 
     check("publish, get", () -> {
-      same(true, client.publishConfig("plain", GROUP, "a=1", "properties"));
-      becomes(client, "plain", "a=1");
-      becomes(other, "plain", "a=1");
+      assertEqual(true, client.publishConfig("plain", GROUP, "a=1", "properties"));
+      awaitValue(client, "plain", "a=1");
+      awaitValue(other, "plain", "a=1");
     });
-    check("get of nothing", () -> same(null, client.getConfig("absent", GROUP, 5000)));
+    check("get a missing config", () -> assertEqual(null, client.getConfig("absent", GROUP, 5000)));
     check("unicode", () -> {
       String content = "配置 ✓ \uD83D\uDE00 \n\t&=+%#\"'<>";
-      same(true, client.publishConfig("unicode", GROUP, content));
-      becomes(client, "unicode", content);
+      assertEqual(true, client.publishConfig("unicode", GROUP, content));
+      awaitValue(client, "unicode", content);
     });
     check("1 MiB", () -> {
       String content = "0123456789abcdef".repeat(64 * 1024);
-      same(true, client.publishConfig("large", GROUP, content));
-      becomes(other, "large", content);
+      assertEqual(true, client.publishConfig("large", GROUP, content));
+      awaitValue(other, "large", content);
     });
     check("remove", () -> {
-      same(true, client.publishConfig("removed", GROUP, "x"));
-      becomes(client, "removed", "x");
-      same(true, client.removeConfig("removed", GROUP));
-      becomes(client, "removed", null);
-      same(true, client.removeConfig("removed", GROUP));
+      assertEqual(true, client.publishConfig("removed", GROUP, "x"));
+      awaitValue(client, "removed", "x");
+      assertEqual(true, client.removeConfig("removed", GROUP));
+      awaitValue(client, "removed", null);
+      assertEqual(true, client.removeConfig("removed", GROUP));
     });
-    check("namespaces are apart", () -> {
-      ConfigService inside = connect(servers, "space-1");
-      same(true, inside.publishConfig("plain", GROUP, "inside"));
-      becomes(inside, "plain", "inside");
-      becomes(client, "plain", "a=1");
+    check("namespaces are isolated", () -> {
+      ConfigService namespaced = connect(servers, "space-1");
+      assertEqual(true, namespaced.publishConfig("plain", GROUP, "inside"));
+      awaitValue(namespaced, "plain", "inside");
+      awaitValue(client, "plain", "a=1");
     });
     check("compare and set", () -> {
       java.lang.reflect.Method cas;
@@ -177,34 +177,34 @@ public class ConfigClient {
         cas = ConfigService.class.getMethod(
             "publishConfigCas", String.class, String.class, String.class, String.class);
       } catch (NoSuchMethodException error) {
-        throw new Lacks("not supported by this client");
+        throw new Unsupported("not supported by this client");
       }
-      same(true, client.publishConfig("cas", GROUP, "1"));
-      same(true, cas.invoke(client, "cas", GROUP, "2", md5("1")));
+      assertEqual(true, client.publishConfig("cas", GROUP, "1"));
+      assertEqual(true, cas.invoke(client, "cas", GROUP, "2", md5("1")));
       Object won;
       try {
         won = cas.invoke(client, "cas", GROUP, "3", md5("1"));
       } catch (InvocationTargetException error) {
         won = false;
       }
-      same(false, won);
-      becomes(client, "cas", "2");
+      assertEqual(false, won);
+      awaitValue(client, "cas", "2");
     });
-    Heard heard = new Heard();
-    check("a listener hears of creation, change and removal", () -> {
-      client.addListener("heard", GROUP, heard);
-      same(true, other.publishConfig("heard", GROUP, "created"));
-      heard.hears("created");
-      same(true, other.publishConfig("heard", GROUP, "changed"));
-      heard.hears("changed");
-      same(true, other.removeConfig("heard", GROUP));
+    RecordingListener received = new RecordingListener();
+    check("a listener is notified of creation, change and removal", () -> {
+      client.addListener("watched", GROUP, received);
+      assertEqual(true, other.publishConfig("watched", GROUP, "created"));
+      received.receives("created");
+      assertEqual(true, other.publishConfig("watched", GROUP, "changed"));
+      received.receives("changed");
+      assertEqual(true, other.removeConfig("watched", GROUP));
       // Clients report removals differently or not at all, so check that the next content arrives.
-      same(true, other.publishConfig("heard", GROUP, "again"));
-      heard.hears("again");
+      assertEqual(true, other.publishConfig("watched", GROUP, "again"));
+      received.receives("again");
     });
-    check("the same content is silent", () -> {
-      same(true, other.publishConfig("heard", GROUP, "again"));
-      same(null, heard.contents.poll(3, TimeUnit.SECONDS));
+    check("unchanged content sends no notification", () -> {
+      assertEqual(true, other.publishConfig("watched", GROUP, "again"));
+      assertEqual(null, received.contents.poll(3, TimeUnit.SECONDS));
     });
     check("500 keys", () -> {
       int count = 500;
@@ -218,16 +218,16 @@ public class ConfigClient {
 
           @Override
           public void receiveConfigInfo(String content) {
-            if ("told".equals(content)) {
+            if ("notified".equals(content)) {
               all.countDown();
             }
           }
         });
       }
       for (int number = 0; number < count; number++) {
-        same(true, other.publishConfig("many-" + number, GROUP, "told"));
+        assertEqual(true, other.publishConfig("many-" + number, GROUP, "notified"));
       }
-      if (!all.await(2 * SOON, TimeUnit.SECONDS)) {
+      if (!all.await(2 * TIMEOUT_SECONDS, TimeUnit.SECONDS)) {
         throw new AssertionError(all.getCount() + " listeners were not notified");
       }
     });
@@ -243,20 +243,20 @@ public class ConfigClient {
             Thread.sleep(500);
           }
         }
-        same(true, done);
-        becomes(client, "plain", "after");
+        assertEqual(true, done);
+        awaitValue(client, "plain", "after");
       });
-      check("a listener hears with a node killed", () -> {
+      check("a listener is notified with a node killed", () -> {
         boolean done = false;
         for (int left = 20; left > 0 && !done; left--) {
           try {
-            done = other.publishConfig("heard", GROUP, "after");
+            done = other.publishConfig("watched", GROUP, "after");
           } catch (Exception error) {
             Thread.sleep(500);
           }
         }
-        same(true, done);
-        heard.hears("after");
+        assertEqual(true, done);
+        received.receives("after");
       });
     }
     System.out.println(failed == 0 ? "all passed" : failed + " failed");

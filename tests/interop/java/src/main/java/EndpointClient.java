@@ -37,18 +37,18 @@ public class EndpointClient {
     properties.put("endpointPort", endpoint[1]);
     ConfigService configs = NacosFactory.createConfigService(properties);
     NamingService naming = NacosFactory.createNamingService(properties);
-    ConfigClient.Heard listener = new ConfigClient.Heard();
+    ConfigClient.RecordingListener listener = new ConfigClient.RecordingListener();
     configs.addListener("endpoint", GROUP, listener);
 
     ConfigClient.check("before the change", () -> {
       eventually(() -> configs.publishConfig("endpoint", GROUP, "before"));
-      listener.hears("before");
+      listener.receives("before");
       naming.registerInstance("endpoint", GROUP, NamingClient.instance(1, "a"));
     });
     System.in.read();
     ConfigClient.check("after the change", () -> {
       eventually(() -> configs.publishConfig("endpoint", GROUP, "after"));
-      listener.hears("after");
+      listener.receives("after");
       eventually(() -> NamingClient.listed(naming, "endpoint").equals("1=a"));
     });
     System.exit(ConfigClient.failed == 0 ? 0 : 1);

@@ -20,7 +20,7 @@ import java.util.concurrent.TimeUnit;
 
 public class NamingClient {
   static final String GROUP = ConfigClient.GROUP;
-  static final int SOON = ConfigClient.SOON;
+  static final int TIMEOUT_SECONDS = ConfigClient.TIMEOUT_SECONDS;
   static final String IP = "10.0.0.1";
 
   static NamingService connect(String servers, String namespace) throws Exception {
@@ -44,43 +44,43 @@ public class NamingClient {
   }
 
   /** Formats instances as sorted port=version pairs, such as "1=a 2=b". */
-  static String shown(List<Instance> instances) {
-    TreeSet<String> shown = new TreeSet<>();
+  static String describe(List<Instance> instances) {
+    TreeSet<String> describe = new TreeSet<>();
     for (Instance instance : instances) {
-      shown.add(instance.getPort() + "=" + instance.getMetadata().get("version"));
+      describe.add(instance.getPort() + "=" + instance.getMetadata().get("version"));
     }
-    return String.join(" ", shown);
+    return String.join(" ", describe);
   }
 
   /** Queries the server, bypassing the client's cache. */
   static String listed(NamingService client, String service) throws Exception {
-    return shown(client.getAllInstances(service, GROUP, new ArrayList<>(), false));
+    return describe(client.getAllInstances(service, GROUP, new ArrayList<>(), false));
   }
 
   /** Retries until the call returns the expected value. */
-  static void becomes(Object expected, Callable<?> asked) throws Exception {
+  static void awaitValue(Object expected, Callable<?> query) throws Exception {
     Object found = null;
-    for (long end = System.nanoTime() + SOON * 1_000_000_000L; System.nanoTime() < end; ) {
-      found = asked.call();
+    for (long end = System.nanoTime() + TIMEOUT_SECONDS * 1_000_000_000L; System.nanoTime() < end; ) {
+      found = query.call();
       if (expected.equals(found)) {
         return;
       }
       Thread.sleep(50);
     }
-    ConfigClient.same(expected, found);
+    ConfigClient.assertEqual(expected, found);
   }
 
-  static class Heard implements EventListener {
+  static class RecordingListener implements EventListener {
     final BlockingQueue<String> lists = new LinkedBlockingQueue<>();
 
     @Override
     public void onEvent(Event event) {
-      lists.add(shown(((NamingEvent) event).getInstances()));
+      lists.add(describe(((NamingEvent) event).getInstances()));
     }
 
-    void hears(String expected) throws Exception {
+    void receives(String expected) throws Exception {
       TreeSet<String> others = new TreeSet<>();
-      for (String list; (list = lists.poll(SOON, TimeUnit.SECONDS)) != null; others.add(list)) {
+      for (String list; (list = lists.poll(TIMEOUT_SECONDS, TimeUnit.SECONDS)) != null; others.add(list)) {
         if (list.equals(expected)) {
           return;
         }
@@ -111,7 +111,7 @@ public class NamingClient {
   static class Watch extends Thread {
     final NamingService client;
     final Set<String> lists = new ConcurrentSkipListSet<>();
-    volatile boolean isOver;
+    volatile boolean isStopped;
 
     Watch(NamingService client) {
       this.client = client;
@@ -119,7 +119,7 @@ public class NamingClient {
 
     @Override
     public void run() {
-      while (!isOver) {
+      while (!isStopped) {
         try {
           lists.add(listed(client, "lasting"));
           Thread.sleep(20);
@@ -138,36 +138,36 @@ public class NamingClient {
     ConfigClient.check("register, list, deregister", () -> {
       client.registerInstance("plain", GROUP, instance(1, "a"));
       for (String node : nodes) {
-        NamingService asked = connect(node, null);
-        becomes("1=a", () -> listed(asked, "plain"));
+        NamingService query = connect(node, null);
+        awaitValue("1=a", () -> listed(query, "plain"));
       }
       Instance found = other.selectOneHealthyInstance("plain", GROUP);
-      ConfigClient.same(IP + ":1 DEFAULT", found.toInetAddr() + " " + found.getClusterName());
-      becomes(true, () -> other.getServicesOfServer(1, 100, GROUP).getData().contains("plain"));
+      ConfigClient.assertEqual(IP + ":1 DEFAULT", found.toInetAddr() + " " + found.getClusterName());
+      awaitValue(true, () -> other.getServicesOfServer(1, 100, GROUP).getData().contains("plain"));
       client.deregisterInstance("plain", GROUP, instance(1, "a"));
-      becomes("", () -> listed(other, "plain"));
+      awaitValue("", () -> listed(other, "plain"));
     });
-    Heard heard = new Heard();
-    ConfigClient.check("a subscriber hears of an instance added, changed, removed", () -> {
-      client.subscribe("heard", GROUP, heard);
-      other.registerInstance("heard", GROUP, instance(1, "a"));
-      heard.hears("1=a");
+    RecordingListener received = new RecordingListener();
+    ConfigClient.check("a subscriber is notified of instance changes", () -> {
+      client.subscribe("watched", GROUP, received);
+      other.registerInstance("watched", GROUP, instance(1, "a"));
+      received.receives("1=a");
       NamingService third = connect(servers, null);
-      third.registerInstance("heard", GROUP, instance(2, "a"));
-      heard.hears("1=a 2=a");
-      other.registerInstance("heard", GROUP, instance(1, "b"));
-      heard.hears("1=b 2=a");
+      third.registerInstance("watched", GROUP, instance(2, "a"));
+      received.receives("1=a 2=a");
+      other.registerInstance("watched", GROUP, instance(1, "b"));
+      received.receives("1=b 2=a");
       // The client's cache must be up to date too.
-      ConfigClient.same("1=b 2=a", shown(client.getAllInstances("heard", GROUP)));
-      other.deregisterInstance("heard", GROUP, instance(1, "b"));
-      heard.hears("2=a");
+      ConfigClient.assertEqual("1=b 2=a", describe(client.getAllInstances("watched", GROUP)));
+      other.deregisterInstance("watched", GROUP, instance(1, "b"));
+      received.receives("2=a");
     });
     ConfigClient.check("unsubscribe", () -> {
-      client.unsubscribe("heard", GROUP, heard);
-      heard.lists.clear();
-      other.registerInstance("heard", GROUP, instance(3, "a"));
-      becomes(true, () -> listed(client, "heard").contains("3=a"));
-      ConfigClient.same(null, heard.lists.poll(2, TimeUnit.SECONDS));
+      client.unsubscribe("watched", GROUP, received);
+      received.lists.clear();
+      other.registerInstance("watched", GROUP, instance(3, "a"));
+      awaitValue(true, () -> listed(client, "watched").contains("3=a"));
+      ConfigClient.assertEqual(null, received.lists.poll(2, TimeUnit.SECONDS));
     });
     ConfigClient.check("batch registration", () -> {
       java.lang.reflect.Method register;
@@ -177,78 +177,78 @@ public class NamingClient {
         register = NamingService.class.getMethod("batchRegisterInstance", parameters);
         deregister = NamingService.class.getMethod("batchDeregisterInstance", parameters);
       } catch (NoSuchMethodException error) {
-        throw new ConfigClient.Lacks("not supported by this client");
+        throw new ConfigClient.Unsupported("not supported by this client");
       }
       register.invoke(client, "batch", GROUP, List.of(instance(1, "a"), instance(2, "a"), instance(3, "a")));
-      becomes("1=a 2=a 3=a", () -> listed(other, "batch"));
+      awaitValue("1=a 2=a 3=a", () -> listed(other, "batch"));
       deregister.invoke(client, "batch", GROUP, List.of(instance(2, "a")));
-      becomes("1=a 3=a", () -> listed(other, "batch"));
+      awaitValue("1=a 3=a", () -> listed(other, "batch"));
     });
     ConfigClient.check("weights", () -> {
       Instance heavy = instance(1, "a");
       heavy.setWeight(2.5);
       client.registerInstance("weights", GROUP, heavy);
-      becomes("1=a", () -> listed(other, "weights"));
-      ConfigClient.same(2.5, other.selectInstances("weights", GROUP, true, false).get(0).getWeight());
+      awaitValue("1=a", () -> listed(other, "weights"));
+      ConfigClient.assertEqual(2.5, other.selectInstances("weights", GROUP, true, false).get(0).getWeight());
       heavy.setWeight(0);
       client.registerInstance("weights", GROUP, heavy);
-      becomes(0, () -> other.selectInstances("weights", GROUP, true, false).size());
-      ConfigClient.same("1=a", listed(other, "weights"));
+      awaitValue(0, () -> other.selectInstances("weights", GROUP, true, false).size());
+      ConfigClient.assertEqual("1=a", listed(other, "weights"));
     });
     ConfigClient.check("disabled instances", () -> {
       Instance disabled = instance(1, "a");
       disabled.setEnabled(false);
       client.registerInstance("disabled", GROUP, disabled);
       client.registerInstance("enabled", GROUP, instance(1, "a"));
-      becomes("1=a", () -> listed(other, "enabled"));
-      ConfigClient.same("", listed(other, "disabled"));
+      awaitValue("1=a", () -> listed(other, "enabled"));
+      ConfigClient.assertEqual("", listed(other, "disabled"));
       client.registerInstance("disabled", GROUP, instance(1, "b"));
-      becomes("1=b", () -> listed(other, "disabled"));
+      awaitValue("1=b", () -> listed(other, "disabled"));
     });
-    ConfigClient.check("groups and namespaces are apart", () -> {
-      NamingService inside = connect(servers, "space-1");
-      inside.registerInstance("apart", GROUP, instance(1, "a"));
+    ConfigClient.check("groups and namespaces are isolated", () -> {
+      NamingService namespaced = connect(servers, "space-1");
+      namespaced.registerInstance("apart", GROUP, instance(1, "a"));
       client.registerInstance("apart", GROUP, instance(2, "a"));
       client.registerInstance("apart", "another", instance(3, "a"));
-      becomes("1=a", () -> listed(inside, "apart"));
-      becomes("2=a", () -> listed(other, "apart"));
-      becomes("3=a", () -> shown(other.getAllInstances("apart", "another", false)));
+      awaitValue("1=a", () -> listed(namespaced, "apart"));
+      awaitValue("2=a", () -> listed(other, "apart"));
+      awaitValue("3=a", () -> describe(other.getAllInstances("apart", "another", false)));
     });
     ConfigClient.check("a persistent instance survives its client", () -> {
-      NamingService brief = connect(servers, null);
+      NamingService shortLived = connect(servers, null);
       Instance persistent = instance(1, "a");
       persistent.setEphemeral(false);
-      brief.registerInstance("persistent", GROUP, persistent);
-      becomes("1=a", () -> listed(other, "persistent"));
-      brief.shutDown();
+      shortLived.registerInstance("persistent", GROUP, persistent);
+      awaitValue("1=a", () -> listed(other, "persistent"));
+      shortLived.shutDown();
       Thread.sleep(1000);
-      ConfigClient.same("1=a", listed(other, "persistent"));
+      ConfigClient.assertEqual("1=a", listed(other, "persistent"));
       other.deregisterInstance("persistent", GROUP, persistent);
-      becomes("", () -> listed(client, "persistent"));
+      awaitValue("", () -> listed(client, "persistent"));
     });
-    ConfigClient.check("the end of a client removes its instance", () -> {
-      NamingService brief = connect(servers, null);
-      brief.registerInstance("brief", GROUP, instance(1, "a"));
-      becomes("1=a", () -> listed(other, "brief"));
-      brief.shutDown();
-      becomes("", () -> listed(other, "brief"));
+    ConfigClient.check("closing a client removes its instance", () -> {
+      NamingService shortLived = connect(servers, null);
+      shortLived.registerInstance("brief", GROUP, instance(1, "a"));
+      awaitValue("1=a", () -> listed(other, "brief"));
+      shortLived.shutDown();
+      awaitValue("", () -> listed(other, "brief"));
     });
     // Each subscriber also registers an instance.
     List<NamingService> many = new ArrayList<>();
-    List<Heard> all = new ArrayList<>();
-    TreeSet<String> whole = new TreeSet<>();
+    List<RecordingListener> all = new ArrayList<>();
+    TreeSet<String> expectedInstances = new TreeSet<>();
     ConfigClient.check("20 subscribers", () -> {
       for (int number = 0; number < 20; number++) {
         many.add(connect(servers, null));
-        all.add(new Heard());
+        all.add(new RecordingListener());
         many.get(number).subscribe("lasting", GROUP, all.get(number));
       }
       for (int number = 0; number < 20; number++) {
         many.get(number).registerInstance("lasting", GROUP, instance(100 + number, "a"));
-        whole.add(100 + number + "=a");
+        expectedInstances.add(100 + number + "=a");
       }
-      for (Heard one : all) {
-        one.hears(String.join(" ", whole));
+      for (RecordingListener one : all) {
+        one.receives(String.join(" ", expectedInstances));
       }
     });
     if (nodes.length > 1) {
@@ -258,20 +258,20 @@ public class NamingClient {
       System.in.read();
       ConfigClient.check("register with a node killed", () -> {
         eventually(() -> client.registerInstance("after", GROUP, instance(1, "a")));
-        becomes("1=a", () -> listed(other, "after"));
+        awaitValue("1=a", () -> listed(other, "after"));
       });
-      ConfigClient.check("subscribers hear with a node killed", () -> {
+      ConfigClient.check("subscribers are notified with a node killed", () -> {
         eventually(() -> client.registerInstance("lasting", GROUP, instance(200, "b")));
-        for (Heard one : all) {
-          one.hears(String.join(" ", whole) + " 200=b");
+        for (RecordingListener one : all) {
+          one.receives(String.join(" ", expectedInstances) + " 200=b");
         }
       });
       ConfigClient.check("no instance is missed with a node killed", () -> {
-        String before = String.join(" ", whole);
-        becomes(true, () -> watch.lists.contains(before + " 200=b"));
-        watch.isOver = true;
+        String before = String.join(" ", expectedInstances);
+        awaitValue(true, () -> watch.lists.contains(before + " 200=b"));
+        watch.isStopped = true;
         watch.join();
-        ConfigClient.same(new TreeSet<>(List.of(before, before + " 200=b")), watch.lists);
+        ConfigClient.assertEqual(new TreeSet<>(List.of(before, before + " 200=b")), watch.lists);
       });
     }
     newer(servers);

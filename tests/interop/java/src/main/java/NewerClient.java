@@ -24,7 +24,7 @@ public class NewerClient {
   static class Changes {
     final BlockingQueue<String> changes = new LinkedBlockingQueue<>();
 
-    void hears(String expected) throws Exception {
+    void receives(String expected) throws Exception {
       TreeSet<String> others = new TreeSet<>();
       for (String change; (change = changes.poll(15, TimeUnit.SECONDS)) != null; others.add(change)) {
         if (change.equals(expected)) {
@@ -36,20 +36,20 @@ public class NewerClient {
   }
 
   static class Services extends com.alibaba.nacos.api.naming.listener.AbstractFuzzyWatchEventWatcher {
-    final Changes heard = new Changes();
+    final Changes received = new Changes();
 
     @Override
     public void onEvent(FuzzyWatchChangeEvent event) {
-      heard.changes.add(event.getChangeType() + " " + event.getServiceName());
+      received.changes.add(event.getChangeType() + " " + event.getServiceName());
     }
   }
 
   static class Configs extends com.alibaba.nacos.api.config.listener.AbstractFuzzyWatchEventWatcher {
-    final Changes heard = new Changes();
+    final Changes received = new Changes();
 
     @Override
     public void onEvent(ConfigFuzzyWatchChangeEvent event) {
-      heard.changes.add(event.getChangedType() + " " + event.getDataId());
+      received.changes.add(event.getChangedType() + " " + event.getDataId());
     }
   }
 
@@ -60,7 +60,7 @@ public class NewerClient {
         body.run();
       } catch (Exception error) {
         if (String.valueOf(error).contains("version is too low")) {
-          throw new ConfigClient.Lacks("the server does not offer it");
+          throw new ConfigClient.Unsupported("not supported by the server");
         }
         throw error;
       }
@@ -72,27 +72,27 @@ public class NewerClient {
     NamingService other = NamingClient.connect(servers, null);
     Services watcher = new Services();
     other.registerInstance("fuzzy-old", GROUP, NamingClient.instance(1, "a"));
-    NamingClient.becomes("1=a", () -> NamingClient.listed(client, "fuzzy-old"));
+    NamingClient.awaitValue("1=a", () -> NamingClient.listed(client, "fuzzy-old"));
     client.fuzzyWatch("fuzzy-*", GROUP, watcher);
-    watcher.heard.hears("ADD_SERVICE fuzzy-old");
+    watcher.received.receives("ADD_SERVICE fuzzy-old");
     other.registerInstance("fuzzy-new", GROUP, NamingClient.instance(1, "a"));
-    watcher.heard.hears("ADD_SERVICE fuzzy-new");
+    watcher.received.receives("ADD_SERVICE fuzzy-new");
     other.deregisterInstance("fuzzy-new", GROUP, NamingClient.instance(1, "a"));
-    watcher.heard.hears("DELETE_SERVICE fuzzy-new");
+    watcher.received.receives("DELETE_SERVICE fuzzy-new");
   }
 
   static void configs(String servers) throws Exception {
     ConfigService client = ConfigClient.connect(servers, null);
     ConfigService other = ConfigClient.connect(servers, null);
     Configs watcher = new Configs();
-    ConfigClient.same(true, other.publishConfig("fuzzy-old", GROUP, "a"));
-    ConfigClient.becomes(client, "fuzzy-old", "a");
+    ConfigClient.assertEqual(true, other.publishConfig("fuzzy-old", GROUP, "a"));
+    ConfigClient.awaitValue(client, "fuzzy-old", "a");
     client.fuzzyWatch("fuzzy-*", GROUP, watcher);
-    watcher.heard.hears("ADD_CONFIG fuzzy-old");
-    ConfigClient.same(true, other.publishConfig("fuzzy-new", GROUP, "a"));
-    watcher.heard.hears("ADD_CONFIG fuzzy-new");
-    ConfigClient.same(true, other.removeConfig("fuzzy-new", GROUP));
-    watcher.heard.hears("DELETE_CONFIG fuzzy-new");
+    watcher.received.receives("ADD_CONFIG fuzzy-old");
+    ConfigClient.assertEqual(true, other.publishConfig("fuzzy-new", GROUP, "a"));
+    watcher.received.receives("ADD_CONFIG fuzzy-new");
+    ConfigClient.assertEqual(true, other.removeConfig("fuzzy-new", GROUP));
+    watcher.received.receives("DELETE_CONFIG fuzzy-new");
   }
 
   static LockService locks(String servers) throws Exception {
@@ -106,12 +106,12 @@ public class NewerClient {
   static void locking(String servers) throws Exception {
     LockService one = locks(servers);
     LockService two = locks(servers);
-    ConfigClient.same(true, one.lock(lock(30_000L)));
-    ConfigClient.same(false, two.lock(lock(30_000L)));
-    ConfigClient.same(true, one.unLock(lock(30_000L)));
-    ConfigClient.same(true, two.lock(lock(1_000L)));
+    ConfigClient.assertEqual(true, one.lock(lock(30_000L)));
+    ConfigClient.assertEqual(false, two.lock(lock(30_000L)));
+    ConfigClient.assertEqual(true, one.unLock(lock(30_000L)));
+    ConfigClient.assertEqual(true, two.lock(lock(1_000L)));
     // The lock expires on its own.
-    NamingClient.becomes(true, () -> one.lock(lock(30_000L)));
+    NamingClient.awaitValue(true, () -> one.lock(lock(30_000L)));
   }
 
   /** Uses reflection, because this API exists only since 3.3. */
@@ -119,7 +119,7 @@ public class NewerClient {
     try {
       return (Lock) service.getClass().getMethod("getReentrantLock", String.class).invoke(service, "owned");
     } catch (NoSuchMethodException none) {
-      throw new ConfigClient.Lacks("not supported by this client");
+      throw new ConfigClient.Unsupported("not supported by this client");
     }
   }
 
@@ -128,7 +128,7 @@ public class NewerClient {
     Lock two = owned(locks(servers));
     one.lock();
     one.lock();
-    ConfigClient.same(false, two.tryLock());
+    ConfigClient.assertEqual(false, two.tryLock());
     BlockingQueue<Boolean> taken = new LinkedBlockingQueue<>();
     new Thread(() -> {
       try {
@@ -139,10 +139,10 @@ public class NewerClient {
       }
     }).start();
     one.unlock();
-    ConfigClient.same(null, taken.poll(3, TimeUnit.SECONDS));
+    ConfigClient.assertEqual(null, taken.poll(3, TimeUnit.SECONDS));
     one.unlock();
     // The waiter must be notified. Without a push, it would retry only after a minute.
-    ConfigClient.same(true, taken.poll(15, TimeUnit.SECONDS));
+    ConfigClient.assertEqual(true, taken.poll(15, TimeUnit.SECONDS));
   }
 
   /** The client must fail an agent request locally, because the server does not offer the feature. */
@@ -158,7 +158,7 @@ public class NewerClient {
       } catch (NacosRuntimeException error) {
         code = error.getErrCode();
       }
-      ConfigClient.same(NacosException.SERVER_NOT_IMPLEMENTED, code);
+      ConfigClient.assertEqual(NacosException.SERVER_NOT_IMPLEMENTED, code);
     }
   }
 
@@ -167,6 +167,6 @@ public class NewerClient {
     check("fuzzy watch of services", () -> services(servers));
     check("agent requests are reported as unsupported", () -> agents(servers));
     check("locks", () -> locking(servers));
-    check("locks that are taken twice and waited for", () -> waiting(servers));
+    check("reentrant and blocking locks", () -> waiting(servers));
   }
 }

@@ -45,7 +45,7 @@ public class Pair {
     }
 
     /** Waits until a series of calls is served by exactly these providers. */
-    static void answers(Greeter greeter, String... names) throws Exception {
+    static void awaitProviders(Greeter greeter, String... names) throws Exception {
         Set<String> found = null;
         for (int left = 300; left > 0; left--) {
             found = new TreeSet<>();
@@ -87,7 +87,7 @@ public class Pair {
         reference.setCheck(false);
         start("consumer").reference(reference).start();
         Greeter greeter = reference.get();
-        answers(greeter, "one", "two");
+        awaitProviders(greeter, "one", "two");
         System.out.println("ok   a consumer finds all providers");
         System.out.println("KILL");
         System.in.read();
@@ -96,10 +96,10 @@ public class Pair {
         }
         System.out.println("ok   no call fails with a node killed");
         provider("three");
-        answers(greeter, "one", "two", "three");
+        awaitProviders(greeter, "one", "two", "three");
         System.out.println("ok   a provider that starts with a node killed is found");
         one.stop();
-        answers(greeter, "two", "three");
-        System.out.println("ok   a provider that ends is asked no more");
+        awaitProviders(greeter, "two", "three");
+        System.out.println("ok   a stopped provider receives no calls");
     }
 }

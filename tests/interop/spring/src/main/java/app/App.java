@@ -20,32 +20,32 @@ public class App {
     /** Rebound after each config change. */
     @ConfigurationProperties("limits")
     public static class Limits {
-        private int most;
+        private int max;
 
-        public int getMost() {
-            return most;
+        public int getMax() {
+            return max;
         }
 
-        public void setMost(int most) {
-            this.most = most;
+        public void setMax(int max) {
+            this.max = max;
         }
     }
 
     /** Recreated after each config change. */
     @RestController
     @RefreshScope
-    static class Said {
+    static class GreetingController {
         private final Limits limits;
         private final String greeting;
 
-        Said(Limits limits, @Value("${greeting:none}") String greeting) {
+        GreetingController(Limits limits, @Value("${greeting:none}") String greeting) {
             this.limits = limits;
             this.greeting = greeting;
         }
 
-        @GetMapping("/said")
-        String said() {
-            return greeting + " " + limits.getMost();
+        @GetMapping("/greeting")
+        String show() {
+            return greeting + " " + limits.getMax();
         }
     }
 }

@@ -75,7 +75,7 @@ public class Pair {
     }
 
     /** Waits until a series of calls is served by exactly these providers. */
-    static void answers(String... names) throws Exception {
+    static void awaitProviders(String... names) throws Exception {
         Set<String> found = null;
         for (int left = 300; left > 0; left--) {
             found = new TreeSet<>();
@@ -109,13 +109,13 @@ public class Pair {
         ConfigurableApplicationContext one = provider("one");
         provider("two");
         client = start(Consumer.class, "--spring.application.name=consumer").getBean(RestTemplate.class);
-        answers("one", "two");
+        awaitProviders("one", "two");
         System.out.println("ok   a consumer finds all providers");
-        AtomicInteger answered = new AtomicInteger();
+        AtomicInteger responses = new AtomicInteger();
         Thread caller = new Thread(() -> {
             while (true) {
                 call();
-                answered.incrementAndGet();
+                responses.incrementAndGet();
             }
         });
         caller.setDaemon(true);
@@ -123,14 +123,14 @@ public class Pair {
         System.out.println("KILL");
         System.in.read();
         ConfigurableApplicationContext three = provider("three");
-        answers("one", "two", "three");
+        awaitProviders("one", "two", "three");
         System.out.println("ok   a provider that starts with a node killed is found");
         if (!caller.isAlive()) {
-            throw new AssertionError("a call failed after " + answered);
+            throw new AssertionError("a call failed after " + responses);
         }
         System.out.println("ok   no call fails with a node killed");
         new Thread(one::close).start();
-        answers("two", "three");
-        System.out.println("ok   a provider that ends is asked no more");
+        awaitProviders("two", "three");
+        System.out.println("ok   a stopped provider receives no calls");
     }
 }

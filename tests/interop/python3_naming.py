@@ -250,7 +250,7 @@ async def main(nodes):
     await check("batch registration", batch)
     await check("weights", weights)
     await check("disabled instances", disabled)
-    await check("groups and namespaces are isolated", apart)
+    await check("groups and namespaces are isolated", isolation)
     await check("a persistent instance survives its client", persistent)
     await check("closing a client removes its instance", deregistered)
     await check("20 subscribers", twenty)

@@ -210,7 +210,7 @@ def main(nodes):
     print("unsupported batch registration: not supported by this client")
     check("weights", weights)
     check("disabled instances", disabled)
-    check("groups and namespaces are isolated", apart)
+    check("groups and namespaces are isolated", isolation)
     check("a persistent instance survives its client", persistent)
     check("closing a client removes its instance", deregistered)
     check("20 subscribers", twenty)

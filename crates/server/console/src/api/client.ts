@@ -2,6 +2,7 @@
 
 import { bearerToken, stage, waitForLogin, user } from "../session.ts";
 import { t } from "../i18n.ts";
+import type { ErrorCode } from "./error_codes.ts";
 import { forbiddenMessage } from "./forbidden.ts";
 
 type Value = string | number | boolean | undefined;
@@ -14,6 +15,10 @@ export class ApiError extends Error {
     message: string,
     /** The 1-based index of the change that failed in a batch, or 0. */
     readonly part = 0,
+    /** The stable error code, or an empty string if there is none. */
+    readonly errorCode: ErrorCode | "" = "",
+    /** The parameters of `errorCode`. */
+    readonly details: Readonly<Record<string, string>> = {},
   ) {
     super(message);
   }
@@ -23,6 +28,15 @@ const CONFLICT = 20005;
 export const isConflict = (error: unknown): boolean =>
   error instanceof ApiError && (error.code === CONFLICT || error.status === 409);
 export const isNotFound = (error: unknown): boolean => error instanceof ApiError && error.status === 404;
+
+export const hasErrorCode = (error: unknown, ...codes: ErrorCode[]): error is ApiError =>
+  error instanceof ApiError && codes.some((code) => code === error.errorCode);
+export const isPermissionDenied = (error: unknown): boolean => hasErrorCode(error, "permission_denied", "local_only");
+export const isQuorumError = (error: unknown): boolean => hasErrorCode(error, "no_leader", "no_quorum");
+export const isUnreachable = (error: unknown): boolean => hasErrorCode(error, "unreachable");
+export const isAlreadyExists = (error: unknown): boolean => hasErrorCode(error, "already_exists");
+/** Returns whether a failed write may have been applied. */
+export const isOutcomeUnknown = (error: unknown): boolean => hasErrorCode(error, "outcome_unknown");
 
 export function errorMessage(error: unknown): string {
   return error instanceof Error && error.message !== "" ? error.message : String(error);
@@ -72,7 +86,7 @@ async function send(method: Method, path: string, options: Options): Promise<Res
     return await fetch(url, { method, headers, body, signal, credentials: "omit", cache: "no-store" });
   } catch (error) {
     if (error instanceof DOMException && error.name === "AbortError") throw error;
-    throw new ApiError(0, 0, t("noResponse"));
+    throw new ApiError(0, 0, t("noResponse"), 0, "unreachable");
   }
 }
 
@@ -97,21 +111,33 @@ function toApiError(status: number, text: string, explainForbidden: () => string
   const candidates = [body?.data, body?.error, body?.message];
   // If `message` is present, `error` holds only the HTTP reason phrase.
   if (body?.message !== undefined && body.data === undefined) candidates.reverse();
-  if (status === 403 && /\bCode: 403\b/.test(text)) return new ApiError(status, 0, explainForbidden());
+  if (status === 403 && /\bCode: 403\b/.test(text)) return new ApiError(status, 0, explainForbidden(), 0, "permission_denied");
   // Without access control, admin operations are allowed only from the node's own host.
   if (status === 403 && stage.peek() === "open" && !text.includes("another site")) {
-    return new ApiError(status, 0, t("localhostOnly"));
+    return new ApiError(status, 0, t("localhostOnly"), 0, "local_only");
   }
   const message = candidates.find((it): it is string => typeof it === "string" && it !== "");
   const shown = message ?? (text.trim().slice(0, 500) || `HTTP ${status}`);
-  return new ApiError(status, body?.code ?? 0, shown, body?.change);
+  return new ApiError(status, body?.code ?? 0, shown, body?.change, codeFromText(shown));
+}
+
+/** Derives the error code from the failure phrases of a server that sends no codes. */
+function codeFromText(message: string): ErrorCode | "" {
+  if (message.includes("no leader")) return "no_leader";
+  if (message.includes("failed to notify majority")) return "no_quorum";
+  if (message.includes("outcome unknown")) return "outcome_unknown";
+  return message.includes("already exist") ? "already_exists" : "";
 }
 
 /** Returns whether the token is missing or expired. Like Nacos, the server reports this with HTTP 403. */
 const isUnauthenticated = (error: ApiError): boolean => error.status === 403 && /\bCode: 401\b/.test(error.message);
 
-/** Sends a request. If the session has expired, waits for a login and retries, but only for the same user. */
-async function sendAuthenticated(method: Method, path: string, options: Options): Promise<Response> {
+/**
+ * Sends a request. If the session has expired, waits for a login and retries, but only for the same user.
+ *
+ * @throws {ApiError} if the request fails
+ */
+export async function request(method: Method, path: string, options: Options = {}): Promise<Response> {
   const originalUser = user.peek();
   for (;;) {
     const sentToken = bearerToken();
@@ -132,7 +158,7 @@ async function sendAuthenticated(method: Method, path: string, options: Options)
  * @throws {ApiError} if the request fails
  */
 export async function requestJson(method: Method, path: string, options: Options = {}): Promise<unknown> {
-  return parseJson(await (await sendAuthenticated(method, path, options)).text());
+  return parseJson(await (await request(method, path, options)).text());
 }
 
 /**
@@ -141,7 +167,7 @@ export async function requestJson(method: Method, path: string, options: Options
  * @throws {ApiError} if the request fails
  */
 export async function download(path: string, params: Options["params"] = {}): Promise<Blob> {
-  return (await sendAuthenticated("GET", path, { params })).blob();
+  return (await request("GET", path, { params })).blob();
 }
 
 /**

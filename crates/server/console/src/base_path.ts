@@ -1,0 +1,12 @@
+// The console's location. A reverse proxy or the context path can put any prefix in front of `/console/`.
+
+const scriptPath = new URL(import.meta.url).pathname;
+
+/** The part of the path before `/console/`, as the browser sees it. Empty at the root. */
+export const PREFIX = scriptPath.slice(0, Math.max(0, scriptPath.lastIndexOf("/console/")));
+
+/** The path of the console's first page, with a trailing slash. */
+export const BASE = `${PREFIX}/console/`;
+
+/** Returns the URL path of an API route. A prefix replaces the route's default context path. */
+export const apiPath = (route: string): string => (PREFIX === "" ? route : PREFIX + route.replace(/^\/nacos\//, "/"));

@@ -6,17 +6,25 @@ import { computed, effect, signal } from "@preact/signals";
 import "./oidc_callback.ts";
 
 export const PAGES = [
+  "overview",
   "configs",
   "config",
   "new",
   "services",
   "service",
+  "gray",
+  "listeners",
+  "locks",
   "changes",
   "compare",
   "namespaces",
   "cluster",
   "access",
+  "backup",
+  "tokens",
+  "audit",
   "search",
+  "help",
 ] as const;
 export type PageName = (typeof PAGES)[number];
 export type QueryParams = Record<string, string | undefined>;
@@ -29,7 +37,7 @@ addEventListener("popstate", () => (currentUrl.value = new URL(location.href)));
 /** The current page, or `undefined` if the path matches no page. */
 export const page = computed<PageName | undefined>(() => {
   const name = currentUrl.value.pathname.slice(BASE.length).replace(/\/$/, "");
-  return name === "" ? "configs" : PAGES.find((candidate) => candidate === name);
+  return name === "" ? "overview" : PAGES.find((candidate) => candidate === name);
 });
 
 /** Returns a query parameter, or an empty string if it is absent. */

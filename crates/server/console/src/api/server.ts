@@ -125,8 +125,12 @@ export async function transferLeadership(to: string): Promise<void> {
 export interface Me {
   user: string;
   isAdmin: boolean;
+  mode: "off" | "starting" | "observe" | "enforce";
   areas: Record<string, string>;
   namespaces: Record<string, string>;
+  /** Actions allowed on at least one config or service, by namespace. */
+  permissions?: Record<string, { configs: string; services: string; isAdministered: boolean }>;
+  locks?: string;
   /** Actions allowed on the requested config or service. */
   key: string | null;
 }

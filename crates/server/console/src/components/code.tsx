@@ -34,7 +34,7 @@ function useEditor(open: (editor: Editor, host: HTMLElement) => EditorHandle, de
 
 function ReloadPrompt(): JSX.Element {
   return (
-    <div class="told" role="alert">
+    <div class="empty-state" role="alert">
       <p>{t("newerConsole")}</p>
       <button type="button" class="button" onClick={() => location.reload()}>
         {t("reload")}
@@ -87,7 +87,7 @@ export function CodeEditor({ text, now, line = 1, format, label, onChange }: Cod
     <>
       <div class="code" ref={host} />
       {problem !== undefined && (
-        <p class="warning" role="status">
+        <p class="alert warn" role="status">
           {t("mistake", { n: problem.line, why: problem.text })}
         </p>
       )}
@@ -120,7 +120,7 @@ export function DiffView({ names, before, after, now, format, label, onChange }:
   if (isMissing) return <ReloadPrompt />;
   return (
     <>
-      <div class="sides" aria-hidden="true">
+      <div class="diff-labels" aria-hidden="true">
         {names.map((name) => (
           <span key={name}>{name}</span>
         ))}

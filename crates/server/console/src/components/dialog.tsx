@@ -5,17 +5,29 @@ import { useEffect, useId, useRef, useState } from "preact/hooks";
 
 import { errorMessage } from "../api/client.ts";
 import { t } from "../i18n.ts";
+import { type Fact, Facts } from "./facts.tsx";
 import { Icon } from "./icon.tsx";
+
+/** The width of a dialog. Its height follows the content. */
+type DialogSize = "small" | "medium" | "large";
 
 interface DialogProps {
   title: string;
+  size?: DialogSize | undefined;
+  /** Shorthand for the large size. */
   isWide?: boolean;
   /** If absent, the user cannot dismiss the dialog. */
   onClose?: () => void;
   children: ComponentChildren;
 }
 
-export function Dialog({ title, isWide = false, onClose, children }: DialogProps): JSX.Element {
+export function Dialog({
+  title,
+  isWide = false,
+  size = isWide ? "large" : "small",
+  onClose,
+  children,
+}: DialogProps): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   const heading = useId();
   useEffect(() => {
@@ -31,11 +43,10 @@ export function Dialog({ title, isWide = false, onClose, children }: DialogProps
   const reopen = () => {
     if (dialog.current?.isConnected === true && !dialog.current.open) dialog.current.showModal();
   };
-  const className = isWide ? "dialog wide" : "dialog";
   return (
-    <dialog ref={dialog} class={className} aria-labelledby={heading} onCancel={cancel} onClose={reopen}>
+    <dialog ref={dialog} class={`dialog ${size}`} aria-labelledby={heading} onCancel={cancel} onClose={reopen}>
       <header>
-        <h2 id={heading} tabIndex={-1} autofocus={isWide}>
+        <h2 id={heading} tabIndex={-1} autofocus={size === "large"}>
           {title}
         </h2>
         {onClose !== undefined && (
@@ -53,6 +64,9 @@ interface FormDialogProps {
   title: string;
   /** Label of the submit button. */
   action: string;
+  /** Identifies what the action applies to, such as the namespace and the Data ID. */
+  facts?: readonly Fact[];
+  size?: DialogSize;
   isWide?: boolean;
   isDangerous?: boolean;
   isReady?: boolean;
@@ -62,7 +76,7 @@ interface FormDialogProps {
   children?: ComponentChildren;
 }
 
-/** A form or confirmation dialog with submit and cancel buttons. */
+/** A dialog with submit and cancel buttons. */
 export function FormDialog(props: FormDialogProps): JSX.Element {
   const { title, action, isWide = false, isDangerous = false, isReady = true, onDone, onClose, children } = props;
   const [isBusy, setBusy] = useState(false);
@@ -77,9 +91,12 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
     });
   };
   return (
-    <Dialog title={title} isWide={isWide} onClose={onClose}>
+    <Dialog title={title} size={props.size} isWide={isWide} onClose={onClose}>
       <form onSubmit={submit}>
-        <div class="body">{children}</div>
+        <div class="body">
+          {props.facts !== undefined && <Facts facts={props.facts} isInline={isWide || props.size === "large"} />}
+          {children}
+        </div>
         {error !== "" && (
           <p class="error" role="alert">
             {error}
@@ -89,11 +106,16 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
           <button type="button" class="button" onClick={onClose}>
             {t("cancel")}
           </button>
-          <button type="submit" class={isDangerous ? "button danger" : "button main"} disabled={isBusy || !isReady}>
+          <button type="submit" class={isDangerous ? "button danger" : "button primary"} disabled={isBusy || !isReady}>
             {action}
           </button>
         </footer>
       </form>
     </Dialog>
   );
+}
+
+/** Asks the user to confirm an action. The children describe its consequences. */
+export function ConfirmDialog(props: FormDialogProps & { facts: readonly Fact[] }): JSX.Element {
+  return <FormDialog {...props} />;
 }

@@ -1,6 +1,6 @@
-// Labeled form fields, and the empty state message.
+// Labeled form fields.
 
-import type { ComponentChildren, JSX } from "preact";
+import type { JSX } from "preact";
 import { useId } from "preact/hooks";
 
 interface FieldProps {
@@ -9,7 +9,8 @@ interface FieldProps {
   onInput: (value: string) => void;
   hint?: string | undefined;
   error?: string | undefined;
-  type?: "text" | "password";
+  type?: "text" | "password" | "number";
+  placeholder?: string | undefined;
   isRequired?: boolean;
   isFirst?: boolean;
   autocomplete?: string;
@@ -36,17 +37,19 @@ export function Field(props: FieldProps): JSX.Element {
         id={id}
         type={type as "text"}
         value={value}
+        placeholder={props.placeholder}
+        step={type === "number" ? "any" : undefined}
         required={isRequired}
         // Focus the form's first field when it mounts.
         ref={isFirst ? focusOnce : null}
         spellcheck={false}
         autocomplete={autocomplete ?? "off"}
         aria-invalid={error !== undefined}
-        aria-describedby={note === undefined ? undefined : `${id}-said`}
+        aria-describedby={note === undefined ? undefined : `${id}-note`}
         onInput={(event) => onInput(event.currentTarget.value)}
       />
       {note !== undefined && (
-        <small id={`${id}-said`} class={error === undefined ? "" : "error"}>
+        <small id={`${id}-note`} class={error === undefined ? "" : "error"}>
           {note}
         </small>
       )}
@@ -88,12 +91,42 @@ export function SelectField({ label, value, values, named = String, onChange }: 
   );
 }
 
-/** A message shown in place of missing content. */
-export function EmptyState({ text, children }: { text: string; children?: ComponentChildren }): JSX.Element {
+interface TextAreaFieldProps extends Pick<
+  FieldProps,
+  "label" | "value" | "onInput" | "hint" | "error" | "placeholder"
+> {
+  rows?: number;
+}
+
+export function TextAreaField({
+  label,
+  value,
+  onInput,
+  hint,
+  error,
+  placeholder,
+  rows = 3,
+}: TextAreaFieldProps): JSX.Element {
+  const id = useId();
+  const note = error ?? hint;
   return (
-    <div class="told">
-      <p>{text}</p>
-      {children}
+    <div class="field">
+      <label for={id}>{label}</label>
+      <textarea
+        id={id}
+        rows={rows}
+        value={value}
+        placeholder={placeholder}
+        spellcheck={false}
+        aria-invalid={error !== undefined}
+        aria-describedby={note === undefined ? undefined : `${id}-note`}
+        onInput={(event) => onInput(event.currentTarget.value)}
+      />
+      {note !== undefined && (
+        <small id={`${id}-note`} class={error === undefined ? "" : "error"}>
+          {note}
+        </small>
+      )}
     </div>
   );
 }

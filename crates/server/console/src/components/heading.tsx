@@ -41,7 +41,7 @@ export function Heading({ list, title, about, tabs, tab, children }: HeadingProp
           </a>
         ))}
       </nav>
-      <div class="acts">{children}</div>
+      <div class="actions">{children}</div>
     </header>
   );
 }

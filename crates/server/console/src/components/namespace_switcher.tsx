@@ -1,35 +1,16 @@
 // The namespace selector in the header, with a color for each namespace.
 
-import { signal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { type Namespace, listNamespaces } from "../api/server.ts";
+import type { Namespace } from "../api/server.ts";
 import { draftKey, drafts, newDraftKey } from "../drafts.ts";
 import { queryParam, DEFAULT_GROUP, navigate, href, namespace, page } from "../router.ts";
+import { navigationEntry } from "../navigation.ts";
 import { t } from "../i18n.ts";
 import { useServerEvents } from "../hooks/query.ts";
 import { FormDialog } from "./dialog.tsx";
-
-export const cachedNamespaces = signal<Namespace[]>([]);
-
-/** Refetches the namespace list. */
-export function refreshNamespaces(): void {
-  // A user who cannot list namespaces still sees the current one.
-  listNamespaces().then(
-    (all) => (cachedNamespaces.value = all),
-    () => undefined,
-  );
-}
-
-/** Derives a stable hue from a namespace ID. */
-export function hue(id: string): number {
-  let sum = 7;
-  for (const char of id) sum = (sum * 31 + (char.codePointAt(0) ?? 0)) % 3600;
-  return sum / 10;
-}
-
-export const titleOf = ({ id, name }: Pick<Namespace, "id" | "name">): string => (name === id ? id : `${name} (${id})`);
+import { cachedNamespaces, hue, refreshNamespaces, titleOf } from "./namespace.tsx";
 
 /** Returns the name of the draft being edited on the current page, if any. */
 function openDraft(): string | undefined {
@@ -48,8 +29,8 @@ export function NamespaceSwitcher(): JSX.Element {
     ? cachedNamespaces.value
     : [{ id, name: id }, ...cachedNamespaces.value];
   const change = (to: string) => {
-    const isServicePage = page.value === "services" || page.value === "service";
-    navigate(href(isServicePage ? "services" : "configs", { ns: to }));
+    // An item does not exist in the other namespace, so a detail page gives way to its list.
+    navigate(href(navigationEntry(page.value)?.page ?? page.value ?? "overview", { ns: to }));
   };
   const draft = openDraft();
   // Drop a pending confirmation after navigation, so that it does not appear for the next draft.
@@ -63,8 +44,8 @@ export function NamespaceSwitcher(): JSX.Element {
   };
   const switcher = (
     <label class="switcher" style={{ "--hue": hue(id) }}>
+      <span class="switcher-label">{t("namespace")}</span>
       <span class="swatch" />
-      <span class="hidden">{t("namespace")}</span>
       <select value={id} onChange={(event) => choose(event.currentTarget)}>
         {all.map((it) => (
           <option key={it.id} value={it.id}>

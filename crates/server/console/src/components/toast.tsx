@@ -35,9 +35,9 @@ export function Toasts(): JSX.Element {
   const shown = toast.value;
   const close = () => (toast.value = undefined);
   return (
-    <div class="notices" role="status" aria-live="polite">
+    <div class="toasts" role="status" aria-live="polite">
       {shown !== undefined && (
-        <div class={shown.isBad ? "notice bad" : "notice"}>
+        <div class={shown.isBad ? "toast bad" : "toast"}>
           <span>{shown.text}</span>
           {shown.action !== undefined && (
             <button

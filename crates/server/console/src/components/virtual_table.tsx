@@ -7,14 +7,15 @@ import { errorMessage } from "../api/client.ts";
 import type { Page } from "../api/configs.ts";
 import { isNarrow } from "../preferences.ts";
 import { t } from "../i18n.ts";
-import { EmptyState } from "./field.tsx";
+import { EmptyState } from "./states.tsx";
+import type { IconName } from "./icon.tsx";
 import { LoadState } from "./load_state.tsx";
 
 const PAGE_SIZE = 100;
-const HEIGHT = 34;
+const HEIGHT = 40;
 const HEIGHT_NARROW = 56;
 /** Height of the sticky header, in pixels. */
-const HEADER_HEIGHT = 30;
+const HEADER_HEIGHT = 36;
 /** Extra rows rendered above and below the viewport. */
 const OVERSCAN_ROWS = 12;
 
@@ -38,6 +39,8 @@ export interface RowSelection<T> {
 interface VirtualTableProps<T> {
   /** Accessible name of the table. */
   label: string;
+  /** CSS class that sets the column widths. */
+  class?: string;
   columns: readonly Column[];
   sort?: string;
   /** Whether the column's default sort direction is reversed. */
@@ -154,7 +157,7 @@ export function VirtualTable<T>(props: VirtualTableProps<T>): JSX.Element {
     shown.push(
       <div key={index} class="row" role="row" aria-rowindex={index + 2} style={{ top: `${index * height}px` }}>
         {picking !== undefined && (
-          <div class="pick" role="cell">
+          <div class="select-cell" role="cell">
             {item !== undefined && (
               <RowCheckbox
                 name={picking.nameOf(item)}
@@ -173,9 +176,15 @@ export function VirtualTable<T>(props: VirtualTableProps<T>): JSX.Element {
     );
   }
   return (
-    <div class="rows" role="table" aria-label={label} aria-rowcount={loaded.total + 1} data-busy={isNew || undefined}>
+    <div
+      class={`rows ${props.class ?? ""}`}
+      role="table"
+      aria-label={label}
+      aria-rowcount={loaded.total + 1}
+      data-busy={isNew || undefined}
+    >
       {loaded.error !== undefined && (
-        <p class="warning" role="alert">
+        <p class="alert warn" role="alert">
           {errorMessage(loaded.error)}
         </p>
       )}
@@ -188,7 +197,7 @@ export function VirtualTable<T>(props: VirtualTableProps<T>): JSX.Element {
       >
         <div class="row head" role="row" aria-rowindex={1}>
           {picking !== undefined && (
-            <div class="pick" role="columnheader">
+            <div class="select-cell" role="columnheader">
               <RowCheckbox name={t("pickAll")} isPicked={picking.hasAll} onToggle={picking.toggleAll} />
             </div>
           )}
@@ -209,7 +218,7 @@ export function VirtualTable<T>(props: VirtualTableProps<T>): JSX.Element {
             </div>
           ))}
         </div>
-        <div class="all" role="rowgroup" style={{ height: `${loaded.total * height}px` }}>
+        <div class="row-group" role="rowgroup" style={{ height: `${loaded.total * height}px` }}>
           {shown}
         </div>
       </div>
@@ -244,15 +253,17 @@ function moveFocus(event: TargetedKeyboardEvent<HTMLDivElement>, height: number)
 }
 
 interface NoRowsProps {
+  icon?: IconName;
+  title?: string;
   text: string;
   onClear?: (() => void) | undefined;
   children?: ComponentChildren;
 }
 
 /** The empty state of a table. If `onClear` is set, reports that no row matches the filter. */
-export function NoRows({ text, onClear, children }: NoRowsProps): JSX.Element {
+export function NoRows({ icon, title, text, onClear, children }: NoRowsProps): JSX.Element {
   return (
-    <EmptyState text={onClear === undefined ? text : t("nothingFound")}>
+    <EmptyState {...(onClear === undefined ? { icon, title, text } : { icon: "search", text: t("nothingFound") })}>
       {onClear !== undefined && (
         <button type="button" class="button" onClick={onClear}>
           {t("clearFilter")}

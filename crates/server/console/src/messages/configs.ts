@@ -7,13 +7,10 @@ export const CONFIGS = {
   gray: ["Gray release", "灰度发布"],
   searchContents: ["Look in contents", "在内容中搜索"],
   newConfiguration: ["New configuration", "新建配置"],
-  justNow: ["just now", "刚刚"],
   count: ["{n} in all", "共 {n} 项"],
   format: ["Format", "格式"],
   tags: ["Tags", "标签"],
   noConfigurations: ["No configurations here yet.", "这里还没有配置。"],
-  nothingFound: ["Nothing fits.", "没有匹配项。"],
-  clearFilter: ["Clear the filter", "清除筛选"],
   draft: ["Draft", "草稿"],
 
   import: ["Import", "导入"],

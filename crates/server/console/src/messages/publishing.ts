@@ -10,12 +10,6 @@ export const PUBLISHING = {
     "Somebody has changed {name} meanwhile. Nothing was published: look at it again.",
     "{name} 已被他人修改。未发布任何内容，请重新查看。",
   ],
-  leaveDraft: ["Leave your draft of {name}?", "离开 {name} 的草稿？"],
-  leaveDetail: [
-    "It is not published. It is kept in this tab, and found again under Changes.",
-    "草稿尚未发布，会保留在此标签页中，可在“变更”中找到。",
-  ],
-  goTo: ["Go to {name}", "前往 {name}"],
   draftKept: ["Your draft of {name} is kept, and not published.", "{name} 的草稿已保留，尚未发布。"],
   discardDetail: ["What was written in it is lost.", "其中的修改将丢失。"],
   allNamespaces: ["All namespaces", "所有命名空间"],
@@ -30,8 +24,6 @@ export const PUBLISHING = {
   by_import: ["import", "导入"],
   by_clone: ["copy", "复制"],
   by_rollback: ["undone", "回滚"],
-  today: ["Today", "今天"],
-  yesterday: ["Yesterday", "昨天"],
 
   content: ["Content", "内容"],
   history: ["History", "历史"],

@@ -5,10 +5,10 @@ import type { JSX } from "preact";
 import { MAX_LINES_PER_CONFIG, type Match, search } from "../api/search.ts";
 import { findServices, type ServiceRow } from "../api/services.ts";
 import { useQuery, usePagedQuery } from "../hooks/query.ts";
-import { EmptyState } from "../components/field.tsx";
+import { EmptyState } from "../components/states.tsx";
 import { Filters } from "../components/filters.tsx";
 import { LoadState } from "../components/load_state.tsx";
-import { hue } from "../components/namespace_switcher.tsx";
+import { hue } from "../components/namespace.tsx";
 import { queryParam, href, namespace, updateQuery } from "../router.ts";
 import { t } from "../i18n.ts";
 
@@ -36,10 +36,10 @@ interface ResultLinkProps {
 
 function ResultLink({ namespace: ns, group, name, isService = false, to }: ResultLinkProps): JSX.Element {
   return (
-    <a class="found" href={to} style={{ "--hue": hue(ns) }}>
+    <a class="result" href={to} style={{ "--hue": hue(ns) }}>
       <span class="swatch" />
       <span class="mono">{name}</span>
-      <span class="soft">
+      <span class="muted">
         {ns} · {group}
         {isService && ` · ${t("service")}`}
       </span>
@@ -51,7 +51,7 @@ function Line({ result }: { result: Match }): JSX.Element {
   const { namespace: ns, group, dataId, line, column, before, match, after, isCut } = result;
   return (
     <a class="line" href={href("config", { ns, group, id: dataId, line: String(line) })}>
-      <span class="soft">{line}</span>
+      <span class="muted">{line}</span>
       <code>
         {before.length < column - 1 ? "…" : ""}
         {before.trimStart()}
@@ -81,8 +81,8 @@ function Configs({ all }: { all: Match[] }): JSX.Element {
             ))}
             {next !== undefined && (
               <a class="line" href={href("config", { ns, group, id: dataId, line: String(next.line) })}>
-                <span class="soft" />
-                <span class="soft">{t("moreLines")}</span>
+                <span class="muted" />
+                <span class="muted">{t("moreLines")}</span>
               </a>
             )}
           </li>
@@ -107,7 +107,7 @@ export function SearchPage(): JSX.Element {
   const isNothing = isDone && text !== "" && data.length === 0 && named.data?.length === 0;
   return (
     <section class="search">
-      <h1 class="hidden">{t("search")}</h1>
+      <h1 class="sr-only">{t("search")}</h1>
       <Filters fields={[{ name: "q", label: t("searchAll") }]} hasFocus />
       <label class="check">
         <input type="checkbox" checked={isHere} onChange={() => updateQuery({ here: isHere ? "" : "1" })} />
@@ -129,7 +129,7 @@ export function SearchPage(): JSX.Element {
       </ul>
       {isNothing && <EmptyState text={t("nothingFound")} />}
       {!isDone && data.length > 0 && (
-        <p class="soft" role="status">
+        <p class="muted" role="status">
           {t("loading")}
         </p>
       )}

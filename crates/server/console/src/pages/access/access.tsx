@@ -31,18 +31,18 @@ interface SectionProps {
 
 function Users({ access, open, change, isBusy }: SectionProps): JSX.Element {
   const row = (it: User) => (
-    <tr key={it.name} class={it.isDisabled ? "off" : ""}>
+    <tr key={it.name} class={it.isDisabled ? "dimmed" : ""}>
       <td>
         <button type="button" class="link" onClick={() => open({ kind: "permissions", target: it })}>
           {it.name}
         </button>
-        {it.isAdmin && <span class="mark">{t("administrator")}</span>}
-        {it.isDisabled && <span class="mark late">{t("disabled")}</span>}
+        {it.isAdmin && <span class="badge info">{t("administrator")}</span>}
+        {it.isDisabled && <span class="badge warn">{t("disabled")}</span>}
       </td>
-      <td class="grows">
+      <td class="grow">
         <Tags tags={it.roles.join(",")} />
       </td>
-      <td class="acts">
+      <td class="actions">
         <button type="button" class="quiet" onClick={() => open({ kind: "roles", target: it })}>
           {t("roles")}
         </button>
@@ -109,10 +109,10 @@ function Permissions({ access, open, change, isBusy }: SectionProps): JSX.Elemen
         {access.roles.map(({ name, permissions }) => (
           <tr key={name}>
             <td>{name}</td>
-            <td class="grows">
+            <td class="grow">
               <ul class="permissions">{permissions.map((it) => row(name, it))}</ul>
             </td>
-            <td class="acts">
+            <td class="actions">
               <button type="button" class="quiet" onClick={() => open({ kind: "grant", role: name })}>
                 {t("grant")}
               </button>
@@ -138,15 +138,15 @@ export function AccessPage(): JSX.Element {
       <LoadState query={query}>
         {(access) => (
           <>
-            {access.mode !== "enforce" && <p class="warning">{t("authNotEnforced")}</p>}
+            {access.mode !== "enforce" && <p class="alert warn">{t("authNotEnforced")}</p>}
             <header>
               <h1>{t("users")}</h1>
-              <button type="button" class="button main" onClick={() => open({ kind: "user" })}>
+              <button type="button" class="button primary" onClick={() => open({ kind: "user" })}>
                 <Icon name="plus" />
                 {t("newUser")}
               </button>
             </header>
-            {access.users.length === 0 ? <p class="soft">{t("noUsers")}</p> : <Users access={access} {...parts} />}
+            {access.users.length === 0 ? <p class="muted">{t("noUsers")}</p> : <Users access={access} {...parts} />}
             <header>
               <h1>{t("roles")}</h1>
               <button type="button" class="button" onClick={() => open({ kind: "grant", role: "" })}>
@@ -155,7 +155,7 @@ export function AccessPage(): JSX.Element {
               </button>
             </header>
             {access.roles.length === 0 ? (
-              <p class="soft">{t("noRoles")}</p>
+              <p class="muted">{t("noRoles")}</p>
             ) : (
               <Permissions access={access} {...parts} />
             )}
@@ -167,7 +167,7 @@ export function AccessPage(): JSX.Element {
               </button>
             </header>
             {access.issuers.length === 0 ? (
-              <p class="soft">{t("noIssuers")}</p>
+              <p class="muted">{t("noIssuers")}</p>
             ) : (
               <Issuers issuers={access.issuers} onRemove={(issuer) => open({ kind: "removeIssuer", target: issuer })} />
             )}

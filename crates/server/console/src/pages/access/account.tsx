@@ -72,7 +72,7 @@ export function Account(): JSX.Element {
         <details class="menu" onFocusOut={closeWhenLeft}>
           <summary aria-label={user.value}>
             <Icon name="person" />
-            <span class="who" title={user.value}>
+            <span class="account-name" title={user.value}>
               {displayName(user.value)}
             </span>
           </summary>

@@ -22,9 +22,9 @@ export function Issuers({ issuers, onRemove }: IssuersProps): JSX.Element {
     <tr key={it.name}>
       <td>
         {it.name}
-        {it.isForLogin === true && <span class="mark">{t("login")}</span>}
+        {it.isForLogin === true && <span class="badge info">{t("login")}</span>}
       </td>
-      <td class="grows">
+      <td class="grow">
         <span class="mono wraps">{it.url}</span>
         <ul class="permissions">
           {Object.entries(it.claims).map(([claim, pattern]) => (
@@ -39,7 +39,7 @@ export function Issuers({ issuers, onRemove }: IssuersProps): JSX.Element {
       <td>
         <Tags tags={it.roles.join(",")} />
       </td>
-      <td class="acts">
+      <td class="actions">
         <button type="button" class="quiet" onClick={() => onRemove(it)}>
           {t("remove")}
         </button>

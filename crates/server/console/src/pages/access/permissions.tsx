@@ -44,7 +44,7 @@ function List({ isAdmin, all }: { isAdmin: boolean; all: GrantedPermission[] }):
       {all.map((it) => (
         <li key={`${it.role} ${it.resource} ${it.action}`}>
           <PermissionLabel permission={it} />
-          {it.role !== undefined && <span class="soft">{it.role}</span>}
+          {it.role !== undefined && <span class="muted">{it.role}</span>}
         </li>
       ))}
     </ul>
@@ -86,7 +86,9 @@ export function MyPermissions({ name, onClose }: { name: string; onClose: () => 
           {(response) => (
             <>
               <List isAdmin={response.isAdmin} all={toPermissions(response)} />
-              {!response.isAdmin && Object.keys(response.namespaces).length > 0 && <p class="soft">{t("mayInPart")}</p>}
+              {!response.isAdmin && Object.keys(response.namespaces).length > 0 && (
+                <p class="muted">{t("mayInPart")}</p>
+              )}
             </>
           )}
         </LoadState>

@@ -38,7 +38,7 @@ function Row({ node, cluster, connected, mayChange, onHandOver }: RowProps): JSX
     <tr>
       <td class="mono">
         {node.http}
-        {isThis && <span class="mark">{t("thisNode")}</span>}
+        {isThis && <span class="badge info">{t("thisNode")}</span>}
       </td>
       <td>
         <span class={node.role === "leader" ? "role leads" : "role"}>{t(node.role)}</span>
@@ -47,12 +47,12 @@ function Row({ node, cluster, connected, mayChange, onHandOver }: RowProps): JSX
         <span class={node.isReachable ? "dot good" : "dot bad"}>
           {t(node.isReachable ? "reachable" : "unreachable")}
         </span>
-        {node.waits !== null && <span class="soft"> {node.waits}</span>}
+        {node.waits !== null && <span class="muted"> {node.waits}</span>}
       </td>
       <td data-label={t("behind")}>{behind !== undefined && t("entries", { n: behind })}</td>
       <td data-label={t("connections")}>{connected !== undefined && formatNumber(connected)}</td>
       <td data-label={t("release")}>{node.release ?? (isThis ? cluster.release : "")}</td>
-      <td class="acts">
+      <td class="actions">
         {node.role === "follower" && node.isReachable && (
           <button
             type="button"
@@ -86,7 +86,7 @@ function Stats({ cluster }: { cluster: Cluster }): JSX.Element {
   usePolling(COUNTS_POLL_INTERVAL_MS, counted);
   const { members } = cluster;
   return (
-    <dl class="figures">
+    <dl class="stats">
       <Stat name="nodes" value={members.filter((it) => it.isReachable).length} total={members.length} />
       {counted.data !== undefined && (
         <>
@@ -114,12 +114,12 @@ export function ClusterPage(): JSX.Element {
         {(cluster) => (
           <>
             {cluster.leader === null && (
-              <p class="warning" role="alert">
+              <p class="alert warn" role="alert">
                 {t("noLeader")}
               </p>
             )}
             {cluster.problems.length > 0 && (
-              <div class="warning">
+              <div class="alert warn">
                 <b>{t("problems")}</b>
                 <ul>
                   {cluster.problems.map((it) => (

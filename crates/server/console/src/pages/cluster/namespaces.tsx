@@ -14,7 +14,7 @@ import { FormDialog } from "../../components/dialog.tsx";
 import { Field } from "../../components/field.tsx";
 import { Icon } from "../../components/icon.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { hue, refreshNamespaces } from "../../components/namespace_switcher.tsx";
+import { hue, refreshNamespaces } from "../../components/namespace.tsx";
 import { qualifiedName } from "../../selection.ts";
 import { navigate, href, namespace, PUBLIC } from "../../router.ts";
 import { formatNumber, t } from "../../i18n.ts";
@@ -102,10 +102,10 @@ function Remove({ target, onDone, onClose }: FormProps & { target: Namespace }):
           <ul class="names">
             {first.data?.items.map((it) => (
               <li key={qualifiedName(it)}>
-                <span class="mono">{it.id}</span> <span class="soft">{it.group}</span>
+                <span class="mono">{it.id}</span> <span class="muted">{it.group}</span>
               </li>
             ))}
-            {target.configs > PREVIEW_ROWS && <li class="soft">…</li>}
+            {target.configs > PREVIEW_ROWS && <li class="muted">…</li>}
           </ul>
           <p>{t("removeManyDetail")}</p>
           <Field
@@ -138,15 +138,15 @@ export function NamespacesPage(): JSX.Element {
   const row = (it: Namespace) => (
     <tr key={it.id}>
       <td>
-        <a class="named" href={href("configs", { ns: it.id })} style={{ "--hue": hue(it.id) }}>
+        <a class="name-link" href={href("configs", { ns: it.id })} style={{ "--hue": hue(it.id) }}>
           <span class="swatch" />
           {it.name}
         </a>
       </td>
       <td class="mono">{it.id}</td>
       <td data-label={t("configurations")}>{formatNumber(it.configs)}</td>
-      <td class="grows soft">{it.description}</td>
-      <td class="acts">
+      <td class="grow muted">{it.description}</td>
+      <td class="actions">
         {it.id !== PUBLIC && (
           <>
             <button
@@ -176,7 +176,7 @@ export function NamespacesPage(): JSX.Element {
     <section class="sheet">
       <header>
         <h1>{t("namespaces")}</h1>
-        <div class="acts">
+        <div class="actions">
           {other !== undefined && (
             <a class="button" href={href("compare", { with: other.id })}>
               {t("compareShort")}
@@ -184,7 +184,7 @@ export function NamespacesPage(): JSX.Element {
           )}
           <button
             type="button"
-            class="button main"
+            class="button primary"
             disabled={!mayCreate}
             title={deniedReason}
             onClick={() => setOpen({ kind: "new" })}

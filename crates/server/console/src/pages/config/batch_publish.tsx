@@ -41,7 +41,7 @@ const hasConflict = ({ live, wanted: desired }: PendingDraft): boolean => desire
 function AffectedClientsBar({ configKey }: { configKey: ConfigKey }): JSX.Element {
   const listenersQuery = useQuery((signal) => getAffectedListeners(configKey, signal), []);
   return (
-    <div class="bar soft">
+    <div class="bar muted">
       {listenersQuery.data === undefined ? "\u00a0" : <AffectedClients listeners={listenersQuery.data} />}
     </div>
   );
@@ -98,8 +98,8 @@ function BatchReview({
             <li key={it.draft}>
               <button type="button" aria-pressed={index === shown} onClick={() => setShown(index)}>
                 <b>{it.key.id}</b>
-                {hasConflict(it) && <span class="mark">{t("changedSince")}</span>}
-                <span class="soft">
+                {hasConflict(it) && <span class="badge info">{t("changedSince")}</span>}
+                <span class="muted">
                   {it.key.namespace} · {it.key.group}
                 </span>
               </button>
@@ -126,11 +126,11 @@ function BatchReview({
         </p>
       )}
       <footer>
-        <span class="soft">{t("allOrNone")}</span>
+        <span class="muted">{t("allOrNone")}</span>
         <button type="button" class="button" onClick={onClose}>
           {t("cancel")}
         </button>
-        <button type="button" class="button main" disabled={isBusy || all.length === 0} onClick={publish}>
+        <button type="button" class="button primary" disabled={isBusy || all.length === 0} onClick={publish}>
           {all.length === 1 ? t("publish") : t("publishMany", { n: all.length })}
         </button>
       </footer>
@@ -161,16 +161,16 @@ export function Drafts(): JSX.Element | null {
     const params = { ns, group: key?.group, id: key?.id };
     return (
       <tr key={draft}>
-        <td class="grows">
+        <td class="grow">
           <a
             class="mono"
             href={content.to === undefined ? href("config", params) : href("new", { ...params, draft: name })}
           >
             {key?.id ?? t("newConfiguration")}
           </a>{" "}
-          <span class="soft">{key === undefined ? ns : `${ns} · ${key.group}`}</span>
+          <span class="muted">{key === undefined ? ns : `${ns} · ${key.group}`}</span>
         </td>
-        <td class="acts">
+        <td class="actions">
           <button type="button" class="quiet" onClick={() => setDropped(draft)}>
             {t("discard")}
           </button>
@@ -183,7 +183,7 @@ export function Drafts(): JSX.Element | null {
       <header>
         <h1>{t("drafts")}</h1>
         {named > 0 && (
-          <button type="button" class="button main" onClick={() => setOpen(true)}>
+          <button type="button" class="button primary" onClick={() => setOpen(true)}>
             {named === 1 ? t("review") : t("reviewMany", { n: named })}
           </button>
         )}

@@ -8,11 +8,11 @@ import { isConflict } from "../../api/client.ts";
 import { applyChanges, findAllConfigs, getConfig, type ConfigSummary, rollBack } from "../../api/configs.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { FormDialog } from "../../components/dialog.tsx";
-import { EmptyState } from "../../components/field.tsx";
+import { EmptyState } from "../../components/states.tsx";
 import { Icon } from "../../components/icon.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { showError, showToast } from "../../components/toast.tsx";
-import { cachedNamespaces } from "../../components/namespace_switcher.tsx";
+import { cachedNamespaces } from "../../components/namespace.tsx";
 import { md5 } from "../../md5.ts";
 import { qualifiedName, setSelection, selection } from "../../selection.ts";
 import { navigate, href, namespace } from "../../router.ts";
@@ -48,7 +48,7 @@ function Remove({ rows: all, onClose }: { rows: ConfigSummary[]; onClose: () => 
       <ul class="names">
         {rows.map((row) => (
           <li key={qualifiedName(row)}>
-            <span class="mono">{row.id}</span> <span class="soft">{row.group}</span>
+            <span class="mono">{row.id}</span> <span class="muted">{row.group}</span>
           </li>
         ))}
       </ul>
@@ -74,7 +74,7 @@ export function BulkActions(): JSX.Element {
   const mayWrite = rows.every((row) => row.mayWrite);
   const clear = () => setSelection(namespace.peek(), []);
   return (
-    <div class="picked">
+    <div class="selection-bar">
       <button type="button" class="quiet square" aria-label={t("clearPicked")} onClick={clear}>
         <Icon name="close" />
       </button>

@@ -9,11 +9,11 @@ import { type Change, listHistory, getHistoryRecord } from "../../api/history.ts
 import { useQuery, usePagedQuery, useServerEvents } from "../../hooks/query.ts";
 import { DiffView } from "../../components/code.tsx";
 import { FormDialog } from "../../components/dialog.tsx";
-import { EmptyState } from "../../components/field.tsx";
+import { EmptyState } from "../../components/states.tsx";
 import { Filters } from "../../components/filters.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { showToast } from "../../components/toast.tsx";
-import { hue } from "../../components/namespace_switcher.tsx";
+import { hue } from "../../components/namespace.tsx";
 import { author } from "../../display_name.ts";
 import { queryParam, href, namespace, updateQuery } from "../../router.ts";
 import { formatDay, t, formatTime } from "../../i18n.ts";
@@ -77,25 +77,25 @@ function Line({ entry, onUndo }: { entry: Change; onUndo: () => void }): JSX.Ele
   const { namespace: ns, group, id, number } = entry;
   return (
     <tr>
-      <td class="soft">{formatTime(entry.time)}</td>
-      <td class="grows">
+      <td class="muted">{formatTime(entry.time)}</td>
+      <td class="grow">
         <a
-          class="named"
+          class="name-link"
           href={href("config", { ns, group, id, tab: "history", v: String(number) })}
           style={{ "--hue": hue(ns) }}
         >
           <span class="swatch" title={ns} />
           <span class="mono">{id}</span>
         </a>
-        <span class="soft"> {group}</span>
+        <span class="muted"> {group}</span>
       </td>
       <td>
         {t(entry.operation)}
-        {entry.isGray && <span class="mark">{t("gray")}</span>}
-        {entry.cause !== "" && <span class="mark">{t(`by_${entry.cause}`)}</span>}
+        {entry.isGray && <span class="badge info">{t("gray")}</span>}
+        {entry.cause !== "" && <span class="badge info">{t(`by_${entry.cause}`)}</span>}
       </td>
       <td title={entry.user}>{author(entry)}</td>
-      <td class="acts">
+      <td class="actions">
         {!entry.isGray && (
           <button type="button" class="quiet" onClick={onUndo}>
             {t("undo")}

@@ -5,7 +5,7 @@ import type { JSX } from "preact";
 import { type Config, type ConfigKey, type Listener, type Listeners, getListeners } from "../../api/configs.ts";
 import { getGrayRelease } from "../../api/gray.ts";
 import { isEventFor, useQuery, usePolling, useServerEvents } from "../../hooks/query.ts";
-import { EmptyState } from "../../components/field.tsx";
+import { EmptyState } from "../../components/states.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { t } from "../../i18n.ts";
 
@@ -59,12 +59,12 @@ export function Clients({ configKey, live }: { configKey: ConfigKey; live: Confi
     <LoadState query={query}>
       {({ total, current, silentNodes, items }) => (
         <div class="sheet">
-          {silentNodes > 0 && <p class="warning">{t("silentNodes", { n: silentNodes })}</p>}
+          {silentNodes > 0 && <p class="alert warn">{t("silentNodes", { n: silentNodes })}</p>}
           {total === 0 ? (
             <EmptyState text={t("noListeners")} />
           ) : (
             <>
-              <p class="soft">
+              <p class="muted">
                 {t("currentOf", { n: current - items.filter(hasGrayRelease).length, all: total })}
                 {total > items.length && ` ${t("firstOnes", { n: items.length })}`}
               </p>
@@ -83,14 +83,14 @@ export function Clients({ configKey, live }: { configKey: ConfigKey; live: Confi
                         <tr key={key}>
                           <td class="mono">
                             {it.address}
-                            {same.length > 0 && <span class="mark">× {same.length + 1}</span>}
+                            {same.length > 0 && <span class="badge info">× {same.length + 1}</span>}
                           </td>
                           <td>
                             <span class={it.isCurrent ? "dot good" : "dot warn"}>{t(stateOf(it))}</span>
                           </td>
                           <td>{it.app}</td>
-                          <td class="soft">{it.protocol}</td>
-                          <td class="mono soft">{it.node}</td>
+                          <td class="muted">{it.protocol}</td>
+                          <td class="mono muted">{it.node}</td>
                         </tr>
                       ),
                   )}

@@ -7,11 +7,11 @@ import { isConflict } from "../../api/client.ts";
 import { applyChanges, findAllConfigs, MAX_PAGE_SIZE, getConfig, type ConfigSummary } from "../../api/configs.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { FormDialog } from "../../components/dialog.tsx";
-import { EmptyState } from "../../components/field.tsx";
+import { EmptyState } from "../../components/states.tsx";
 import { Icon } from "../../components/icon.tsx";
 import { RowCheckbox } from "../../components/virtual_table.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { cachedNamespaces, titleOf } from "../../components/namespace_switcher.tsx";
+import { cachedNamespaces, titleOf } from "../../components/namespace.tsx";
 import { qualifiedName, selection } from "../../selection.ts";
 import { queryParam, navigate, href, namespace, updateQuery } from "../../router.ts";
 import { t } from "../../i18n.ts";
@@ -120,10 +120,10 @@ function List({ all, to, isPicked, onDone }: ListProps): JSX.Element {
           />
           <span>{t("differing", { n: all.length })}</span>
         </label>
-        {all.length > MAX_RENDERED_ROWS && <span class="soft">{t("firstOnes", { n: MAX_RENDERED_ROWS })}</span>}
+        {all.length > MAX_RENDERED_ROWS && <span class="muted">{t("firstOnes", { n: MAX_RENDERED_ROWS })}</span>}
         <button
           type="button"
-          class="button main"
+          class="button primary"
           disabled={desired.length === 0 || desired.length > MAX_PAGE_SIZE}
           onClick={() => setConfirming(true)}
         >
@@ -175,7 +175,7 @@ export function ComparePage(): JSX.Element {
         </div>
       </header>
       {rows !== undefined && (
-        <p class="soft">
+        <p class="muted">
           {t("onlyPicked", { n: rows.size })}{" "}
           <button type="button" class="link" onClick={() => updateQuery({ only: "" })}>
             {t("compareAll")}

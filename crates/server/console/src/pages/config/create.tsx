@@ -114,27 +114,27 @@ export function CreateConfigPage(): JSX.Element {
   };
   return (
     <>
-      <form class="one" onSubmit={submit}>
+      <form class="detail" onSubmit={submit}>
         <header class="heading">
           <div class="title">
             <h1>{t("newConfiguration")}</h1>
           </div>
-          <div class="acts">
+          <div class="actions">
             <button type="button" class="button" onClick={cancel}>
               {t("cancel")}
             </button>
-            <button type="submit" class="button main" disabled={isBusy || !mayWrite}>
+            <button type="submit" class="button primary" disabled={isBusy || !mayWrite}>
               {t("publish")}
             </button>
           </div>
         </header>
-        {!mayWrite && <p class="warning">{missingPermissionMessage("w", `${namespace.value}:*:*`)}</p>}
+        {!mayWrite && <p class="alert warn">{missingPermissionMessage("w", `${namespace.value}:*:*`)}</p>}
         {error !== "" && (
-          <p class="warning" role="alert">
+          <p class="alert warn" role="alert">
             {error} {exists && <a href={href("config", { group: key.group, id })}>{t("openIt")}</a>}
           </p>
         )}
-        <div class="facts">
+        <div class="meta-fields">
           <Field label={t("dataId")} value={id} onInput={changeDataId} isRequired isFirst />
           <Field label={t("group")} value={group} onInput={changeGroup} isRequired />
           <SelectField label={t("format")} value={shown.type} values={FORMATS} onChange={(type) => change({ type })} />

@@ -16,7 +16,8 @@ import { withChangedFields, type Draft, draftKey, draftOf, drafts, rebaseDraft, 
 import { isEventFor, useQuery, useServerEvents } from "../../hooks/query.ts";
 import { CodeEditor } from "../../components/code.tsx";
 import { FormDialog } from "../../components/dialog.tsx";
-import { SelectField, Field, EmptyState } from "../../components/field.tsx";
+import { SelectField, Field } from "../../components/field.tsx";
+import { EmptyState } from "../../components/states.tsx";
 import { Heading } from "../../components/heading.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { showToast } from "../../components/toast.tsx";
@@ -52,12 +53,12 @@ function Content({ configKey, live, mayWrite }: ContentProps): JSX.Element | nul
   return (
     <>
       {live === undefined && (
-        <p class="warning" role="alert">
+        <p class="alert warn" role="alert">
           {t("conflictRemoved")}
         </p>
       )}
       {mayWrite ? (
-        <div class="facts">
+        <div class="meta-fields">
           <SelectField label={t("format")} value={shown.type} values={FORMATS} onChange={(type) => change({ type })} />
           <Field
             label={t("description")}
@@ -67,7 +68,7 @@ function Content({ configKey, live, mayWrite }: ContentProps): JSX.Element | nul
           <Field label={t("tags")} value={shown.tags} onInput={(tags) => change({ tags })} />
         </div>
       ) : (
-        <p class="warning">{t("mayOnlyRead")}</p>
+        <p class="alert warn">{t("mayOnlyRead")}</p>
       )}
       <CodeEditor
         text={shown.content}
@@ -189,7 +190,7 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
     </EmptyState>
   );
   return (
-    <section class="one">
+    <section class="detail">
       <Heading
         list="configs"
         title={configKey.id}
@@ -197,7 +198,7 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
           <>
             <span>{configKey.group}</span>
             {exists && <Published live={live} />}
-            {exists && hasDraft && draft.base !== live.md5 && <b class="late">{t("changedSince")}</b>}
+            {exists && hasDraft && draft.base !== live.md5 && <b class="text-warn">{t("changedSince")}</b>}
           </>
         }
         tabs={TABS}
@@ -218,7 +219,7 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
             <button type="button" class="button" onClick={() => setDiscarding(true)}>
               {t("discard")}
             </button>
-            <button type="button" class="button main" title="Ctrl+S" onClick={review}>
+            <button type="button" class="button primary" title="Ctrl+S" onClick={review}>
               {t("review")}
             </button>
           </>

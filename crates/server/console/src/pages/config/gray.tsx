@@ -74,7 +74,7 @@ function Banner({ configKey, live, release, onChanged }: ReleaseProps & { releas
   const [dialog, open] = useState<"difference" | "end" | undefined>(undefined);
   const close = () => open(undefined);
   return (
-    <div class="warning release">
+    <div class="alert warn release">
       <span>
         <b>{t("gray")}</b> {t("grayFor", { n: release.clients.length, who: release.clients.join(", ") })}
       </span>

@@ -19,7 +19,7 @@ export function GrayTargets({ listeners, chosen, onChange }: GrayTargetsProps): 
     onChange(chosen?.includes(address) === true ? others : [...others, address]);
   };
   return (
-    <div class="whom">
+    <div class="gray-targets">
       <label class="check">
         <input
           type="checkbox"
@@ -34,7 +34,7 @@ export function GrayTargets({ listeners, chosen, onChange }: GrayTargetsProps): 
             <label key={address} class="check">
               <input type="checkbox" checked={chosen.includes(address)} onChange={() => toggle(address)} />
               <span class="mono">{address}</span>
-              <span class="soft">{application}</span>
+              <span class="muted">{application}</span>
             </label>
           ))}
         </fieldset>

@@ -7,7 +7,7 @@ import type { Config, ConfigKey } from "../../api/configs.ts";
 import { type Change, listHistory } from "../../api/history.ts";
 import { isEventFor, useQuery, usePagedQuery, useServerEvents } from "../../hooks/query.ts";
 import { DiffView } from "../../components/code.tsx";
-import { EmptyState } from "../../components/field.tsx";
+import { EmptyState } from "../../components/states.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { author } from "../../display_name.ts";
 import { queryParam, updateQuery } from "../../router.ts";
@@ -41,8 +41,8 @@ interface BarProps {
 function Bar({ beside, hasLive, others, onRestore }: BarProps): JSX.Element {
   return (
     <div class="bar">
-      <label class="beside">
-        <span class="soft">{t("comparedWith")}</span>
+      <label class="compare-with">
+        <span class="muted">{t("comparedWith")}</span>
         <select
           aria-label={t("comparedWith")}
           value={beside}
@@ -58,7 +58,7 @@ function Bar({ beside, hasLive, others, onRestore }: BarProps): JSX.Element {
         </select>
       </label>
       {onRestore !== undefined && (
-        <button type="button" class="button main" onClick={onRestore}>
+        <button type="button" class="button primary" onClick={onRestore}>
           {t("restore")}
         </button>
       )}
@@ -96,7 +96,7 @@ function useChanges(configKey: ConfigKey) {
 function Missing({ isSought }: { isSought: boolean }): JSX.Element {
   if (!isSought) return <EmptyState text={t("pageNotFound")} />;
   return (
-    <div class="told waits" role="status">
+    <div class="empty-state delayed" role="status">
       {t("loading")}
     </div>
   );
@@ -159,10 +159,10 @@ export function History({ configKey, live }: { configKey: ConfigKey; live: Confi
                     onClick={() => updateQuery({ v: String(it.number) })}
                   >
                     <b>{t(it.operation)}</b>
-                    {index === newest && live !== undefined && <span class="mark">{t("now")}</span>}
-                    {it.isGray && <span class="mark">{t("gray")}</span>}
+                    {index === newest && live !== undefined && <span class="badge info">{t("now")}</span>}
+                    {it.isGray && <span class="badge info">{t("gray")}</span>}
                     {it.operation !== "earlier" && (
-                      <span class="soft" title={formatDateTime(it.time)}>
+                      <span class="muted" title={formatDateTime(it.time)}>
                         {[formatRelativeTime(it.time), author(it)].filter((part) => part !== "").join(" · ")}
                       </span>
                     )}

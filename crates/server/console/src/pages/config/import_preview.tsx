@@ -82,23 +82,23 @@ export function PlannedChanges<T extends PlannedChange>({ all, names, picking }:
   const [open, setOpen] = useState<T | undefined>(undefined);
   return (
     <>
-      <table class="plans">
+      <table class="import-plan">
         <tbody>
           {all.slice(0, MAX_RENDERED_ROWS).map((it) => (
             <tr key={`${it.group}/${it.id}`}>
               {picking !== undefined && (
-                <td class="pick">
+                <td class="select-cell">
                   {picking.canPick(it) && (
                     <RowCheckbox name={it.id} isPicked={picking.has(it)} onToggle={() => picking.toggle(it)} />
                   )}
                 </td>
               )}
-              <td class="grows">
+              <td class="grow">
                 <button type="button" class="link mono" onClick={() => setOpen(it)}>
                   {it.id}
                 </button>
               </td>
-              <td class="soft">{it.group}</td>
+              <td class="muted">{it.group}</td>
               <td>
                 <span class={STATUS_CLASSES[it.mark]}>{t(it.mark)}</span>
               </td>

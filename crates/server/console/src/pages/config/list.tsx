@@ -35,21 +35,21 @@ function cells(row: ConfigSummary): JSX.Element[] {
   return [
     <a key="id" href={href("config", { group, id })}>
       {id}
-      {hasDraft && <span class="mark">{t("draft")}</span>}
-      {row.hasGray && <span class="mark">{t("gray")}</span>}
+      {hasDraft && <span class="badge info">{t("draft")}</span>}
+      {row.hasGray && <span class="badge info">{t("gray")}</span>}
     </a>,
     <span key="group">{group}</span>,
-    <span key="type" class="soft">
+    <span key="type" class="muted">
       {row.type}
     </span>,
-    <span key="more" class="soft" title={row.description}>
+    <span key="more" class="muted" title={row.description}>
       <Tags tags={row.tags} />
       {row.description}
     </span>,
-    <span key="when" class="soft" title={formatDateTime(row.modified)}>
+    <span key="when" class="muted" title={formatDateTime(row.modified)}>
       {formatRelativeTime(row.modified)}
     </span>,
-    <span key="who" class="soft" title={row.user}>
+    <span key="who" class="muted" title={row.user}>
       {author(row)}
     </span>,
   ];
@@ -92,7 +92,7 @@ export function ConfigsPage(): JSX.Element {
   });
   return (
     <section class="list configs">
-      <h1 class="hidden">{t("configurations")}</h1>
+      <h1 class="sr-only">{t("configurations")}</h1>
       <div class="bar">
         {isPicked ? (
           <BulkActions />
@@ -108,7 +108,7 @@ export function ConfigsPage(): JSX.Element {
             <button type="button" class="button" onClick={() => setImporting(true)}>
               {t("import")}
             </button>
-            <a class="button main" href={href("new")}>
+            <a class="button primary" href={href("new")}>
               <Icon name="plus" />
               {t("newConfiguration")}
             </a>

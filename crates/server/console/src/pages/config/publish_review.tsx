@@ -83,10 +83,10 @@ function unpublishedPart(draft: Draft | undefined, live: Config): Draft | undefi
 }
 
 function Conflict({ live }: { live: Config | undefined }): JSX.Element {
-  if (live === undefined) return <p class="warning">{t("conflictRemoved")}</p>;
+  if (live === undefined) return <p class="alert warn">{t("conflictRemoved")}</p>;
   const who = author(live) || t("somebody");
   return (
-    <p class="warning" role="alert">
+    <p class="alert warn" role="alert">
       {t("conflict", { who, when: formatRelativeTime(live.modified) })}
     </p>
   );
@@ -188,7 +188,7 @@ function ReviewForm({
   return (
     <>
       {hasConflict && <Conflict live={live} />}
-      {problem !== undefined && <p class="warning">{t("mistake", { n: problem.line, why: problem.text })}</p>}
+      {problem !== undefined && <p class="alert warn">{t("mistake", { n: problem.line, why: problem.text })}</p>}
       <MetadataDiff before={live} after={desired} />
       <DiffView
         names={[t("live"), t("yours")]}
@@ -205,7 +205,7 @@ function ReviewForm({
         </p>
       )}
       <footer ref={footer}>
-        <div class="soft">
+        <div class="muted">
           {release !== undefined && <p>{t("extendDetail")}</p>}
           {listenersQuery.data !== undefined &&
             release === undefined &&
@@ -229,7 +229,7 @@ function ReviewForm({
         <button type="button" class="button" onClick={onClose}>
           {t("cancel")}
         </button>
-        <button type="button" class="button main" disabled={isBusy || grayTargets?.length === 0} onClick={act}>
+        <button type="button" class="button primary" disabled={isBusy || grayTargets?.length === 0} onClick={act}>
           {t("publish")}
         </button>
       </footer>

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 
 import { listInstances, type ServiceKey, listSubscribers } from "../../api/services.ts";
 import { useQuery, usePolling, useServerEvents } from "../../hooks/query.ts";
-import { EmptyState } from "../../components/field.tsx";
+import { EmptyState } from "../../components/states.tsx";
 import { Heading } from "../../components/heading.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { queryParam } from "../../router.ts";
@@ -24,8 +24,8 @@ function Subscribers({ serviceKey }: { serviceKey: ServiceKey }): JSX.Element {
           <EmptyState text={t("noSubscribers")} />
         ) : (
           <div class="sheet">
-            {silentNodes > 0 && <p class="warning">{t("silentNodes", { n: silentNodes })}</p>}
-            <p class="soft">
+            {silentNodes > 0 && <p class="alert warn">{t("silentNodes", { n: silentNodes })}</p>}
+            <p class="muted">
               {total === 0 ? t("noSubscribers") : t("count", { n: total })}
               {total > items.length && ` · ${t("firstOnes", { n: items.length })}`}
             </p>
@@ -68,7 +68,7 @@ export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Ele
     return again.includes("services") || services.some(isThis);
   });
   return (
-    <section class="one">
+    <section class="detail">
       <Heading
         list="services"
         title={serviceKey.name}
@@ -83,7 +83,7 @@ export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Ele
         tabs={TABS}
         tab={tab}
       />
-      {!mayWrite && <p class="warning">{t("mayOnlyRead")}</p>}
+      {!mayWrite && <p class="alert warn">{t("mayOnlyRead")}</p>}
       {tab === "instances" ? (
         <Instances serviceKey={serviceKey} query={instances} mayWrite={mayWrite} />
       ) : (

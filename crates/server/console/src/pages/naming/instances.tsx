@@ -13,7 +13,7 @@ import {
 import type { Page } from "../../api/configs.ts";
 import { type Query, useSerialActions } from "../../hooks/query.ts";
 import { FormDialog } from "../../components/dialog.tsx";
-import { EmptyState } from "../../components/field.tsx";
+import { EmptyState } from "../../components/states.tsx";
 import { Filters } from "../../components/filters.tsx";
 import { RowCheckbox } from "../../components/virtual_table.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -81,27 +81,27 @@ function List({ serviceKey, all, query, mayWrite }: ListProps): JSX.Element {
   };
   const hasAll = chosen.length === all.length;
   const row = (it: Instance) => (
-    <tr key={idOf(it)} class={it.isEnabled ? "" : "off"}>
+    <tr key={idOf(it)} class={it.isEnabled ? "" : "dimmed"}>
       {mayWrite && (
-        <td class="pick">
+        <td class="select-cell">
           <RowCheckbox name={addressOf(it)} isPicked={picked.has(idOf(it))} onToggle={() => toggle(idOf(it))} />
         </td>
       )}
       <td class="mono">{addressOf(it)}</td>
       <td>
         <span class={it.isHealthy ? "dot good" : "dot bad"}>{t(it.isHealthy ? "healthy" : "unhealthy")}</span>
-        {!it.isEnabled && <span class="mark late">{t("disabled")}</span>}
+        {!it.isEnabled && <span class="badge warn">{t("disabled")}</span>}
       </td>
       <td data-label={t("weight")}>{it.weight}</td>
       <td data-label={t("inCluster")}>{it.cluster}</td>
-      <td data-label={t("kind")} class="soft">
+      <td data-label={t("kind")} class="muted">
         {t(it.isEphemeral ? "ephemeral" : "persistent")}
       </td>
-      <td class="grows">
+      <td class="grow">
         <Metadata metadata={it.metadata} />
       </td>
       {mayWrite && (
-        <td class="acts">
+        <td class="actions">
           <button
             type="button"
             class="quiet"
@@ -120,7 +120,7 @@ function List({ serviceKey, all, query, mayWrite }: ListProps): JSX.Element {
   return (
     <>
       {chosen.length > 0 && (
-        <div class="picked">
+        <div class="selection-bar">
           <b role="status">{t("picked", { n: chosen.length })}</b>
           {([true, false] as const).map((isEnabled) => (
             <button
@@ -142,7 +142,7 @@ function List({ serviceKey, all, query, mayWrite }: ListProps): JSX.Element {
         <thead>
           <tr>
             {mayWrite && (
-              <th class="pick">
+              <th class="select-cell">
                 <RowCheckbox
                   name={t("pickAll")}
                   isPicked={hasAll}
@@ -187,7 +187,7 @@ export function Instances({ serviceKey, query, mayWrite }: Omit<ListProps, "all"
       {({ total, items }) => (
         <div class="sheet">
           {total > items.length && (
-            <p class="warning">
+            <p class="alert warn">
               {t("count", { n: total })} · {t("firstOnes", { n: items.length })}
             </p>
           )}

@@ -25,7 +25,7 @@ const cells = (row: ServiceRow): JSX.Element[] => [
   <span key="healthy" class={healthClass(row)} title={row.isProtected ? t("protected") : undefined}>
     {formatNumber(row.healthy)} / {formatNumber(row.instances)}
   </span>,
-  <span key="clusters" class="soft">
+  <span key="clusters" class="muted">
     {formatNumber(row.clusters)}
   </span>,
 ];
@@ -43,7 +43,7 @@ export function ServicesPage(): JSX.Element {
   );
   return (
     <section class="list services">
-      <h1 class="hidden">{t("services")}</h1>
+      <h1 class="sr-only">{t("services")}</h1>
       <div class="bar">
         <Filters
           fields={[

@@ -1,0 +1,88 @@
+// The entries of the sidebar, and the permission that each one requires.
+
+import type { IconName } from "./components/icon.tsx";
+import type { MessageKey } from "./i18n.ts";
+import { type Area, can, canAnywhere, me, type ResourceKind } from "./permissions.ts";
+import type { PageName } from "./router.ts";
+
+export interface NavigationEntry {
+  page: PageName;
+  label: MessageKey;
+  icon: IconName;
+  /** Detail pages that belong to this entry. */
+  subpages?: readonly PageName[];
+  /** The kind of resource that the page shows from the current namespace. */
+  kind?: ResourceKind;
+  isAllowed: () => boolean;
+}
+
+interface NavigationGroup {
+  label?: MessageKey;
+  entries: readonly NavigationEntry[];
+}
+
+const always = (): boolean => true;
+const readsConfigs = (): boolean => canAnywhere("r", "configs");
+const readsArea = (area: Area) => (): boolean => can("r", { area });
+
+export const NAVIGATION: readonly NavigationGroup[] = [
+  { entries: [{ page: "overview", label: "navOverview", icon: "overview", isAllowed: always }] },
+  {
+    label: "navGroupConfig",
+    entries: [
+      {
+        page: "configs",
+        label: "navConfigs",
+        icon: "config",
+        subpages: ["config", "new"],
+        kind: "configs",
+        isAllowed: readsConfigs,
+      },
+      { page: "gray", label: "navGray", icon: "gray", kind: "configs", isAllowed: readsConfigs },
+      { page: "listeners", label: "navListeners", icon: "listeners", kind: "configs", isAllowed: readsConfigs },
+      { page: "changes", label: "navChanges", icon: "history", kind: "configs", isAllowed: readsConfigs },
+      { page: "compare", label: "navCompare", icon: "compare", kind: "configs", isAllowed: readsConfigs },
+    ],
+  },
+  {
+    label: "navGroupDiscovery",
+    entries: [
+      {
+        page: "services",
+        label: "navServices",
+        icon: "service",
+        subpages: ["service"],
+        kind: "services",
+        isAllowed: () => canAnywhere("r", "services"),
+      },
+      { page: "locks", label: "navLocks", icon: "lock", isAllowed: () => me.value?.locks?.includes("r") ?? true },
+    ],
+  },
+  {
+    label: "navGroupOperations",
+    entries: [
+      {
+        page: "namespaces",
+        label: "navNamespaces",
+        icon: "namespace",
+        isAllowed: () => canAnywhere("r") || can("w", { area: "namespaces" }),
+      },
+      { page: "cluster", label: "navCluster", icon: "cluster", isAllowed: readsArea("members") },
+      { page: "backup", label: "navBackup", icon: "backup", isAllowed: readsArea("backup") },
+    ],
+  },
+  {
+    label: "navGroupSecurity",
+    entries: [
+      { page: "access", label: "navAccess", icon: "users", isAllowed: readsArea("access") },
+      { page: "tokens", label: "navTokens", icon: "key", isAllowed: readsArea("access") },
+      { page: "audit", label: "navAudit", icon: "audit", isAllowed: readsArea("audit") },
+    ],
+  },
+];
+
+/** Returns the sidebar entry that a page belongs to. */
+export function navigationEntry(page: PageName | undefined): NavigationEntry | undefined {
+  if (page === undefined) return undefined;
+  return NAVIGATION.flatMap(({ entries }) => entries).find((it) => it.page === page || it.subpages?.includes(page));
+}

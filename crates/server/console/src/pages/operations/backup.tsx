@@ -1,0 +1,10 @@
+// The Backup page.
+
+import type { JSX } from "preact";
+
+import { Page } from "../../components/page.tsx";
+import { t } from "../../i18n.ts";
+
+export function BackupPage(): JSX.Element {
+  return <Page title={t("navBackup")} />;
+}

@@ -1,0 +1,10 @@
+// The Locks page.
+
+import type { JSX } from "preact";
+
+import { Page } from "../../components/page.tsx";
+import { t } from "../../i18n.ts";
+
+export function LocksPage(): JSX.Element {
+  return <Page title={t("navLocks")} />;
+}

@@ -8,13 +8,15 @@ import { pollEvents, isEventFeedReady } from "./api/events.ts";
 import { loadAuthState } from "./api/server.ts";
 import { Account } from "./pages/access/account.tsx";
 import { Login } from "./pages/access/login.tsx";
-import { EmptyState } from "./components/states.tsx";
+import { PageGuard } from "./components/page_guard.tsx";
+import { EmptyState, Loading } from "./components/states.tsx";
 import { Shell } from "./components/shell.tsx";
 import { navigationEntry } from "./navigation.ts";
 import { arePermissionsSettled } from "./permissions.ts";
 import { CurrentPage } from "./routes.tsx";
 import { queryParam, navigate, href, page } from "./router.ts";
 import { stage, user } from "./session.ts";
+import { isStatusSettled, pollStatus } from "./status.ts";
 import { language, t } from "./i18n.ts";
 
 export function App(): JSX.Element {
@@ -27,7 +29,9 @@ export function App(): JSX.Element {
   // Start polling only after login: pages wait for the first event response before they render.
   const isAuthenticated = stage.value === "open" || stage.value === "in";
   useEffect(() => {
-    if (isAuthenticated) void pollEvents();
+    if (!isAuthenticated) return;
+    void pollEvents();
+    void pollStatus();
   }, [isAuthenticated]);
   useEffect(() => {
     const openSearch = (event: KeyboardEvent) => {
@@ -42,14 +46,16 @@ export function App(): JSX.Element {
   }, []);
   useEffect(() => {
     document.documentElement.lang = language.value === "zh" ? "zh-CN" : "en";
-    const tab = navigationEntry(page.value)?.label ?? (page.value === "help" ? "help" : "search");
+    const tab =
+      navigationEntry(page.value)?.label ??
+      (page.value === "help" || page.value === "search" ? page.value : "pageNotFound");
     document.title = `${queryParam("id") || queryParam("name") || t(tab)} · Quorate`;
   });
   if (stage.value === "unknown") {
     return error === "" ? (
       <div class="empty-state delayed" role="status" />
     ) : (
-      <EmptyState text={error}>
+      <EmptyState icon="error" role="alert" title={t("loadFailedTitle")} text={error}>
         <button type="button" class="button" onClick={start}>
           {t("retry")}
         </button>
@@ -59,13 +65,20 @@ export function App(): JSX.Element {
   // When a session expires, the page stays mounted behind the login dialog and keeps its state.
   const isOpen = stage.value !== "closed" || user.value !== "";
   if (!isOpen) return <Login />;
+  const isReady = isEventFeedReady.value && arePermissionsSettled.value && isStatusSettled.value;
   return (
     <>
       <a class="skip" href="#content">
         {t("skip")}
       </a>
       <Shell account={<Account />}>
-        {isEventFeedReady.value && arePermissionsSettled.value && <CurrentPage key={user.value} />}
+        {isReady ? (
+          <PageGuard key={user.value}>
+            <CurrentPage />
+          </PageGuard>
+        ) : (
+          <Loading />
+        )}
       </Shell>
       {stage.value === "closed" && <Login />}
     </>

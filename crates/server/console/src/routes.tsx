@@ -3,9 +3,8 @@
 import type { JSX } from "preact";
 
 import { Page } from "./components/page.tsx";
-import { EmptyState, PermissionDenied } from "./components/states.tsx";
+import { EmptyState } from "./components/states.tsx";
 import { t } from "./i18n.ts";
-import { navigationEntry } from "./navigation.ts";
 import { AccessPage } from "./pages/access/access.tsx";
 import { ChangesPage } from "./pages/config/changes.tsx";
 import { ClusterPage } from "./pages/cluster/cluster.tsx";
@@ -27,7 +26,7 @@ import { HelpPage } from "./pages/overview/help.tsx";
 import { OverviewPage } from "./pages/overview/overview.tsx";
 import { href, namespace, page, queryParam } from "./router.ts";
 
-function PageContent(): JSX.Element {
+export function CurrentPage(): JSX.Element {
   const key = { namespace: namespace.value, group: queryParam("group"), id: queryParam("id") };
   const service = { namespace: key.namespace, group: key.group, name: queryParam("name") };
   switch (page.value) {
@@ -80,15 +79,4 @@ function PageContent(): JSX.Element {
         </Page>
       );
   }
-}
-
-/** Renders the current page, or the reason why the user cannot open it. */
-export function CurrentPage(): JSX.Element {
-  const entry = navigationEntry(page.value);
-  if (entry === undefined || entry.isAllowed()) return <PageContent />;
-  return (
-    <Page title={t(entry.label)}>
-      <PermissionDenied />
-    </Page>
-  );
 }

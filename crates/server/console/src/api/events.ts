@@ -23,9 +23,9 @@ export function subscribe(subscriber: (events: ServerEvents) => void): () => voi
   return () => subscribers.delete(subscriber);
 }
 
-const [MIN_BACKOFF_MS, MAX_BACKOFF_MS] = [1000, 30_000];
+const [MIN_BACKOFF_MS, MAX_BACKOFF_MS] = [1000, 5000];
 
-const waitUntilVisible = (): Promise<void> =>
+export const waitUntilVisible = (): Promise<void> =>
   new Promise((resolve) => {
     const check = () => {
       if (document.hidden) return;

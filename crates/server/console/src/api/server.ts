@@ -34,7 +34,6 @@ export interface Node {
   grpc: string;
   role: "leader" | "follower" | "learner";
   isReachable: boolean;
-  matchingIndex: number | null;
   waits: string | null;
   release: string | null;
 }
@@ -44,7 +43,6 @@ export interface Cluster {
   leader: string | null;
   term: number;
   revision: number;
-  lastIndex: number | null;
   release: string;
   members: Node[];
   problems: string[];
@@ -53,12 +51,29 @@ export interface Cluster {
 export const getCluster = async (signal?: AbortSignal): Promise<Cluster> =>
   (await requestJson("GET", "/quorate/v1/cluster", { signal })) as Cluster;
 
+/** Returns the number of committed entries that each node has not applied, by node ID. Omits silent nodes. */
+export async function getReplicationLag(signal?: AbortSignal): Promise<Map<string, number>> {
+  const response = await requestJson("GET", "/quorate/v1/cluster/replication", { signal });
+  const { nodes } = response as { nodes: { id: string; lag: number | null }[] };
+  return new Map(nodes.flatMap(({ id, lag }) => (lag === null ? [] : [[id, lag]])));
+}
+
+/** A condition that needs an operator. */
+export interface Alarm {
+  code: string;
+  /** HTTP addresses of the affected nodes. */
+  nodes: string[];
+  /** The cause and the remedy, in English. */
+  message: string | null;
+}
+
 /** Counts of the resources that the caller can read. */
 export interface Counts {
   configs: number;
   services: number;
   instances: number;
   healthyInstances: number;
+  namespaces: { id: string; configs: number; services: number }[];
 }
 
 export const getCounts = async (signal?: AbortSignal): Promise<Counts> =>

@@ -94,7 +94,9 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
     <Dialog title={title} size={props.size} isWide={isWide} onClose={onClose}>
       <form onSubmit={submit}>
         <div class="body">
-          {props.facts !== undefined && <Facts facts={props.facts} isInline={isWide || props.size === "large"} />}
+          {props.facts !== undefined && props.facts.length > 0 && (
+            <Facts facts={props.facts} isInline={isWide || props.size === "large"} />
+          )}
           {children}
         </div>
         {error !== "" && (

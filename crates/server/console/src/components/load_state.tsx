@@ -4,6 +4,7 @@ import type { ComponentChildren, JSX } from "preact";
 
 import { errorMessage } from "../api/client.ts";
 import type { Query } from "../hooks/query.ts";
+import { isNodeUnreachable } from "../status.ts";
 import { Alert } from "./alert.tsx";
 import { ErrorState, Loading } from "./states.tsx";
 
@@ -17,7 +18,8 @@ export function LoadState<T>({ query: { data, error, refetch }, children }: Load
   if (data === undefined) return error === undefined ? <Loading /> : <ErrorState error={error} onRetry={refetch} />;
   return (
     <>
-      {error !== undefined && <Alert tone="warn">{errorMessage(error)}</Alert>}
+      {/* The status banner already reports an unreachable node. */}
+      {error !== undefined && !isNodeUnreachable.value && <Alert tone="warn">{errorMessage(error)}</Alert>}
       {children(data)}
     </>
   );

@@ -13,6 +13,7 @@ import { user } from "../session.ts";
 import { Icon } from "./icon.tsx";
 import { Logo } from "./logo.tsx";
 import { NamespaceSwitcher } from "./namespace_switcher.tsx";
+import { StatusBanner } from "./status_banner.tsx";
 import { Toasts } from "./toast.tsx";
 
 function Navigation(): JSX.Element {
@@ -77,6 +78,7 @@ export function Shell({ account, children }: { account: JSX.Element; children: C
           </a>
           {account}
         </header>
+        <StatusBanner />
         <main id="content" tabIndex={-1}>
           {children}
         </main>

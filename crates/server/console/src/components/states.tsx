@@ -2,7 +2,7 @@
 
 import type { ComponentChildren, JSX } from "preact";
 
-import { ApiError, errorMessage } from "../api/client.ts";
+import { errorMessage, isPermissionDenied } from "../api/client.ts";
 import { t } from "../i18n.ts";
 import { Icon, type IconName } from "./icon.tsx";
 
@@ -39,7 +39,7 @@ export function PermissionDenied({ text, children }: { text?: string; children?:
 }
 
 export function ErrorState({ error, onRetry }: { error: unknown; onRetry: () => void }): JSX.Element {
-  if (error instanceof ApiError && error.status === 403) return <PermissionDenied text={errorMessage(error)} />;
+  if (isPermissionDenied(error)) return <PermissionDenied text={errorMessage(error)} />;
   return (
     <EmptyState icon="error" role="alert" title={t("loadFailedTitle")} text={errorMessage(error)}>
       <button type="button" class="button" onClick={onRetry}>

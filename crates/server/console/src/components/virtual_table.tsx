@@ -6,6 +6,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { errorMessage } from "../api/client.ts";
 import type { Page } from "../api/configs.ts";
 import { isNarrow } from "../preferences.ts";
+import { isNodeUnreachable } from "../status.ts";
 import { t } from "../i18n.ts";
 import { EmptyState } from "./states.tsx";
 import type { IconName } from "./icon.tsx";
@@ -183,7 +184,7 @@ export function VirtualTable<T>(props: VirtualTableProps<T>): JSX.Element {
       aria-rowcount={loaded.total + 1}
       data-busy={isNew || undefined}
     >
-      {loaded.error !== undefined && (
+      {loaded.error !== undefined && !isNodeUnreachable.value && (
         <p class="alert warn" role="alert">
           {errorMessage(loaded.error)}
         </p>

@@ -60,21 +60,25 @@ export const isEventFor = (event: ServerEvents["configs"][number], { namespace, 
 const MIN_REFETCH_INTERVAL_MS = 600;
 
 /** Calls `refetch` after each server event that `isRelevant` accepts, at a limited rate. */
-export function useServerEvents(refetch: () => void, isRelevant: (events: ServerEvents) => boolean): void {
-  const latest = useRef({ again: refetch, concerns: isRelevant });
-  latest.current = { again: refetch, concerns: isRelevant };
+export function useServerEvents(
+  refetch: () => void,
+  isRelevant: (events: ServerEvents) => boolean,
+  minIntervalMs = MIN_REFETCH_INTERVAL_MS,
+): void {
+  const latest = useRef({ refetch, isRelevant });
+  latest.current = { refetch, isRelevant };
   useEffect(() => {
     let [timer, last] = [0, 0];
-    const act = () => {
+    const run = () => {
       [timer, last] = [0, Date.now()];
-      latest.current.again();
+      latest.current.refetch();
     };
-    const end = subscribe((events) => {
-      if (timer !== 0 || !latest.current.concerns(events)) return;
-      timer = window.setTimeout(act, Math.max(0, last + MIN_REFETCH_INTERVAL_MS - Date.now()));
+    const unsubscribe = subscribe((events) => {
+      if (timer !== 0 || !latest.current.isRelevant(events)) return;
+      timer = window.setTimeout(run, Math.max(0, last + minIntervalMs - Date.now()));
     });
     return () => {
-      end();
+      unsubscribe();
       clearTimeout(timer);
     };
   }, []);

@@ -35,6 +35,21 @@ export const COMMON = {
     "Your roles do not grant access to this page. Ask an administrator for access.",
     "你的角色无权访问此页面，请联系管理员授权。",
   ],
+  noRolesText: [
+    "Your account cannot read any namespace. Ask an administrator to assign a role.",
+    "你的账号无权查看任何命名空间，请联系管理员分配角色。",
+  ],
+  cannotRead_configs: ["You cannot read configurations in namespace {name}.", "你无权查看命名空间 {name} 中的配置。"],
+  cannotRead_services: ["You cannot read services in namespace {name}.", "你无权查看命名空间 {name} 中的服务。"],
+  namespaceNotFound: ["Namespace not found", "命名空间不存在"],
+  namespaceNotFoundText: [
+    "No namespace has the ID “{id}”. Check the link, or open another namespace.",
+    "没有 ID 为“{id}”的命名空间。请检查链接，或打开其他命名空间。",
+  ],
+  namespaceNotVisibleText: [
+    "The namespace “{id}” does not exist, or you do not have permission to read it.",
+    "命名空间“{id}”不存在，或你无权查看。",
+  ],
   loadFailedTitle: ["Could not load data", "加载失败"],
   justNow: ["just now", "刚刚"],
   today: ["Today", "今天"],
@@ -99,6 +114,7 @@ export const COMMON = {
 
   changes: ["Changes", "变更"],
   dataId: ["Data ID", "Data ID"],
+  role: ["Role", "角色"],
   node: ["Node", "节点"],
   by: ["Modified by", "操作人"],
   more: ["More", "更多"],
@@ -109,6 +125,16 @@ export const COMMON = {
   undone: ["Change reverted.", "变更已撤销。"],
 
   onlyIn: ["Only in {name}", "仅在 {name} 中"],
-  moreLines: ["more lines", "更多匹配行"],
+  searchDescription: [
+    "Find configurations by name or content, and services by name or instance address.",
+    "按名称或内容查找配置，按名称或实例地址查找服务。",
+  ],
+  searchPrompt: [
+    "Type a Data ID, a service name, an IP address or any text from a configuration.",
+    "请输入 Data ID、服务名、IP 地址或配置中的任意文本。",
+  ],
+  searchService: ["Service", "服务"],
+  searchMore: ["Load more", "加载更多"],
+  moreLines: ["More matches", "更多匹配行"],
   searchAll: ["Search by name, content or IP address", "按名称、内容或 IP 地址搜索"],
 } as const;

@@ -2,13 +2,18 @@
 
 import type { JSX } from "preact";
 
+import { errorMessage } from "../api/client.ts";
 import { MAX_LINES_PER_CONFIG, type Match, search } from "../api/search.ts";
 import { findServices, type ServiceRow } from "../api/services.ts";
 import { useQuery, usePagedQuery } from "../hooks/query.ts";
 import { EmptyState } from "../components/states.tsx";
 import { Filters } from "../components/filters.tsx";
+import { Alert } from "../components/alert.tsx";
+import { Icon } from "../components/icon.tsx";
 import { LoadState } from "../components/load_state.tsx";
-import { hue } from "../components/namespace.tsx";
+import { NamespaceLabel, namespaceName } from "../components/namespace.tsx";
+import { Page } from "../components/page.tsx";
+import { canAnywhere } from "../permissions.ts";
 import { queryParam, href, namespace, updateQuery } from "../router.ts";
 import { t } from "../i18n.ts";
 
@@ -20,7 +25,7 @@ const ADDRESS = /^\d{1,3}(\.\d{0,3}){1,3}(:\d*)?$|^[\da-f]*:[\da-f:]+$/i;
 const addressIn = (text: string): string | undefined => (ADDRESS.test(text) ? text : undefined);
 
 async function services(text: string, ns: string | undefined, signal: AbortSignal): Promise<ServiceRow[]> {
-  if (text === "") return [];
+  if (text === "" || !canAnywhere("r", "services")) return [];
   const address = addressIn(text);
   const by = address === undefined ? { name: text } : { address };
   return (await findServices({ namespace: ns, ...by }, 0, MAX_SERVICES, signal)).items;
@@ -36,12 +41,12 @@ interface ResultLinkProps {
 
 function ResultLink({ namespace: ns, group, name, isService = false, to }: ResultLinkProps): JSX.Element {
   return (
-    <a class="result" href={to} style={{ "--hue": hue(ns) }}>
-      <span class="swatch" />
+    <a class="search-result" href={to}>
+      <Icon name={isService ? "service" : "config"} />
       <span class="mono">{name}</span>
       <span class="muted">
-        {ns} · {group}
-        {isService && ` · ${t("service")}`}
+        <NamespaceLabel id={ns} /> · {group}
+        {isService && ` · ${t("searchService")}`}
       </span>
     </a>
   );
@@ -50,7 +55,7 @@ function ResultLink({ namespace: ns, group, name, isService = false, to }: Resul
 function Line({ result }: { result: Match }): JSX.Element {
   const { namespace: ns, group, dataId, line, column, before, match, after, isCut } = result;
   return (
-    <a class="line" href={href("config", { ns, group, id: dataId, line: String(line) })}>
+    <a class="search-line" href={href("config", { ns, group, id: dataId, line: String(line) })}>
       <span class="muted">{line}</span>
       <code>
         {before.length < column - 1 ? "…" : ""}
@@ -80,7 +85,7 @@ function Configs({ all }: { all: Match[] }): JSX.Element {
               <Line key={it.line} result={it} />
             ))}
             {next !== undefined && (
-              <a class="line" href={href("config", { ns, group, id: dataId, line: String(next.line) })}>
+              <a class="search-line" href={href("config", { ns, group, id: dataId, line: String(next.line) })}>
                 <span class="muted" />
                 <span class="muted">{t("moreLines")}</span>
               </a>
@@ -106,14 +111,21 @@ export function SearchPage(): JSX.Element {
   const isDone = !configs.isLoading && !named.isLoading;
   const isNothing = isDone && text !== "" && data.length === 0 && named.data?.length === 0;
   return (
-    <section class="search">
-      <h1 class="sr-only">{t("search")}</h1>
-      <Filters fields={[{ name: "q", label: t("searchAll") }]} hasFocus />
-      <label class="check">
-        <input type="checkbox" checked={isHere} onChange={() => updateQuery({ here: isHere ? "" : "1" })} />
-        {t("onlyIn", { name: namespace.value })}
-      </label>
-      <ul aria-busy={!isDone}>
+    <Page
+      title={t("search")}
+      description={t("searchDescription")}
+      toolbar={
+        <>
+          <Filters fields={[{ name: "q", label: t("searchAll") }]} hasFocus />
+          <label class="check">
+            <input type="checkbox" checked={isHere} onChange={() => updateQuery({ here: isHere ? "" : "1" })} />
+            {t("onlyIn", { name: namespaceName(namespace.value) })}
+          </label>
+        </>
+      }
+    >
+      {text === "" && <EmptyState icon="search" text={t("searchPrompt")} />}
+      <ul class="search-results" aria-busy={!isDone} hidden={data.length === 0 && !named.data?.length}>
         {named.data?.map(({ namespace: serviceNamespace, group, name }) => (
           <li key={`${serviceNamespace} ${group} ${name}`}>
             <ResultLink
@@ -125,9 +137,11 @@ export function SearchPage(): JSX.Element {
             />
           </li>
         ))}
-        <LoadState query={configs}>{(all) => <Configs all={all} />}</LoadState>
+        <Configs all={data} />
       </ul>
-      {isNothing && <EmptyState text={t("nothingFound")} />}
+      <LoadState query={configs}>{() => null}</LoadState>
+      {named.error !== undefined && <Alert tone="warn">{errorMessage(named.error)}</Alert>}
+      {isNothing && <EmptyState icon="search" text={t("nothingFound")} />}
       {!isDone && data.length > 0 && (
         <p class="muted" role="status">
           {t("loading")}
@@ -135,9 +149,9 @@ export function SearchPage(): JSX.Element {
       )}
       {isDone && more !== undefined && (
         <button type="button" class="button" onClick={more}>
-          {t("more")}
+          {t("searchMore")}
         </button>
       )}
-    </section>
+    </Page>
   );
 }

@@ -3,170 +3,154 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { missingPermissionMessage } from "../../api/forbidden.ts";
-import {
-  type Cluster,
-  getCluster,
-  getConnectionCounts,
-  getCounts,
-  transferLeadership,
-  type Node,
-} from "../../api/server.ts";
-import { useQuery, usePolling } from "../../hooks/query.ts";
-import { FormDialog } from "../../components/dialog.tsx";
+import { getCluster, getConnectionCounts, getReplicationLag, type Node, transferLeadership } from "../../api/server.ts";
+import { Badge, Status } from "../../components/badge.tsx";
+import { ConfirmDialog } from "../../components/dialog.tsx";
 import { LoadState } from "../../components/load_state.tsx";
+import { Page } from "../../components/page.tsx";
+import { RowActions } from "../../components/row_actions.tsx";
+import { Stat } from "../../components/stat.tsx";
 import { showToast } from "../../components/toast.tsx";
-import { formatNumber, t, type MessageKey } from "../../i18n.ts";
-import { usePermissions } from "../access/permissions.tsx";
+import { usePolling, useQuery } from "../../hooks/query.ts";
+import { formatNumber, t } from "../../i18n.ts";
+import { can } from "../../permissions.ts";
+import { hasQuorum, isNodeUnreachable } from "../../status.ts";
+import { Alarms, HealthStats } from "./health.tsx";
 
 const POLL_INTERVAL_MS = 2000;
-/** Counting scans all configs and services, so it is polled less often. */
-const COUNTS_POLL_INTERVAL_MS = 15_000;
+const COLUMNS = [
+  "node",
+  "nodeRole",
+  "state",
+  "nodeLag",
+  "nodeConnections",
+  "nodeVersion",
+  "nodePeerAddress",
+  "actions",
+] as const;
 
-interface RowProps {
+interface NodeRowProps {
   node: Node;
-  cluster: Cluster;
-  connected: number | undefined;
-  mayChange: boolean;
-  onHandOver: () => void;
+  isServing: boolean;
+  version: string | null;
+  lag: number | undefined;
+  connections: number | undefined;
+  onTransfer: () => void;
 }
 
-function Row({ node, cluster, connected, mayChange, onHandOver }: RowProps): JSX.Element {
-  const isThis = node.id === cluster.nodeId;
-  const behind = node.matchingIndex === null ? undefined : Math.max(0, (cluster.lastIndex ?? 0) - node.matchingIndex);
+function NodeStatus({ node }: { node: Node }): JSX.Element {
+  if (isNodeUnreachable.value) return <Status>{t("nodeUnknown")}</Status>;
+  return (
+    <Status tone={node.isReachable ? "good" : "bad"}>
+      {t(node.isReachable ? "nodeReachable" : "nodeUnreachable")}
+    </Status>
+  );
+}
+
+function NodeRow({ node, isServing, version, lag, connections, onTransfer }: NodeRowProps): JSX.Element {
+  const mayTransfer = node.role === "follower" && node.isReachable && hasQuorum.value && can("w", { area: "members" });
   return (
     <tr>
-      <td class="mono">
-        {node.http}
-        {isThis && <span class="badge info">{t("thisNode")}</span>}
-      </td>
       <td>
-        <span class={node.role === "leader" ? "role leads" : "role"}>{t(node.role)}</span>
-      </td>
-      <td>
-        <span class={node.isReachable ? "dot good" : "dot bad"}>
-          {t(node.isReachable ? "reachable" : "unreachable")}
+        <span class="mono" title={node.id}>
+          {node.http}
         </span>
-        {node.waits !== null && <span class="muted"> {node.waits}</span>}
+        {isServing && <Badge>{t("thisNode")}</Badge>}
       </td>
-      <td data-label={t("behind")}>{behind !== undefined && t("entries", { n: behind })}</td>
-      <td data-label={t("connections")}>{connected !== undefined && formatNumber(connected)}</td>
-      <td data-label={t("release")}>{node.release ?? (isThis ? cluster.release : "")}</td>
-      <td class="actions">
-        {node.role === "follower" && node.isReachable && (
-          <button
-            type="button"
-            class="quiet"
-            disabled={!mayChange}
-            title={mayChange ? undefined : missingPermissionMessage("w", "cluster/members")}
-            onClick={onHandOver}
-          >
-            {t("makeLeader")}
-          </button>
+      <td>
+        <Badge tone={node.role === "leader" ? "info" : "neutral"}>{t(`nodeRole_${node.role}`)}</Badge>
+      </td>
+      <td>
+        <NodeStatus node={node} />
+        {node.waits !== null && (
+          <p class="muted" lang="en">
+            {node.waits}
+          </p>
         )}
+      </td>
+      <td data-label={t("nodeLag")}>
+        {lag === undefined ? "–" : t(lag === 0 ? "lagNone" : lag === 1 ? "lagOne" : "lagMany", { n: lag })}
+      </td>
+      <td data-label={t("nodeConnections")}>{connections === undefined ? "–" : formatNumber(connections)}</td>
+      <td data-label={t("nodeVersion")}>{version ?? "–"}</td>
+      <td class="mono muted" data-label={t("nodePeerAddress")}>
+        {node.peer}
+      </td>
+      <td class="actions">
+        <RowActions
+          name={node.http}
+          actions={[{ label: t("makeLeader"), onSelect: onTransfer, isHidden: !mayTransfer }]}
+        />
       </td>
     </tr>
   );
 }
 
-function Stat({ name, value, total }: { name: MessageKey; value: number; total?: number }): JSX.Element {
-  return (
-    <div>
-      <dt>{t(name)}</dt>
-      <dd>
-        {formatNumber(value)}
-        {total !== undefined && <small> / {formatNumber(total)}</small>}
-      </dd>
-    </div>
-  );
-}
-
-function Stats({ cluster }: { cluster: Cluster }): JSX.Element {
-  const counted = useQuery(getCounts, []);
-  usePolling(COUNTS_POLL_INTERVAL_MS, counted);
-  const { members } = cluster;
-  return (
-    <dl class="stats">
-      <Stat name="nodes" value={members.filter((it) => it.isReachable).length} total={members.length} />
-      {counted.data !== undefined && (
-        <>
-          <Stat name="configurations" value={counted.data.configs} />
-          <Stat name="services" value={counted.data.services} />
-          <Stat name="healthyInstances" value={counted.data.healthyInstances} total={counted.data.instances} />
-        </>
-      )}
-      <Stat name="revision" value={cluster.revision} />
-    </dl>
-  );
-}
-
 export function ClusterPage(): JSX.Element {
-  const query = useQuery(getCluster, []);
-  const connected = useQuery(getConnectionCounts, []);
-  const permissions = usePermissions();
-  const [next, setNext] = useState<Node | undefined>(undefined);
-  usePolling(POLL_INTERVAL_MS, query);
-  usePolling(POLL_INTERVAL_MS, connected);
+  const cluster = useQuery(getCluster, []);
+  const connections = useQuery(getConnectionCounts, []);
+  const lag = useQuery(getReplicationLag, []);
+  const [target, setTarget] = useState<Node | undefined>(undefined);
+  usePolling(POLL_INTERVAL_MS, cluster);
+  usePolling(POLL_INTERVAL_MS, connections, can("r", { area: "clients" }));
+  usePolling(POLL_INTERVAL_MS, lag);
+  const leader = cluster.data?.members.find((it) => it.role === "leader");
   return (
-    <section class="sheet">
-      <h1>{t("cluster")}</h1>
-      <LoadState query={query}>
-        {(cluster) => (
+    <Page title={t("navCluster")} description={t("clusterDescription")}>
+      <LoadState query={cluster}>
+        {({ members, nodeId, problems, release, revision, term }) => (
           <>
-            {cluster.leader === null && (
-              <p class="alert warn" role="alert">
-                {t("noLeader")}
-              </p>
-            )}
-            {cluster.problems.length > 0 && (
-              <div class="alert warn">
-                <b>{t("problems")}</b>
-                <ul>
-                  {cluster.problems.map((it) => (
-                    <li key={it}>{it}</li>
+            <Alarms problems={problems} />
+            <div class="stats">
+              <HealthStats />
+              <Stat label={t("raftTerm")} value={term} note={t("raftTermNote")} />
+              <Stat label={t("clusterRevision")} value={revision} note={t("clusterRevisionNote")} />
+            </div>
+            <div class="table-scroll">
+              <table aria-label={t("nodeList")}>
+                <thead>
+                  <tr>
+                    {COLUMNS.map((it) => (
+                      <th key={it}>{t(it)}</th>
+                    ))}
+                  </tr>
+                </thead>
+                <tbody>
+                  {members.map((it) => (
+                    <NodeRow
+                      key={it.id}
+                      node={it}
+                      isServing={it.id === nodeId}
+                      version={it.release ?? (it.id === nodeId ? release : null)}
+                      lag={lag.data?.get(it.id)}
+                      connections={connections.data?.get(it.http)}
+                      onTransfer={() => setTarget(it)}
+                    />
                   ))}
-                </ul>
-              </div>
-            )}
-            <Stats cluster={cluster} />
-            <table>
-              <thead>
-                <tr>
-                  {(["node", "role", "state", "behind", "connections", "release", "actions"] as const).map((it) => (
-                    <th key={it}>{t(it)}</th>
-                  ))}
-                </tr>
-              </thead>
-              <tbody>
-                {cluster.members.map((it) => (
-                  <Row
-                    key={it.id}
-                    node={it}
-                    cluster={cluster}
-                    connected={connected.data?.get(it.http)}
-                    mayChange={permissions.data?.areas["members"]?.includes("w") !== false}
-                    onHandOver={() => setNext(it)}
-                  />
-                ))}
-              </tbody>
-            </table>
+                </tbody>
+              </table>
+            </div>
           </>
         )}
       </LoadState>
-      {next !== undefined && (
-        <FormDialog
-          title={t("makeLeader")}
+      {target !== undefined && (
+        <ConfirmDialog
+          title={t("transferTitle")}
           action={t("makeLeader")}
+          facts={[
+            { label: t("currentLeader"), value: leader?.http ?? "–", isCode: true },
+            { label: t("newLeader"), value: target.http, isCode: true },
+          ]}
           onDone={async () => {
-            await transferLeadership(next.id);
-            query.refetch();
-            showToast(t("handedOver", { name: next.http }));
+            await transferLeadership(target.id);
+            cluster.refetch();
+            showToast(t("transferDone", { name: target.http }));
           }}
-          onClose={() => setNext(undefined)}
+          onClose={() => setTarget(undefined)}
         >
-          <p>{t("makeLeaderDetail", { name: next.http })}</p>
-        </FormDialog>
+          <p>{t("transferText")}</p>
+        </ConfirmDialog>
       )}
-    </section>
+    </Page>
   );
 }

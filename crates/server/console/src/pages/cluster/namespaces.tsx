@@ -1,4 +1,4 @@
-// The namespaces page: create, rename and delete.
+// The namespaces page: create, edit and delete.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
@@ -6,46 +6,54 @@ import { useState } from "preact/hooks";
 import { isConflict } from "../../api/client.ts";
 import { applyChanges, findConfigs, findAllConfigs, MAX_PAGE_SIZE } from "../../api/configs.ts";
 import { stopGrayRelease } from "../../api/gray.ts";
-import { missingPermissionMessage } from "../../api/forbidden.ts";
 import { createNamespace, editNamespace, type Namespace, listNamespaces, removeNamespace } from "../../api/server.ts";
 import { findServices } from "../../api/services.ts";
 import { useQuery, useServerEvents } from "../../hooks/query.ts";
-import { FormDialog } from "../../components/dialog.tsx";
+import { Badge } from "../../components/badge.tsx";
+import { ConfirmDialog, FormDialog } from "../../components/dialog.tsx";
+import { namespaceFact } from "../../components/facts.tsx";
 import { Field } from "../../components/field.tsx";
 import { Icon } from "../../components/icon.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { hue, refreshNamespaces } from "../../components/namespace.tsx";
+import { hue, namespaceName, refreshNamespaces } from "../../components/namespace.tsx";
+import { Page } from "../../components/page.tsx";
+import { type RowAction, RowActions } from "../../components/row_actions.tsx";
+import { showToast } from "../../components/toast.tsx";
 import { qualifiedName } from "../../selection.ts";
 import { navigate, href, namespace, PUBLIC } from "../../router.ts";
 import { formatNumber, t } from "../../i18n.ts";
-import { usePermissions } from "../access/permissions.tsx";
+import { can } from "../../permissions.ts";
 
-interface FormProps {
+interface NamespaceDialogProps {
   /** Absent when creating a namespace. */
   target?: Namespace;
   onDone: () => void;
   onClose: () => void;
 }
 
-function Form({ target, onDone, onClose }: FormProps): JSX.Element {
+function NamespaceDialog({ target, onDone, onClose }: NamespaceDialogProps): JSX.Element {
   const [id, setId] = useState(target?.id ?? "");
   const [name, setName] = useState(target?.name ?? "");
   const [description, setDescription] = useState(target?.description ?? "");
   const save = async () => {
     if (target === undefined) await createNamespace(id.trim(), name.trim(), description);
     else await editNamespace(target.id, name.trim(), description);
+    showToast(t(target === undefined ? "namespaceCreated" : "namespaceSaved", { name: name.trim() }));
     onDone();
   };
   return (
     <FormDialog
-      title={target === undefined ? t("newNamespace") : t("rename")}
+      title={target === undefined ? t("newNamespace") : t("editNamespace")}
       action={t(target === undefined ? "create" : "save")}
+      facts={target === undefined ? [] : [{ label: t("namespaceId"), value: target.id, isCode: true }]}
       isReady={name.trim() !== ""}
       onDone={save}
       onClose={onClose}
     >
       <Field label={t("name")} value={name} onInput={setName} isRequired isFirst />
-      {target === undefined && <Field label={t("namespaceId")} value={id} onInput={setId} hint={t("idHint")} />}
+      {target === undefined && (
+        <Field label={t("namespaceId")} value={id} onInput={setId} hint={t("namespaceIdHint")} />
+      )}
       <Field label={t("description")} value={description} onInput={setDescription} />
     </FormDialog>
   );
@@ -62,7 +70,7 @@ const PREVIEW_ROWS = 10;
 async function deleteAllConfigs({ id, configs }: Namespace, newest: number): Promise<void> {
   const all = await findAllConfigs({ namespace: id });
   // The confirmation does not cover configs written after it was shown.
-  if (all.length > configs || all.some((it) => it.modified > newest)) throw new Error(t("removeStopped"));
+  if (all.length > configs || all.some((it) => it.modified > newest)) throw new Error(t("removeNamespaceChanged"));
   for (let index = 0; index < all.length; index += MAX_PAGE_SIZE) {
     const rows = all.slice(index, index + MAX_PAGE_SIZE);
     await applyChanges(rows.map((row) => ({ key: row, live: row, wanted: undefined })));
@@ -70,7 +78,7 @@ async function deleteAllConfigs({ id, configs }: Namespace, newest: number): Pro
   }
 }
 
-function Remove({ target, onDone, onClose }: FormProps & { target: Namespace }): JSX.Element {
+function DeleteDialog({ target, onDone, onClose }: NamespaceDialogProps & { target: Namespace }): JSX.Element {
   const [typed, setTyped] = useState("");
   const isEmpty = target.configs === 0;
   const first = useQuery((signal) => findConfigs({ namespace: target.id, sort: "time" }, 0, PREVIEW_ROWS, signal), []);
@@ -80,23 +88,29 @@ function Remove({ target, onDone, onClose }: FormProps & { target: Namespace }):
     try {
       await deleteAllConfigs(target, first.data?.items[0]?.modified ?? 0);
     } catch (cause) {
-      throw isConflict(cause) ? new Error(t("removeStopped"), { cause }) : cause;
+      throw isConflict(cause) ? new Error(t("removeNamespaceChanged"), { cause }) : cause;
     }
     await removeNamespace(target.id);
     if (namespace.value === target.id) navigate(href("namespaces", { ns: PUBLIC }));
+    showToast(t("namespaceDeleted", { name: target.name }));
     onDone();
   };
   return (
-    <FormDialog
+    <ConfirmDialog
       title={t("removeNamespace", { name: target.name })}
       action={t("remove")}
+      facts={[
+        namespaceFact(target.id),
+        { label: t("overviewConfigs"), value: formatNumber(target.configs) },
+        ...(serviceCount > 0 ? [{ label: t("overviewServices"), value: formatNumber(serviceCount) }] : []),
+      ]}
       isDangerous
       isReady={isEmpty || (typed === target.id && first.data !== undefined)}
       onDone={remove}
       onClose={onClose}
     >
       {isEmpty ? (
-        <p>{t("removeEmpty")}</p>
+        <p>{t("removeNamespaceEmpty")}</p>
       ) : (
         <>
           <ul class="names">
@@ -107,114 +121,104 @@ function Remove({ target, onDone, onClose }: FormProps & { target: Namespace }):
             ))}
             {target.configs > PREVIEW_ROWS && <li class="muted">…</li>}
           </ul>
-          <p>{t("removeManyDetail")}</p>
-          <Field
-            label={t("removeFull", { n: target.configs, id: target.id })}
-            value={typed}
-            onInput={setTyped}
-            isFirst
-          />
+          <p>{t("removeNamespaceConfigs")}</p>
+          <Field label={t("removeNamespaceConfirm", { id: target.id })} value={typed} onInput={setTyped} isFirst />
         </>
       )}
-      {serviceCount > 0 && <p>{t("removeServices", { n: serviceCount })}</p>}
-    </FormDialog>
+      {serviceCount > 0 && <p>{t("removeNamespaceServices")}</p>}
+    </ConfirmDialog>
+  );
+}
+
+type OpenDialog = { kind: "new" } | { kind: "edit" | "remove"; target: Namespace };
+
+function NamespaceRow({ item, onOpen }: { item: Namespace; onOpen: (dialog: OpenDialog) => void }): JSX.Element {
+  const { id, name, configs, description } = item;
+  const isPublic = id === PUBLIC;
+  const actions: RowAction[] = [
+    {
+      label: t("edit"),
+      onSelect: () => onOpen({ kind: "edit", target: item }),
+      isHidden: isPublic || !can("a", { namespace: id }),
+    },
+    {
+      label: t("namespaceCompare", { name: namespaceName(namespace.value) }),
+      to: href("compare", { with: id }),
+      isHidden: id === namespace.value || !can("r", { namespace: id, kind: "configs" }),
+    },
+    {
+      label: t("remove"),
+      onSelect: () => onOpen({ kind: "remove", target: item }),
+      isDanger: true,
+      isHidden: isPublic || !can("w", { area: "namespaces" }),
+    },
+  ];
+  return (
+    <tr>
+      <td>
+        <a class="name-link" href={href("configs", { ns: id })} style={{ "--hue": hue(id) }}>
+          <span class="swatch" />
+          {name}
+        </a>
+        {isPublic && <Badge>{t("namespaceDefault")}</Badge>}
+      </td>
+      <td class="mono" data-label={t("namespaceId")}>
+        {id}
+      </td>
+      <td data-label={t("overviewConfigs")}>
+        {can("r", { namespace: id, kind: "configs" }) ? formatNumber(configs) : "–"}
+      </td>
+      <td class="grow muted">{description}</td>
+      <td class="actions">
+        <RowActions name={name} actions={actions} inline={actions[0]?.isHidden === true ? 0 : 1} />
+      </td>
+    </tr>
   );
 }
 
 export function NamespacesPage(): JSX.Element {
   const query = useQuery(listNamespaces, []);
   useServerEvents(query.refetch, ({ configs, again }) => configs.length > 0 || again.length > 0);
-  const [open, setOpen] = useState<{ kind: "new" | "edit" | "remove"; target?: Namespace } | undefined>(undefined);
-  const permissions = usePermissions();
-  const mayCreate = permissions.data?.areas["namespaces"]?.includes("w") !== false;
-  const mayEdit = (id: string) => permissions.data?.namespaces[id]?.includes("a") !== false;
-  const other = query.data?.find((it) => it.id !== namespace.value);
-  const close = () => setOpen(undefined);
+  const [dialog, setDialog] = useState<OpenDialog | undefined>(undefined);
+  const close = () => setDialog(undefined);
   const done = () => {
     query.refetch();
     refreshNamespaces();
   };
-  const deniedReason = mayCreate ? undefined : missingPermissionMessage("w", "cluster/namespaces");
-  const row = (it: Namespace) => (
-    <tr key={it.id}>
-      <td>
-        <a class="name-link" href={href("configs", { ns: it.id })} style={{ "--hue": hue(it.id) }}>
-          <span class="swatch" />
-          {it.name}
-        </a>
-      </td>
-      <td class="mono">{it.id}</td>
-      <td data-label={t("configurations")}>{formatNumber(it.configs)}</td>
-      <td class="grow muted">{it.description}</td>
-      <td class="actions">
-        {it.id !== PUBLIC && (
-          <>
-            <button
-              type="button"
-              class="quiet"
-              disabled={!mayEdit(it.id)}
-              title={mayEdit(it.id) ? undefined : missingPermissionMessage("a", `${it.id}:*:*`)}
-              onClick={() => setOpen({ kind: "edit", target: it })}
-            >
-              {t("rename")}
-            </button>
-            <button
-              type="button"
-              class="quiet"
-              disabled={!mayCreate}
-              title={deniedReason}
-              onClick={() => setOpen({ kind: "remove", target: it })}
-            >
-              {t("remove")}
-            </button>
-          </>
-        )}
-      </td>
-    </tr>
-  );
   return (
-    <section class="sheet">
-      <header>
-        <h1>{t("namespaces")}</h1>
-        <div class="actions">
-          {other !== undefined && (
-            <a class="button" href={href("compare", { with: other.id })}>
-              {t("compareShort")}
-            </a>
-          )}
-          <button
-            type="button"
-            class="button primary"
-            disabled={!mayCreate}
-            title={deniedReason}
-            onClick={() => setOpen({ kind: "new" })}
-          >
+    <Page
+      title={t("navNamespaces")}
+      description={t("namespacesDescription")}
+      actions={
+        can("w", { area: "namespaces" }) && (
+          <button type="button" class="button primary" onClick={() => setDialog({ kind: "new" })}>
             <Icon name="plus" />
             {t("newNamespace")}
           </button>
-        </div>
-      </header>
+        )
+      }
+    >
       <LoadState query={query}>
         {(all) => (
-          <table>
+          <table aria-label={t("navNamespaces")}>
             <thead>
               <tr>
-                {(["name", "namespaceId", "configurations", "description", "actions"] as const).map((it) => (
+                {(["name", "namespaceId", "overviewConfigs", "description", "actions"] as const).map((it) => (
                   <th key={it}>{t(it)}</th>
                 ))}
               </tr>
             </thead>
-            <tbody>{all.map(row)}</tbody>
+            <tbody>
+              {all.map((it) => (
+                <NamespaceRow key={it.id} item={it} onOpen={setDialog} />
+              ))}
+            </tbody>
           </table>
         )}
       </LoadState>
-      {open?.kind === "new" && <Form onDone={done} onClose={close} />}
-      {open?.kind === "edit" && open.target !== undefined && (
-        <Form target={open.target} onDone={done} onClose={close} />
-      )}
-      {open?.kind === "remove" && open.target !== undefined && (
-        <Remove target={open.target} onDone={done} onClose={close} />
-      )}
-    </section>
+      {dialog?.kind === "new" && <NamespaceDialog onDone={done} onClose={close} />}
+      {dialog?.kind === "edit" && <NamespaceDialog target={dialog.target} onDone={done} onClose={close} />}
+      {dialog?.kind === "remove" && <DeleteDialog target={dialog.target} onDone={done} onClose={close} />}
+    </Page>
   );
 }

@@ -1,10 +1,92 @@
-// The Overview page.
+// The first page: cluster health, traffic, and what needs attention in all readable namespaces.
 
 import type { JSX } from "preact";
 
+import { getCounts } from "../../api/server.ts";
+import { Alert } from "../../components/alert.tsx";
+import { LoadState } from "../../components/load_state.tsx";
 import { Page } from "../../components/page.tsx";
+import { Stat } from "../../components/stat.tsx";
+import { useQuery, useServerEvents } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
+import { can, canAnywhere } from "../../permissions.ts";
+import { HealthStats } from "../cluster/health.tsx";
+import { ConnectCard } from "./connect.tsx";
+import { ActiveGrayReleases, NamespaceSummary, RecentChanges, UnhealthyServices } from "./lists.tsx";
+import { Traffic } from "./traffic.tsx";
+
+/** Counting scans all configs and services. */
+const MIN_COUNT_INTERVAL_MS = 5000;
+
+function Resources(): JSX.Element {
+  const counts = useQuery(getCounts, []);
+  useServerEvents(
+    counts.refetch,
+    ({ configs, services, again }) => configs.length + services.length + again.length > 0,
+    MIN_COUNT_INTERVAL_MS,
+  );
+  const { data } = counts;
+  const [readsConfigs, readsServices] = [canAnywhere("r", "configs"), canAnywhere("r", "services")];
+  const isEmpty = data?.configs === 0 && data.services === 0;
+  const unhealthy = data && data.instances - data.healthyInstances;
+  return (
+    <>
+      <div class="stats">
+        <HealthStats />
+        {readsConfigs && (
+          <Stat
+            label={t("overviewConfigs")}
+            value={data?.configs}
+            note={data && t("overviewNamespaceCount", { n: data.namespaces.length })}
+          />
+        )}
+        {readsServices && (
+          <Stat
+            label={t("overviewServices")}
+            value={data?.services}
+            note={data && t("overviewInstanceCount", { n: data.instances })}
+          />
+        )}
+        {readsServices && (
+          <Stat
+            label={t("overviewUnhealthyInstances")}
+            value={unhealthy}
+            note={data && t("overviewHealthyCount", { n: data.healthyInstances })}
+          />
+        )}
+      </div>
+      {isEmpty && <ConnectCard title={t("connectFirstTitle")} />}
+      {can("r", { area: "metrics" }) && <Traffic />}
+      <LoadState query={counts}>
+        {({ namespaces }) =>
+          !isEmpty && (
+            <div class="card-grid">
+              {readsServices && <UnhealthyServices />}
+              {readsConfigs && <ActiveGrayReleases />}
+              {readsConfigs && <RecentChanges />}
+              <NamespaceSummary namespaces={namespaces} />
+            </div>
+          )
+        }
+      </LoadState>
+    </>
+  );
+}
 
 export function OverviewPage(): JSX.Element {
-  return <Page title={t("navOverview")} />;
+  return (
+    <Page title={t("navOverview")} description={t("overviewDescription")}>
+      {canAnywhere("r") ? (
+        <Resources />
+      ) : (
+        <>
+          <Alert>{t("noRolesText")}</Alert>
+          <div class="stats">
+            <HealthStats />
+          </div>
+          {can("r", { area: "metrics" }) && <Traffic />}
+        </>
+      )}
+    </Page>
+  );
 }

@@ -1,0 +1,92 @@
+// Replaces a page that the user cannot open, or whose namespace does not exist, with the reason.
+
+import type { ComponentChildren, JSX } from "preact";
+import { useEffect } from "preact/hooks";
+
+import { getCounts } from "../api/server.ts";
+import { useQuery, useServerEvents } from "../hooks/query.ts";
+import { t } from "../i18n.ts";
+import { type NavigationEntry, navigationEntry } from "../navigation.ts";
+import { can, canAnywhere, me, type ResourceKind } from "../permissions.ts";
+import { href, namespace, page, PUBLIC, queryParam, updateQuery } from "../router.ts";
+import { NamespaceLabel, namespaceName } from "./namespace.tsx";
+import { Page } from "./page.tsx";
+import { EmptyState, Loading, PermissionDenied } from "./states.tsx";
+
+const MAX_SUGGESTIONS = 6;
+
+const readableNamespaces = (kind: ResourceKind | undefined): string[] =>
+  Object.keys(me.value?.namespaces ?? {}).filter((id) => can("r", { namespace: id, kind }));
+
+/** Links to the same page in the namespaces that the user can read. */
+function Suggestions({ entry }: { entry: NavigationEntry }): JSX.Element {
+  return (
+    <>
+      {readableNamespaces(entry.kind)
+        .slice(0, MAX_SUGGESTIONS)
+        .map((id) => (
+          <a key={id} class="button" href={href(entry.page, { ns: id })}>
+            <NamespaceLabel id={id} />
+          </a>
+        ))}
+    </>
+  );
+}
+
+/** Handles a namespace that `me` does not list. It can be newer than that list, or contain only services. */
+function UnlistedNamespace({ entry, children }: { entry: NavigationEntry; children: ComponentChildren }): JSX.Element {
+  const id = namespace.value;
+  const counts = useQuery(getCounts, [id]);
+  const exists = counts.data?.namespaces.some((it) => it.id === id) ?? false;
+  useServerEvents(counts.refetch, ({ services }) => !exists && services.some((it) => it.namespace === id));
+  if (exists) return <>{children}</>;
+  if (counts.data === undefined && counts.error === undefined) return <Loading />;
+  const seesAll = me.value?.isAdmin === true || me.value?.mode !== "enforce";
+  return (
+    <Page title={t(entry.label)}>
+      <EmptyState
+        icon="namespace"
+        role="alert"
+        title={t("namespaceNotFound")}
+        text={t(seesAll ? "namespaceNotFoundText" : "namespaceNotVisibleText", { id })}
+      >
+        <Suggestions entry={entry} />
+      </EmptyState>
+    </Page>
+  );
+}
+
+export function PageGuard({ children }: { children: ComponentChildren }): JSX.Element {
+  const entry = navigationEntry(page.value);
+  const id = namespace.value;
+  // A URL without a namespace opens a readable one, unless it names an item of the public namespace.
+  const namesItem = page.value === "config" || page.value === "service";
+  const needsLanding = queryParam("ns") === "" && !namesItem && !can("r", { namespace: PUBLIC });
+  const landing = needsLanding ? (readableNamespaces(entry?.kind)[0] ?? readableNamespaces(undefined)[0]) : undefined;
+  useEffect(() => {
+    if (landing !== undefined) updateQuery({ ns: landing });
+  }, [landing]);
+  if (landing !== undefined) return <Loading />;
+  if (entry === undefined || me.value === undefined) return <>{children}</>;
+  const { kind } = entry;
+  if (kind !== undefined && id !== PUBLIC && !Object.hasOwn(me.value.namespaces, id)) {
+    // History outlives a deleted namespace.
+    return queryParam("tab") === "history" ? (
+      <>{children}</>
+    ) : (
+      <UnlistedNamespace entry={entry}>{children}</UnlistedNamespace>
+    );
+  }
+  if (entry.isAllowed() && (kind === undefined || can("r", { namespace: id, kind }))) return <>{children}</>;
+  const text =
+    kind === undefined
+      ? t("permissionDeniedText")
+      : canAnywhere("r")
+        ? t(`cannotRead_${kind}`, { name: namespaceName(id) })
+        : t("noRolesText");
+  return (
+    <Page title={t(entry.label)}>
+      <PermissionDenied text={text}>{kind !== undefined && <Suggestions entry={entry} />}</PermissionDenied>
+    </Page>
+  );
+}

@@ -1,0 +1,103 @@
+// The tiles that summarize the cluster's health, and the list of active alarms.
+
+import type { JSX } from "preact";
+
+import type { Alarm } from "../../api/server.ts";
+import { Alert } from "../../components/alert.tsx";
+import { Stat } from "../../components/stat.tsx";
+import { currentProblem } from "../../components/status_banner.tsx";
+import { formatList, t } from "../../i18n.ts";
+import { clusterStatus, isNodeUnreachable } from "../../status.ts";
+
+/** Shows how many nodes are reachable and how many more can fail. */
+export function HealthStats(): JSX.Element {
+  const status = isNodeUnreachable.value ? undefined : clusterStatus.value;
+  const problem = currentProblem();
+  if (status === undefined) {
+    return (
+      <>
+        <Stat label={t("votingNodes")} value={undefined} note={problem?.title} tone={problem?.tone} />
+        <Stat label={t("faultTolerance")} value={undefined} />
+      </>
+    );
+  }
+  const { voters, reachableVoters, faultTolerance, hasQuorum, alarms } = status;
+  const isDegraded = reachableVoters < voters || alarms.length > 0;
+  const toleranceNote = !hasQuorum
+    ? "toleranceLost"
+    : voters === 1
+      ? "toleranceSingle"
+      : faultTolerance === 0
+        ? "toleranceNone"
+        : faultTolerance === 1
+          ? "toleranceOne"
+          : "toleranceMany";
+  return (
+    <>
+      <Stat
+        label={t("votingNodes")}
+        value={reachableVoters}
+        total={voters}
+        tone={problem?.tone ?? (isDegraded ? "warn" : "good")}
+        note={problem?.title ?? t(isDegraded ? "clusterDegraded" : "clusterHealthy")}
+      />
+      <Stat label={t("faultTolerance")} value={faultTolerance} note={t(toleranceNote, { n: faultTolerance })} />
+    </>
+  );
+}
+
+const ALARM_CODES = [
+  "quorum_lost",
+  "member_unreachable",
+  "no_leader",
+  "disk_failing",
+  "store_failing",
+  "snapshot_failing",
+  "high_latency",
+  "bootstrap_blocked",
+  "cluster_conflict",
+  "secret_mismatch",
+  "member_rejected",
+  "learner_waiting",
+  "membership_change_failing",
+  "connection_limit",
+] as const;
+
+const OUTAGE_CODES = new Set(["quorum_lost", "no_leader", "disk_failing", "store_failing"]);
+
+function AlarmAlert({ alarm: { code, nodes, message } }: { alarm: Alarm }): JSX.Element {
+  const known = ALARM_CODES.find((it) => it === code);
+  return (
+    <Alert tone={OUTAGE_CODES.has(code) ? "bad" : "warn"}>
+      {known === undefined ? code : t(`alarm_${known}`, { nodes: formatList(nodes) })}
+      {message !== null && (
+        <details>
+          <summary>{t("alarmDetails")}</summary>
+          <p lang="en">{message}</p>
+        </details>
+      )}
+    </Alert>
+  );
+}
+
+/** Lists the alarms. `problems` is their English text, for a node of an older release that reports no codes. */
+export function Alarms({ problems }: { problems: readonly string[] }): JSX.Element {
+  const alarms = clusterStatus.value?.alarms;
+  if (alarms === undefined)
+    return (
+      <>
+        {problems.map((it) => (
+          <Alert key={it} tone="warn">
+            {it}
+          </Alert>
+        ))}
+      </>
+    );
+  return (
+    <>
+      {alarms.map((it) => (
+        <AlarmAlert key={`${it.code} ${it.message}`} alarm={it} />
+      ))}
+    </>
+  );
+}

@@ -1,0 +1,102 @@
+// Starts three nodes with sample data and takes a screenshot of every console page.
+//
+//   node tests/console/screenshots.mjs DIRECTORY [NAME-PATTERN] [light,dark,phone,phone-dark,zh]
+
+import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
+
+import { launch, open } from "./browser.mjs";
+import { seed, yaml } from "./seed.mjs";
+import { NAME, PASSWORD, start } from "./server.mjs";
+
+const DESKTOP = { width: 1360, height: 860 };
+const PHONE = { width: 390, height: 800 };
+const VARIANTS = {
+  light: { viewport: DESKTOP },
+  dark: { viewport: DESKTOP, colorScheme: "dark" },
+  phone: { viewport: PHONE, deviceScaleFactor: 2 },
+  "phone-dark": { viewport: PHONE, colorScheme: "dark" },
+  zh: { viewport: DESKTOP, locale: "zh-CN" },
+};
+const ORDERS = "config?ns=prod&group=DEFAULT_GROUP&id=orders.yaml";
+const LIST_PAGES =
+  "overview configs gray listeners changes services locks namespaces cluster backup access tokens audit help new";
+
+/** Edits the open configuration and opens the review dialog. */
+async function openReview(page) {
+  await page.locator(".cm-content").click();
+  await page.keyboard.press("Control+A");
+  await page.locator(".cm-content").evaluate(
+    (element, text) => {
+      const clipboardData = new DataTransfer();
+      clipboardData.setData("text/plain", text);
+      element.dispatchEvent(new ClipboardEvent("paste", { clipboardData, bubbles: true, cancelable: true }));
+    },
+    yaml("orders", { pool: 50, timeout: "5s" }),
+  );
+  await page.keyboard.press("Control+s");
+  await page.locator("dialog .cm-editor").first().waitFor();
+}
+
+/** The name, path and optional action of each screenshot. */
+const SHOTS = [
+  ...LIST_PAGES.split(" ").map((name) => [name, `${name}?ns=prod`]),
+  ["config", ORDERS],
+  ["config-history", `${ORDERS}&tab=history`],
+  ["config-gray", "config?ns=prod&group=DEFAULT_GROUP&id=payments.yaml"],
+  ["compare", "compare?ns=prod&with=staging"],
+  ["service", "service?ns=prod&group=DEFAULT_GROUP&name=orders"],
+  ["service-unhealthy", "service?ns=prod&group=DEFAULT_GROUP&name=legacy-billing"],
+  ["search", "search?ns=prod&q=orders"],
+  ["configs-empty", "configs"],
+  ["unknown-namespace", "configs?ns=prdo"],
+  ["review", ORDERS, openReview],
+];
+
+const [directory, pattern = "", variants = Object.keys(VARIANTS).join(",")] = process.argv.slice(2);
+if (directory === undefined) throw new Error("usage: screenshots.mjs DIRECTORY [NAME-PATTERN] [VARIANTS]");
+const isWanted = (name) => new RegExp(pattern).test(name);
+
+async function capture(browser, address, variant) {
+  const { page, close } = await open(browser, address, VARIANTS[variant]);
+  const pending = new Set();
+  let lastActivity = Date.now();
+  page.on("request", (request) => /\/v1\/(events|status)/.test(request.url()) || pending.add(request));
+  for (const event of ["requestfinished", "requestfailed"]) {
+    page.on(event, (request) => pending.delete(request) && (lastActivity = Date.now()));
+  }
+  const save = async (name) => {
+    lastActivity = Date.now();
+    const deadline = Date.now() + 10_000;
+    while ((pending.size > 0 || Date.now() - lastActivity < 500) && Date.now() < deadline)
+      await page.waitForTimeout(50);
+    await page.screenshot({ path: join(directory, `${name}-${variant}.png`) });
+  };
+  await page.goto("/console/");
+  await page.locator("[autocomplete=username]").fill(NAME);
+  if (isWanted("login")) await save("login");
+  await page.locator("[type=password]").fill(PASSWORD);
+  await page.keyboard.press("Enter");
+  await page.locator(".page").waitFor();
+  for (const [name, path, action] of SHOTS.filter(([it]) => isWanted(it))) {
+    await page.evaluate((url) => {
+      history.pushState(null, "", url);
+      dispatchEvent(new PopStateEvent("popstate"));
+    }, `/console/${path}`);
+    await action?.(page);
+    await save(name);
+  }
+  await close();
+}
+
+await mkdir(directory, { recursive: true });
+const [browser, server] = await Promise.all([launch(), start(3)]);
+let stopClients;
+try {
+  stopClients = await seed(server);
+  for (const variant of variants.split(",")) await capture(browser, server.address, variant);
+} finally {
+  stopClients?.();
+  await browser.close();
+  await server.stop();
+}

@@ -28,7 +28,7 @@ export async function begin(size = 1) {
 }
 
 export const editor = (page, name) => page.getByRole("textbox", { name: `Content of ${name}` });
-export const review = (page) => page.getByRole("dialog", { name: "What changes" });
+export const review = (page) => page.getByRole("dialog", { name: /^(Publish|Roll back|(Start|Edit|Promote) gray release) / });
 
 /** Replaces the editor's content by pasting. */
 export async function write(page, box, text) {

@@ -2,37 +2,55 @@
 
 import { signal } from "@preact/signals";
 
-import type { Config, ConfigKey, ConfigVersion } from "./api/configs.ts";
+import type { ConfigKey, ConfigVersion } from "./api/configs.ts";
 import { onSessionEvent } from "./session.ts";
 
-const FIELDS = ["content", "type", "description", "tags"] as const;
+const FIELDS = ["content", "type", "description", "tags", "application"] as const;
 
 export interface Draft extends ConfigVersion {
-  /** MD5 of the live content when editing began. Empty for a new config. */
-  base: string;
-  /** The fields that the user edited. If absent, all fields count as edited. */
-  changed?: (typeof FIELDS)[number][];
+  /** The version that the edits are based on. Absent for a new config, and in drafts saved by release 0.2. */
+  origin?: ConfigVersion | undefined;
+  /** Set once the draft has been edited after a merge that discarded another user's changes. */
+  isOverwriting?: boolean;
   /** Group and data ID of a config that does not exist yet. */
   to?: { group: string; id: string };
 }
 
-export function draftOf(live: Config): Draft {
-  const { content, type, description, tags, application, encryptedDataKey, others, md5 } = live;
-  return { content, type, description, tags, application, encryptedDataKey, others, base: md5 };
+export const EMPTY_VERSION: ConfigVersion = {
+  content: "",
+  type: "text",
+  description: "",
+  tags: "",
+  application: "",
+  encryptedDataKey: "",
+  others: { use: "", effect: "", schema: "" },
+};
+
+export function versionOf(source: ConfigVersion): ConfigVersion {
+  const { content, type, description, tags, application, encryptedDataKey, others } = source;
+  return { content, type, description, tags, application, encryptedDataKey, others };
 }
 
-/** Returns the draft with `changed` set to the fields that differ from the live config. */
-export const withChangedFields = (draft: Draft, live: Config | undefined): Draft => ({
-  ...draft,
-  changed: FIELDS.filter((name) => draft[name] !== live?.[name]),
-});
+export const draftOf = (live: ConfigVersion): Draft => ({ ...versionOf(live), origin: versionOf(live) });
 
-/** Applies the edited fields on top of the live config, so that another user's changes to other fields are kept. */
-export function rebaseDraft(live: Config | undefined, draft: Draft): Draft {
-  if (live === undefined || draft.changed === undefined) return draft;
-  const { base, changed } = draft;
-  return { ...draftOf(live), ...Object.fromEntries(changed.map((name) => [name, draft[name]])), base, changed };
+export const isSameVersion = (a: ConfigVersion | undefined, b: ConfigVersion | undefined): boolean =>
+  FIELDS.every((name) => a?.[name] === b?.[name]);
+
+/** Updates the fields that need no merge: those that the user did not edit, or set to the current value. */
+export function fastForward(draft: Draft, live: ConfigVersion | undefined): Draft {
+  const { origin } = draft;
+  if (live === undefined || origin === undefined) return draft;
+  const names = FIELDS.filter((name) => draft[name] === origin[name] || draft[name] === live[name]);
+  const current = {
+    ...Object.fromEntries(names.map((name) => [name, live[name]])),
+    ...(names.includes("content") && { encryptedDataKey: live.encryptedDataKey }),
+    others: live.others,
+  };
+  return { ...draft, ...current, origin: { ...origin, ...current } };
 }
+
+/** Returns the draft, or `undefined` if it has no edits. */
+export const ifEdited = (draft: Draft): Draft | undefined => (isSameVersion(draft, draft.origin) ? undefined : draft);
 
 const PREFIX = "quorate.draft.";
 /** Avoids saving a large content on every keystroke. */
@@ -82,6 +100,10 @@ addEventListener("beforeunload", (event) => {
 
 export const draftKey = (namespace: string, group: string, id: string): string =>
   [namespace, group, id].map(encodeURIComponent).join("/");
+
+export const configDraftKey = ({ namespace, group, id }: ConfigKey): string => draftKey(namespace, group, id);
+
+export const draftNamespace = (key: string): string => decodeURIComponent(key.split("/")[0] ?? "");
 
 /** Returns the config that a draft belongs to, or `undefined` for a new config without a data ID. */
 export function draftTarget(key: string, { to }: Draft): ConfigKey | undefined {

@@ -1,4 +1,4 @@
-// Config API: list, read, publish, delete, roll back, and list listeners.
+// Config API: list, read, publish, delete, roll back and check syntax.
 
 import { requestJson, requestData } from "./client.ts";
 
@@ -48,7 +48,7 @@ export const SORTS = ["name", "id", "time", "user"] as const;
 export interface Filter {
   /** If absent, all namespaces are searched. */
   namespace?: string | undefined;
-  /** Substring of the data ID or group. */
+  /** Substring of the data ID or group, or a pattern with `*`. */
   name?: string;
   tag?: string;
   type?: string;
@@ -101,7 +101,7 @@ interface WireConfig {
 
 const PATH = "/v3/console/cs/config";
 
-const nacosKeyParams = ({ namespace, group, id }: ConfigKey) => ({
+export const nacosKeyParams = ({ namespace, group, id }: ConfigKey) => ({
   namespaceId: namespace,
   groupName: group,
   dataId: id,
@@ -153,9 +153,13 @@ export async function findAllConfigs(filter: Filter, signal?: AbortSignal): Prom
   return all;
 }
 
-/** Reads a config with linearizable consistency. Returns `undefined` if it does not exist. */
-export async function getConfig(key: ConfigKey, signal?: AbortSignal): Promise<Config | undefined> {
-  const params = { ...nacosKeyParams(key), consistency: "linearizable" };
+/** Reads a config. Returns `undefined` if it does not exist. A `local` read needs no quorum, but can be stale. */
+export async function getConfig(
+  key: ConfigKey,
+  signal?: AbortSignal,
+  consistency: "linearizable" | "local" = "linearizable",
+): Promise<Config | undefined> {
+  const params = { ...nacosKeyParams(key), consistency };
   const wire = await requestData<WireConfig | null>("GET", PATH, { params, signal });
   if (wire === null) return undefined;
   return {
@@ -182,14 +186,14 @@ export type ConfigVersion = Pick<
   "content" | "type" | "description" | "tags" | "application" | "encryptedDataKey" | "others"
 >;
 
-const keyParams = ({ namespace, group, id }: ConfigKey) => ({ namespace, group, dataId: id });
+export const keyParams = ({ namespace, group, id }: ConfigKey) => ({ namespace, group, dataId: id });
 
 /**
- * A conditional write: publishes `wanted`, or deletes if it is `undefined`, provided the config still matches `live`.
+ * A conditional write: publishes `desired`, or deletes if it is `undefined`, provided the config still matches `live`.
  */
-export type ConfigWrite = { key: ConfigKey; live: { md5: string } | undefined; wanted: ConfigVersion | undefined };
+export type ConfigWrite = { key: ConfigKey; live: { md5: string } | undefined; desired: ConfigVersion | undefined };
 
-function toWireChange({ key, live, wanted: desired }: ConfigWrite): object {
+function toWireChange({ key, live, desired }: ConfigWrite): object {
   const precondition = live === undefined ? { only: "new" } : { expectedMd5: live.md5 };
   if (desired === undefined) return { remove: { ...keyParams(key), ...precondition } };
   const { content, type, description, tags, application, encryptedDataKey, others } = desired;
@@ -202,8 +206,8 @@ function toWireChange({ key, live, wanted: desired }: ConfigWrite): object {
  *
  * @throws {ApiError} a conflict (`isConflict`) if a precondition fails; `part` identifies the write
  */
-export async function applyChanges(parts: ConfigWrite[]): Promise<number> {
-  const json = { changes: parts.map(toWireChange) };
+export async function applyChanges(parts: ConfigWrite[], note = ""): Promise<number> {
+  const json = { changes: parts.map(toWireChange), note: note || undefined };
   return ((await requestJson("POST", "/quorate/v1/changes", { json })) as { revision: number }).revision;
 }
 
@@ -212,32 +216,9 @@ export async function applyChanges(parts: ConfigWrite[]): Promise<number> {
  *
  * @throws {ApiError} a conflict (`isConflict`) if a config has changed since
  */
-export async function rollBack(json: { revision: number } | { history: number }): Promise<void> {
+export async function rollBack(target: { revision: number } | { history: number }, note = ""): Promise<void> {
+  const json = { ...target, note: note || undefined };
   await requestJson("POST", "/quorate/v1/changes/rollback", { json });
-}
-
-export interface Listener {
-  address: string;
-  app: string;
-  protocol: string;
-  node: string;
-  isCurrent: boolean;
-}
-
-export interface Listeners {
-  /** `total` and `current` include listeners beyond those in `items`. */
-  total: number;
-  current: number;
-  /** Number of nodes that did not report their listeners. */
-  silentNodes: number;
-  items: Listener[];
-}
-
-/** Returns a config's listeners, outdated ones first. */
-export async function getListeners(key: ConfigKey, signal?: AbortSignal): Promise<Listeners> {
-  const found = await requestJson("GET", `${LIST}/clients`, { params: keyParams(key), signal });
-  const { clients, ...counts } = found as Omit<Listeners, "items"> & { clients: Listener[] };
-  return { ...counts, items: clients };
 }
 
 export interface SyntaxProblem {

@@ -4,8 +4,8 @@ import { requestJson, requestData, isNotFound } from "./client.ts";
 import type { ConfigKey, ConfigVersion } from "./configs.ts";
 
 export type Operation =
-  | "made"
-  | "changed"
+  | "created"
+  | "updated"
   | "deleted"
   /** A placeholder for the version that preceded the oldest retained record. */
   | "earlier";
@@ -22,6 +22,8 @@ export interface Change extends ConfigKey {
   cause: "" | "import" | "clone" | "rollback";
   /** Whether the change applies to a gray release. */
   isGray: boolean;
+  grayName: string | null;
+  note: string;
 }
 
 interface WireChange {
@@ -33,20 +35,25 @@ interface WireChange {
   grayName: string | null;
   revision: number;
   time: number;
-  user: string;
-  address: string;
-  cause: "publish" | Change["cause"];
+  /** Null, like the following fields, if the record is unreadable. */
+  user: string | null;
+  address: string | null;
+  cause: "publish" | Change["cause"] | null;
+  note: string | null;
 }
 
-const OPERATIONS = { create: "made", update: "changed", remove: "deleted" } as const;
+const OPERATIONS = { create: "created", update: "updated", remove: "deleted" } as const;
 
-const toChange = ({ id, dataId, grayName, cause, operation, ...same }: WireChange): Change => ({
+const toChange = ({ id, dataId, cause, operation, user, address, note, ...same }: WireChange): Change => ({
   ...same,
   number: id,
   id: dataId,
   operation: OPERATIONS[operation],
-  cause: cause === "publish" ? "" : cause,
-  isGray: grayName !== null,
+  cause: cause === "publish" ? "" : (cause ?? ""),
+  user: user ?? "",
+  address: address ?? "",
+  isGray: same.grayName !== null,
+  note: note ?? "",
 });
 
 /** A page of results and the cursor of the next page. */
@@ -59,20 +66,35 @@ export interface HistoryFilter {
   namespace?: string | undefined;
   group?: string | undefined;
   id?: string | undefined;
+  /** Substring of the data ID or group, or a pattern with `*`. */
+  name?: string | undefined;
   /** Restricts the results to deleted configs. */
   isRemoved?: boolean;
 }
 
 /** Returns a page of history entries, newest first. */
 export async function listHistory(
-  { namespace, group, id, isRemoved }: HistoryFilter,
+  { namespace, group, id, name, isRemoved }: HistoryFilter,
   after: string | undefined,
-  signal: AbortSignal,
+  signal?: AbortSignal,
 ): Promise<CursorPage<Change>> {
-  const params = { namespace, group, dataId: id, removed: isRemoved, limit: 50, after };
+  const params = { namespace, group, dataId: id, name, removed: isRemoved, limit: 50, after };
   const found = await requestJson("GET", "/quorate/v1/history", { params, signal });
   const { records, next } = found as { records: WireChange[]; next: string | null };
   return { items: records.map(toChange), next };
+}
+
+/** Returns the changes that were made atomically in one revision. */
+export async function listRevision(revision: number, signal: AbortSignal): Promise<Change[]> {
+  const all: Change[] = [];
+  let after: string | undefined;
+  do {
+    const found = await requestJson("GET", "/quorate/v1/history", { params: { revision, limit: 200, after }, signal });
+    const { records, next } = found as { records: WireChange[]; next: string | null };
+    all.push(...records.map(toChange));
+    after = next ?? undefined;
+  } while (after !== undefined);
+  return all;
 }
 
 type ExtInfo = Partial<Record<"type" | "c_desc" | "config_tags" | "c_use" | "effect" | "c_schema", string>>;

@@ -6,7 +6,8 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import type { EditorHandle } from "../editor/editor.ts";
 import { isNarrow } from "../preferences.ts";
 import { language, t } from "../i18n.ts";
-import { useSyntaxCheck } from "../editor/validate.ts";
+import type { SyntaxProblem } from "../api/configs.ts";
+import { Alert } from "./alert.tsx";
 
 type Editor = typeof import("../editor/editor.ts");
 
@@ -43,6 +44,26 @@ function ReloadPrompt(): JSX.Element {
   );
 }
 
+/** Waits briefly, because the editor can report the last keystrokes late. */
+export const waitForEditor = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 60));
+
+export function SyntaxAlert({
+  format,
+  problem,
+}: {
+  format: string;
+  problem: SyntaxProblem | undefined;
+}): JSX.Element | null {
+  if (problem === undefined) return null;
+  // The parser's explanation is not translated. The title already names the format.
+  const detail = problem.text.replace(/^invalid \w+: /, "");
+  return (
+    <Alert tone="bad" title={t("invalidSyntax", { format: format.toUpperCase(), n: problem.line })}>
+      {detail}
+    </Alert>
+  );
+}
+
 interface CodeEditorProps {
   text: string;
   /** Returns the current text, which can be newer than `text` if the user has typed since the last render. */
@@ -50,13 +71,13 @@ interface CodeEditorProps {
   /** 1-based line of the initial cursor position. */
   line?: number;
   format: string;
+  problem: SyntaxProblem | undefined;
   label: string;
   onChange?: ((text: string) => void) | undefined;
 }
 
 /** An editor that shows syntax errors below the content. */
-export function CodeEditor({ text, now, line = 1, format, label, onChange }: CodeEditorProps): JSX.Element {
-  const problem = useSyntaxCheck({ type: format, content: text });
+export function CodeEditor({ text, now, line = 1, format, problem, label, onChange }: CodeEditorProps): JSX.Element {
   const isChinese = language.value === "zh";
   const latestOnChange = useRef(onChange);
   latestOnChange.current = onChange;
@@ -86,11 +107,7 @@ export function CodeEditor({ text, now, line = 1, format, label, onChange }: Cod
   return (
     <>
       <div class="code" ref={host} />
-      {problem !== undefined && (
-        <p class="alert warn" role="status">
-          {t("mistake", { n: problem.line, why: problem.text })}
-        </p>
-      )}
+      <SyntaxAlert format={format} problem={problem} />
     </>
   );
 }
@@ -110,22 +127,24 @@ interface DiffViewProps {
 
 export function DiffView({ names, before, after, now, format, label, onChange }: DiffViewProps): JSX.Element {
   const isChinese = language.value === "zh";
+  const latestOnChange = useRef(onChange);
+  latestOnChange.current = onChange;
   const { host, isMissing } = useEditor(
     (editor, element) => {
+      const handleChange = (typed: string) => latestOnChange.current?.(typed);
       const shown = { before, after: now?.() ?? after, format, label, isChinese };
-      return editor.compare(element, { ...shown, isNarrow: isNarrow.value, onChange });
+      return editor.compare(element, { ...shown, isNarrow: isNarrow.value, onChange: onChange && handleChange });
     },
     [before, after, format, label, isNarrow.value, onChange === undefined],
   );
   if (isMissing) return <ReloadPrompt />;
   return (
-    <>
+    <div class="diff">
       <div class="diff-labels" aria-hidden="true">
-        {names.map((name) => (
-          <span key={name}>{name}</span>
-        ))}
+        <span>{names[0]}</span>
+        <span>{names[1]}</span>
       </div>
       <div class="code" ref={host} />
-    </>
+    </div>
   );
 }

@@ -75,18 +75,18 @@ class LineEndings {
     this.kind = detectLineEndings(text);
   }
 
-  private asLetters(): Extension {
+  private separatorExtension(): Extension {
     return this.kind === "mixed" ? EditorState.lineSeparator.of("\n") : [];
   }
 
   setup(): Extension {
-    return this.separator.of(this.asLetters());
+    return this.separator.of(this.separatorExtension());
   }
 
   /** Switches to the line ending style of a new text. */
   change(view: EditorView, text: string): void {
     this.kind = detectLineEndings(text);
-    view.dispatch({ effects: this.separator.reconfigure(this.asLetters()) });
+    view.dispatch({ effects: this.separator.reconfigure(this.separatorExtension()) });
   }
 
   contentOf({ doc }: EditorState): string {
@@ -113,7 +113,7 @@ const errorLineField = StateField.define<DecorationSet>({
   },
   provide: (field) => EditorView.decorations.from(field),
 });
-const ERROR_LINE = Decoration.line({ class: "cm-wrong" });
+const ERROR_LINE = Decoration.line({ class: "cm-error-line" });
 
 function setup(
   ends: LineEndings,
@@ -212,7 +212,7 @@ const revertButton = (isChinese: boolean) => (what: "accept" | "reject", act: (e
   if (what === "accept") return document.createElement("span");
   const button = document.createElement("button");
   button.type = "button";
-  button.textContent = isChinese ? "还原" : "Take back";
+  button.textContent = isChinese ? "还原" : "Revert";
   button.addEventListener("mousedown", act);
   return button;
 };
@@ -227,11 +227,13 @@ export function compare(host: HTMLElement, options: DiffOptions): EditorHandle {
   const { before, after, onChange } = options;
   const ends = new LineEndings(after);
   const extensions = setup(ends, options, format, onChange);
+  // Identical contents would collapse completely.
+  const collapsed = before === after ? {} : { collapseUnchanged: COLLAPSED };
   if (options.isNarrow) {
     const unified = unifiedMergeView({
       original: Text.of(before.split(detectLineEndings(before) === "mixed" ? "\n" : /\r?\n/)),
       mergeControls: onChange === undefined ? false : revertButton(options.isChinese),
-      collapseUnchanged: COLLAPSED,
+      ...collapsed,
       diffConfig: DIFF_CONFIG,
     });
     const state = EditorState.create({ doc: after, extensions: [...extensions, unified] });
@@ -244,7 +246,7 @@ export function compare(host: HTMLElement, options: DiffOptions): EditorHandle {
     parent: root,
     root,
     ...(onChange === undefined ? {} : { revertControls: "a-to-b" as const }),
-    collapseUnchanged: COLLAPSED,
+    ...collapsed,
     diffConfig: DIFF_CONFIG,
   });
   return createHandle(container, merge.b, ends, format, () => merge.destroy());

@@ -25,7 +25,7 @@ const theme = EditorView.theme({
   ".cm-cursor": { borderLeftColor: "var(--text)" },
   ".cm-gutters": { backgroundColor: "var(--surface)", color: "var(--muted)", border: "none" },
   ".cm-activeLine, .cm-activeLineGutter": { backgroundColor: "var(--hover)" },
-  ".cm-line.cm-wrong": { backgroundColor: "var(--removed)", boxShadow: "inset 2px 0 var(--bad)" },
+  ".cm-line.cm-error-line": { backgroundColor: "var(--removed)", boxShadow: "inset 2px 0 var(--bad)" },
   ".cm-foldGutter": { width: "14px" },
   "&.cm-focused > .cm-scroller > .cm-selectionLayer .cm-selectionBackground, .cm-selectionBackground": {
     backgroundColor: "var(--selected) !important",

@@ -1,27 +1,32 @@
 // Server-side syntax check of the content being edited.
 
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 
 import { type SyntaxProblem, checkSyntax } from "../api/configs.ts";
 
 /** Avoids reporting errors while the user is typing. */
 const DEBOUNCE_MS = 400;
-/** Longer content is not sent to the server until it is published. */
+/** Longer content is not sent to the server until it is reviewed. */
 const MAX_CHECKED_LENGTH = 256 * 1024;
 /** Formats that accept any content. */
 const UNCHECKED_TYPES = new Set(["text", "html"]);
 
-export function useSyntaxCheck({ type, content }: { type: string; content: string }): SyntaxProblem | undefined {
+export function useSyntaxCheck(
+  { type, content }: { type: string; content: string },
+  maxLength = MAX_CHECKED_LENGTH,
+): SyntaxProblem | undefined {
   const [problem, setProblem] = useState<SyntaxProblem | undefined>(undefined);
+  const isFirstCheck = useRef(true);
   useEffect(() => {
     const controller = new AbortController();
     const check = () => {
       // A failed check is ignored, so that it never blocks editing.
-      const isUnchecked = UNCHECKED_TYPES.has(type) || content.length > MAX_CHECKED_LENGTH;
+      const isUnchecked = UNCHECKED_TYPES.has(type) || content.length > maxLength;
       const found = isUnchecked ? Promise.resolve(undefined) : checkSyntax(type, content, controller.signal);
       found.then(setProblem, () => undefined);
     };
-    const timer = setTimeout(check, DEBOUNCE_MS);
+    const timer = setTimeout(check, isFirstCheck.current ? 0 : DEBOUNCE_MS);
+    isFirstCheck.current = false;
     return () => {
       clearTimeout(timer);
       controller.abort();

@@ -44,7 +44,8 @@ function mergeTags(base: string, mine: string, theirs: string): string {
 
 /** Merges by line, unless the base is unknown or the content is encrypted. */
 function mergeContent(base: ConfigVersion | undefined, mine: ConfigVersion, theirs: ConfigVersion) {
-  const isTrivial = mine.content === theirs.content || base?.content === mine.content || base?.content === theirs.content;
+  const isTrivial =
+    mine.content === theirs.content || base?.content === mine.content || base?.content === theirs.content;
   const isEncrypted = mine.encryptedDataKey !== "" || theirs.encryptedDataKey !== "";
   if (!isTrivial && (base === undefined || isEncrypted)) return undefined;
   return mergeText(base?.content ?? "", mine.content, theirs.content);

@@ -1,198 +1,229 @@
-// Lists the user's drafts and publishes them atomically.
+// Merges all drafts with their current versions and publishes them atomically.
 
 import type { JSX } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useMemo, useRef, useState } from "preact/hooks";
 
-import { isConflict, errorMessage, ApiError } from "../../api/client.ts";
-import { applyChanges, type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
-import { type Draft, drafts, rebaseDraft, draftTarget, setDraft } from "../../drafts.ts";
-import { useQuery } from "../../hooks/query.ts";
-import { DiffView } from "../../components/code.tsx";
+import { ApiError, errorMessage, isConflict } from "../../api/client.ts";
+import { applyChanges, checkSyntax, type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
+import { Alert } from "../../components/alert.tsx";
+import { Badge } from "../../components/badge.tsx";
+import { SyntaxAlert } from "../../components/code.tsx";
 import { Dialog } from "../../components/dialog.tsx";
+import { configFacts, Facts } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { href } from "../../router.ts";
-import { t } from "../../i18n.ts";
-import { MetadataDiff } from "./metadata_diff.tsx";
-import { getAffectedListeners, AffectedClients } from "./clients.tsx";
-import { DiscardDialog } from "./discard.tsx";
-import { showUndoToast } from "./bulk_actions.tsx";
+import { NamespaceLabel, namespaceName } from "../../components/namespace.tsx";
+import { type Draft, drafts, draftTarget, isSameVersion, setDraft } from "../../drafts.ts";
+import { useQuery } from "../../hooks/query.ts";
+import { formatList, t } from "../../i18n.ts";
+import type { Choice } from "../../merge/text.ts";
+import { type Choices, isOverwriting, mergeVersions, type VersionMerge } from "../../merge/version.ts";
+import { hasQuorum } from "../../status.ts";
+import { MergeSummary } from "./conflicts.tsx";
+import { getAudience, recipients } from "./delivery.ts";
+import { Recipients } from "./listener_table.tsx";
+import { VersionDiff } from "./metadata_diff.tsx";
+import { isValidNote, NoteField } from "./note_field.tsx";
+import { showUndoToast } from "./undo.tsx";
 
 interface PendingDraft {
-  draft: string;
+  name: string;
   key: ConfigKey;
+  draft: Draft;
   live: Config | undefined;
-  wanted: Draft;
+  merge: VersionMerge;
 }
 
-/** Returns the drafts that have a data ID, each rebased on its live config. */
-async function loadPendingDrafts(signal: AbortSignal): Promise<PendingDraft[]> {
-  const found = Object.entries(drafts.peek()).map(async ([draft, desired]) => {
-    const key = draftTarget(draft, desired);
-    if (key === undefined) return [];
+interface Batch {
+  pending: PendingDraft[];
+  /** Drafts of new configs whose names are taken. They are never applied to the existing config. */
+  rejected: ConfigKey[];
+}
+
+async function loadBatch(signal?: AbortSignal): Promise<Batch> {
+  const batch: Batch = { pending: [], rejected: [] };
+  for (const [name, draft] of Object.entries(drafts.peek())) {
+    const key = draftTarget(name, draft);
+    if (key === undefined) continue;
     const live = await getConfig(key, signal);
-    return [{ draft, key, live, wanted: rebaseDraft(live, desired) }];
-  });
-  return (await Promise.all(found)).flat();
+    if (draft.to !== undefined && live !== undefined) batch.rejected.push(key);
+    else batch.pending.push({ name, key, draft, live, merge: mergeVersions(draft.origin, draft, live) });
+  }
+  return batch;
 }
 
-/** Returns whether the content was changed or deleted since editing began. */
-const hasConflict = ({ live, wanted: desired }: PendingDraft): boolean => desired.base !== (live?.md5 ?? "");
+const isRecreating = ({ draft, live }: PendingDraft): boolean => live === undefined && draft.to === undefined;
+/** Identifies a draft together with the version that it was merged with. */
+const reviewId = ({ name, live }: PendingDraft): string => `${name} ${live?.md5} ${live?.modified}`;
 
-function AffectedClientsBar({ configKey }: { configKey: ConfigKey }): JSX.Element {
-  const listenersQuery = useQuery((signal) => getAffectedListeners(configKey, signal), []);
+function Marks({ item, isInvalid }: { item: PendingDraft; isInvalid: boolean }): JSX.Element {
+  const { draft, live, merge } = item;
+  const hasConflict = merge.conflicts.length > 0 || draft.isOverwriting === true;
   return (
-    <div class="bar muted">
-      {listenersQuery.data === undefined ? "\u00a0" : <AffectedClients listeners={listenersQuery.data} />}
-    </div>
+    <>
+      {draft.to !== undefined && <Badge tone="good">{t("plan_new")}</Badge>}
+      {isRecreating(item) && <Badge tone="warn">{t("operation_deleted")}</Badge>}
+      {hasConflict && <Badge tone="warn">{t("conflictBadge")}</Badge>}
+      {!hasConflict && live && !isSameVersion(draft.origin, live) && <Badge tone="info">{t("mergedBadge")}</Badge>}
+      {isInvalid && <Badge tone="bad">{t("invalidBadge")}</Badge>}
+    </>
   );
 }
 
-function BatchReview({
-  all,
-  onOutdated,
-  onClose,
-}: {
-  all: PendingDraft[];
-  onOutdated: () => void;
-  onClose: () => void;
-}): JSX.Element {
-  const [shown, setShown] = useState(0);
+function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }): JSX.Element {
+  const [{ pending, rejected }, setBatch] = useState(initial);
+  const [selected, setSelected] = useState("");
+  const [choices, setChoices] = useState<Record<string, Choices>>({});
+  const [note, setNote] = useState("");
   const [error, setError] = useState("");
   const [isBusy, setBusy] = useState(false);
-  const open = all[shown];
-  const seen = useRef(new Set<string>());
-  const nameOf = ({ draft, live }: PendingDraft): string => `${draft} ${live?.md5}`;
-  useEffect(() => {
-    if (open !== undefined) seen.current.add(nameOf(open));
-  }, [open]);
-  const publish = async () => {
-    // The user must view each conflicting config before overwriting it.
-    const unseen = all.findIndex((it) => hasConflict(it) && !seen.current.has(nameOf(it)));
-    if (unseen >= 0) {
-      setShown(unseen);
-      setError(t("oneChanged", { name: all[unseen]?.key.id ?? "" }));
-      return;
+  const index = Math.max(
+    0,
+    pending.findIndex((it) => it.name === selected),
+  );
+  const open = pending[index];
+  const viewed = useRef(new Set<string>());
+  if (open !== undefined) viewed.current.add(reviewId(open));
+  const choicesOf = (item: PendingDraft) => choices[item.name] ?? {};
+  const choose =
+    ({ name }: PendingDraft) =>
+    (id: string, choice: Choice) =>
+      setChoices({ ...choices, [name]: { ...choices[name], [id]: choice } });
+  const versions = useMemo(() => pending.map((it) => it.merge.resolve(choicesOf(it))), [pending, choices]);
+  const problems = useQuery(
+    (signal) => Promise.all(versions.map((it) => checkSyntax(it.type, it.content, signal))),
+    [versions],
+  ).data;
+  const audience = useQuery(async (signal) => open && getAudience(open.key, signal), [open?.name]).data;
+  const overwrites = (it: PendingDraft) =>
+    it.live !== undefined && (it.draft.isOverwriting === true || isOverwriting(it.merge, choicesOf(it)));
+
+  const refuse = (item: PendingDraft | undefined, reason: "changedDuringReview" | "reviewBeforeOverwrite") => {
+    setSelected(item?.name ?? "");
+    setError(t(reason, { name: item?.key.id ?? "" }));
+  };
+  const submit = async () => {
+    const unseen = pending.find((it) => (overwrites(it) || isRecreating(it)) && !viewed.current.has(reviewId(it)));
+    if (unseen !== undefined) return refuse(unseen, "reviewBeforeOverwrite");
+    // The server's precondition covers only the content, so compare the metadata here.
+    const current = await Promise.all(pending.map((it) => getConfig(it.key)));
+    const changed = pending.find((it, at) => !isSameVersion(it.live, current[at]));
+    if (changed !== undefined) {
+      setBatch(await loadBatch());
+      return refuse(changed, "changedDuringReview");
     }
+    const writes = pending.map(({ key, live, draft }, at) => {
+      const version = versions[at] ?? draft;
+      return { key, live, desired: { ...version, others: (current[at] ?? version).others } };
+    });
+    const revision = await applyChanges(writes, note);
+    for (const { name } of pending) setDraft(name, undefined);
+    showUndoToast(t(pending.length === 1 ? "publishedOne" : "publishedMany", batchNames(pending)), revision);
+    onClose();
+  };
+  const fail = async (cause: unknown) => {
+    const item = cause instanceof ApiError ? pending[cause.part - 1] : undefined;
+    if (item !== undefined) setSelected(item.name);
+    if (!isConflict(cause)) return setError(errorMessage(cause));
+    await loadBatch().then(setBatch, () => undefined);
+    refuse(item, "changedDuringReview");
+  };
+  const start = () => {
     setBusy(true);
     setError("");
-    try {
-      // Read again, so that fields that the user did not edit keep their latest values.
-      const latest = all.map(async (it) => ({ ...it, wanted: rebaseDraft(await getConfig(it.key), it.wanted) }));
-      const revision = await applyChanges(await Promise.all(latest));
-      for (const { draft } of all) setDraft(draft, undefined);
-      showUndoToast(t("publishedMany", { n: all.length }), revision);
-      onClose();
-    } catch (cause) {
-      const part = cause instanceof ApiError ? cause.part : 0;
-      if (part > 0) setShown(part - 1);
-      setError(isConflict(cause) ? t("oneChanged", { name: all[part - 1]?.key.id ?? "" }) : errorMessage(cause));
-      if (isConflict(cause)) onOutdated();
-      setBusy(false);
-    }
+    void submit()
+      .catch(fail)
+      .finally(() => setBusy(false));
   };
+
+  const isInvalid = problems?.some((it) => it !== undefined) === true;
+  const usual = pending.length > 1 ? t("publishAll", { n: pending.length }) : t("publish");
   return (
     <>
-      <div class="history">
-        <ol>
-          {all.map((it, index) => (
-            <li key={it.draft}>
-              <button type="button" aria-pressed={index === shown} onClick={() => setShown(index)}>
-                <b>{it.key.id}</b>
-                {hasConflict(it) && <span class="badge info">{t("changedSince")}</span>}
-                <span class="muted">
-                  {it.key.namespace} · {it.key.group}
-                </span>
-              </button>
-            </li>
-          ))}
-        </ol>
+      <div class="body review">
+        {rejected.map((key) => (
+          <Alert key={JSON.stringify(key)} tone="warn">
+            {t("newDraftExcluded", { name: key.id, namespace: namespaceName(key.namespace) })}
+          </Alert>
+        ))}
         {open !== undefined && (
-          <div class="version" key={open.draft}>
-            <AffectedClientsBar configKey={open.key} />
-            <MetadataDiff before={open.live} after={open.wanted} />
-            <DiffView
-              names={[t("live"), t("yours")]}
-              before={open.live?.content ?? ""}
-              after={open.wanted.content}
-              format={open.wanted.type}
-              label={t("editorLabel", { name: open.key.id })}
-            />
+          <div class="history batch">
+            <ol>
+              {pending.map((it, at) => (
+                <li key={it.name}>
+                  <button type="button" aria-pressed={it === open} onClick={() => setSelected(it.name)}>
+                    <span class="inline">
+                      <strong class="mono">{it.key.id}</strong>
+                      <Marks item={it} isInvalid={problems?.[at] !== undefined} />
+                    </span>
+                    <span class="muted">
+                      <NamespaceLabel id={it.key.namespace} /> · {it.key.group}
+                    </span>
+                  </button>
+                </li>
+              ))}
+            </ol>
+            <div class="version" key={open.name}>
+              <Facts facts={configFacts(open.key)} isInline />
+              <MergeSummary
+                draft={open.draft}
+                live={open.live}
+                merge={open.merge}
+                choices={choicesOf(open)}
+                onChoose={choose(open)}
+              />
+              <VersionDiff
+                id={open.key.id}
+                names={[t("currentVersion"), t("versionToPublish")]}
+                before={open.live}
+                after={versions[index]}
+              />
+              <SyntaxAlert format={versions[index]?.type ?? ""} problem={problems?.[index]} />
+              <Recipients listeners={audience && recipients(audience, undefined)} />
+            </div>
           </div>
         )}
+        {open !== undefined && <NoteField note={note} onInput={setNote} />}
       </div>
       {error !== "" && (
-        <p class="error" role="alert">
-          {error}
-        </p>
+        <div class="review-error">
+          <Alert tone="bad">{error}</Alert>
+        </div>
       )}
       <footer>
-        <span class="muted">{t("allOrNone")}</span>
+        <p class="recipients muted">{pending.length > 1 && t("batchIsAtomic")}</p>
         <button type="button" class="button" onClick={onClose}>
           {t("cancel")}
         </button>
-        <button type="button" class="button primary" disabled={isBusy || all.length === 0} onClick={publish}>
-          {all.length === 1 ? t("publish") : t("publishMany", { n: all.length })}
+        <button
+          type="button"
+          class={pending.some(overwrites) || isInvalid ? "button danger" : "button primary"}
+          disabled={isBusy || pending.length === 0 || !isValidNote(note) || !hasQuorum.value}
+          // The second click of a double click could confirm a merge that the user has not seen.
+          onClick={(event) => event.detail <= 1 && start()}
+        >
+          {pending.some(overwrites) ? t("overwrite") : isInvalid ? t("publishAnyway") : usual}
         </button>
       </footer>
     </>
   );
 }
 
-function Review({ onClose }: { onClose: () => void }): JSX.Element {
-  const query = useQuery(loadPendingDrafts, []);
-  return (
-    <Dialog title={t("whatChanges")} isWide onClose={onClose}>
-      <LoadState query={query}>
-        {(all) => <BatchReview all={all} onOutdated={query.refetch} onClose={onClose} />}
-      </LoadState>
-    </Dialog>
-  );
+/** Returns the placeholders of the messages about a batch. */
+function batchNames(items: { key: ConfigKey }[]): Record<string, string | number> {
+  const namespaces = new Set(items.map(({ key }) => namespaceName(key.namespace)));
+  return { n: items.length, name: items[0]?.key.id ?? "", namespace: formatList(namespaces) };
 }
 
-export function Drafts(): JSX.Element | null {
-  const [isOpen, setOpen] = useState(false);
-  const [dropped, setDropped] = useState("");
-  const all = Object.entries(drafts.value);
-  if (all.length === 0) return null;
-  const named = all.filter(([draft, content]) => draftTarget(draft, content) !== undefined).length;
-  const row = ([draft, content]: [string, Draft]) => {
-    const key = draftTarget(draft, content);
-    const [ns, , name] = draft.split("/").map(decodeURIComponent);
-    const params = { ns, group: key?.group, id: key?.id };
-    return (
-      <tr key={draft}>
-        <td class="grow">
-          <a
-            class="mono"
-            href={content.to === undefined ? href("config", params) : href("new", { ...params, draft: name })}
-          >
-            {key?.id ?? t("newConfiguration")}
-          </a>{" "}
-          <span class="muted">{key === undefined ? ns : `${ns} · ${key.group}`}</span>
-        </td>
-        <td class="actions">
-          <button type="button" class="quiet" onClick={() => setDropped(draft)}>
-            {t("discard")}
-          </button>
-        </td>
-      </tr>
-    );
-  };
+export function BatchDialog({ onClose }: { onClose: () => void }): JSX.Element {
+  const query = useQuery(loadBatch, []);
+  const pending = query.data?.pending ?? [];
+  const title =
+    pending.length === 0
+      ? t("publishDraftsTitle")
+      : t(pending.length === 1 ? "publishTitle" : "publishManyTitle", batchNames(pending));
   return (
-    <>
-      <header>
-        <h1>{t("drafts")}</h1>
-        {named > 0 && (
-          <button type="button" class="button primary" onClick={() => setOpen(true)}>
-            {named === 1 ? t("review") : t("reviewMany", { n: named })}
-          </button>
-        )}
-      </header>
-      <table class="drafts">
-        <tbody>{all.map(row)}</tbody>
-      </table>
-      {isOpen && <Review onClose={() => setOpen(false)} />}
-      {dropped !== "" && <DiscardDialog onDone={() => setDraft(dropped, undefined)} onClose={() => setDropped("")} />}
-    </>
+    <Dialog title={title} size="large" onClose={onClose}>
+      <LoadState query={query}>{(batch) => <BatchForm initial={batch} onClose={onClose} />}</LoadState>
+    </Dialog>
   );
 }

@@ -1,121 +1,100 @@
-// The Changes page: the user's drafts, and recent config changes with undo.
+// The Changes page: the user's drafts, and recent config changes that can be undone.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { isConflict } from "../../api/client.ts";
-import { getConfig, rollBack } from "../../api/configs.ts";
-import { type Change, listHistory, getHistoryRecord } from "../../api/history.ts";
-import { useQuery, usePagedQuery, useServerEvents } from "../../hooks/query.ts";
-import { DiffView } from "../../components/code.tsx";
-import { FormDialog } from "../../components/dialog.tsx";
-import { EmptyState } from "../../components/states.tsx";
+import { type Change, listHistory } from "../../api/history.ts";
 import { Filters } from "../../components/filters.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { showToast } from "../../components/toast.tsx";
-import { hue } from "../../components/namespace.tsx";
-import { author } from "../../display_name.ts";
-import { queryParam, href, namespace, updateQuery } from "../../router.ts";
-import { formatDay, t, formatTime } from "../../i18n.ts";
-import { MetadataDiff } from "./metadata_diff.tsx";
-import { Drafts } from "./batch_publish.tsx";
+import { NamespaceLabel, namespaceName } from "../../components/namespace.tsx";
+import { Card, Page } from "../../components/page.tsx";
+import { RowActions } from "../../components/row_actions.tsx";
+import { EmptyState } from "../../components/states.tsx";
+import { displayName } from "../../display_name.ts";
+import { usePagedQuery, useServerEvents } from "../../hooks/query.ts";
+import { formatDateTime, formatDay, formatTime, t } from "../../i18n.ts";
+import { can } from "../../permissions.ts";
+import { namespace, queryParam, updateQuery } from "../../router.ts";
+import { hasQuorum } from "../../status.ts";
+import { Drafts } from "./draft_list.tsx";
+import { OperationBadges } from "./history.tsx";
+import { configHref } from "./links.ts";
+import { QueryCheckbox } from "./query_checkbox.tsx";
+import { UndoDialog, undoLabel } from "./undo.tsx";
 
-/** Returns the live version and the version that undoing the change would restore. */
-async function loadUndoPreview(entry: Change, signal: AbortSignal) {
-  const [live, previous] = await Promise.all([
-    getConfig(entry, signal),
-    entry.operation === "made" ? undefined : getHistoryRecord(entry, entry.number, signal),
-  ]);
-  return { before: live, after: previous };
-}
+const COLUMNS = ["changeTime", "dataId", "namespace", "changeOperation", "changeRevision", "changeAuthor"] as const;
 
-interface UndoProps {
-  entry: Change;
-  /** Number of other configs changed in the same revision. */
-  others: number;
-  onClose: () => void;
-}
-
-function Undo({ entry, others, onClose }: UndoProps): JSX.Element {
-  const [undoAll, setUndoAll] = useState(false);
-  const act = async () => {
-    try {
-      await rollBack(undoAll ? { revision: entry.revision } : { history: entry.number });
-      showToast(t("undone"));
-    } catch (cause) {
-      throw isConflict(cause) ? new Error(t("writtenSince"), { cause }) : cause;
-    }
+function Row({ change, onUndo }: { change: Change; onUndo: () => void }): JSX.Element {
+  const undo = {
+    label: undoLabel(change),
+    onSelect: onUndo,
+    isDanger: change.operation === "created",
+    isHidden: change.isGray || !can("w", { namespace: change.namespace, kind: "configs" }),
+    deniedReason: hasQuorum.value ? undefined : t("needsQuorum"),
   };
-  const query = useQuery((signal) => loadUndoPreview(entry, signal), []);
-  return (
-    <FormDialog title={t("undoQuestion", { name: entry.id })} isWide action={t("undo")} onDone={act} onClose={onClose}>
-      <LoadState query={query}>
-        {({ before, after }) => (
-          <>
-            <MetadataDiff before={before} after={after} />
-            <DiffView
-              names={[t("live"), t("afterUndo")]}
-              before={before?.content ?? ""}
-              after={after?.content ?? ""}
-              format={(before ?? after)?.type ?? "text"}
-              label={t("editorLabel", { name: entry.id })}
-            />
-          </>
-        )}
-      </LoadState>
-      {others > 0 && (
-        <label class="check">
-          <input type="checkbox" checked={undoAll} onChange={() => setUndoAll(!undoAll)} />
-          {t("undoOthers")}
-        </label>
-      )}
-    </FormDialog>
-  );
-}
-
-function Line({ entry, onUndo }: { entry: Change; onUndo: () => void }): JSX.Element {
-  const { namespace: ns, group, id, number } = entry;
   return (
     <tr>
-      <td class="muted">{formatTime(entry.time)}</td>
+      <td class="muted nowrap" title={formatDateTime(change.time)}>
+        {formatTime(change.time)}
+      </td>
       <td class="grow">
-        <a
-          class="name-link"
-          href={href("config", { ns, group, id, tab: "history", v: String(number) })}
-          style={{ "--hue": hue(ns) }}
-        >
-          <span class="swatch" title={ns} />
-          <span class="mono">{id}</span>
-        </a>
-        <span class="muted"> {group}</span>
+        <a class="link mono" href={configHref(change, { tab: "history", v: String(change.number) })}>
+          {change.id}
+        </a>{" "}
+        <span class="muted">{change.group}</span>
+        {change.note !== "" && <div class="change-note">{change.note}</div>}
       </td>
       <td>
-        {t(entry.operation)}
-        {entry.isGray && <span class="badge info">{t("gray")}</span>}
-        {entry.cause !== "" && <span class="badge info">{t(`by_${entry.cause}`)}</span>}
+        <NamespaceLabel id={change.namespace} />
       </td>
-      <td title={entry.user}>{author(entry)}</td>
+      <td>
+        <OperationBadges change={change} />
+      </td>
+      <td class="mono muted" data-label={t("changeRevision")}>
+        {change.revision}
+      </td>
+      <td title={change.user}>
+        {displayName(change.user)} <span class="mono muted">{change.address}</span>
+      </td>
       <td class="actions">
-        {!entry.isGray && (
-          <button type="button" class="quiet" onClick={onUndo}>
-            {t("undo")}
-          </button>
-        )}
+        <RowActions name={change.id} actions={[undo]} />
       </td>
     </tr>
   );
 }
 
-const containsPattern = (text: string): string | undefined => (text === "" ? undefined : `*${text}*`);
+function Days({ changes, onUndo }: { changes: Change[]; onUndo: (change: Change) => void }): JSX.Element {
+  const day = ([name, ofDay]: [string, Change[]]) => (
+    <Card key={name} title={name} isFlush>
+      <table class="change-table">
+        <thead>
+          <tr>
+            {COLUMNS.map((it) => (
+              <th key={it}>{t(it)}</th>
+            ))}
+            <th>
+              <span class="sr-only">{t("actions")}</span>
+            </th>
+          </tr>
+        </thead>
+        <tbody>
+          {ofDay.map((it) => (
+            <Row key={it.number} change={it} onUndo={() => onUndo(it)} />
+          ))}
+        </tbody>
+      </table>
+    </Card>
+  );
+  return <>{[...Map.groupBy(changes, (it) => formatDay(it.time))].map(day)}</>;
+}
 
 export function ChangesPage(): JSX.Element {
   const [undone, setUndone] = useState<Change | undefined>(undefined);
   const isEverywhere = queryParam("all") !== "";
-  const isRemoved = queryParam("removed") !== "";
   const filter = {
     namespace: isEverywhere ? undefined : namespace.value,
-    id: containsPattern(queryParam("q")),
-    isRemoved,
+    name: queryParam("q") || undefined,
+    isRemoved: queryParam("removed") !== "",
   };
   const list = usePagedQuery(
     (after, signal) => listHistory(filter, after, signal),
@@ -123,48 +102,39 @@ export function ChangesPage(): JSX.Element {
     [JSON.stringify(filter)],
   );
   useServerEvents(list.refetch, ({ configs, again }) => configs.length > 0 || again.includes("configs"));
-  const others = list.data?.filter((it) => it.revision === undone?.revision && it !== undone).length ?? 0;
-  const toggle = (name: string, isOn: boolean, text: string) => (
-    <label class="check">
-      <input type="checkbox" checked={isOn} onChange={() => updateQuery({ [name]: isOn ? "" : "1" })} />
-      {text}
-    </label>
+  const revision = undone?.revision ?? Number(queryParam("undo"));
+  const closeUndo = () => {
+    setUndone(undefined);
+    updateQuery({ undo: "" });
+  };
+  const isFiltered = filter.name !== undefined || filter.isRemoved;
+  const title = isEverywhere ? t("noChanges") : t("noChangesIn", { namespace: namespaceName(namespace.value) });
+  const empty = (
+    <EmptyState title={isFiltered ? undefined : title} text={t(isFiltered ? "nothingFound" : "noChangesText")}>
+      {!isEverywhere && (
+        <button type="button" class="button" onClick={() => updateQuery({ all: "1" })}>
+          {t("showAllNamespaces")}
+        </button>
+      )}
+    </EmptyState>
   );
   return (
-    <section class="sheet changes">
+    <Page title={t("navChanges")} description={t("changesDescription")}>
       <Drafts />
-      <header>
-        <h1>{t("changes")}</h1>
-      </header>
-      <div class="bar">
-        <Filters fields={[{ name: "q", label: t("dataId") }]} />
-        {toggle("all", isEverywhere, t("allNamespaces"))}
-        {toggle("removed", isRemoved, t("onlyRemoved"))}
+      <div class="toolbar">
+        <Filters fields={[{ name: "q", label: t("configNameFilter") }]} />
+        <QueryCheckbox name="all" label={t("allNamespaces")} />
+        <QueryCheckbox name="removed" label={t("deletedOnly")} />
       </div>
       <LoadState query={list}>
-        {(all) => {
-          if (all.length === 0) return <EmptyState text={t("noHistory")} />;
-          const days = Map.groupBy(all, (it) => formatDay(it.time));
-          return [...days].map(([name, ofDay]) => (
-            <div key={name} class="day">
-              <h2>{name}</h2>
-              <table>
-                <tbody>
-                  {ofDay.map((it) => (
-                    <Line key={it.number} entry={it} onUndo={() => setUndone(it)} />
-                  ))}
-                </tbody>
-              </table>
-            </div>
-          ));
-        }}
+        {(all) => (all.length === 0 ? empty : <Days changes={all} onUndo={setUndone} />)}
       </LoadState>
       {list.more !== undefined && (
         <button type="button" class="button" disabled={list.isLoading} onClick={list.more}>
-          {t("older")}
+          {t("loadOlder")}
         </button>
       )}
-      {undone !== undefined && <Undo entry={undone} others={others} onClose={() => setUndone(undefined)} />}
-    </section>
+      {revision > 0 && <UndoDialog revision={revision} change={undone} onClose={closeUndo} />}
+    </Page>
   );
 }

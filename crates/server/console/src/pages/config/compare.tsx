@@ -1,153 +1,222 @@
-// Compares the configs of two namespaces and copies them from one to the other.
+// Compares the configs of two namespaces and clones them from one to the other.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { isConflict } from "../../api/client.ts";
-import { applyChanges, findAllConfigs, MAX_PAGE_SIZE, getConfig, type ConfigSummary } from "../../api/configs.ts";
-import { useQuery } from "../../hooks/query.ts";
-import { FormDialog } from "../../components/dialog.tsx";
-import { EmptyState } from "../../components/states.tsx";
+import {
+  applyChanges,
+  type ConfigSummary,
+  type ConfigWrite,
+  findAllConfigs,
+  getConfig,
+  MAX_PAGE_SIZE,
+} from "../../api/configs.ts";
+import { Badge } from "../../components/badge.tsx";
+import { ConfirmDialog } from "../../components/dialog.tsx";
 import { Icon } from "../../components/icon.tsx";
-import { RowCheckbox } from "../../components/virtual_table.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { cachedNamespaces, titleOf } from "../../components/namespace.tsx";
-import { qualifiedName, selection } from "../../selection.ts";
-import { queryParam, navigate, href, namespace, updateQuery } from "../../router.ts";
+import { cachedNamespaces, NamespaceLabel, namespaceName, titleOf } from "../../components/namespace.tsx";
+import { Page } from "../../components/page.tsx";
+import { EmptyState } from "../../components/states.tsx";
+import { RowCheckbox } from "../../components/virtual_table.tsx";
+import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
-import { MAX_RENDERED_ROWS, type PlannedChange, PlannedChanges } from "./import_preview.tsx";
-import { showUndoToast } from "./bulk_actions.tsx";
+import { can } from "../../permissions.ts";
+import { href, namespace, navigate, queryParam, updateQuery } from "../../router.ts";
+import { qualifiedName, selection } from "../../selection.ts";
+import { hasQuorum } from "../../status.ts";
+import { viewConfig } from "./live_config.ts";
+import { isValidNote, NoteField } from "./note_field.tsx";
+import { MAX_RENDERED_ROWS, type PlannedChange, PlannedChanges } from "./planned_changes.tsx";
+import { ConfigNames, showUndoToast } from "./undo.tsx";
 
-interface Differing extends PlannedChange {
-  /** `undefined` if the config exists only in the target namespace. */
-  from: ConfigSummary | undefined;
-  to: ConfigSummary | undefined;
+interface Difference extends PlannedChange {
+  /** The target namespace. */
+  namespace: string;
+  source: ConfigSummary | undefined;
+  target: ConfigSummary | undefined;
 }
 
 const COMPARED = ["md5", "type", "description", "tags", "application"] as const;
 
 /** Returns the configs that differ between the namespaces, sorted by name. */
-async function differences(
+async function findDifferences(
   from: string,
   to: string,
   only: Map<string, ConfigSummary> | undefined,
   signal: AbortSignal,
 ) {
-  const lists = await Promise.all([from, to].map((ns) => findAllConfigs({ namespace: ns }, signal)));
-  const [source, target] = lists.map((rows) => new Map(rows.map((row) => [qualifiedName(row), row])));
-  const found: Differing[] = [];
-  for (const name of new Set([...(source?.keys() ?? []), ...(only === undefined ? (target?.keys() ?? []) : [])])) {
-    const [one, other] = [source?.get(name), target?.get(name)];
-    const row = one ?? other;
-    if (row === undefined || COMPARED.every((part) => one?.[part] === other?.[part]) || only?.has(name) === false)
-      continue;
-    const texts: PlannedChange["texts"] = async (stop) => {
-      const [after, before] = await Promise.all([one && getConfig(one, stop), other && getConfig(other, stop)]);
-      return { before: before?.content ?? "", after: after?.content ?? "", type: row.type, versions: [before, after] };
+  const load = async (ns: string) =>
+    new Map((await findAllConfigs({ namespace: ns }, signal)).map((row) => [qualifiedName(row), row]));
+  const [sources, targets] = await Promise.all([load(from), load(to)]);
+  const found: Difference[] = [];
+  for (const name of new Set(only?.keys() ?? [...sources.keys(), ...targets.keys()])) {
+    const [source, target] = [sources.get(name), targets.get(name)];
+    const row = source ?? target;
+    if (row === undefined || COMPARED.every((field) => source?.[field] === target?.[field])) continue;
+    const loadVersions: PlannedChange["load"] = async (abort) => {
+      const [after, before] = await Promise.all([
+        source && viewConfig(source, abort),
+        target && viewConfig(target, abort),
+      ]);
+      return { before: before?.live, after: after?.live };
     };
-    const mark = one === undefined ? "onlyThere" : other === undefined ? "isNew" : "differs";
-    found.push({ group: row.group, id: row.id, mark, texts, from: one, to: other });
+    const status = source === undefined ? "targetOnly" : target === undefined ? "new" : "different";
+    found.push({ namespace: to, group: row.group, id: row.id, status, load: loadVersions, source, target });
   }
   return found.toSorted((a, b) => qualifiedName(a).localeCompare(qualifiedName(b)));
 }
 
 const READ_CONCURRENCY = 8;
 
-/** Copies the configs atomically. Fails if a source or target content has changed since the comparison. */
-async function copy(all: Differing[], to: string): Promise<number> {
-  const parts: Parameters<typeof applyChanges>[0] = [];
+/** Clones the configs atomically. Fails if a source or target content has changed since the comparison. */
+async function clone(all: Difference[], note: string): Promise<number> {
+  const toWrite = async (it: Difference): Promise<ConfigWrite> => {
+    const desired = it.source && (await getConfig(it.source));
+    if (desired === undefined || desired.md5 !== it.source?.md5) throw new Error(t("cloneConflict"));
+    return { key: it, live: it.target, desired };
+  };
+  const writes: ConfigWrite[] = [];
   for (let index = 0; index < all.length; index += READ_CONCURRENCY) {
-    const some = await Promise.all(
-      all.slice(index, index + READ_CONCURRENCY).map(async ({ from, to: live }) => {
-        const desired = from && (await getConfig(from));
-        if (desired === undefined || desired.md5 !== from?.md5) throw new Error(t("changedMeanwhile"));
-        return { key: { ...desired, namespace: to }, live, wanted: desired };
-      }),
-    );
-    parts.push(...some);
+    writes.push(...(await Promise.all(all.slice(index, index + READ_CONCURRENCY).map(toWrite))));
   }
-  return applyChanges(parts);
+  return applyChanges(writes, note);
 }
 
-function NamespaceSelect({ label, value, onChange }: { label: string; value: string; onChange: (id: string) => void }) {
+interface CloneProps {
+  configs: Difference[];
+  to: string;
+  /** Called when the comparison is outdated. */
+  onChanged: () => void;
+  onClose: () => void;
+}
+
+const effectOf = ({ target }: Difference): JSX.Element =>
+  target === undefined ? <Badge tone="good">{t("plan_new")}</Badge> : <Badge tone="warn">{t("overwrite")}</Badge>;
+
+function CloneDialog({ to, onChanged, onClose, ...props }: CloneProps): JSX.Element {
+  // Clone only the versions that were shown when the dialog opened.
+  const [configs] = useState(props.configs);
+  const [note, setNote] = useState("");
+  const names = { n: configs.length, name: configs[0]?.id ?? "", namespace: namespaceName(to) };
+  const overwrites = configs.some((it) => it.target !== undefined);
+  const submit = async () => {
+    try {
+      showUndoToast(t(configs.length === 1 ? "clonedOne" : "clonedMany", names), await clone(configs, note));
+    } catch (cause) {
+      throw isConflict(cause) ? new Error(t("cloneConflict"), { cause }) : cause;
+    } finally {
+      onChanged();
+    }
+  };
+  const facts = [
+    { label: t("compareSource"), value: <NamespaceLabel id={namespace.value} hasId /> },
+    { label: t("compareTarget"), value: <NamespaceLabel id={to} hasId /> },
+  ];
   return (
-    <select aria-label={label} value={value} onChange={(event) => onChange(event.currentTarget.value)}>
-      {cachedNamespaces.value.map((it) => (
-        <option key={it.id} value={it.id}>
-          {titleOf(it)}
-        </option>
-      ))}
-    </select>
+    <ConfirmDialog
+      title={t(configs.length === 1 ? "cloneOneTitle" : "cloneManyTitle", names)}
+      action={t(overwrites ? "cloneAndOverwrite" : "cloneConfigs")}
+      facts={facts}
+      size="medium"
+      isDangerous={overwrites}
+      isReady={isValidNote(note)}
+      onDone={submit}
+      onClose={onClose}
+    >
+      <ConfigNames configs={configs} detail={effectOf} />
+      <NoteField note={note} onInput={setNote} />
+    </ConfirmDialog>
+  );
+}
+
+function NamespaceSelect({
+  label,
+  value,
+  onChange,
+}: {
+  label: string;
+  value: string;
+  onChange: (id: string) => void;
+}): JSX.Element {
+  return (
+    <label class="inline">
+      <span class="muted">{label}</span>
+      <select aria-label={label} value={value} onChange={(event) => onChange(event.currentTarget.value)}>
+        {value === "" && <option value="">{t("chooseNamespace")}</option>}
+        {cachedNamespaces.value
+          .filter((it) => it.id === value || can("r", { namespace: it.id, kind: "configs" }))
+          .map((it) => (
+            <option key={it.id} value={it.id}>
+              {titleOf(it)}
+            </option>
+          ))}
+      </select>
+    </label>
   );
 }
 
 interface ListProps {
-  all: Differing[];
+  all: Difference[];
   to: string;
-  isPicked: boolean;
-  onDone: () => void;
+  isPreselected: boolean;
+  onChanged: () => void;
 }
 
-function List({ all, to, isPicked, onDone }: ListProps): JSX.Element {
-  const copied = all.filter((it) => it.from !== undefined);
-  const [chosen, setChosen] = useState(() => new Set(isPicked ? copied.map(qualifiedName) : []));
+function List({ all, to, isPreselected, onChanged }: ListProps): JSX.Element {
+  const clonable = all.filter((it) => it.source !== undefined);
+  const [chosen, setChosen] = useState(() => new Set(isPreselected ? clonable.map(qualifiedName) : []));
   const [isConfirming, setConfirming] = useState(false);
-  const desired = copied.filter((it) => chosen.has(qualifiedName(it)));
-  const toggle = (name: string) => {
+  const configs = clonable.filter((it) => chosen.has(qualifiedName(it)));
+  const toggle = (it: Difference) => {
     const next = new Set(chosen);
-    if (!next.delete(name)) next.add(name);
+    if (!next.delete(qualifiedName(it))) next.add(qualifiedName(it));
     setChosen(next);
   };
-  const hasAll = desired.length === copied.length;
-  const act = async () => {
-    try {
-      const revision = await copy(desired, to);
-      showUndoToast(t("copied", { n: desired.length, name: to }), revision);
-      onDone();
-    } catch (cause) {
-      throw isConflict(cause) ? new Error(t("changedMeanwhile"), { cause }) : cause;
-    }
+  const hasAll = configs.length > 0 && configs.length === clonable.length;
+  const mayWrite = can("w", { namespace: to, kind: "configs" });
+  const isTooMany = configs.length > MAX_PAGE_SIZE;
+  const rows = {
+    isSelectable: (it: Difference) => it.source !== undefined,
+    has: (it: Difference) => chosen.has(qualifiedName(it)),
+    toggle,
   };
-  const replaced = desired.filter((it) => it.to !== undefined).length;
   return (
     <>
-      <div class="bar">
+      <div class="version-bar">
         <label class="check">
-          <RowCheckbox
-            name={t("pickAll")}
-            isPicked={hasAll && desired.length > 0}
-            onToggle={() => setChosen(new Set(hasAll ? [] : copied.map(qualifiedName)))}
-          />
-          <span>{t("differing", { n: all.length })}</span>
+          {mayWrite && (
+            <RowCheckbox
+              name={t("pickAll")}
+              isPicked={hasAll}
+              onToggle={() => setChosen(new Set(hasAll ? [] : clonable.map(qualifiedName)))}
+            />
+          )}
+          {t("differenceCount", { n: all.length })}
         </label>
         {all.length > MAX_RENDERED_ROWS && <span class="muted">{t("firstOnes", { n: MAX_RENDERED_ROWS })}</span>}
-        <button
-          type="button"
-          class="button primary"
-          disabled={desired.length === 0 || desired.length > MAX_PAGE_SIZE}
-          onClick={() => setConfirming(true)}
-        >
-          {desired.length === 0 ? t("copy") : t("copyMany", { n: desired.length, name: to })}
-        </button>
+        {isTooMany && <span class="error">{t("cloneLimit", { n: MAX_PAGE_SIZE })}</span>}
+        {mayWrite ? (
+          <button
+            type="button"
+            class="button primary"
+            disabled={configs.length === 0 || isTooMany || !hasQuorum.value}
+            onClick={() => setConfirming(true)}
+          >
+            {t("cloneSelected", { n: configs.length, namespace: namespaceName(to) })}
+          </button>
+        ) : (
+          <span class="muted">{t("cloneDenied", { namespace: namespaceName(to) })}</span>
+        )}
       </div>
       <PlannedChanges
         all={all}
-        names={[to, namespace.value]}
-        picking={{
-          canPick: (it) => it.from !== undefined,
-          has: (it) => chosen.has(qualifiedName(it)),
-          toggle: (it) => toggle(qualifiedName(it)),
-        }}
+        names={[namespaceName(to), namespaceName(namespace.value)]}
+        selection={mayWrite ? rows : undefined}
       />
       {isConfirming && (
-        <FormDialog
-          title={t("copyMany", { n: desired.length, name: to })}
-          action={t("copy")}
-          onDone={act}
-          onClose={() => setConfirming(false)}
-        >
-          <p>{t("copyDetail", { n: desired.length - replaced, replaced })}</p>
-        </FormDialog>
+        <CloneDialog configs={configs} to={to} onChanged={onChanged} onClose={() => setConfirming(false)} />
       )}
     </>
   );
@@ -155,46 +224,51 @@ function List({ all, to, isPicked, onDone }: ListProps): JSX.Element {
 
 export function ComparePage(): JSX.Element {
   const [from, to] = [namespace.value, queryParam("with")];
-  const rows = queryParam("only") === "picked" && selection.value.namespace === from ? selection.value.rows : undefined;
-  const query = useQuery((signal) => differences(from, to, rows, signal), [from, to, rows]);
+  const rows =
+    queryParam("only") === "picked" && selection.value.namespace === from && selection.value.rows.size > 0
+      ? selection.value.rows
+      : undefined;
+  const hasTarget = to !== "" && to !== from;
+  const query = useQuery(
+    async (signal) => (hasTarget ? findDifferences(from, to, rows, signal) : []),
+    [from, to, rows],
+  );
+  const toolbar = (
+    <>
+      <NamespaceSelect
+        label={t("compareSource")}
+        value={from}
+        onChange={(ns) => navigate(href("compare", { ns, with: to }))}
+      />
+      <Icon name="right" />
+      <NamespaceSelect label={t("compareTarget")} value={to} onChange={(it) => updateQuery({ with: it })} />
+      <button
+        type="button"
+        class="button"
+        disabled={!hasTarget}
+        onClick={() => navigate(href("compare", { ns: to, with: from }))}
+      >
+        {t("compareSwap")}
+      </button>
+    </>
+  );
+  const list = (all: Difference[]) =>
+    all.length === 0 ? (
+      <EmptyState title={t("noDifferences")} text={t("noDifferencesText")} />
+    ) : (
+      <List key={`${from} ${to}`} all={all} to={to} isPreselected={rows !== undefined} onChanged={query.refetch} />
+    );
   return (
-    <section class="sheet compare">
-      <header>
-        <h1>{t("compare")}</h1>
-        <div class="pair">
-          <NamespaceSelect
-            label={t("copyFrom")}
-            value={from}
-            onChange={(ns) => navigate(href("compare", { ns, with: to }))}
-          />
-          <Icon name="right" />
-          <NamespaceSelect label={t("copyInto")} value={to} onChange={(it) => updateQuery({ with: it })} />
-          <button type="button" class="button" onClick={() => navigate(href("compare", { ns: to, with: from }))}>
-            {t("swap")}
-          </button>
-        </div>
-      </header>
+    <Page title={t("compareTitle")} description={t("compareDescription")} toolbar={toolbar}>
       {rows !== undefined && (
         <p class="muted">
-          {t("onlyPicked", { n: rows.size })}{" "}
+          {t("compareSelection", { n: rows.size })}{" "}
           <button type="button" class="link" onClick={() => updateQuery({ only: "" })}>
             {t("compareAll")}
           </button>
         </p>
       )}
-      {to === "" || to === from ? (
-        <EmptyState text={t("chooseOther")} />
-      ) : (
-        <LoadState query={query}>
-          {(all) =>
-            all.length === 0 ? (
-              <EmptyState text={t("noDifference")} />
-            ) : (
-              <List key={`${from} ${to}`} all={all} to={to} isPicked={rows !== undefined} onDone={query.refetch} />
-            )
-          }
-        </LoadState>
-      )}
-    </section>
+      {hasTarget ? <LoadState query={query}>{list}</LoadState> : <EmptyState text={t("comparePrompt")} />}
+    </Page>
   );
 }

@@ -3,29 +3,28 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { isConflict, errorMessage } from "../../api/client.ts";
-import { applyChanges as write, FORMATS } from "../../api/configs.ts";
+import { errorMessage, isConflict } from "../../api/client.ts";
+import { applyChanges, FORMATS } from "../../api/configs.ts";
 import { missingPermissionMessage } from "../../api/forbidden.ts";
-import { type Draft, draftKey, drafts, newDraftKey, setDraft } from "../../drafts.ts";
-import { CodeEditor } from "../../components/code.tsx";
-import { SelectField, Field } from "../../components/field.tsx";
+import { Alert } from "../../components/alert.tsx";
+import { CodeEditor, waitForEditor } from "../../components/code.tsx";
+import { Facts, namespaceFact } from "../../components/facts.tsx";
+import { Field } from "../../components/field.tsx";
+import { namespaceName } from "../../components/namespace.tsx";
+import { Page } from "../../components/page.tsx";
 import { showToast } from "../../components/toast.tsx";
-import { queryParam, DEFAULT_GROUP, navigate, href, namespace, updateQuery } from "../../router.ts";
+import { type Draft, draftKey, drafts, EMPTY_VERSION, newDraftKey, setDraft } from "../../drafts.ts";
+import { useSyntaxCheck } from "../../editor/validate.ts";
 import { t } from "../../i18n.ts";
+import { can } from "../../permissions.ts";
+import { DEFAULT_GROUP, href, listHref, namespace, navigate, queryParam, updateQuery } from "../../router.ts";
+import { hasQuorum } from "../../status.ts";
+import { MetadataFields } from "./content_tab.tsx";
 import { DiscardDialog } from "./discard.tsx";
-import { waitForEditor } from "./publish_review.tsx";
-import { usePermissions } from "../access/permissions.tsx";
+import { configHref } from "./links.ts";
+import { isValidNote, NoteField } from "./note_field.tsx";
 
-const EMPTY: Draft = {
-  content: "",
-  type: "yaml",
-  description: "",
-  tags: "",
-  application: "",
-  encryptedDataKey: "",
-  others: { use: "", effect: "", schema: "" },
-  base: "",
-};
+const EMPTY: Draft = { ...EMPTY_VERSION, type: "yaml" };
 const FORMAT_BY_EXTENSION: Record<string, string> = { yml: "yaml", txt: "text", htm: "html" };
 
 /** Infers the format from the data ID's extension. */
@@ -46,24 +45,25 @@ function draftKeyFromUrl(): string {
 export function CreateConfigPage(): JSX.Element {
   const id = queryParam("id");
   const [draft] = useState(draftKeyFromUrl);
-  const begun = drafts.peek()[draft]?.to;
-  const [group, setGroup] = useState(begun?.group ?? (queryParam("group") || DEFAULT_GROUP));
+  const savedTarget = drafts.peek()[draft]?.to;
+  const [group, setGroup] = useState(savedTarget?.group ?? (queryParam("group") || DEFAULT_GROUP));
   useEffect(() => {
-    if (begun !== undefined) updateQuery(begun);
+    if (savedTarget !== undefined) updateQuery(savedTarget);
   }, []);
   const [error, setError] = useState("");
   const [exists, setExists] = useState(false);
   const [isBusy, setBusy] = useState(false);
   const [isDiscarding, setDiscarding] = useState(false);
-  const permissions = usePermissions();
-  const mayWrite =
-    permissions.data === undefined || permissions.data.namespaces[namespace.value]?.includes("w") !== false;
+  const [note, setNote] = useState("");
+  const mayWrite = can("w", { namespace: namespace.value, kind: "configs" });
   const shown = drafts.value[draft] ?? EMPTY;
+  const problem = useSyntaxCheck(shown);
   const change = (part: Partial<Draft>) =>
     setDraft(draft, { ...(drafts.peek()[draft] ?? EMPTY), to: { group: group.trim(), id }, ...part });
   const changeDataId = (typed: string) => {
     const to = { group: group.trim(), id: typed.trim() };
     updateQuery(to);
+    setError("");
     const type = formatOf(to.id);
     change(type === undefined ? { to } : { to, type });
   };
@@ -71,6 +71,7 @@ export function CreateConfigPage(): JSX.Element {
     const to = { group: typed.trim(), id };
     setGroup(typed);
     updateQuery(to);
+    setError("");
     change({ to });
   };
   const key = { namespace: namespace.value, group: group.trim(), id };
@@ -91,6 +92,7 @@ export function CreateConfigPage(): JSX.Element {
     if (content + description + tags === "") leave();
     else setDiscarding(true);
   };
+  const names = { name: id, namespace: namespaceName(key.namespace) };
   const submit = async (event: Event) => {
     event.preventDefault();
     // Pressing Enter in a text field must not publish.
@@ -101,59 +103,82 @@ export function CreateConfigPage(): JSX.Element {
     try {
       await waitForEditor();
       const sent = drafts.peek()[draft];
-      await write([{ key, live: undefined, wanted: sent ?? EMPTY }]);
+      await applyChanges([{ key, live: undefined, desired: sent ?? EMPTY }], note);
       // Keep the draft if the user edited it during the request.
       if (drafts.peek()[draft] === sent) setDraft(draft, undefined);
-      navigate(href("config", { group: key.group, id }));
-      showToast(t("published"));
+      navigate(configHref(key));
+      showToast(t("publishedOne", names));
     } catch (cause) {
       setExists(isConflict(cause));
-      setError(isConflict(cause) ? t("exists") : errorMessage(cause));
+      setError(isConflict(cause) ? t("configExists", { ...names, group: key.group }) : errorMessage(cause));
       setBusy(false);
     }
   };
-  return (
+  const actions = (
     <>
-      <form class="detail" onSubmit={submit}>
-        <header class="heading">
-          <div class="title">
-            <h1>{t("newConfiguration")}</h1>
-          </div>
-          <div class="actions">
-            <button type="button" class="button" onClick={cancel}>
-              {t("cancel")}
-            </button>
-            <button type="submit" class="button primary" disabled={isBusy || !mayWrite}>
-              {t("publish")}
-            </button>
-          </div>
-        </header>
-        {!mayWrite && <p class="alert warn">{missingPermissionMessage("w", `${namespace.value}:*:*`)}</p>}
-        {error !== "" && (
-          <p class="alert warn" role="alert">
-            {error} {exists && <a href={href("config", { group: key.group, id })}>{t("openIt")}</a>}
-          </p>
-        )}
-        <div class="meta-fields">
-          <Field label={t("dataId")} value={id} onInput={changeDataId} isRequired isFirst />
-          <Field label={t("group")} value={group} onInput={changeGroup} isRequired />
-          <SelectField label={t("format")} value={shown.type} values={FORMATS} onChange={(type) => change({ type })} />
+      <button type="button" class="button" onClick={cancel}>
+        {t("cancel")}
+      </button>
+      <button
+        type="submit"
+        form="new-config"
+        class={problem === undefined ? "button primary" : "button danger"}
+        disabled={isBusy || !mayWrite || !isValidNote(note) || !hasQuorum.value}
+      >
+        {t(problem === undefined ? "publish" : "publishAnyway")}
+      </button>
+    </>
+  );
+  return (
+    <Page
+      title={t("newConfiguration")}
+      breadcrumb={[{ label: t("navConfigs"), to: listHref("configs") }]}
+      description={<Facts facts={[namespaceFact(key.namespace)]} isInline />}
+      actions={actions}
+      isFilled
+      class="config-page"
+    >
+      {!mayWrite && <Alert tone="warn">{missingPermissionMessage("w", `${key.namespace}:*:*`)}</Alert>}
+      {error !== "" && (
+        <Alert
+          tone="bad"
+          actions={
+            exists && (
+              <a class="button small" href={configHref(key)}>
+                {t("openExisting")}
+              </a>
+            )
+          }
+        >
+          {error}
+        </Alert>
+      )}
+      {isDiscarding && <DiscardDialog draftKey={draft} onDiscarded={leave} onClose={() => setDiscarding(false)} />}
+      <form id="new-config" class="panel" onSubmit={submit}>
+        <div class="config-fields">
           <Field
-            label={t("description")}
-            value={shown.description}
-            onInput={(description) => change({ description })}
+            label={t("dataId")}
+            value={id}
+            placeholder="application.yaml"
+            onInput={changeDataId}
+            isRequired
+            isFirst
           />
-          <Field label={t("tags")} value={shown.tags} onInput={(tags) => change({ tags })} hint={t("tagsHint")} />
+          <Field label={t("group")} value={group} onInput={changeGroup} isRequired />
+          <NoteField note={note} onInput={setNote} />
+        </div>
+        <div class="config-fields">
+          <MetadataFields version={shown} onChange={change} />
         </div>
         <CodeEditor
           text={shown.content}
           now={() => (drafts.peek()[draft] ?? EMPTY).content}
           format={shown.type}
+          problem={problem}
           label={t("content")}
           onChange={(content) => change({ content })}
         />
       </form>
-      {isDiscarding && <DiscardDialog onDone={leave} onClose={() => setDiscarding(false)} />}
-    </>
+    </Page>
   );
 }

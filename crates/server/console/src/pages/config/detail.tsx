@@ -1,246 +1,215 @@
-// The config detail page, with content, history and clients tabs.
+// The config detail page, with content, history and listeners tabs.
 
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { isConflict } from "../../api/client.ts";
-import {
-  applyChanges as write,
-  type Config,
-  FORMATS,
-  type ConfigKey,
-  getListeners,
-  getConfig,
-} from "../../api/configs.ts";
-import { withChangedFields, type Draft, draftKey, draftOf, drafts, rebaseDraft, setDraft } from "../../drafts.ts";
-import { isEventFor, useQuery, useServerEvents } from "../../hooks/query.ts";
-import { CodeEditor } from "../../components/code.tsx";
-import { FormDialog } from "../../components/dialog.tsx";
-import { SelectField, Field } from "../../components/field.tsx";
-import { EmptyState } from "../../components/states.tsx";
-import { Heading } from "../../components/heading.tsx";
+import type { Config, ConfigKey } from "../../api/configs.ts";
+import { Alert } from "../../components/alert.tsx";
+import { Badge } from "../../components/badge.tsx";
+import { type Fact, Facts, namespaceFact } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
+import { namespaceName } from "../../components/namespace.tsx";
+import { Page, Tabs } from "../../components/page.tsx";
+import { EmptyState } from "../../components/states.tsx";
 import { showToast } from "../../components/toast.tsx";
 import { author } from "../../display_name.ts";
-import { queryParam, listHref, navigate, href, page, updateQuery } from "../../router.ts";
-import { formatRelativeTime, formatDateTime, t } from "../../i18n.ts";
-import { Clients, AffectedClients } from "./clients.tsx";
+import { configDraftKey, draftKey, drafts, setDraft, versionOf } from "../../drafts.ts";
+import { formatDateTime, formatRelativeTime, t } from "../../i18n.ts";
+import { useCan } from "../../permissions.ts";
+import { href, listHref, navigate, page, queryParam, updateQuery } from "../../router.ts";
+import { hasQuorum } from "../../status.ts";
+import { ContentTab } from "./content_tab.tsx";
+import { DeleteDialog } from "./delete.tsx";
 import { DiscardDialog } from "./discard.tsx";
-import { GrayReleaseBanner } from "./gray.tsx";
-import { History } from "./history.tsx";
-import { Review } from "./publish_review.tsx";
-import { usePermissions } from "../access/permissions.tsx";
-
-interface ContentProps {
-  configKey: ConfigKey;
-  /** `undefined` if the config was deleted while a draft exists. */
-  live: Config | undefined;
-  mayWrite: boolean;
-}
-
-function Content({ configKey, live, mayWrite }: ContentProps): JSX.Element | null {
-  const key = draftKey(configKey.namespace, configKey.group, configKey.id);
-  const now = () => {
-    const draft = drafts.value[key] ?? (live && draftOf(live));
-    return draft && rebaseDraft(live, draft);
-  };
-  const shown = now();
-  if (shown === undefined) return null;
-  const change = (part: Partial<Draft>) => {
-    const draft = withChangedFields({ ...(now() ?? shown), ...part }, live);
-    setDraft(key, draft.changed?.length === 0 ? undefined : draft);
-  };
-  return (
-    <>
-      {live === undefined && (
-        <p class="alert warn" role="alert">
-          {t("conflictRemoved")}
-        </p>
-      )}
-      {mayWrite ? (
-        <div class="meta-fields">
-          <SelectField label={t("format")} value={shown.type} values={FORMATS} onChange={(type) => change({ type })} />
-          <Field
-            label={t("description")}
-            value={shown.description}
-            onInput={(description) => change({ description })}
-          />
-          <Field label={t("tags")} value={shown.tags} onInput={(tags) => change({ tags })} />
-        </div>
-      ) : (
-        <p class="alert warn">{t("mayOnlyRead")}</p>
-      )}
-      <CodeEditor
-        text={shown.content}
-        now={() => (now() ?? shown).content}
-        line={Number(queryParam("line")) || 1}
-        format={shown.type}
-        label={t("editorLabel", { name: configKey.id })}
-        onChange={mayWrite ? (content) => change({ content }) : undefined}
-      />
-    </>
-  );
-}
-
-interface RemoveProps {
-  configKey: ConfigKey;
-  live: Config;
-  onOutdated: () => void;
-  onClose: () => void;
-}
-
-function Remove({ configKey, live, onOutdated, onClose }: RemoveProps): JSX.Element {
-  // Delete only the version that was live when the dialog opened.
-  const [expectedMd5] = useState(live.md5);
-  const listenersQuery = useQuery((signal) => getListeners(configKey, signal), []);
-  const act = async () => {
-    try {
-      await write([{ key: configKey, live: { md5: expectedMd5 }, wanted: undefined }]);
-    } catch (cause) {
-      if (!isConflict(cause)) throw cause;
-      onOutdated();
-      throw new Error(t("notRemoved"), { cause });
-    }
-    setDraft(draftKey(configKey.namespace, configKey.group, configKey.id), undefined);
-    navigate(listHref("configs"));
-    const history = href("config", { group: configKey.group, id: configKey.id, tab: "history" });
-    showToast(t("removed", { name: configKey.id }), { text: t("seeHistory"), act: () => navigate(history) });
-  };
-  return (
-    <FormDialog
-      title={t("removeQuestion", { name: configKey.id })}
-      action={t("remove")}
-      isDangerous
-      onDone={act}
-      onClose={onClose}
-    >
-      {listenersQuery.data !== undefined && <AffectedClients listeners={listenersQuery.data} />}
-      <p>{t("removeDetail")}</p>
-    </FormDialog>
-  );
-}
+import { GrayBanners } from "./gray_banner.tsx";
+import { HistoryTab } from "./history.tsx";
+import { configHref } from "./links.ts";
+import { ListenersTab } from "./listener_table.tsx";
+import { useLiveConfig } from "./live_config.ts";
+import { pendingRollback, type Proposal } from "./proposal.ts";
+import { ReviewDialog } from "./publish_review.tsx";
 
 /** Opens a copy of the config as a new draft, without replacing other drafts of new configs. */
-function duplicate({ namespace, group }: ConfigKey, live: Config): void {
+function duplicate(live: Config): void {
   const draft = String(Date.now());
-  setDraft(draftKey(namespace, "", draft), { ...draftOf(live), base: "", to: { group, id: "" } });
+  setDraft(draftKey(live.namespace, "", draft), { ...versionOf(live), to: { group: live.group, id: "" } });
   navigate(href("new", { draft }));
 }
 
-function Published({ live }: { live: Config }): JSX.Element {
-  const when = formatRelativeTime(live.modified);
-  const who = author(live);
-  return (
-    <span title={formatDateTime(live.modified)}>
-      {who === "" ? t("publishedAt", { when }) : t("publishedBy", { when, who })}
-    </span>
-  );
+function describe(key: ConfigKey, live: Config | undefined): Fact[] {
+  const facts = [namespaceFact(key.namespace), { label: t("group"), value: key.group }];
+  if (live === undefined) return facts;
+  const modified = [formatRelativeTime(live.modified), author(live)].filter((part) => part !== "").join(" · ");
+  return [
+    ...facts,
+    { label: t("modifiedAt"), value: <span title={formatDateTime(live.modified)}>{modified}</span> },
+    { label: "MD5", value: live.md5, isCode: true },
+  ];
 }
 
-/** Reminds the user of an unpublished draft when they leave the page. */
-function useReminder({ namespace, group, id }: ConfigKey, key: string): void {
-  const remind = () => {
-    // The Changes page already lists the draft.
-    if (!(key in drafts.peek()) || page.peek() === "changes") return;
-    const url = href("config", { ns: namespace, group, id });
-    showToast(t("draftKept", { name: id }), { text: t("openIt"), act: () => navigate(url) });
-  };
-  useEffect(() => remind, [key]);
-}
-
-const TABS = ["content", "history", "clients"] as const;
-
-export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element {
-  const query = useQuery(async (signal) => ({ live: await getConfig(configKey, signal) }), []);
-  const [isRemoving, setRemoving] = useState(false);
-  const [isDiscarding, setDiscarding] = useState(false);
-  const key = draftKey(configKey.namespace, configKey.group, configKey.id);
-  const draft = drafts.value[key];
-  const hasDraft = draft !== undefined;
-  const tab = TABS.find((it) => it === queryParam("tab")) ?? "content";
-  const review = () => updateQuery({ do: "review" });
+/** Opens the review on Ctrl+S, and reminds the user of an unpublished draft when they leave the page. */
+function useDraftPrompts(key: ConfigKey): void {
+  const hasDraft = () => configDraftKey(key) in drafts.peek();
   useEffect(() => {
-    const save = (event: KeyboardEvent) => {
+    const review = (event: KeyboardEvent) => {
       if (event.key.toLowerCase() !== "s" || !(event.ctrlKey || event.metaKey)) return;
       event.preventDefault();
-      if (key in drafts.peek()) review();
+      if (hasDraft() && document.querySelector("dialog[open]") === null) updateQuery({ do: "review" });
     };
-    addEventListener("keydown", save);
-    return () => removeEventListener("keydown", save);
-  }, [key]);
-  useReminder(configKey, key);
-  const live = query.data?.live;
-  const exists = live !== undefined;
-  useServerEvents(
-    query.refetch,
-    ({ configs, again }) => again.includes("configs") || configs.some((it) => isEventFor(it, configKey)),
-  );
-  const permissions = usePermissions(configKey);
-  const mayWrite = permissions.data?.key?.includes("w") !== false;
-  const absent = (
-    <EmptyState text={t("notThere")}>
-      <a class="button" href={href("config", { group: configKey.group, id: configKey.id, tab: "history" })}>
-        {t("seeHistory")}
-      </a>
-      {!hasDraft && (
-        <a class="button" href={href("new", { group: configKey.group, id: configKey.id })}>
-          {t("create")}
-        </a>
-      )}
-    </EmptyState>
-  );
+    addEventListener("keydown", review);
+    return () => {
+      removeEventListener("keydown", review);
+      // The Changes page already lists the draft.
+      if (!hasDraft() || page.peek() === "changes") return;
+      showToast(t("draftKept", { name: key.id }), { text: t("openDraft"), act: () => navigate(configHref(key)) });
+    };
+  }, []);
+}
+
+/** The review dialog that the `do` parameter requests. */
+function RequestedReview({
+  configKey,
+  onPublished,
+}: {
+  configKey: ConfigKey;
+  onPublished: () => void;
+}): JSX.Element | null {
+  const name = configDraftKey(configKey);
+  const [proposal, setProposal] = useState<Proposal | undefined>(() => {
+    const rollback = pendingRollback.peek();
+    if (queryParam("do") === "rollback")
+      return rollback?.key === name ? { kind: "rollback", draft: rollback.draft } : undefined;
+    if (queryParam("do") === "gray") return { kind: "startGray" };
+    return name in drafts.peek() ? { kind: "publish" } : undefined;
+  });
+  const close = () => updateQuery({ do: "" });
+  useEffect(() => {
+    pendingRollback.value = undefined;
+    if (proposal === undefined) close();
+  }, []);
+  if (proposal === undefined) return null;
+  const startGray = () => setProposal({ kind: "startGray" });
   return (
-    <section class="detail">
-      <Heading
-        list="configs"
-        title={configKey.id}
-        about={
-          <>
-            <span>{configKey.group}</span>
-            {exists && <Published live={live} />}
-            {exists && hasDraft && draft.base !== live.md5 && <b class="text-warn">{t("changedSince")}</b>}
-          </>
-        }
-        tabs={TABS}
-        tab={tab}
+    <ReviewDialog
+      configKey={configKey}
+      proposal={proposal}
+      onStartGray={startGray}
+      onPublished={onPublished}
+      onClose={close}
+    />
+  );
+}
+
+const TABS = ["content", "history", "listeners"] as const;
+
+export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element {
+  const { group, id } = configKey;
+  const query = useLiveConfig(configKey);
+  const [dialog, setDialog] = useState<"delete" | "discard" | undefined>(undefined);
+  const close = () => setDialog(undefined);
+  useDraftPrompts(configKey);
+  const name = configDraftKey(configKey);
+  const hasDraft = name in drafts.value;
+  // Links from release 0.2 name the listeners tab `clients`.
+  const requestedTab = queryParam("tab") === "clients" ? "listeners" : queryParam("tab");
+  const tab = TABS.find((it) => it === requestedTab) ?? "content";
+  const live = query.data?.live;
+  const isStale = query.data?.isStale === true || !hasQuorum.value;
+  const isPermitted = useCan(configKey)("w");
+  const mayWrite = isPermitted && !isStale;
+  const leave = () => {
+    setDraft(name, undefined);
+    navigate(listHref("configs"));
+  };
+  const actions = (
+    <>
+      {hasDraft && (
+        <button type="button" class="button danger-outline" onClick={() => setDialog("discard")}>
+          {t("discardDraft")}
+        </button>
+      )}
+      {live && mayWrite && !hasDraft && (
+        <>
+          <button type="button" class="button danger-outline" onClick={() => setDialog("delete")}>
+            {t("remove")}
+          </button>
+          <button type="button" class="button" onClick={() => duplicate(live)}>
+            {t("duplicateConfig")}
+          </button>
+        </>
+      )}
+      {live && mayWrite && (
+        <button type="button" class="button" onClick={() => updateQuery({ do: "gray" })}>
+          {t("grayStart")}
+        </button>
+      )}
+      {hasDraft && (
+        <button
+          type="button"
+          class="button primary"
+          title="Ctrl+S"
+          disabled={!mayWrite}
+          onClick={() => updateQuery({ do: "review" })}
+        >
+          {t("reviewDraft")}
+        </button>
+      )}
+    </>
+  );
+  const content = () => {
+    if (tab === "history") return <HistoryTab configKey={configKey} live={live} mayWrite={mayWrite} />;
+    if (tab === "listeners") return <ListenersTab configKey={configKey} />;
+    if (live !== undefined || hasDraft) return <ContentTab configKey={configKey} live={live} mayWrite={mayWrite} />;
+    return (
+      <EmptyState
+        title={t("configNotFound")}
+        text={t("configNotFoundText", { name: id, group, namespace: namespaceName(configKey.namespace) })}
       >
-        {exists && !hasDraft && mayWrite && (
-          <>
-            <button type="button" class="button" onClick={() => duplicate(configKey, live)}>
-              {t("duplicate")}
-            </button>
-            <button type="button" class="button" onClick={() => setRemoving(true)}>
-              {t("remove")}
-            </button>
-          </>
+        <a class="button" href={configHref(configKey, { tab: "history" })}>
+          {t("viewHistory")}
+        </a>
+        {mayWrite && (
+          <a class="button" href={href("new", { group, id })}>
+            {t("create")}
+          </a>
         )}
-        {hasDraft && (
-          <>
-            <button type="button" class="button" onClick={() => setDiscarding(true)}>
-              {t("discard")}
-            </button>
-            <button type="button" class="button primary" title="Ctrl+S" onClick={review}>
-              {t("review")}
-            </button>
-          </>
-        )}
-      </Heading>
-      {exists && <GrayReleaseBanner configKey={configKey} live={live} onChanged={query.refetch} />}
-      <LoadState query={query}>
-        {() => {
-          if (tab === "history") return <History configKey={configKey} live={live} />;
-          if (tab === "content" && (exists || hasDraft))
-            return <Content configKey={configKey} live={live} mayWrite={mayWrite} />;
-          return exists ? <Clients configKey={configKey} live={live} /> : absent;
-        }}
-      </LoadState>
-      {isRemoving && exists && (
-        <Remove configKey={configKey} live={live} onOutdated={query.refetch} onClose={() => setRemoving(false)} />
+      </EmptyState>
+    );
+  };
+  return (
+    <Page
+      title={id}
+      breadcrumb={[{ label: t("navConfigs"), to: listHref("configs") }]}
+      badges={
+        <>
+          {hasDraft && <Badge tone="info">{t("draft")}</Badge>}
+          {live && !isPermitted && <Badge tone="neutral">{t("configReadOnly")}</Badge>}
+        </>
+      }
+      description={<Facts facts={describe(configKey, live)} isInline />}
+      actions={actions}
+      tabs={
+        <Tabs
+          tabs={TABS.map((it) => ({ id: it, label: t(it === "listeners" ? "navListeners" : it) }))}
+          current={tab}
+          keep={{ group, id }}
+        />
+      }
+      isFilled={tab !== "listeners"}
+      class="config-page"
+    >
+      {isStale && query.data && (
+        <Alert tone="warn" title={t("possiblyStale")}>
+          {t("possiblyStaleText")}
+        </Alert>
       )}
-      {isDiscarding && hasDraft && (
-        <DiscardDialog onDone={() => setDraft(key, undefined)} onClose={() => setDiscarding(false)} />
+      {query.data && <GrayBanners configKey={configKey} mayWrite={mayWrite} onChanged={query.refetch} />}
+      {dialog === "delete" && live && <DeleteDialog configs={[live]} onDeleted={leave} onClose={close} />}
+      {dialog === "discard" && <DiscardDialog draftKey={name} onClose={close} />}
+      {queryParam("do") !== "" && isPermitted && (
+        <RequestedReview key={queryParam("do")} configKey={configKey} onPublished={query.refetch} />
       )}
-      {queryParam("do") === "review" && <Review configKey={configKey} onPublished={query.refetch} />}
-    </section>
+      <LoadState query={query}>{content}</LoadState>
+    </Page>
   );
 }

@@ -2,14 +2,34 @@
 
 import type { JSX } from "preact";
 
-import { FormDialog } from "../../components/dialog.tsx";
+import { ConfirmDialog } from "../../components/dialog.tsx";
+import { configFacts, namespaceFact } from "../../components/facts.tsx";
+import { draftNamespace, drafts, draftTarget, EMPTY_VERSION, setDraft } from "../../drafts.ts";
 import { t } from "../../i18n.ts";
 
-export function DiscardDialog({ onDone, onClose }: { onDone: () => void; onClose: () => void }): JSX.Element {
-  const act = async () => onDone();
+interface DiscardProps {
+  draftKey: string;
+  onDiscarded?: () => void;
+  onClose: () => void;
+}
+
+export function DiscardDialog({ draftKey, onDiscarded, onClose }: DiscardProps): JSX.Element {
+  const key = draftTarget(draftKey, drafts.peek()[draftKey] ?? EMPTY_VERSION);
+  const facts = key === undefined ? [namespaceFact(draftNamespace(draftKey))] : configFacts(key);
+  const discard = async () => {
+    setDraft(draftKey, undefined);
+    onDiscarded?.();
+  };
   return (
-    <FormDialog title={t("discard")} action={t("discard")} isDangerous onDone={act} onClose={onClose}>
-      <p>{t("discardDetail")}</p>
-    </FormDialog>
+    <ConfirmDialog
+      title={t("discardDraftTitle")}
+      action={t("discardDraft")}
+      facts={facts}
+      isDangerous
+      onDone={discard}
+      onClose={onClose}
+    >
+      <p>{t("discardDraftDetail")}</p>
+    </ConfirmDialog>
   );
 }

@@ -1,70 +1,41 @@
-// A config's history tab: compares versions and restores an earlier one.
+// A config's history tab: compares versions and rolls back to one.
 
 import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 
 import type { Config, ConfigKey } from "../../api/configs.ts";
 import { type Change, listHistory } from "../../api/history.ts";
-import { isEventFor, useQuery, usePagedQuery, useServerEvents } from "../../hooks/query.ts";
-import { DiffView } from "../../components/code.tsx";
-import { EmptyState } from "../../components/states.tsx";
+import { Badge } from "../../components/badge.tsx";
+import { Facts } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { author } from "../../display_name.ts";
+import { EmptyState, Loading } from "../../components/states.tsx";
+import { author, displayName } from "../../display_name.ts";
+import { versionOf } from "../../drafts.ts";
+import { usePagedQuery, useQuery } from "../../hooks/query.ts";
+import { formatDateTime, formatRelativeTime, t } from "../../i18n.ts";
 import { queryParam, updateQuery } from "../../router.ts";
-import { formatRelativeTime, formatDateTime, t } from "../../i18n.ts";
-import { MetadataDiff } from "./metadata_diff.tsx";
-import { reviewVersion } from "./publish_review.tsx";
+import { useConfigEvents } from "./live_config.ts";
+import { VersionDiff } from "./metadata_diff.tsx";
+import { reviewRollback } from "./proposal.ts";
 import { versionAt, withEarliest } from "./versions.ts";
 
-/** Formats a version's time and author. */
-const formatAuthorship = (entry: Change): string =>
-  [formatDateTime(entry.time), author(entry)].filter((part) => part !== "").join(" · ");
-
-const versionLabel = (entry: Change): string =>
-  entry.operation === "earlier"
-    ? t("earlier")
-    : `${t(entry.isGray ? "gray" : entry.operation)}: ${formatAuthorship(entry)}`;
-
-/** Value of the `as` parameter that compares with the live version. Other values are record numbers. */
-const LIVE = "live";
-
-interface BarProps {
-  /** The selected comparison target. Empty for the previous version. */
-  beside: string;
-  hasLive: boolean;
-  /** The versions available for comparison. */
-  others: Change[];
-  /** `undefined` if the version cannot be restored. */
-  onRestore: (() => void) | undefined;
-}
-
-function Bar({ beside, hasLive, others, onRestore }: BarProps): JSX.Element {
+export function OperationBadges({ change }: { change: Change }): JSX.Element {
+  const { operation, isGray, cause } = change;
+  if (isGray) return <Badge tone="info">{t(`grayOperation_${operation === "earlier" ? "updated" : operation}`)}</Badge>;
+  const tone = operation === "created" ? "good" : operation === "deleted" ? "bad" : "neutral";
   return (
-    <div class="bar">
-      <label class="compare-with">
-        <span class="muted">{t("comparedWith")}</span>
-        <select
-          aria-label={t("comparedWith")}
-          value={beside}
-          onChange={(event) => updateQuery({ as: event.currentTarget.value })}
-        >
-          <option value="">{t("theOneBefore")}</option>
-          {hasLive && <option value={LIVE}>{t("whatIsLive")}</option>}
-          {others.map((it) => (
-            <option key={it.number} value={String(it.number)}>
-              {versionLabel(it)}
-            </option>
-          ))}
-        </select>
-      </label>
-      {onRestore !== undefined && (
-        <button type="button" class="button primary" onClick={onRestore}>
-          {t("restore")}
-        </button>
-      )}
-    </div>
+    <>
+      <Badge tone={tone}>{t(`operation_${operation}`)}</Badge>{" "}
+      {cause !== "" && <Badge tone="neutral">{t(`cause_${cause}`)}</Badge>}
+    </>
   );
 }
+
+const versionName = ({ operation, revision }: Change): string =>
+  operation === "earlier" ? t("operation_earlier") : t("revisionNumber", { revision: String(revision) });
+
+/** Value of the `as` parameter that compares with the current version. Other values are record numbers. */
+const LIVE = "live";
 
 /** Returns the index of the entry named by a URL parameter, or -1 if it is absent or not loaded. */
 const indexFromUrl = (all: Change[], name: "v" | "as"): number =>
@@ -77,117 +48,166 @@ function useChanges(configKey: ConfigKey) {
     (it) => it.number,
     [configKey.namespace, configKey.group, configKey.id],
   );
-  useServerEvents(
-    list.refetch,
-    ({ configs, again }) => again.includes("configs") || configs.some((it) => isEventFor(it, configKey)),
-  );
+  useConfigEvents(configKey, list.refetch);
   const all = withEarliest(list.data ?? [], list.more !== undefined);
   const isMissing = (["v", "as"] as const).some(
     (name) => /^\d+$/.test(queryParam(name)) && indexFromUrl(all, name) < 0,
   );
-  const isSought = isMissing && list.more !== undefined && list.error === undefined;
+  const isSearching = isMissing && list.more !== undefined && list.error === undefined;
   useEffect(() => {
-    if (isSought && !list.isLoading) list.more?.();
-  }, [isSought, list.isLoading]);
-  return { list, all, isSought };
+    if (isSearching && !list.isLoading) list.more?.();
+  }, [isSearching, list.isLoading]);
+  return { list, all, isSearching };
 }
 
-/** Placeholder for a version that is still loading or is no longer retained. */
-function Missing({ isSought }: { isSought: boolean }): JSX.Element {
-  if (!isSought) return <EmptyState text={t("pageNotFound")} />;
+function Entry({
+  change,
+  isCurrent,
+  isSelected,
+}: {
+  change: Change;
+  isCurrent: boolean;
+  isSelected: boolean;
+}): JSX.Element {
+  const isRecorded = change.operation !== "earlier";
   return (
-    <div class="empty-state delayed" role="status">
-      {t("loading")}
-    </div>
+    <li>
+      <button type="button" aria-pressed={isSelected} onClick={() => updateQuery({ v: String(change.number) })}>
+        <span class="inline">
+          <strong>{versionName(change)}</strong>
+          {isRecorded && <OperationBadges change={change} />}
+          {isCurrent && <Badge tone="good">{t("currentBadge")}</Badge>}
+        </span>
+        {isRecorded && change.note !== "" && <span class="change-note">{change.note}</span>}
+        {isRecorded && (
+          <span class="muted" title={formatDateTime(change.time)}>
+            {[formatRelativeTime(change.time), displayName(change.user), change.address]
+              .filter((part) => part !== "")
+              .join(" · ")}
+          </span>
+        )}
+      </button>
+    </li>
   );
 }
 
-export function History({ configKey, live }: { configKey: ConfigKey; live: Config | undefined }): JSX.Element {
-  const { list, all, isSought } = useChanges(configKey);
+function ChangeFacts({ change }: { change: Change }): JSX.Element | null {
+  if (change.operation === "earlier") return null;
+  const facts = [
+    { label: t("changeRevision"), value: String(change.revision) },
+    { label: t("changeTime"), value: formatDateTime(change.time) },
+    { label: t("changeAuthor"), value: displayName(change.user) },
+    { label: t("changeSource"), value: change.address, isCode: true },
+    { label: t("changeNote"), value: change.note },
+  ];
+  return <Facts facts={facts.filter((it) => it.value !== "")} isInline />;
+}
+
+interface HistoryProps {
+  configKey: ConfigKey;
+  live: Config | undefined;
+  mayWrite: boolean;
+}
+
+export function HistoryTab({ configKey, live, mayWrite }: HistoryProps): JSX.Element {
+  const { list, all, isSearching } = useChanges(configKey);
   const newest = all.findIndex((it) => !it.isGray);
   const at = queryParam("v") === "" ? Math.max(0, newest) : indexFromUrl(all, "v");
   const chosen = all[at];
   const isLive = chosen !== undefined && at === newest && live !== undefined;
-  const named = indexFromUrl(all, "as");
-  const other = named === at ? -1 : named;
-  const find = async (signal: AbortSignal) => {
+  const other = indexFromUrl(all, "as") === at ? -1 : indexFromUrl(all, "as");
+  const load = async (signal: AbortSignal) => {
     const [version, { after }] = await Promise.all([
       versionAt(configKey, all, at, live, signal),
       versionAt(configKey, all, other, live, signal),
     ]);
     return { before: other < 0 ? version.before : after, after: version.after };
   };
-  const query = useQuery(find, [chosen?.number, at, all[other]?.number, live?.md5, live?.modified]);
-  const besideLive = queryParam("as") === LIVE && !isLive ? live : undefined;
-  const after = query.data?.after;
-  const canRestore = !isLive && after !== undefined && chosen?.operation !== "deleted";
-  const restore = () => {
-    if (after === undefined) return;
-    const draft = { ...after, base: live?.md5 ?? "" };
-    // A gray release holds only content, so keep the live metadata.
-    reviewVersion(configKey, chosen?.isGray === true ? { ...draft, changed: ["content"] } : draft);
+  const query = useQuery(load, [chosen?.number, at, all[other]?.number, live?.md5, live?.modified]);
+  const comparedLive = queryParam("as") === LIVE && !isLive ? live : undefined;
+  const selected = query.data?.after;
+  const canRollBack = mayWrite && !isLive && selected !== undefined && chosen?.operation !== "deleted";
+  const rollBack = () => {
+    if (selected === undefined) return;
+    const { content, encryptedDataKey } = selected;
+    // A gray release holds only content, so keep the current metadata.
+    const version = chosen?.isGray === true && live ? { ...live, content, encryptedDataKey } : selected;
+    reviewRollback(configKey, versionOf(version), live && versionOf(live));
   };
-  const shown = (version: Awaited<ReturnType<typeof find>>) => {
-    const before = besideLive ?? version.before;
-    const otherName = t(other < 0 ? "before" : "otherVersion");
-    return (
-      <>
-        <MetadataDiff before={before} after={version.after} />
-        <DiffView
-          names={[besideLive === undefined ? otherName : t("live"), t(isLive ? "live" : "thisVersion")]}
-          before={before?.content ?? ""}
-          after={version.after?.content ?? ""}
-          format={(version.after ?? before)?.type ?? "text"}
-          label={t("editorLabel", { name: configKey.id })}
-        />
-      </>
-    );
-  };
+  const compared = all[other];
+  const beforeName = comparedLive ? t("currentVersion") : compared ? versionName(compared) : t("previousVersion");
+  const options = all.filter((it) => it !== chosen && it.operation !== "deleted");
+  const details = (change: Change) => (
+    <>
+      <ChangeFacts change={change} />
+      <div class="version-bar">
+        <label class="inline">
+          <span class="muted">{t("compareWith")}</span>
+          <select
+            aria-label={t("compareWith")}
+            value={comparedLive || compared ? queryParam("as") : ""}
+            onChange={(event) => updateQuery({ as: event.currentTarget.value })}
+          >
+            <option value="">{t("previousVersion")}</option>
+            {!isLive && live !== undefined && <option value={LIVE}>{t("currentVersion")}</option>}
+            {options.map((it) => (
+              <option key={it.number} value={String(it.number)}>
+                {it.operation === "earlier"
+                  ? versionName(it)
+                  : `${versionName(it)} · ${formatDateTime(it.time)} · ${author(it)}`}
+              </option>
+            ))}
+          </select>
+        </label>
+        {canRollBack && (
+          <button type="button" class="button primary" onClick={rollBack}>
+            {t("rollBackToThis")}
+          </button>
+        )}
+      </div>
+      <LoadState query={query}>
+        {({ before, after }) => (
+          <VersionDiff
+            id={configKey.id}
+            names={[beforeName, versionName(change)]}
+            before={comparedLive ?? before}
+            after={after}
+          />
+        )}
+      </LoadState>
+    </>
+  );
   return (
     <LoadState query={list}>
       {() =>
         all.length === 0 ? (
-          <EmptyState text={t("noHistory")} />
+          <EmptyState title={t("noHistory")} text={t("noHistoryText")} />
         ) : (
-          <div class="history">
+          <div class="history panel">
             <ol>
               {all.map((it, index) => (
-                <li key={it.number}>
-                  <button
-                    type="button"
-                    aria-pressed={index === at}
-                    onClick={() => updateQuery({ v: String(it.number) })}
-                  >
-                    <b>{t(it.operation)}</b>
-                    {index === newest && live !== undefined && <span class="badge info">{t("now")}</span>}
-                    {it.isGray && <span class="badge info">{t("gray")}</span>}
-                    {it.operation !== "earlier" && (
-                      <span class="muted" title={formatDateTime(it.time)}>
-                        {[formatRelativeTime(it.time), author(it)].filter((part) => part !== "").join(" · ")}
-                      </span>
-                    )}
-                  </button>
-                </li>
+                <Entry
+                  key={it.number}
+                  change={it}
+                  isCurrent={index === newest && live !== undefined}
+                  isSelected={index === at}
+                />
               ))}
               {list.more !== undefined && (
                 <li>
-                  <button type="button" class="more" disabled={list.isLoading} onClick={list.more}>
-                    {t("older")}
+                  <button type="button" class="link" disabled={list.isLoading} onClick={list.more}>
+                    {t("loadOlder")}
                   </button>
                 </li>
               )}
             </ol>
             <div class="version">
-              <Bar
-                beside={besideLive === undefined && other < 0 ? "" : queryParam("as")}
-                hasLive={!isLive && live !== undefined}
-                others={all.filter((it) => it !== chosen && it.operation !== "deleted")}
-                onRestore={canRestore ? restore : undefined}
-              />
-              {isSought || chosen === undefined ? (
-                <Missing isSought={isSought} />
+              {isSearching ? (
+                <Loading />
+              ) : chosen === undefined ? (
+                <EmptyState text={t("versionNotRetained")} />
               ) : (
-                <LoadState query={query}>{shown}</LoadState>
+                details(chosen)
               )}
             </div>
           </div>

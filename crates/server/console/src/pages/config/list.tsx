@@ -1,20 +1,30 @@
 // The config list of a namespace.
 
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 
-import { type Filter, findConfigs, MAX_PAGE_SIZE, type ConfigSummary, SORTS } from "../../api/configs.ts";
-import { draftKey, drafts } from "../../drafts.ts";
-import { useServerEvents } from "../../hooks/query.ts";
+import { exportArchive } from "../../api/archive.ts";
+import { type ConfigSummary, type Filter, findConfigs, MAX_PAGE_SIZE, SORTS } from "../../api/configs.ts";
+import { Badge } from "../../components/badge.tsx";
 import { Filters } from "../../components/filters.tsx";
 import { Icon } from "../../components/icon.tsx";
-import { NoRows, type RowSelection, VirtualTable } from "../../components/virtual_table.tsx";
+import { cachedNamespaces, NamespaceLabel, namespaceName, refreshNamespaces } from "../../components/namespace.tsx";
+import { Page } from "../../components/page.tsx";
+import { RowActions } from "../../components/row_actions.tsx";
+import { EmptyState } from "../../components/states.tsx";
 import { showError } from "../../components/toast.tsx";
+import { NoRows, type RowSelection, VirtualTable } from "../../components/virtual_table.tsx";
 import { author } from "../../display_name.ts";
-import { qualifiedName, setSelection, selection, refreshSelection, toggleSelected } from "../../selection.ts";
-import { queryParam, href, namespace, updateQuery } from "../../router.ts";
-import { formatRelativeTime, formatDateTime, t } from "../../i18n.ts";
-import { Import, BulkActions } from "./bulk_actions.tsx";
+import { configDraftKey, drafts } from "../../drafts.ts";
+import { useServerEvents } from "../../hooks/query.ts";
+import { formatDateTime, formatNumber, formatRelativeTime, t } from "../../i18n.ts";
+import { can } from "../../permissions.ts";
+import { href, namespace, navigate, page, queryParam, updateQuery } from "../../router.ts";
+import { qualifiedName, refreshSelection, selection, setSelection, toggleSelected } from "../../selection.ts";
+import { hasQuorum } from "../../status.ts";
+import { DeleteDialog } from "./delete.tsx";
+import { ImportDialog } from "./import.tsx";
+import { configHref, saveFile } from "./links.ts";
 
 export function Tags({ tags }: { tags: string }): JSX.Element {
   const all = tags.split(",").filter((tag) => tag.trim() !== "");
@@ -29,38 +39,63 @@ export function Tags({ tags }: { tags: string }): JSX.Element {
   );
 }
 
-function cells(row: ConfigSummary): JSX.Element[] {
-  const { namespace: ns, group, id } = row;
-  const hasDraft = draftKey(ns, group, id) in drafts.value;
+const clearSelection = (): void => setSelection(namespace.peek(), []);
+
+/** Downloads the rows, or without rows the whole namespace. */
+async function exportConfigs(rows?: ConfigSummary[]): Promise<void> {
+  if (rows?.length === 0) return;
+  const ns = namespace.peek();
+  saveFile(`${namespaceName(ns)}.zip`, await exportArchive(ns, rows));
+}
+
+function openClone(rows: ConfigSummary[]): void {
+  setSelection(namespace.peek(), rows);
+  navigate(href("compare", { only: "picked" }));
+}
+
+const quorumDenial = (): string | undefined => (hasQuorum.value ? undefined : t("needsQuorum"));
+const hasCloneTarget = (): boolean =>
+  cachedNamespaces.value.some(({ id }) => id !== namespace.value && can("w", { namespace: id, kind: "configs" }));
+
+function cells(row: ConfigSummary, onDelete: () => void): JSX.Element[] {
+  const writes = { isHidden: !row.mayWrite, deniedReason: quorumDenial() };
+  const actions = [
+    { label: t("history"), to: configHref(row, { tab: "history" }) },
+    { label: t("navListeners"), to: configHref(row, { tab: "listeners" }) },
+    { label: t("grayStart"), to: configHref(row, { do: "gray" }), ...writes },
+    { label: t("cloneTo"), onSelect: () => openClone([row]), isHidden: !hasCloneTarget() },
+    { label: t("exportConfigs"), onSelect: () => void exportConfigs([row]).catch(showError) },
+    { label: t("remove"), onSelect: onDelete, isDanger: true, ...writes },
+  ];
   return [
-    <a key="id" href={href("config", { group, id })}>
-      {id}
-      {hasDraft && <span class="badge info">{t("draft")}</span>}
-      {row.hasGray && <span class="badge info">{t("gray")}</span>}
+    <a key="id" href={configHref(row)}>
+      <span class="link mono">{row.id}</span>
+      {configDraftKey(row) in drafts.value && <Badge tone="info">{t("draft")}</Badge>}
+      {row.hasGray && <Badge tone="info">{t("gray")}</Badge>}
     </a>,
-    <span key="group">{group}</span>,
+    <span key="group">{row.group}</span>,
     <span key="type" class="muted">
       {row.type}
     </span>,
-    <span key="more" class="muted" title={row.description}>
+    <span key="description" class="muted" title={row.description}>
       <Tags tags={row.tags} />
       {row.description}
     </span>,
-    <span key="when" class="muted" title={formatDateTime(row.modified)}>
+    <span key="modified" class="muted" title={formatDateTime(row.modified)}>
       {formatRelativeTime(row.modified)}
     </span>,
-    <span key="who" class="muted" title={row.user}>
+    <span key="author" class="muted" title={row.user}>
       {author(row)}
     </span>,
+    <RowActions key="actions" name={row.id} actions={actions} inline={0} />,
   ];
 }
 
-function useRowSelection(filter: Filter, total: number | undefined): RowSelection<ConfigSummary> {
+function rowSelection(filter: Filter, rows: Map<string, ConfigSummary>, total: number): RowSelection<ConfigSummary> {
   const ns = namespace.value;
-  const rows = selection.value.namespace === ns ? selection.value.rows : new Map<string, ConfigSummary>();
-  const hasAll = rows.size > 0 && rows.size >= Math.min(total ?? 0, MAX_PAGE_SIZE);
+  const hasAll = rows.size > 0 && rows.size >= Math.min(total, MAX_PAGE_SIZE);
   const toggleAll = () => {
-    if (hasAll) setSelection(ns, []);
+    if (hasAll) clearSelection();
     else findConfigs(filter, 0, MAX_PAGE_SIZE).then(({ items }) => setSelection(ns, items), showError);
   };
   return {
@@ -72,83 +107,175 @@ function useRowSelection(filter: Filter, total: number | undefined): RowSelectio
   };
 }
 
+function SelectionActions({ rows, onDelete }: { rows: ConfigSummary[]; onDelete: () => void }): JSX.Element {
+  const denial = rows.every((row) => row.mayWrite) ? quorumDenial() : t("selectionReadOnly");
+  return (
+    <div class="inline config-selection">
+      <strong role="status">{t("picked", { n: rows.length })}</strong>
+      {hasCloneTarget() && (
+        <button type="button" class="button" onClick={() => openClone(rows)}>
+          {t("cloneTo")}
+        </button>
+      )}
+      <button type="button" class="button" onClick={() => void exportConfigs(rows).catch(showError)}>
+        {t("exportSelected")}
+      </button>
+      <button
+        type="button"
+        class="button danger-outline"
+        disabled={denial !== undefined}
+        title={denial}
+        onClick={onDelete}
+      >
+        {t("remove")}
+      </button>
+      <button type="button" class="quiet square" aria-label={t("clearPicked")} onClick={clearSelection}>
+        <Icon name="close" />
+      </button>
+    </div>
+  );
+}
+
+const MAX_SUGGESTED_NAMESPACES = 6;
+
+function EmptyNamespace({ mayWrite }: { mayWrite: boolean }): JSX.Element {
+  useEffect(refreshNamespaces, []);
+  const others = cachedNamespaces.value
+    .filter(({ id, configs }) => configs > 0 && id !== namespace.value && can("r", { namespace: id, kind: "configs" }))
+    .toSorted((a, b) => b.configs - a.configs)
+    .slice(0, MAX_SUGGESTED_NAMESPACES);
+  const text = t(others.length > 0 ? "configsElsewhere" : mayWrite ? "noConfigsText" : "noReadableConfigs");
+  return (
+    <EmptyState title={t("noConfigsIn", { namespace: namespaceName(namespace.value) })} text={text}>
+      {others.map(({ id, configs }) => (
+        <a key={id} class="button" href={href("configs", { ns: id })}>
+          <NamespaceLabel id={id} /> <span class="muted">{formatNumber(configs)}</span>
+        </a>
+      ))}
+    </EmptyState>
+  );
+}
+
 export function ConfigsPage(): JSX.Element {
+  const ns = namespace.value;
   const [total, setTotal] = useState<number | undefined>(undefined);
   const [generation, setGeneration] = useState(0);
   const [isImporting, setImporting] = useState(false);
+  const [deleted, setDeleted] = useState<ConfigSummary[]>([]);
   const sort = SORTS.find((it) => it === queryParam("sort")) ?? "name";
   const isReversed = queryParam("order") !== "";
-  const filter = { namespace: namespace.value, name: queryParam("q"), tag: queryParam("tag"), sort, isReversed };
+  const filter = { namespace: ns, name: queryParam("q"), tag: queryParam("tag"), sort, isReversed };
   const isFiltered = filter.name + filter.tag !== "";
   // Clicking the current sort column reverses the order.
   const sortBy = (by: string) =>
     updateQuery({ sort: by === "name" ? "" : by, order: by === sort && !isReversed ? "other" : "" });
-  const picking = useRowSelection(filter, total);
-  const isPicked = selection.value.namespace === namespace.value && selection.value.rows.size > 0;
-  const refetch = () => setGeneration((it) => it + 1);
-  useServerEvents(refetch, ({ configs, again: all }) => {
-    const isHere = (it: { namespace: string }) => it.namespace === namespace.peek();
-    return all.includes("configs") || configs.some(isHere);
-  });
+  const selected = selection.value.namespace === ns ? selection.value.rows : new Map<string, ConfigSummary>();
+  // Only the comparison page uses the selection after the user leaves the list.
+  useEffect(() => () => void (page.peek() === "compare" || clearSelection()), []);
+  useServerEvents(
+    () => setGeneration((it) => it + 1),
+    ({ configs, again }) => again.includes("configs") || configs.some((it) => it.namespace === ns),
+  );
+  const mayWrite = can("w", { namespace: ns, kind: "configs" });
+  const isExportTooLarge = isFiltered && (total ?? 0) > MAX_PAGE_SIZE;
+  const exportListed = async () =>
+    exportConfigs(isFiltered ? (await findConfigs(filter, 0, MAX_PAGE_SIZE)).items : undefined);
+  const actions = (
+    <>
+      <button
+        type="button"
+        class="button"
+        disabled={!total || isExportTooLarge}
+        title={isExportTooLarge ? t("exportLimit", { n: MAX_PAGE_SIZE }) : undefined}
+        onClick={() => void exportListed().catch(showError)}
+      >
+        {t(isFiltered ? "exportResults" : "exportAll")}
+      </button>
+      {mayWrite && (
+        <>
+          <button
+            type="button"
+            class="button"
+            disabled={!hasQuorum.value}
+            title={quorumDenial()}
+            onClick={() => setImporting(true)}
+          >
+            {t("importConfigs")}
+          </button>
+          <a class="button primary" href={href("new")}>
+            <Icon name="plus" />
+            {t("newConfiguration")}
+          </a>
+        </>
+      )}
+    </>
+  );
+  const toolbar = (
+    <>
+      <Filters
+        fields={[
+          { name: "q", label: t("configNameFilter") },
+          { name: "tag", label: t("tag") },
+        ]}
+      />
+      {selected.size > 0 ? (
+        <SelectionActions rows={[...selected.values()]} onDelete={() => setDeleted([...selected.values()])} />
+      ) : (
+        <span class="total">
+          {total !== undefined && t(total === 1 ? "configCountOne" : "configCountMany", { n: total })}
+        </span>
+      )}
+    </>
+  );
+  const noResults = (
+    <NoRows text="" onClear={() => updateQuery({ q: "", tag: "" })}>
+      {filter.name !== "" && (
+        <a class="button" href={href("search", { q: filter.name })}>
+          {t("searchContents")}
+        </a>
+      )}
+    </NoRows>
+  );
   return (
-    <section class="list configs">
-      <h1 class="sr-only">{t("configurations")}</h1>
-      <div class="bar">
-        {isPicked ? (
-          <BulkActions />
-        ) : (
-          <>
-            <Filters
-              fields={[
-                { name: "q", label: t("findName") },
-                { name: "tag", label: t("tag") },
-              ]}
-            />
-            <span class="total">{total !== undefined && t("count", { n: total })}</span>
-            <button type="button" class="button" onClick={() => setImporting(true)}>
-              {t("import")}
-            </button>
-            <a class="button primary" href={href("new")}>
-              <Icon name="plus" />
-              {t("newConfiguration")}
-            </a>
-          </>
-        )}
-      </div>
+    <Page
+      title={t("navConfigs")}
+      badges={!hasQuorum.value && <Badge tone="warn">{t("possiblyStaleBadge")}</Badge>}
+      description={t("configsDescription", { namespace: namespaceName(ns) })}
+      actions={actions}
+      toolbar={toolbar}
+      isFilled
+    >
+      {isImporting && <ImportDialog namespace={ns} onClose={() => setImporting(false)} />}
+      {deleted.length > 0 && (
+        <DeleteDialog configs={deleted} onDeleted={clearSelection} onClose={() => setDeleted([])} />
+      )}
       <VirtualTable
-        label={t("configurations")}
+        class="config-list"
+        label={t("navConfigs")}
         columns={[
           { label: t("dataId"), sort: "id" },
           { label: t("group"), sort: "name" },
           { label: t("format") },
           { label: t("description") },
-          { label: t("changedAt"), sort: "time", isDescending: true },
-          { label: t("by"), sort: "user" },
+          { label: t("modifiedAt"), sort: "time", isDescending: true },
+          { label: t("modifiedBy"), sort: "user" },
+          { label: t("actions") },
         ]}
         sort={sort}
         isReversed={isReversed}
         onSort={sortBy}
-        picking={picking}
+        picking={rowSelection(filter, selected, total ?? 0)}
         listKey={JSON.stringify(filter)}
         generation={generation}
-        find={async (page, size, signal) => {
-          const found = await findConfigs(filter, page, size, signal);
+        find={async (index, size, signal) => {
+          const found = await findConfigs(filter, index, size, signal);
           refreshSelection(found.items);
           return found;
         }}
-        row={cells}
+        row={(row) => cells(row, () => setDeleted([row]))}
         onFound={setTotal}
-        empty={
-          <NoRows text={t("noConfigurations")} onClear={isFiltered ? () => updateQuery({ q: "", tag: "" }) : undefined}>
-            {filter.name !== "" && (
-              <a class="button" href={href("search", { q: filter.name })}>
-                {t("searchContents")}
-              </a>
-            )}
-          </NoRows>
-        }
+        empty={isFiltered ? noResults : <EmptyNamespace mayWrite={mayWrite} />}
       />
-      {isImporting && <Import onClose={() => setImporting(false)} />}
-    </section>
+    </Page>
   );
 }

@@ -1,43 +1,57 @@
-// Differences between two versions in format, description, tags, application and line endings.
+// Differences between two versions: metadata, line endings and content.
 
 import type { JSX } from "preact";
 
 import type { ConfigVersion } from "../../api/configs.ts";
-import { detectLineEndings } from "../../line_endings.ts";
+import { DiffView } from "../../components/code.tsx";
 import { t } from "../../i18n.ts";
+import { detectLineEndings } from "../../line_endings.ts";
+import { type Conflict, METADATA_FIELDS } from "../../merge/version.ts";
 
-const endsName = (ends: string): string => (ends === "mixed" ? t("mixed") : ends);
+export const fieldLabel = (field: Conflict["field"]): string => t(field === "type" ? "format" : field);
 
-interface MetadataDiffProps {
+const endingsLabel = (endings: string): string => (endings === "mixed" ? t("mixedLineEndings") : endings);
+
+interface Versions {
   before: ConfigVersion | undefined;
   after: ConfigVersion | undefined;
 }
 
 /** Lists the differences that the content diff does not show. */
-export function MetadataDiff({ before, after }: MetadataDiffProps): JSX.Element | null {
+export function MetadataDiff({ before, after }: Versions): JSX.Element | null {
   if (before === undefined || after === undefined) return null;
-  const rows = (["type", "description", "tags", "application"] as const).filter((name) => before[name] !== after[name]);
-  const ends = [detectLineEndings(before.content), detectLineEndings(after.content)] as const;
-  const endingsDiffer = ends[0] !== "" && ends[1] !== "" && ends[0] !== ends[1];
-  if (rows.length === 0 && !endingsDiffer) return null;
+  const rows = METADATA_FIELDS.map((field) => ({ label: fieldLabel(field), from: before[field], to: after[field] }));
+  const [from, to] = [detectLineEndings(before.content), detectLineEndings(after.content)];
+  if (from !== "" && to !== "") rows.push({ label: t("lineEndings"), from: endingsLabel(from), to: endingsLabel(to) });
+  const changed = rows.filter((row) => row.from !== row.to);
+  if (changed.length === 0) return null;
   return (
     <dl class="differences">
-      {rows.map((name) => (
-        <div key={name}>
-          <dt>{t(name === "type" ? "format" : name)}</dt>
+      {changed.map((row) => (
+        <div key={row.label}>
+          <dt>{row.label}</dt>
           <dd>
-            <del>{before[name]}</del> <ins>{after[name]}</ins>
+            <del>{row.from || t("emptyValue")}</del> → <ins>{row.to || t("emptyValue")}</ins>
           </dd>
         </div>
       ))}
-      {endingsDiffer && (
-        <div>
-          <dt>{t("lineEnds")}</dt>
-          <dd>
-            <del>{endsName(ends[0])}</del> <ins>{endsName(ends[1])}</ins>
-          </dd>
-        </div>
-      )}
     </dl>
+  );
+}
+
+/** A read-only comparison of two versions of the config with the Data ID `id`. */
+export function VersionDiff(props: Versions & { id: string; names: readonly [string, string] }): JSX.Element {
+  const { id, names, before, after } = props;
+  return (
+    <>
+      <MetadataDiff before={before} after={after} />
+      <DiffView
+        names={names}
+        before={before?.content ?? ""}
+        after={after?.content ?? ""}
+        format={(after ?? before)?.type ?? "text"}
+        label={t("editorLabel", { name: id })}
+      />
+    </>
   );
 }

@@ -1,285 +1,215 @@
-// The review dialog, which compares a pending publish with the live version. The publish is conditional on that
-// version. After a conflict, the dialog shows the new live version for another review.
+// The review dialog for one config. It merges the proposed version with the current one and publishes the result only
+// if the current version is still the one shown. Otherwise it merges again for another review.
 
-import { signal } from "@preact/signals";
 import type { JSX } from "preact";
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 
-import { isConflict, errorMessage, ApiError } from "../../api/client.ts";
-import { applyChanges as write, type Config, type ConfigKey, getListeners, getConfig } from "../../api/configs.ts";
-import { publishGrayRelease, stopGrayRelease, getGrayRelease } from "../../api/gray.ts";
-import { withChangedFields, type Draft, draftKey, draftOf, drafts, rebaseDraft, setDraft } from "../../drafts.ts";
-import { md5 } from "../../md5.ts";
-import { useQuery } from "../../hooks/query.ts";
-import { DiffView } from "../../components/code.tsx";
-import { useSyntaxCheck } from "../../editor/validate.ts";
+import { errorMessage, isConflict } from "../../api/client.ts";
+import { type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
+import { Alert } from "../../components/alert.tsx";
+import { DiffView, SyntaxAlert, waitForEditor } from "../../components/code.tsx";
 import { Dialog } from "../../components/dialog.tsx";
+import { configFacts, Facts } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { showToast } from "../../components/toast.tsx";
-import { author } from "../../display_name.ts";
-import { navigate, href, updateQuery } from "../../router.ts";
-import { formatRelativeTime, t } from "../../i18n.ts";
+import { namespaceName } from "../../components/namespace.tsx";
+import {
+  configDraftKey,
+  type Draft,
+  draftOf,
+  drafts,
+  EMPTY_VERSION,
+  ifEdited,
+  isSameVersion,
+  setDraft,
+  versionOf,
+} from "../../drafts.ts";
+import { useSyntaxCheck } from "../../editor/validate.ts";
+import { useQuery } from "../../hooks/query.ts";
+import { t } from "../../i18n.ts";
+import { type Choices, isOverwriting, mergeVersions } from "../../merge/version.ts";
+import { hasQuorum } from "../../status.ts";
+import { MergeSummary } from "./conflicts.tsx";
+import { getAudience, recipients, trackDelivery } from "./delivery.ts";
+import { GrayTargets, parseTarget, targetInputOf } from "./gray_targets.tsx";
+import { Recipients } from "./listener_table.tsx";
 import { MetadataDiff } from "./metadata_diff.tsx";
-import { getAffectedListeners, AffectedClients, excludeGrayClients } from "./clients.tsx";
-import { DiscardDialog } from "./discard.tsx";
-import { GrayTargets } from "./gray_targets.tsx";
+import { isValidNote, NoteField } from "./note_field.tsx";
+import { type Proposal, publish, reviewRollback, trimDraft } from "./proposal.ts";
 
-interface ProposedVersion {
-  key: string;
-  draft: Draft;
-  /** MD5 of the gray release being promoted, which is stopped after the publish. */
-  release: string | undefined;
+const TEXT = {
+  publish: { title: "publishTitle", action: "publish", done: "publishedOne" },
+  rollback: { title: "rollBackTitle", action: "rollBack", done: "rolledBackOne" },
+  startGray: { title: "grayStartTitle", action: "grayStart", done: "grayStarted" },
+  editGray: { title: "grayEditTitle", action: "grayUpdate", done: "grayUpdated" },
+  promote: { title: "grayPromoteTitle", action: "grayPromote", done: "grayPromoted" },
+} as const;
+
+/** Merges the proposal with the current version, and tracks the user's choices and edits of the result. */
+function useMergedVersion(key: ConfigKey, proposal: Proposal, live: Config | undefined) {
+  const name = configDraftKey(key);
+  /** The proposal including all edits. It is ahead of the rendered state while the user types. */
+  const latest = useRef<Draft>(proposal.draft ?? drafts.peek()[name] ?? draftOf(live ?? EMPTY_VERSION));
+  const [choices, setChoices] = useState<Choices>({});
+  const [, setEditCount] = useState(0);
+  const draft = useMemo(() => latest.current, [live]);
+  const merge = useMemo(() => mergeVersions(draft.origin, draft, live), [live]);
+  const merged = useMemo(() => merge.resolve(choices), [merge, choices]);
+  const overwrites = draft.isOverwriting === true || isOverwriting(merge, choices);
+  const edit = (content: string) => {
+    latest.current = { ...merged, content, origin: live ? versionOf(live) : draft.origin, isOverwriting: overwrites };
+    if (proposal.draft === undefined) setDraft(name, live ? ifEdited(latest.current) : latest.current);
+    setEditCount((count) => count + 1);
+  };
+  const isEdited = () => latest.current !== draft;
+  const current = () => (isEdited() ? versionOf(latest.current) : merged);
+  return { draft, merge, merged, choices, setChoices, overwrites, edit, isEdited, current };
 }
 
-/** A historical version or gray release under review. It is held separately so that it does not replace a draft. */
-const proposedVersion = signal<ProposedVersion | undefined>(undefined);
-
-/** Opens the review dialog for a version other than the user's draft. */
-export function reviewVersion(configKey: ConfigKey, draft: Draft, release?: string): void {
-  proposedVersion.value = { key: draftKey(configKey.namespace, configKey.group, configKey.id), draft, release };
-  navigate(href("config", { ns: configKey.namespace, group: configKey.group, id: configKey.id, do: "review" }));
-}
-
-const MAX_DELIVERY_POLLS = 15;
-
-/** Waits briefly, because the editor can report the last keystrokes late. */
-export const waitForEditor = () => new Promise((resolve) => setTimeout(resolve, 60));
-
-/**
- * Shows delivery progress in a toast until all clients are updated, the toast is gone, or the poll limit is reached.
- */
-async function trackDelivery(
-  configKey: ConfigKey,
-  expectedCount: number,
-  grayTargets: string[] | undefined,
-  undo: { text: string; act: () => void } | undefined,
-): Promise<void> {
-  let isToastCurrent = showToast(t("published"), undo);
-  const released = grayTargets === undefined ? ((await getGrayRelease(configKey))?.clients ?? []) : [];
-  for (let attempt = 0; attempt < MAX_DELIVERY_POLLS; attempt++) {
-    const found = excludeGrayClients(released, await getListeners(configKey));
-    const chosen = grayTargets && found.items.filter((it) => grayTargets.includes(it.address));
-    const total = chosen?.length ?? found.total;
-    const current = chosen?.filter((it) => it.isCurrent).length ?? found.current;
-    // Long-polling clients are not listed while they fetch the new content.
-    const all = Math.max(total, expectedCount);
-    if (all === 0 || !isToastCurrent()) return;
-    isToastCurrent = showToast(`${t("published")} ${t("haveIt", { n: current, all })}`, undo);
-    if (current === all) return;
-    await new Promise((resolve) => setTimeout(resolve, 1000));
-  }
-}
-
-/** Like `rebaseDraft`, but keeps the draft's encrypted data key if the content differs from the live content. */
-function rebaseWithKey(live: Config | undefined, draft: Draft): Draft {
-  const desired = rebaseDraft(live, draft);
-  return desired.content === live?.content ? desired : { ...desired, encryptedDataKey: draft.encryptedDataKey };
-}
-
-/** Returns the draft rebased on `live`, or `undefined` if no unpublished edit remains. */
-function unpublishedPart(draft: Draft | undefined, live: Config): Draft | undefined {
-  const rest = draft && withChangedFields(rebaseDraft(live, draft), live);
-  return rest?.changed?.length === 0 ? undefined : rest;
-}
-
-function Conflict({ live }: { live: Config | undefined }): JSX.Element {
-  if (live === undefined) return <p class="alert warn">{t("conflictRemoved")}</p>;
-  const who = author(live) || t("somebody");
-  return (
-    <p class="alert warn" role="alert">
-      {t("conflict", { who, when: formatRelativeTime(live.modified) })}
-    </p>
-  );
-}
-
-interface ReviewFormProps {
+interface ReviewProps {
   configKey: ConfigKey;
-  live: Config | undefined;
-  start: Draft;
-  isDraft: boolean;
-  release: string | undefined;
+  proposal: Proposal;
+  /** Switches from publishing the draft to starting a gray release with it. */
+  onStartGray?: () => void;
   onPublished: () => void;
-  onOutdated: () => void;
   onClose: () => void;
 }
 
-function ReviewForm({
-  configKey,
-  live,
-  start: latest,
-  isDraft,
-  release,
-  onPublished,
-  onOutdated,
-  onClose,
-}: ReviewFormProps): JSX.Element {
-  const key = draftKey(configKey.namespace, configKey.group, configKey.id);
-  // Edits come back through the `start` prop. Keep its first value so that the diff view is not recreated.
-  const [start] = useState(latest);
-  const [desired, setDesired] = useState(start);
-  const newest = useRef(start);
+function ReviewForm(props: ReviewProps & { reviewed: Config | undefined }): JSX.Element {
+  const { configKey: key, proposal, onStartGray, onPublished, onClose } = props;
+  const { kind, release } = proposal;
+  const [live, setLive] = useState(props.reviewed);
+  const result = useMergedVersion(key, proposal, live);
+  const [note, setNote] = useState("");
+  const [targetInput, setTargetInput] = useState(() => targetInputOf(release?.target));
   const [error, setError] = useState("");
   const [isBusy, setBusy] = useState(false);
-  const [isDiscarding, setDiscarding] = useState(false);
-  const listenersQuery = useQuery((stop) => getAffectedListeners(configKey, stop), []);
+  const audience = useQuery((signal) => getAudience(key, signal), []).data;
   const footer = useRef<HTMLElement>(null);
   // Focus the heading, not a button: a user who keeps typing after Ctrl+S would publish with Enter.
-  useLayoutEffect(() => footer.current?.closest("dialog")?.querySelector("h2")?.focus(), []);
-  const hasConflict = start.base !== (live?.md5 ?? "");
-  const problem = useSyntaxCheck(desired);
-  const [grayTargets, setGrayTargets] = useState<string[] | undefined>(undefined);
-  const change = (content: string) => {
-    const changed = isDraft ? withChangedFields({ ...start, content }, live) : { ...start, content };
-    newest.current = changed;
-    setDesired(changed);
-    if (isDraft) setDraft(key, changed);
-    else proposedVersion.value = { key, draft: changed, release };
-  };
-  const takeTheirs = () => {
-    setDraft(key, undefined);
+  useLayoutEffect(() => footer.current?.closest("dialog")?.querySelector("h2")?.focus(), [kind]);
+  const shown = result.current();
+  const problem = useSyntaxCheck(shown, Infinity);
+  const isGray = kind === "startGray" || kind === "editGray";
+  const listeners = audience?.listeners.items ?? [];
+  const parsed = parseTarget(
+    targetInput,
+    listeners.map((it) => it.address),
+  );
+  const target = isGray ? parsed.target : undefined;
+  const isTargetMissing = isGray && target === undefined;
+  const notified = audience && !isTargetMissing ? recipients(audience, target) : undefined;
+
+  const submit = async () => {
+    await waitForEditor();
+    const now = await getConfig(key);
+    if (!isSameVersion(now, live)) {
+      setLive(now);
+      throw new Error(t("changedDuringReview", { name: key.id }));
+    }
+    const version = result.current();
+    // The fields that the console does not show keep their latest values, unless they are being rolled back.
+    const others = kind === "rollback" ? version.others : (now ?? version).others;
+    const publication = { key, proposal, live, version: { ...version, others }, target, note };
+    await publish(publication);
+    // Keep the draft if the user edited it during the request.
+    if (isSameVersion(result.current(), version)) trimDraft(publication);
     onClose();
     onPublished();
+    const undo =
+      live && !isGray ? { text: t("undo"), act: () => reviewRollback(key, versionOf(live), version) } : undefined;
+    const message = t(TEXT[kind].done, { name: key.id, namespace: namespaceName(key.namespace) });
+    trackDelivery({ key, target, expected: notified?.total ?? 0, message, undo }).catch(() => undefined);
   };
-  const undo = live && {
-    text: t("undo"),
-    // The base is the content just published, so that the review reports a later publish as a conflict.
-    act: () => reviewVersion(configKey, { ...draftOf(live), base: md5(newest.current.content) }),
+  const fail = async (cause: unknown) => {
+    if (isConflict(cause)) await getConfig(key).then(setLive, () => undefined);
+    setError(isConflict(cause) ? t("changedDuringReview", { name: key.id }) : errorMessage(cause));
+    setBusy(false);
   };
-  /** Publishes, and returns the part of the draft that remains unpublished. */
-  const publish = async (now: Config | undefined, sent: Draft): Promise<Draft | undefined> => {
-    // Concurrent metadata changes are merged. Only a content change is a conflict.
-    const rebased = rebaseWithKey(now, sent);
-    if (release !== undefined && (await getGrayRelease(configKey))?.md5 !== release) throw new Error(t("writtenSince"));
-    if (grayTargets !== undefined && live !== undefined) {
-      // Starting a gray release has no server-side precondition, so check for a conflict here.
-      if (now?.md5 !== live.md5) throw new ApiError(409, 0, t("changedMeanwhile"));
-      if ((await getGrayRelease(configKey)) !== undefined) throw new Error(t("hasGray"));
-      await publishGrayRelease(configKey, rebased, grayTargets);
-      // A gray release holds only content. Metadata edits stay in the draft until it is promoted.
-      return unpublishedPart({ ...sent, content: live.content }, live);
-    }
-    await write([{ key: configKey, live, wanted: rebased }]);
-    if (release === undefined) return undefined;
-    await stopGrayRelease(configKey);
-    return now && unpublishedPart(drafts.peek()[key], { ...now, ...rebased });
-  };
-  const act = async () => {
+  const start = () => {
     setBusy(true);
     setError("");
-    try {
-      await waitForEditor();
-      const now = await getConfig(configKey);
-      const sent = newest.current;
-      const rest = await publish(now, sent);
-      // Keep the draft if the user edited it during the request.
-      if (newest.current === sent && (isDraft || release !== undefined)) setDraft(key, rest);
-      onClose();
-      onPublished();
-      // A gray release has no Undo button. It is stopped from its banner.
-      const [count, back] =
-        grayTargets === undefined ? [listenersQuery.data?.total ?? 0, undo] : [grayTargets.length, undefined];
-      trackDelivery(configKey, count, grayTargets, back).catch(() => undefined);
-    } catch (cause) {
-      if (isConflict(cause)) onOutdated();
-      else setError(errorMessage(cause));
-      setBusy(false);
-    }
+    submit().catch(fail);
   };
+
+  const overwrites = result.overwrites && live !== undefined;
+  const isRecreating = live === undefined && result.draft.origin !== undefined && !isGray;
+  const usual = t(isRecreating ? "recreate" : TEXT[kind].action);
+  const action = overwrites ? t("overwrite") : problem === undefined ? usual : t("publishAnyway");
   return (
     <>
-      {hasConflict && <Conflict live={live} />}
-      {problem !== undefined && <p class="alert warn">{t("mistake", { n: problem.line, why: problem.text })}</p>}
-      <MetadataDiff before={live} after={desired} />
-      <DiffView
-        names={[t("live"), t("yours")]}
-        before={live?.content ?? ""}
-        after={start.content}
-        now={() => newest.current.content}
-        format={desired.type}
-        label={t("editorLabel", { name: configKey.id })}
-        onChange={change}
-      />
+      <div class="body review">
+        <Facts facts={configFacts(key)} isInline />
+        {kind === "promote" && <p>{t("grayPromoteDetail")}</p>}
+        {isGray && (
+          <GrayTargets
+            input={targetInput}
+            error={parsed.error}
+            listeners={listeners}
+            isRunning={kind === "editGray"}
+            onChange={setTargetInput}
+          />
+        )}
+        <MergeSummary
+          draft={result.draft}
+          live={live}
+          merge={result.merge}
+          choices={result.choices}
+          onChoose={
+            result.isEdited() ? undefined : (id, choice) => result.setChoices({ ...result.choices, [id]: choice })
+          }
+        />
+        <MetadataDiff before={live} after={shown} />
+        {isGray && live && !isSameVersion({ ...shown, content: live.content }, live) && (
+          <p class="muted">{t("grayOnlyContent")}</p>
+        )}
+        <DiffView
+          names={[t("currentVersion"), t(isGray ? "grayVersion" : "versionToPublish")]}
+          before={live?.content ?? ""}
+          after={result.merged.content}
+          now={() => result.current().content}
+          format={shown.type}
+          label={t("editorLabel", { name: key.id })}
+          onChange={result.edit}
+        />
+        <SyntaxAlert format={shown.type} problem={problem} />
+        <NoteField note={note} onInput={setNote} />
+      </div>
       {error !== "" && (
-        <p class="error" role="alert">
-          {error}
-        </p>
+        <div class="review-error">
+          <Alert tone="bad">{error}</Alert>
+        </div>
       )}
       <footer ref={footer}>
-        <div class="muted">
-          {release !== undefined && <p>{t("extendDetail")}</p>}
-          {listenersQuery.data !== undefined &&
-            release === undefined &&
-            (grayTargets === undefined ? (
-              <AffectedClients listeners={listenersQuery.data} />
-            ) : (
-              <p>{t("clientsToNotify", { n: grayTargets.length })}</p>
-            ))}
-          {live !== undefined &&
-            release === undefined &&
-            listenersQuery.data !== undefined &&
-            listenersQuery.data.total > 0 && (
-              <GrayTargets listeners={listenersQuery.data.items} chosen={grayTargets} onChange={setGrayTargets} />
-            )}
-        </div>
-        {hasConflict && isDraft && (
-          <button type="button" class="button" onClick={() => setDiscarding(true)}>
-            {t("takeTheirs")}
-          </button>
-        )}
+        <Recipients listeners={notified} />
         <button type="button" class="button" onClick={onClose}>
           {t("cancel")}
         </button>
-        <button type="button" class="button primary" disabled={isBusy || grayTargets?.length === 0} onClick={act}>
-          {t("publish")}
+        {kind === "publish" && live !== undefined && (
+          <button type="button" class="button" onClick={onStartGray}>
+            {t("grayInstead")}
+          </button>
+        )}
+        <button
+          type="button"
+          class={overwrites || problem !== undefined ? "button danger" : "button primary"}
+          disabled={isBusy || isTargetMissing || !isValidNote(note) || !hasQuorum.value}
+          // The second click of a double click could confirm a merge that the user has not seen.
+          onClick={(event) => event.detail <= 1 && start()}
+        >
+          {action}
         </button>
       </footer>
-      {isDiscarding && <DiscardDialog onDone={takeTheirs} onClose={() => setDiscarding(false)} />}
     </>
   );
 }
 
-export function Review({
-  configKey,
-  onPublished,
-}: {
-  configKey: ConfigKey;
-  onPublished: () => void;
-}): JSX.Element | null {
-  const key = draftKey(configKey.namespace, configKey.group, configKey.id);
-  const isDraft = proposedVersion.value?.key !== key;
-  const release = isDraft ? undefined : proposedVersion.value?.release;
-  const desired = isDraft ? drafts.value[key] : proposedVersion.value?.draft;
-  const query = useQuery(async (stop) => ({ live: await getConfig(configKey, stop) }), []);
-  const close = () => updateQuery({ do: "" });
-  // Clear the proposed version however the dialog closes, or the next review would show it instead of the draft.
-  useEffect(
-    () => () => {
-      if (proposedVersion.peek()?.key === key) proposedVersion.value = undefined;
-    },
-    [key],
-  );
-  const isNothing = desired === undefined;
-  useEffect(() => {
-    if (isNothing) updateQuery({ do: "" });
-  }, [isNothing]);
-  if (desired === undefined) return null;
+export function ReviewDialog(props: ReviewProps): JSX.Element {
+  const { configKey, proposal, onClose } = props;
+  const query = useQuery(async (signal) => ({ live: await getConfig(configKey, signal) }), []);
+  const title = t(TEXT[proposal.kind].title, { name: configKey.id, namespace: namespaceName(configKey.namespace) });
   return (
-    <Dialog title={t("whatChanges")} isWide onClose={close}>
-      <LoadState query={query}>
-        {({ live }) => (
-          <ReviewForm
-            key={live?.md5 ?? ""}
-            configKey={configKey}
-            live={live}
-            start={rebaseWithKey(live, desired)}
-            isDraft={isDraft}
-            release={release}
-            onPublished={onPublished}
-            onOutdated={query.refetch}
-            onClose={close}
-          />
-        )}
-      </LoadState>
+    <Dialog title={title} size="large" onClose={onClose}>
+      <LoadState query={query}>{({ live }) => <ReviewForm {...props} reviewed={live} />}</LoadState>
     </Dialog>
   );
 }

@@ -1,0 +1,101 @@
+// Explains a three-way merge, and lets the user resolve each conflict.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import type { Config } from "../../api/configs.ts";
+import { Alert } from "../../components/alert.tsx";
+import { author } from "../../display_name.ts";
+import { type Draft, isSameVersion } from "../../drafts.ts";
+import { formatRelativeTime, t } from "../../i18n.ts";
+import type { Choice } from "../../merge/text.ts";
+import { choiceFor, type Choices, type Conflict, type VersionMerge } from "../../merge/version.ts";
+import { fieldLabel } from "./metadata_diff.tsx";
+
+const CONFLICTS_PER_PAGE = 20;
+const MAX_EXCERPT_LENGTH = 4000;
+
+function Excerpt({ lines }: { lines: string[] }): JSX.Element {
+  if (lines.length === 0) return <span class="muted">{t("conflictLinesDeleted")}</span>;
+  const text = lines.join("\n");
+  return (
+    <pre>{text.length > MAX_EXCERPT_LENGTH ? `${text.slice(0, MAX_EXCERPT_LENGTH)}…` : text || t("emptyValue")}</pre>
+  );
+}
+
+interface ConflictRowProps {
+  conflict: Conflict;
+  who: string;
+  choice: Choice;
+  onChoose: ((choice: Choice) => void) | undefined;
+}
+
+function ConflictRow({ conflict, who, choice, onChoose }: ConflictRowProps): JSX.Element {
+  const { id, field, line, mine, theirs } = conflict;
+  const option = (value: Choice, label: string) => (
+    <label class="check">
+      <input type="radio" name={id} checked={choice === value} onChange={() => onChoose?.(value)} />
+      {label}
+    </label>
+  );
+  return (
+    <fieldset class="conflict" disabled={onChoose === undefined}>
+      <legend>{line === undefined ? fieldLabel(field) : t("conflictLine", { n: line })}</legend>
+      <div class={choice === "mine" ? "conflict-side" : "conflict-side kept"}>
+        {option("theirs", t("keepTheirs", { who }))}
+        <Excerpt lines={theirs} />
+      </div>
+      <div class={choice === "theirs" ? "conflict-side" : "conflict-side kept"}>
+        {option("mine", t("keepMine"))}
+        <Excerpt lines={mine} />
+      </div>
+      {line !== undefined && mine.length > 0 && theirs.length > 0 && option("both", t("keepBoth"))}
+    </fieldset>
+  );
+}
+
+interface MergeSummaryProps {
+  draft: Draft;
+  live: Config | undefined;
+  merge: VersionMerge;
+  choices: Choices;
+  /** If absent, the choices are final. */
+  onChoose: ((id: string, choice: Choice) => void) | undefined;
+}
+
+export function MergeSummary({ draft, live, merge, choices, onChoose }: MergeSummaryProps): JSX.Element | null {
+  const [limit, setLimit] = useState(CONFLICTS_PER_PAGE);
+  if (live === undefined)
+    return draft.origin === undefined ? null : <Alert tone="warn">{t("deletedSinceDraft")}</Alert>;
+  const who = author(live) || t("anotherUser");
+  const published = t("publishedSince", { who, when: formatRelativeTime(live.modified) });
+  const { conflicts } = merge;
+  if (conflicts.length === 0) {
+    if (draft.isOverwriting === true) return <Alert tone="warn">{t("draftOverwrites")}</Alert>;
+    const isMerged = draft.origin !== undefined && !isSameVersion(draft.origin, live);
+    return isMerged ? <Alert title={published}>{t("mergedCleanly")}</Alert> : null;
+  }
+  return (
+    <>
+      <Alert tone="warn" title={published}>
+        {t("mergedWithConflicts", { n: conflicts.length })}
+      </Alert>
+      <div class="conflicts">
+        {conflicts.slice(0, limit).map((it) => (
+          <ConflictRow
+            key={it.id}
+            conflict={it}
+            who={who}
+            choice={choiceFor(it, choices)}
+            onChoose={onChoose && ((choice) => onChoose(it.id, choice))}
+          />
+        ))}
+        {conflicts.length > limit && (
+          <button type="button" class="button small" onClick={() => setLimit(2 * limit)}>
+            {t("moreConflicts", { n: conflicts.length - limit })}
+          </button>
+        )}
+      </div>
+    </>
+  );
+}

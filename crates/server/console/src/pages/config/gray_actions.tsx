@@ -1,0 +1,159 @@
+// Actions on an active gray release: view its diff, edit, promote and stop.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { type Config, getConfig } from "../../api/configs.ts";
+import {
+  getGrayVersion,
+  type GrayRelease,
+  type GrayTarget,
+  type GrayVersion,
+  stopGrayRelease,
+} from "../../api/gray.ts";
+import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
+import { configFacts, Facts } from "../../components/facts.tsx";
+import { LoadState } from "../../components/load_state.tsx";
+import { namespaceName } from "../../components/namespace.tsx";
+import { showError, showToast } from "../../components/toast.tsx";
+import { configDraftKey, type Draft, draftOf, drafts, EMPTY_VERSION, versionOf } from "../../drafts.ts";
+import { useQuery } from "../../hooks/query.ts";
+import { t } from "../../i18n.ts";
+import { METADATA_FIELDS } from "../../merge/version.ts";
+import { viewConfig } from "./live_config.ts";
+import { VersionDiff } from "./metadata_diff.tsx";
+import { isValidNote, NoteField } from "./note_field.tsx";
+import { checkUnchanged, type Proposal } from "./proposal.ts";
+import { ReviewDialog } from "./publish_review.tsx";
+import { versionAtGrayStart } from "./versions.ts";
+
+const MAX_NAMED_ADDRESSES = 6;
+
+export function TargetLabel({ target }: { target: GrayTarget }): JSX.Element {
+  if ("tag" in target)
+    return (
+      <span>
+        {t("tag")} <span class="tag">{target.tag}</span>
+      </span>
+    );
+  const { addresses } = target;
+  const more = addresses.length - MAX_NAMED_ADDRESSES;
+  return (
+    <span class="mono" title={addresses.join("\n")}>
+      {addresses.slice(0, MAX_NAMED_ADDRESSES).join(", ")}
+      {more > 0 && ` +${more}`}
+    </span>
+  );
+}
+
+const releaseFacts = (release: GrayRelease) => [
+  ...configFacts(release),
+  { label: t("grayClients"), value: <TargetLabel target={release.target} /> },
+];
+
+async function loadGrayVersion(release: GrayRelease, signal?: AbortSignal): Promise<GrayVersion> {
+  const version = await getGrayVersion(release, release.name, signal);
+  if (version === undefined) throw new Error(t("grayChanged"));
+  return version;
+}
+
+/** Returns the gray content, based on the version at its start so that later publishes are merged and not reverted. */
+async function promotionDraft(gray: GrayVersion, live: Config | undefined): Promise<Draft> {
+  const start = await versionAtGrayStart(gray, live);
+  const { content, encryptedDataKey } = gray;
+  const origin = start && versionOf(start);
+  const draft = { ...versionOf(start ?? live ?? EMPTY_VERSION), content, encryptedDataKey, origin };
+  // A gray release holds only content. The metadata edits remained in the user's draft.
+  const waiting = drafts.peek()[configDraftKey(gray)];
+  for (const field of METADATA_FIELDS) {
+    if (waiting?.origin === undefined || waiting[field] === waiting.origin[field]) continue;
+    draft[field] = waiting[field];
+    if (origin !== undefined) origin[field] = waiting.origin[field];
+  }
+  return draft;
+}
+
+async function loadProposal(kind: "promote" | "editGray", release: GrayRelease): Promise<Proposal> {
+  const [gray, live] = await Promise.all([loadGrayVersion(release), getConfig(release)]);
+  if (kind === "promote") return { kind, release: gray, draft: await promotionDraft(gray, live) };
+  const { content, encryptedDataKey } = gray;
+  return { kind, release: gray, draft: { ...(live ? draftOf(live) : EMPTY_VERSION), content, encryptedDataKey } };
+}
+
+interface DialogProps {
+  release: GrayRelease;
+  onClose: () => void;
+}
+
+function DiffDialog({ release, onClose }: DialogProps): JSX.Element {
+  const query = useQuery((signal) => Promise.all([viewConfig(release, signal), loadGrayVersion(release, signal)]), []);
+  return (
+    <Dialog title={t("grayDiffTitle", { name: release.id })} size="large" onClose={onClose}>
+      <div class="body review last">
+        <Facts facts={releaseFacts(release)} isInline />
+        <LoadState query={query}>
+          {([{ live }, { content }]) => (
+            <VersionDiff
+              id={release.id}
+              names={[t("currentVersion"), t("grayVersion")]}
+              before={live}
+              after={{ ...(live ?? EMPTY_VERSION), content }}
+            />
+          )}
+        </LoadState>
+      </div>
+    </Dialog>
+  );
+}
+
+function StopDialog({ release, onStopped, onClose }: DialogProps & { onStopped: () => void }): JSX.Element {
+  const [note, setNote] = useState("");
+  const names = { name: release.id, namespace: namespaceName(release.namespace) };
+  const stop = async () => {
+    await checkUnchanged(release);
+    await stopGrayRelease(release, note);
+    showToast(t("grayStopped", names));
+    onStopped();
+  };
+  return (
+    <ConfirmDialog
+      title={t("grayStopTitle", names)}
+      action={t("grayStop")}
+      facts={releaseFacts(release)}
+      isDangerous
+      isReady={isValidNote(note)}
+      onDone={stop}
+      onClose={onClose}
+    >
+      <p>{t("grayStopDetail")}</p>
+      <NoteField note={note} onInput={setNote} />
+    </ConfirmDialog>
+  );
+}
+
+export interface GrayActions {
+  open: (action: "diff" | "editGray" | "promote" | "stop", release: GrayRelease) => void;
+  /** The open dialog, which the caller renders. */
+  dialog: JSX.Element | undefined;
+}
+
+export function useGrayActions(onChanged: () => void): GrayActions {
+  const [dialog, setDialog] = useState<JSX.Element | undefined>(undefined);
+  const close = () => setDialog(undefined);
+  const open: GrayActions["open"] = (action, release) => {
+    if (action === "diff") return setDialog(<DiffDialog release={release} onClose={close} />);
+    if (action === "stop") return setDialog(<StopDialog release={release} onStopped={onChanged} onClose={close} />);
+    const review = (proposal: Proposal) =>
+      setDialog(
+        <ReviewDialog
+          key={configDraftKey(release) + release.name + action}
+          configKey={release}
+          proposal={proposal}
+          onPublished={onChanged}
+          onClose={close}
+        />,
+      );
+    loadProposal(action, release).then(review, showError);
+  };
+  return { open, dialog };
+}

@@ -1,0 +1,82 @@
+// What the review dialog publishes, and how.
+
+import { signal } from "@preact/signals";
+
+import { applyChanges, type Config, type ConfigKey, type ConfigVersion } from "../../api/configs.ts";
+import { errorMessage } from "../../api/client.ts";
+import {
+  getGrayVersion,
+  grayName,
+  type GrayRelease,
+  type GrayTarget,
+  publishGrayRelease,
+  stopGrayRelease,
+} from "../../api/gray.ts";
+import { showError } from "../../components/toast.tsx";
+import { configDraftKey, type Draft, draftOf, drafts, fastForward, ifEdited, setDraft } from "../../drafts.ts";
+import { t } from "../../i18n.ts";
+import { navigate } from "../../router.ts";
+import { configHref } from "./links.ts";
+
+export type Proposal =
+  /** The user's draft, for all clients or as a gray release. */
+  | { kind: "publish" | "startGray"; draft?: undefined; release?: undefined }
+  | { kind: "rollback"; draft: Draft; release?: undefined }
+  | { kind: "promote" | "editGray"; draft: Draft; release: GrayRelease };
+
+/** A rollback under review. It is held separately so that it does not replace a draft. */
+export const pendingRollback = signal<{ key: string; draft: Draft } | undefined>(undefined);
+
+/** Opens the review of a rollback. Changes published after `origin` are merged. */
+export function reviewRollback(key: ConfigKey, version: ConfigVersion, origin: ConfigVersion | undefined): void {
+  pendingRollback.value = { key: configDraftKey(key), draft: { ...version, origin } };
+  navigate(configHref(key, { do: "rollback" }));
+}
+
+/** Fails if a gray release was edited or stopped since it was read. */
+export async function checkUnchanged(release: GrayRelease): Promise<void> {
+  const current = await getGrayVersion(release, release.name);
+  if (current?.revision !== release.revision) throw new Error(t("grayChanged"));
+}
+
+export interface Publication {
+  key: ConfigKey;
+  proposal: Proposal;
+  /** The version that the user reviewed. */
+  live: Config | undefined;
+  version: ConfigVersion;
+  /** `undefined` to publish to all clients. */
+  target: GrayTarget | undefined;
+  note: string;
+}
+
+export async function publish({ key, proposal, live, version, target, note }: Publication): Promise<void> {
+  const { release } = proposal;
+  if (release !== undefined) await checkUnchanged(release);
+  if (target !== undefined) {
+    const isTaken = release === undefined && (await getGrayVersion(key, grayName(target))) !== undefined;
+    if (isTaken) throw new Error("tag" in target ? t("grayTagTaken", target) : t("grayAddressesTaken"));
+    await publishGrayRelease({ key, version, target, replaced: release, note });
+    return;
+  }
+  await applyChanges([{ key, live, desired: version }], note);
+  if (release === undefined) return;
+  await stopGrayRelease(release, note).catch((cause: unknown) => {
+    const error = new Error(t("grayPromotedNotStopped", { reason: errorMessage(cause) }), { cause });
+    showError(error);
+    throw error;
+  });
+}
+
+/** Removes the published edits from the user's draft. */
+export function trimDraft({ key, proposal, live, version, target }: Publication): void {
+  const name = configDraftKey(key);
+  const draft = drafts.peek()[name];
+  if (draft === undefined) return;
+  if (proposal.kind === "promote") setDraft(name, ifEdited(fastForward(draft, version)));
+  if (proposal.draft !== undefined) return;
+  if (target === undefined || live === undefined) return setDraft(name, undefined);
+  // A gray release holds only content. Metadata edits stay in the draft until it is promoted.
+  const { content, encryptedDataKey } = live;
+  setDraft(name, ifEdited({ ...draftOf(live), ...version, content, encryptedDataKey }));
+}

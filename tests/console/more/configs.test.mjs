@@ -21,17 +21,19 @@ test("publish and delete do not silently override a concurrent change", async ()
   await dialog.getByText("mine").waitFor();
   await world.server.publish("both.txt", "old", { type: "text", desc: "theirs" });
   await dialog.getByRole("button", { name: "Publish" }).click();
+  await dialog.getByText("both.txt changed during your review").waitFor();
+  await dialog.getByRole("button", { name: "Publish" }).click();
   await dialog.waitFor({ state: "detached" });
   const { content, desc } = await world.live("both.txt");
   assert.deepEqual([content, desc], ["mine", "theirs"]);
 
   await page.getByRole("button", { name: "Delete" }).click();
-  const question = page.getByRole("dialog", { name: "Delete both.txt?" });
+  const confirmation = page.getByRole("dialog", { name: "Delete both.txt from public?" });
   await world.server.publish("both.txt", "newer", { type: "text" });
-  await question.getByRole("button", { name: "Delete" }).click();
-  await question.getByText("Nothing was deleted").waitFor();
+  await confirmation.getByRole("button", { name: "Delete" }).click();
+  await confirmation.getByText("Nothing was deleted").waitFor();
   assert.equal((await world.live("both.txt")).content, "newer");
-  await question.getByRole("button", { name: "Cancel" }).click();
+  await confirmation.getByRole("button", { name: "Cancel" }).click();
 
   await editor(page, "both.txt").getByText("newer").waitFor();
   await write(page, editor(page, "both.txt"), "mine again");
@@ -39,7 +41,7 @@ test("publish and delete do not silently override a concurrent change", async ()
   await dialog.getByText("mine again").waitFor();
   await world.server.ask("DELETE", "/v3/console/cs/config", { dataId: "both.txt", groupName: "DEFAULT_GROUP" });
   await dialog.getByRole("button", { name: "Publish" }).click();
-  await dialog.getByText("Somebody has deleted this configuration").waitFor();
+  await dialog.getByText("This configuration has been deleted").waitFor();
   assert.equal(await world.live("both.txt"), null);
   await close();
 });
@@ -49,10 +51,10 @@ test("restoring a version restores its data key and application", async () => {
   await world.server.publish("cipher-a", "first", of("1"));
   await world.server.publish("cipher-a", "second", of("2"));
   const { page, close } = await world.enter("/console/config?group=DEFAULT_GROUP&id=cipher-a&tab=history");
-  await page.getByRole("button", { name: /^Created/ }).click();
-  await page.getByRole("button", { name: "Restore" }).click();
+  await page.getByRole("button", { name: /^Revision \d+ Created/ }).click();
+  await page.getByRole("button", { name: "Roll back to this version" }).click();
   const dialog = review(page);
-  await dialog.getByRole("button", { name: "Publish" }).click();
+  await dialog.getByRole("button", { name: "Roll back" }).click();
   await dialog.waitFor({ state: "detached" });
   const { content, appName, encryptedDataKey, use } = await world.live("cipher-a");
   assert.deepEqual([content, appName, encryptedDataKey, use], ["first", "app 1", "1", "use 1"]);
@@ -88,7 +90,7 @@ test("pasting preserves the content's line endings", async () => {
 
 test("a new config's draft keeps its own target", async () => {
   const { page, close } = await world.enter("/console/new");
-  await page.getByLabel("Data id").fill("begun.txt");
+  await page.getByLabel("Data ID").fill("begun.txt");
   await page.getByLabel("Group").fill("SHOP");
   await write(page, page.getByRole("textbox", { name: "Content", exact: true }), "for");
   // Ctrl+S does not interrupt editing.
@@ -104,7 +106,7 @@ test("a new config's draft keeps its own target", async () => {
   await page.getByText("for begun").waitFor();
   assert.equal(await page.getByLabel("Group").inputValue(), "SHOP");
   await page.getByRole("button", { name: "Publish" }).click();
-  await page.getByText("Published.").waitFor();
+  await page.getByText(/^Published \S+ to /).waitFor();
   const params = { dataId: "begun.txt", groupName: "SHOP" };
   assert.equal(JSON.parse(await world.server.ask("GET", "/v3/console/cs/config", params)).data.content, "for begun");
   await close();
@@ -121,11 +123,11 @@ test("the version before the oldest history record can be restored", async () =>
     await route.fulfill({ response, json: { records: records.filter((it) => it.operation !== "create"), next } });
   });
   await page.getByRole("link", { name: "aged.txt" }).click();
-  await page.getByRole("link", { name: "History" }).click();
-  await page.getByRole("button", { name: "Before that" }).click();
-  await page.getByRole("button", { name: "Restore" }).click();
+  await page.locator(".tabs").getByRole("link", { name: "History" }).click();
+  await page.getByRole("button", { name: "Earlier version" }).click();
+  await page.getByRole("button", { name: "Roll back to this version" }).click();
   const dialog = review(page);
-  await dialog.getByRole("button", { name: "Publish" }).click();
+  await dialog.getByRole("button", { name: "Roll back" }).click();
   await dialog.waitFor({ state: "detached" });
   assert.equal((await world.live("aged.txt")).content, "of last year");
   await close();
@@ -136,25 +138,25 @@ test("any two versions can be compared", async () => {
     await world.server.publish("compared.txt", content, { type: "text" });
   }
   const { page, close } = await world.enter("/console/config?group=DEFAULT_GROUP&id=compared.txt&tab=history");
-  await page.getByRole("button", { name: /^Changed/ }).nth(1).click();
+  await page.getByRole("button", { name: /^Revision \d+ Updated/ }).nth(1).click();
   const versions = editor(page, "compared.txt");
   const shown = async (...texts) => {
     for (const [at, text] of texts.entries()) await versions.nth(at).getByText(text, { exact: true }).waitFor();
   };
   await shown("second", "third");
-  const beside = page.getByRole("combobox", { name: "Compared with" });
-  await beside.selectOption({ label: "what is live" });
+  const compareWith = page.getByRole("combobox", { name: "Compare with" });
+  await compareWith.selectOption({ label: "Current version" });
   await shown("fourth", "third");
-  const oldest = await beside.locator("option").last().textContent();
-  await beside.selectOption({ label: oldest });
+  const oldest = await compareWith.locator("option").last().textContent();
+  await compareWith.selectOption({ label: oldest });
   await shown("first", "third");
   // The keyboard focus is preserved.
-  await beside.focus();
+  await compareWith.focus();
   await page.keyboard.press("Home");
   await shown("second", "third");
-  assert.ok(await beside.evaluate((element) => element === document.activeElement));
-  await beside.selectOption({ label: oldest });
-  await page.getByRole("button", { name: /^Changed/ }).first().click();
+  assert.ok(await compareWith.evaluate((element) => element === document.activeElement));
+  await compareWith.selectOption({ label: oldest });
+  await page.getByRole("button", { name: /^Revision \d+ Updated/ }).first().click();
   await shown("first", "fourth");
   await close();
 });
@@ -162,18 +164,18 @@ test("any two versions can be compared", async () => {
 test("navigating back cancels a pending namespace switch", async () => {
   const elsewhere = { customNamespaceId: "elsewhere", namespaceName: "elsewhere" };
   await world.server.ask("POST", "/v3/console/core/namespace", elsewhere);
-  await world.server.publish("asked.txt", "old", { type: "text" });
-  const { page, close } = await world.enter("/console/configs?q=asked");
-  await page.getByRole("link", { name: "asked.txt" }).click();
-  await write(page, editor(page, "asked.txt"), "a draft");
+  await world.server.publish("pending.txt", "old", { type: "text" });
+  const { page, close } = await world.enter("/console/configs?q=pending");
+  await page.getByRole("link", { name: "pending.txt" }).click();
+  await write(page, editor(page, "pending.txt"), "a draft");
   await page.getByRole("combobox", { name: "Namespace" }).selectOption("elsewhere");
-  const question = page.getByRole("dialog", { name: "Leave your draft of asked.txt?" });
-  await question.waitFor();
+  const confirmation = page.getByRole("dialog", { name: "Leave your draft of pending.txt?" });
+  await confirmation.waitFor();
   await page.goBack();
-  await question.waitFor({ state: "detached" });
-  await page.getByRole("link", { name: "asked.txt" }).click();
-  await editor(page, "asked.txt").getByText("a draft").waitFor();
-  assert.equal(await question.count(), 0);
+  await confirmation.waitFor({ state: "detached" });
+  await page.getByRole("link", { name: "pending.txt" }).click();
+  await editor(page, "pending.txt").getByText("a draft").waitFor();
+  assert.equal(await confirmation.count(), 0);
   await close();
 });
 
@@ -181,8 +183,8 @@ test("reviewing an old version does not replace the draft", async () => {
   await world.server.publish("left.txt", "first", { type: "text" });
   await world.server.publish("left.txt", "second", { type: "text" });
   const { page, close } = await world.enter("/console/config?group=DEFAULT_GROUP&id=left.txt&tab=history");
-  await page.getByRole("button", { name: /^Created/ }).click();
-  await page.getByRole("button", { name: "Restore" }).click();
+  await page.getByRole("button", { name: /^Revision \d+ Created/ }).click();
+  await page.getByRole("button", { name: "Roll back to this version" }).click();
   const dialog = review(page);
   await dialog.getByText("first").waitFor();
   await page.goBack();
@@ -242,17 +244,17 @@ test("syntax errors are highlighted in each format", async () => {
   for (const [type, [content, line]] of Object.entries(drafts)) {
     await write(page, editor(page, "wrong.json"), content);
     await page.getByLabel("Format").selectOption(type);
-    await page.getByText(new RegExp(`^Line ${line}: `)).waitFor();
-    await page.locator(".cm-wrong").waitFor();
+    await page.getByText(new RegExp(`^Invalid ${type.toUpperCase()} at line ${line}:`)).waitFor();
+    await page.locator(".cm-error-line").waitFor();
     await write(page, editor(page, "wrong.json"), "");
     await page.getByLabel("Format").selectOption("text");
-    await page.locator(".cm-wrong").waitFor({ state: "detached" });
+    await page.locator(".cm-error-line").waitFor({ state: "detached" });
   }
   // New configs are checked too.
   await page.goto("/console/new?id=wrong-too.json");
   await logIn(page, NAME, PASSWORD);
   await write(page, page.getByRole("textbox", { name: "Content", exact: true }), "a: 1\na: 2\n");
-  await page.getByText(/^Line 2: .*duplicate/).waitFor();
+  await page.getByText(/^Invalid YAML at line 2:.*duplicate/).waitFor();
   await close();
 });
 
@@ -260,15 +262,15 @@ test("a deleted config can be restored from the Changes page", async () => {
   await world.server.publish("lost.txt", "found again", { type: "text" });
   await world.server.ask("DELETE", "/v3/console/cs/config", { dataId: "lost.txt", groupName: "DEFAULT_GROUP" });
   const { page, close } = await world.enter("/console/changes");
-  await page.getByLabel("Only what is deleted").check();
-  await page.getByRole("row", { name: "lost.txt" }).getByRole("button", { name: "Undo" }).click();
+  await page.getByLabel("Deleted only").check();
+  await page.getByRole("row", { name: "lost.txt" }).getByRole("button", { name: "Restore" }).click();
   await page.getByRole("dialog").getByText("found again").waitFor();
-  await page.getByRole("dialog").getByRole("button", { name: "Undo" }).click();
-  await page.getByText("It is as it was before.").waitFor();
+  await page.getByRole("dialog").getByRole("button", { name: "Restore" }).click();
+  await page.getByText("Restored lost.txt in public.").waitFor();
   assert.equal((await world.live("lost.txt")).content, "found again");
   // The URL holds the filter state.
   await page.reload();
   await logIn(page, NAME, PASSWORD);
-  assert.ok(await page.getByLabel("Only what is deleted").isChecked());
+  assert.ok(await page.getByLabel("Deleted only").isChecked());
   await close();
 });

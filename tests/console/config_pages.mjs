@@ -1,0 +1,23 @@
+// Locators and steps that the tests of the configuration pages share.
+
+import { editor, review, write } from "./person.mjs";
+
+export const configUrl = (id, query = "") => `/console/config?group=DEFAULT_GROUP&id=${id}${query}`;
+export const button = (scope, name) => scope.getByRole("button", { name, exact: true });
+export const tab = (page, name) => page.locator(".tabs").getByRole("link", { name, exact: true });
+export const navigateTo = (page, name) => page.getByRole("navigation", { name: "Main" }).getByRole("link", { name }).click();
+export const isDestructive = (locator) => locator.evaluate((element) => element.classList.contains("danger"));
+
+/** Replaces a config's content in the editor and opens the review. */
+export async function reviewEdit(page, id, content) {
+  await write(page, editor(page, id), content);
+  await button(page, "Review and publish").click();
+  await button(review(page), "Cancel").waitFor();
+  return review(page);
+}
+
+/** Clicks a dialog's button and waits until the dialog closes. */
+export async function confirm(dialog, name) {
+  await button(dialog, name).click();
+  await dialog.waitFor({ state: "detached" });
+}

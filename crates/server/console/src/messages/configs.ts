@@ -102,7 +102,6 @@ export const CONFIGS = {
   plan_targetOnly: ["Only in target", "仅目标空间存在"],
 
   compareTitle: ["Compare namespaces", "对比命名空间"],
-  compareShort: ["Compare", "对比"],
   compareDescription: [
     "Find configurations that differ between two namespaces, and clone them to the target.",
     "查找两个命名空间之间有差异的配置，并克隆到目标空间。",
@@ -166,7 +165,6 @@ export const CONFIGS = {
   notifiesMany: ["{n} listeners will be notified: {list}", "将通知 {n} 个监听者：{list}"],
 
   removeQuestion: ["Delete {name}?", "删除 {name}？"],
-  removeManyDetail: ["You can restore them from their history.", "可从历史版本恢复。"],
   silentNodes: ["Nodes that did not respond: {n}", "未响应的节点：{n}"],
   count: ["{n} in total", "共 {n} 项"],
   mayOnlyRead: ["Read-only: no write permission.", "只读：没有写权限。"],

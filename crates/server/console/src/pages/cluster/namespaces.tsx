@@ -5,7 +5,7 @@ import { useState } from "preact/hooks";
 
 import { isConflict } from "../../api/client.ts";
 import { applyChanges, findConfigs, findAllConfigs, MAX_PAGE_SIZE } from "../../api/configs.ts";
-import { stopGrayRelease } from "../../api/gray.ts";
+import { getGrayReleases, stopGrayRelease } from "../../api/gray.ts";
 import { createNamespace, editNamespace, type Namespace, listNamespaces, removeNamespace } from "../../api/server.ts";
 import { findServices } from "../../api/services.ts";
 import { useQuery, useServerEvents } from "../../hooks/query.ts";
@@ -73,8 +73,10 @@ async function deleteAllConfigs({ id, configs }: Namespace, newest: number): Pro
   if (all.length > configs || all.some((it) => it.modified > newest)) throw new Error(t("removeNamespaceChanged"));
   for (let index = 0; index < all.length; index += MAX_PAGE_SIZE) {
     const rows = all.slice(index, index + MAX_PAGE_SIZE);
-    await applyChanges(rows.map((row) => ({ key: row, live: row, wanted: undefined })));
-    for (const row of rows.filter((it) => it.hasGray)) await stopGrayRelease(row);
+    await applyChanges(rows.map((row) => ({ key: row, live: row, desired: undefined })));
+    for (const row of rows.filter((it) => it.hasGray)) {
+      for (const release of await getGrayReleases(row)) await stopGrayRelease(release, "");
+    }
   }
 }
 

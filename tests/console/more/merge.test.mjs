@@ -23,7 +23,7 @@ async function reviewAgainst(page, id, { base, mine, theirs }) {
   await server.publish(id, base, { type: "text" });
   await navigateTo(page, "Configurations");
   await page.getByRole("searchbox", { name: "Data ID" }).fill(id);
-  await page.getByRole("link", { name: id }).click();
+  await page.getByRole("link", { name: id, exact: true }).click();
   await write(page, editor(page, id), mine);
   await page.getByText("Draft", { exact: true }).waitFor();
   await server.publish(id, theirs, { type: "text" });
@@ -128,7 +128,7 @@ test("batch publish merges each draft and overwrites only after the conflict was
   for (const id of ids) await server.publish(id, "a=1\r\nb=1", { type: "text", desc: "old" });
   const { page, close } = await world.enter("/console/configs?q=batch-");
   for (const id of ids) {
-    await page.getByRole("link", { name: id }).click();
+    await page.getByRole("link", { name: id, exact: true }).click();
     await write(page, editor(page, id), "a=mine\nb=1");
     await button(page, "Review and publish").waitFor();
     await page.goBack();

@@ -5,6 +5,7 @@ import { after, before, test } from "node:test";
 
 import { barriers, logIn, NARROW, open } from "./browser.mjs";
 import { listen } from "./client.mjs";
+import { navigateTo } from "./config_pages.mjs";
 import { begin, countClicks, editor, review, write } from "./person.mjs";
 import { NAME, PASSWORD } from "./server.mjs";
 
@@ -25,12 +26,12 @@ test("publishing a change takes four clicks and reports delivery to clients", as
   await server.publish("other.yaml", "x: 1\n", { type: "yaml" });
   const client = await listen(server, "orders.yaml", "10.1.0.1");
   const { page, close } = await open(world.browser, server.address);
-  await page.goto("/console/");
+  await page.goto("/console/configs");
   await logIn(page, NAME, "wrong");
   await page.getByText("User or password is wrong.").waitFor();
   await logIn(page, NAME, PASSWORD);
-  await page.getByRole("searchbox", { name: "Data id" }).fill("order");
-  await page.getByText("1 in all").waitFor();
+  await page.getByRole("searchbox", { name: "Data ID" }).fill("order");
+  await page.getByText("1 configuration").waitFor();
   assert.match(page.url(), /q=order/);
   const clicks = await countClicks(page);
   await page.getByRole("link", { name: "orders.yaml" }).click();
@@ -38,10 +39,10 @@ test("publishing a change takes four clicks and reports delivery to clients", as
   await page.getByRole("button", { name: "Review and publish" }).click();
   await review(page).getByText("port: 8080").waitFor();
   await review(page).getByText("port: 9090").waitFor();
-  await review(page).getByText("Clients that will be told: 1").waitFor();
+  await review(page).getByText("1 listener will be notified").waitFor();
   await review(page).getByText("10.1.0.1").waitFor();
   await review(page).getByRole("button", { name: "Publish" }).click();
-  await page.getByText("1 of 1 clients have it.").waitFor();
+  await page.getByText("Listeners up to date: 1 of 1.").waitFor();
   assert.equal(await clicks(), 4);
   assert.equal(client.content(), "port: 9090\nname: orders\n");
   const { content, desc, type } = await world.live("orders.yaml");
@@ -50,7 +51,7 @@ test("publishing a change takes four clicks and reports delivery to clients", as
   await close();
 });
 
-test("a concurrent publish is shown as a conflict and not overwritten", async () => {
+test("a concurrent publish is merged and not overwritten", async () => {
   await server.publish("shared.properties", "a=1\n# kept\nb=1\n", { type: "properties" });
   const { page, close } = await world.enter(`${CONFIG}shared.properties`);
   await write(page, editor(page, "shared.properties"), "a=1\n# kept\nb=mine\n");
@@ -59,11 +60,10 @@ test("a concurrent publish is shown as a conflict and not overwritten", async ()
   await dialog.getByText("b=mine").waitFor();
   await server.publish("shared.properties", "a=theirs\n# kept\nb=1\n", { type: "properties" });
   await dialog.getByRole("button", { name: "Publish" }).click();
-  await dialog.getByText("published another version").waitFor();
-  await dialog.getByText("a=theirs").waitFor();
+  await dialog.getByText("published a newer version").waitFor();
+  await dialog.getByText("a=theirs").first().waitFor();
   assert.equal((await world.live("shared.properties")).content, "a=theirs\n# kept\nb=1\n");
-  // Merge the other user's change and continue editing.
-  await dialog.getByRole("button", { name: "Revert this chunk" }).first().click();
+  // The merged version can still be edited.
   await dialog.getByText("b=mine").click();
   await page.keyboard.press("End");
   await page.keyboard.type(" too");
@@ -75,9 +75,9 @@ test("a concurrent publish is shown as a conflict and not overwritten", async ()
 
 test("changes by other users appear without a reload", async () => {
   const list = await world.enter("/console/configs?q=watched");
-  await list.page.getByText("0 in all").waitFor();
+  await list.page.getByText("0 configurations").waitFor();
   await server.publish("watched.txt", "old", { type: "text" });
-  await list.page.getByText("1 in all").waitFor();
+  await list.page.getByText("1 configuration").waitFor();
   const one = await world.enter(`${CONFIG}watched.txt`);
   await editor(one.page, "watched.txt").getByText("old").waitFor();
   await server.publish("watched.txt", "new", { type: "text" });
@@ -92,7 +92,7 @@ test("search finds content in all namespaces and opens it in one click", async (
   await namespace("archive");
   await server.publish("found.yaml", "a: 1\nurl: JDBC:mysql://db\n", { type: "yaml", namespaceId: "archive" });
   const { page, close } = await world.enter("/console/");
-  await page.getByRole("searchbox", { name: "Data id" }).waitFor();
+  await page.getByRole("searchbox", { name: "Data ID" }).waitFor();
   const clicks = await countClicks(page);
   await page.keyboard.press("Control+k");
   await page.getByRole("searchbox").fill("jdbc:my");
@@ -103,37 +103,38 @@ test("search finds content in all namespaces and opens it in one click", async (
   await close();
 });
 
-test("selected configs can be copied, deleted and restored with undo", async () => {
+test("selected configs can be cloned, deleted and restored with undo", async () => {
   await namespace("copies");
   for (const id of ["many-a", "many-b", "many-c"]) await server.publish(id, `of ${id}`, { type: "text" });
   await server.publish("many-b", "older", { type: "text", namespaceId: "copies" });
   const { page, close } = await world.enter("/console/configs?q=many-");
   for (const id of ["many-a", "many-b"]) await page.getByRole("checkbox", { name: id }).check();
-  await page.getByRole("button", { name: "Copy to…" }).click();
-  await page.getByRole("combobox", { name: "To" }).selectOption("copies");
+  await page.getByRole("button", { name: "Clone to…" }).click();
+  await page.getByRole("combobox", { name: "Target" }).selectOption("copies");
   await page.getByRole("row", { name: "many-a" }).getByText("new").waitFor();
   await page.getByRole("row", { name: "many-b" }).getByRole("button").click();
   const difference = page.getByRole("dialog", { name: "many-b" });
   await difference.getByText("older").waitFor();
   await difference.getByText("of many-b").waitFor();
   await difference.getByRole("button", { name: "Close" }).click();
-  await page.getByRole("button", { name: "Copy 2 to copies" }).click();
-  await page.getByText("New there: 1. Replaced there: 1.").waitFor();
-  await page.getByRole("dialog").getByRole("button", { name: "Copy", exact: true }).click();
-  await page.getByText("Copied to copies: 2.").waitFor();
+  await page.getByRole("button", { name: "Clone 2 to The copies" }).click();
+  await page.getByRole("dialog").getByRole("listitem").filter({ hasText: "many-b" }).getByText("Overwrite").waitFor();
+  await page.getByRole("dialog").getByRole("button", { name: "Clone and overwrite" }).click();
+  await page.getByText("Cloned 2 configurations to The copies.").waitFor();
   assert.equal((await world.live("many-b", { namespaceId: "copies" })).content, "of many-b");
   assert.equal(await world.live("many-c", { namespaceId: "copies" }), null);
 
-  await page.getByRole("link", { name: "Configurations" }).click();
+  await navigateTo(page, "Configurations");
   await page.getByText("2 selected").waitFor();
   await page.getByRole("button", { name: "Delete" }).click();
-  const question = page.getByRole("dialog", { name: "Delete 2 configurations?" });
+  const question = page.getByRole("dialog", { name: "Delete 2 configurations from public?" });
   await question.getByText("many-a").waitFor();
   await question.getByRole("button", { name: "Delete" }).click();
   await question.waitFor({ state: "detached" });
   assert.equal(await world.live("many-a"), null);
   await page.getByRole("button", { name: "Undo" }).click();
-  await page.getByText("It is as it was before.").waitFor();
+  await page.getByRole("dialog", { name: "Undo 2 changes" }).getByRole("button", { name: "Undo all 2" }).click();
+  await page.getByText("Reverted 2 changes.").waitFor();
   assert.equal((await world.live("many-a")).content, "of many-a");
   await close();
 });
@@ -142,19 +143,19 @@ test("multiple drafts are published atomically", async () => {
   for (const id of ["one.txt", "two.txt"]) await server.publish(id, "old", { type: "text" });
   const { page, close } = await world.enter(`${CONFIG}one.txt`);
   await write(page, editor(page, "one.txt"), "new one");
-  await page.getByRole("link", { name: "Configurations" }).first().click();
+  await navigateTo(page, "Configurations");
   await page.getByRole("link", { name: "two.txt" }).click();
   await write(page, editor(page, "two.txt"), "new two");
-  await page.getByRole("link", { name: "Changes" }).click();
+  await navigateTo(page, "Changes");
   await page.getByRole("button", { name: "Review and publish all 2" }).click();
   const dialog = review(page);
   await dialog.getByText("new one").waitFor();
   await server.publish("two.txt", "theirs", { type: "text" });
   await dialog.getByRole("button", { name: "Publish all 2" }).click();
-  await dialog.getByText("Somebody has changed two.txt meanwhile.").waitFor();
+  await dialog.getByText("two.txt changed during your review").waitFor();
   assert.equal((await world.live("one.txt")).content, "old");
-  await dialog.getByText("theirs").waitFor();
-  await dialog.getByRole("button", { name: "Publish all 2" }).click();
+  await dialog.getByRole("group", { name: "Line 1" }).getByText("theirs").waitFor();
+  await dialog.getByRole("button", { name: "Overwrite" }).click();
   await dialog.waitFor({ state: "detached" });
   const contents = await Promise.all(["one.txt", "two.txt"].map((id) => world.live(id)));
   assert.deepEqual(contents.map((it) => it.content), ["new one", "new two"]);
@@ -167,15 +168,15 @@ test("the Changes page shows authors and undoes a change in three clicks", async
   const { page, close } = await world.enter("/console/configs");
   await page.getByRole("link", { name: "undone.txt" }).waitFor();
   const clicks = await countClicks(page);
-  await page.getByRole("link", { name: "Changes" }).click();
+  await navigateTo(page, "Changes");
   await page.getByRole("heading", { name: "Today" }).waitFor();
   const newest = page.getByRole("row", { name: "undone.txt" }).first();
   await newest.getByText(NAME).waitFor();
-  await newest.getByRole("button", { name: "Undo" }).click();
-  const question = page.getByRole("dialog", { name: "Undo the change of undone.txt?" });
+  await newest.getByRole("button", { name: "Roll back" }).click();
+  const question = page.getByRole("dialog", { name: "Roll back undone.txt in public" });
   await question.getByText("after").waitFor();
   await question.getByText("before").waitFor();
-  await question.getByRole("button", { name: "Undo" }).click();
+  await question.getByRole("button", { name: "Roll back" }).click();
   await question.waitFor({ state: "detached" });
   assert.equal(await clicks(), 3);
   assert.equal((await world.live("undone.txt")).content, "before");
@@ -232,8 +233,8 @@ test("a draft survives a reload and session expiry, and leaving it needs confirm
   await editor(page, "kept.txt").getByText("a draft").waitFor();
   await namespaces.selectOption("away");
   await question.getByRole("button", { name: "Go to The away (away)" }).click();
-  await page.getByText("Your draft of kept.txt is kept").waitFor();
-  await page.getByRole("button", { name: "Open it" }).click();
+  await page.getByText("Your draft of kept.txt is saved").waitFor();
+  await page.getByRole("button", { name: "Open draft" }).click();
   await editor(page, "kept.txt").getByText("a draft").waitFor();
   await page.reload();
   await logIn(page, NAME, PASSWORD);
@@ -272,7 +273,7 @@ test("markup is escaped, and pages are accessible by phone, keyboard and screen 
   await review(page).getByText("<i>more</i>").waitFor();
   await look("difference");
   await review(page).getByRole("button", { name: "Publish" }).click();
-  await page.getByText("Published.").waitFor();
+  await page.getByText(/^Published \S+ to /).waitFor();
   await page.getByRole("link", { name: "Services" }).click();
   await page.getByRole("link", { name: "<b>shop</b>" }).click();
   await page.getByText(`note=${markup}`).waitFor();

@@ -11,14 +11,22 @@ let world;
 before(async () => (world = await begin(3)));
 after(() => world?.end());
 
+async function startDelete(row) {
+  await row.getByRole("button", { name: "Actions for" }).click();
+  await row.getByRole("button", { name: "Delete" }).click();
+}
+
 test("leadership can be transferred", async () => {
   const { page, close } = await world.enter("/console/cluster");
   // A node that has just joined is still a learner.
-  const follower = page.getByRole("row").filter({ has: page.getByRole("button", { name: "Make leader" }) }).first();
-  const address = (await follower.getByRole("cell").first().textContent()).replace("this node", "");
+  const follower = page
+    .getByRole("row")
+    .filter({ has: page.getByRole("button", { name: "Make leader" }) })
+    .first();
+  const address = (await follower.getByRole("cell").first().textContent()).replace("This node", "");
   await follower.getByRole("button").click();
   await page.getByRole("dialog").getByRole("button", { name: "Make leader" }).click();
-  await page.getByRole("row", { name: address }).getByText("leader", { exact: true }).waitFor();
+  await page.getByRole("row", { name: address }).getByText("Leader", { exact: true }).waitFor();
   const { leaderHttp } = JSON.parse(await world.server.ask("GET", "/quorate/v1/cluster"));
   assert.equal(leaderHttp, address);
   await close();
@@ -28,18 +36,19 @@ test("a namespace can be created, renamed and deleted with its configs", async (
   const { page, close } = await world.enter("/console/namespaces");
   await page.getByRole("button", { name: "New namespace" }).click();
   await page.getByLabel("Name", { exact: true }).fill("First");
-  await page.getByLabel("Id", { exact: true }).fill("first");
+  await page.getByLabel("ID", { exact: true }).fill("first");
   await page.getByRole("dialog").getByRole("button", { name: "Create" }).click();
   const row = page.getByRole("row", { name: "first" });
-  await row.getByRole("button", { name: "Rename" }).click();
+  await row.getByRole("button", { name: "Edit" }).click();
   await page.getByLabel("Name", { exact: true }).fill("Second");
   await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
   await row.getByText("Second").waitFor();
   await world.server.publish("lost.txt", "x", { type: "text", namespaceId: "first" });
   await row.getByText("1", { exact: true }).waitFor();
-  await row.getByRole("button", { name: "Delete" }).click();
+  await startDelete(row);
   const dialog = page.getByRole("dialog");
   await dialog.getByText("lost.txt").waitFor();
+  await dialog.getByText("Second (first)").waitFor();
   await dialog.getByRole("textbox").fill("first");
   await dialog.getByRole("button", { name: "Delete" }).click();
   await row.waitFor({ state: "detached" });
@@ -56,25 +65,25 @@ test("namespace deletion keeps configs written after the confirmation opened", a
   const dialog = page.getByRole("dialog");
   const refused = async () => {
     await dialog.getByRole("button", { name: "Delete" }).click();
-    await dialog.getByText("Somebody has changed something in it meanwhile").waitFor();
+    await dialog.getByText("its configurations changed after this dialog opened").waitFor();
     await dialog.getByRole("button", { name: "Cancel" }).click();
   };
-  await row.getByRole("button", { name: "Delete" }).click();
-  await dialog.getByText("It holds no configurations.").waitFor();
+  await startDelete(row);
+  await dialog.getByText("The namespace contains no configurations.").waitFor();
   await put("first");
   await refused();
   // The same applies to changed content, and its gray release is kept.
   const gray = { dataId: "theirs.txt", groupName: "DEFAULT_GROUP", namespaceId: "shared" };
   await server.ask("POST", "/v3/console/cs/config", { ...gray, content: "for one" }, { betaIps: "10.4.0.1" });
   await row.getByText("1", { exact: true }).waitFor();
-  await row.getByRole("button", { name: "Delete" }).click();
+  await startDelete(row);
   await dialog.getByText("theirs.txt").waitFor();
   await dialog.getByRole("textbox").fill("shared");
   await put("second");
   await refused();
   assert.equal((await world.live("theirs.txt", { namespaceId: "shared" })).content, "second");
   assert.equal(JSON.parse(await server.ask("GET", "/v3/console/cs/config/beta", gray)).data.content, "for one");
-  await row.getByRole("button", { name: "Delete" }).click();
+  await startDelete(row);
   await dialog.getByText("theirs.txt").waitFor();
   await dialog.getByRole("textbox").fill("shared");
   await dialog.getByRole("button", { name: "Delete" }).click();

@@ -4,6 +4,7 @@ import { signal } from "@preact/signals";
 import type { JSX } from "preact";
 
 import { listNamespaces, type Namespace } from "../api/server.ts";
+import { PUBLIC } from "../router.ts";
 
 export const cachedNamespaces = signal<Namespace[]>([]);
 
@@ -19,11 +20,12 @@ export function refreshNamespaces(): void {
 /** Cyan to purple. Red, amber and green are reserved for health. */
 const HUES = [190, 265, 215, 295, 240];
 
-/** Derives a stable hue from a namespace ID. */
-export function hue(id: string): number {
+/** Derives a stable hue from a namespace ID. The public namespace has none and is gray. */
+export function hue(id: string): number | undefined {
+  if (id === PUBLIC) return undefined;
   let hash = 7;
   for (const char of id) hash = (hash * 31 + (char.codePointAt(0) ?? 0)) % 3593;
-  return HUES[hash % HUES.length] ?? 0;
+  return HUES[hash % HUES.length];
 }
 
 export const titleOf = ({ id, name }: Pick<Namespace, "id" | "name">): string => (name === id ? id : `${name} (${id})`);

@@ -37,14 +37,21 @@ function Resources(): JSX.Element {
           <Stat
             label={t("overviewConfigs")}
             value={data?.configs}
-            note={data && t("overviewNamespaceCount", { n: data.namespaces.length })}
+            note={
+              data &&
+              t(data.namespaces.length === 1 ? "overviewOneNamespace" : "overviewNamespaceCount", {
+                n: data.namespaces.length,
+              })
+            }
           />
         )}
         {readsServices && (
           <Stat
             label={t("overviewServices")}
             value={data?.services}
-            note={data && t("overviewInstanceCount", { n: data.instances })}
+            note={
+              data && t(data.instances === 1 ? "overviewOneInstance" : "overviewInstanceCount", { n: data.instances })
+            }
           />
         )}
         {readsServices && (

@@ -14,10 +14,12 @@ const MINUTE_MS = 60_000;
 /** Returns, for each point, the total of the minute that ends there. */
 function perMinute({ points, intervalMs }: Series, field: "httpRequests" | "publishes"): ChartPoint[] {
   const size = Math.max(1, Math.round(MINUTE_MS / intervalMs));
-  return points.map(({ time }, index) => ({
+  const totals = points.map(({ time }, index) => ({
     time,
     value: points.slice(Math.max(0, index + 1 - size), index + 1).reduce((sum, it) => sum + it[field], 0),
   }));
+  // The first totals cover less than a minute and would look like a rise in traffic.
+  return totals.length > 2 * size ? totals.slice(size - 1) : totals;
 }
 
 export function Traffic(): JSX.Element {

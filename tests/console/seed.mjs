@@ -84,7 +84,7 @@ async function seedConfigs(admin, alice) {
     type: "yaml",
     content,
     appName: app,
-    desc: `Settings of the ${app} service`,
+    desc: `${app[0].toUpperCase()}${app.slice(1)} service`,
     configTags: ["orders", "payments", "checkout"].includes(app) ? "critical" : "",
   });
   for (const [index, [ns]] of NAMESPACES.entries()) {

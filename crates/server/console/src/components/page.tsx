@@ -34,15 +34,14 @@ export function Page(props: PageProps): JSX.Element {
                 {label}
               </a>
             ))}
+            <span aria-hidden="true">{title}</span>
           </nav>
         )}
-        <div class="page-heading">
-          <div class="page-title">
-            <h1>{title}</h1>
-            {badges}
-          </div>
-          {description && <div class="page-description">{description}</div>}
+        <div class="page-title">
+          <h1>{title}</h1>
+          {badges}
         </div>
+        {description && <div class="page-description">{description}</div>}
         {actions && <div class="page-actions">{actions}</div>}
         {tabs}
       </header>

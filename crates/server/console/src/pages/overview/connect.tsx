@@ -58,7 +58,8 @@ function examples(): Example[] {
       file: "Shell",
       lines: [
         hasLogin && `token=$(curl -sS '${origin}${apiPath("/v3/auth/user/login")}' \\`,
-        hasLogin && "  --data-urlencode 'username=USERNAME' --data-urlencode 'password=PASSWORD' | jq -r .accessToken)",
+        hasLogin && "  --data-urlencode 'username=USERNAME' --data-urlencode 'password=PASSWORD' |",
+        hasLogin && String.raw`  sed -E 's/.*"accessToken":"([^"]*)".*/\1/')`,
         `curl -sS '${origin}${apiPath("/v3/console/cs/config")}' \\`,
         hasLogin && '  -H "Authorization: Bearer $token" \\',
         `  -d 'namespaceId=${ns}&groupName=DEFAULT_GROUP&dataId=app.yaml&type=yaml' \\`,

@@ -1,4 +1,5 @@
-//! Glob patterns in which `*` matches any characters.
+//! Glob patterns in which `*` matches any characters. Permissions, claim mappings, searches and fuzzy
+//! watches all use this matcher.
 
 /// Returns whether a pattern matches a string. Each literal piece is searched once, left to right,
 /// so matching never backtracks.
@@ -17,7 +18,36 @@ pub(crate) fn matches(pattern: &str, text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
+    use regex::Regex;
+
     use super::*;
+
+    #[test]
+    fn matching_agrees_with_regex() {
+        let config = ProptestConfig { cases: 500, failure_persistence: None, ..Default::default() };
+        let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
+        // A small alphabet makes matches and overlapping pieces frequent.
+        let inputs = ("[aa测.**]{0,6}", prop::collection::vec("[a测.*\n]{0,6}", 50));
+        let result = TestRunner::new_with_rng(config, rng).run(&inputs, |(pattern, texts)| {
+            let pieces: Vec<_> = pattern.split('*').map(regex::escape).collect();
+            let regex = Regex::new(&format!("(?s)^{}$", pieces.join(".*"))).unwrap();
+            for text in texts {
+                prop_assert_eq!(matches(&pattern, &text), regex.is_match(&text), "{:?}", text);
+            }
+            Ok(())
+        });
+        result.unwrap();
+    }
+
+    /// A backtracking matcher would not finish.
+    #[test]
+    fn matching_finishes_with_many_wildcards() {
+        let (pattern, text) = ("*a".repeat(10_000) + "*b", "a".repeat(1_000_000));
+        assert!(!matches(&pattern, &text));
+        assert!(matches(&pattern, &(text + "b")));
+    }
 
     #[test]
     fn wildcard_matches_any_characters() {

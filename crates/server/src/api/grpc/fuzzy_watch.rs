@@ -19,6 +19,7 @@ use super::outbox::topic::{Module, Topic};
 use super::payload::{GrpcError, JsonObject};
 use super::request::{HandlerOutput, RequestContext};
 use crate::auth::Caller;
+use crate::codec::glob;
 use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::config::{self, search};
 use crate::domain::naming::services;
@@ -31,51 +32,21 @@ const MAX_PATTERN_BYTES: usize = 1024;
 /// Maximum number of keys that a client may report as known.
 const MAX_KNOWN: usize = 10_000;
 
-/// A matcher for one part of a key.
+/// A glob for one part of a key. As in Nacos, `*` is supported only at the start and the end; any
+/// other pattern is `None` and matches nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum PartMatcher {
-    All,
-    Exact(Box<str>),
-    Starts(Box<str>),
-    Ends(Box<str>),
-    Contains(Box<str>),
-    /// The pattern has `*` in an unsupported position and matches nothing.
-    Never,
-}
+struct PartMatcher(Option<Box<str>>);
 
 impl PartMatcher {
     fn parse(text: &str) -> Self {
-        if text == "*" {
-            return Self::All;
-        }
-        let (open, rest) = match text.strip_prefix('*') {
-            Some(rest) => (true, rest),
-            None => (false, text),
-        };
-        let (inner, close) = match rest.strip_suffix('*') {
-            Some(inner) => (inner, true),
-            None => (rest, false),
-        };
-        if inner.contains('*') || (inner.is_empty() && (open || close)) {
-            return Self::Never;
-        }
-        match (open, close) {
-            (false, false) => Self::Exact(inner.into()),
-            (false, true) => Self::Starts(inner.into()),
-            (true, false) => Self::Ends(inner.into()),
-            (true, true) => Self::Contains(inner.into()),
-        }
+        let inner = text.strip_prefix('*').unwrap_or(text);
+        let inner = inner.strip_suffix('*').unwrap_or(inner);
+        let is_supported = !inner.contains('*') && text != "**";
+        Self(is_supported.then(|| text.into()))
     }
 
     fn matches(&self, text: &str) -> bool {
-        match self {
-            Self::All => true,
-            Self::Exact(part) => text == &**part,
-            Self::Starts(part) => text.starts_with(&**part),
-            Self::Ends(part) => text.ends_with(&**part),
-            Self::Contains(part) => text.contains(&**part),
-            Self::Never => false,
-        }
+        self.0.as_deref().is_some_and(|pattern| glob::matches(pattern, text))
     }
 }
 

@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::super::envelope::ApiVersion;
+use crate::codec::glob;
 use crate::domain::Page;
 use crate::domain::naming::records::{Selector, Service};
 use crate::domain::naming::service_info::{Host, MetadataJson};
@@ -37,23 +38,15 @@ impl NamingPage {
 /// A name pattern: substrings that must occur in order. `*` and `.*` match any characters between
 /// them.
 #[derive(Debug)]
-pub(super) struct NamePattern(Vec<String>);
+pub(super) struct NamePattern(String);
 
 impl NamePattern {
     pub(super) fn new(text: &str) -> Self {
-        let text = text.trim().replace(".*", "*");
-        Self(text.split('*').filter(|part| !part.is_empty()).map(str::to_owned).collect())
+        Self(format!("*{}*", text.trim().replace(".*", "*")))
     }
 
     pub(super) fn matches(&self, name: &str) -> bool {
-        let mut rest = name;
-        self.0.iter().all(|part| match rest.split_once(part.as_str()) {
-            Some((_, after)) => {
-                rest = after;
-                true
-            }
-            None => false,
-        })
+        glob::matches(&self.0, name)
     }
 }
 

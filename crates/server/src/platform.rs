@@ -2,9 +2,11 @@
 //!
 //! - [`tls`]: certificates, keys and their verification.
 //! - [`http_client`]: outbound HTTP requests.
+//! - [`blocking`]: CPU-heavy work outside the request threads.
 //! - [`clock`], [`cpu_stats`]: wall-clock time and CPU usage.
 //! - [`fd_limit`], [`memory_budget`]: limits on file descriptors and buffered bytes.
 
+pub(crate) mod blocking;
 pub(crate) mod clock;
 pub(crate) mod cpu_stats;
 pub(crate) mod fd_limit;

@@ -17,13 +17,14 @@ use quorate_raft::node::Node;
 use super::connection::Connection;
 use super::outbox::{TENANT_ABSENT, TENANT_NAMED};
 use super::payload::{GrpcError, JsonObject};
-use super::request::{HandlerOutput, RequestContext, off_thread};
+use super::request::{HandlerOutput, RequestContext};
 use crate::api::params;
 use crate::auth::{Allowed, Caller, Read, Resource as _};
 use crate::codec::form::encoded;
 use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::config::{self, PublishRequest};
 use crate::domain::error::OperationError;
+use crate::platform::blocking::{LARGE_BYTES, off_thread};
 
 const NOT_FOUND: u64 = 300;
 const NOT_MODIFIED: u64 = 304;
@@ -169,7 +170,7 @@ pub(super) async fn publish(
 ) -> Result<HandlerOutput, JsonError> {
     let RequestContext { server, connection, caller } = context;
     let (bytes, connection, caller) = (fields.len(), Arc::clone(connection), caller.clone());
-    let read = off_thread(bytes, move || {
+    let read = off_thread(bytes > LARGE_BYTES, move || {
         let sent_key = SentKey::read(&fields)?;
         let content = fields.text("content")?.unwrap_or_default();
         let cas = fields.text("casMd5")?.filter(|md5| !md5.trim().is_empty());

@@ -7,6 +7,7 @@ use super::connection::Connection;
 use super::payload::{GrpcError, JsonObject};
 use crate::auth::Caller;
 use crate::codec::lenient_json::JsonError;
+use crate::platform::blocking::BlockingTaskError;
 
 /// The outcome of a handler and its response body.
 #[derive(Debug)]
@@ -24,19 +25,10 @@ pub(super) struct RequestContext<'a> {
     pub(super) caller: &'a Caller,
 }
 
-/// Size above which parsing a request or building a response takes long enough (0.5 ms or more) to
-/// move off the request threads.
-pub(super) const LARGE_BYTES: usize = 256 * 1024;
-
-/// Runs `read` inline, or on a blocking thread if the request is large.
-pub(super) async fn off_thread<T: Send + 'static>(
-    bytes: usize,
-    read: impl FnOnce() -> Result<T, JsonError> + Send + 'static,
-) -> Result<T, JsonError> {
-    if bytes <= LARGE_BYTES {
-        return read();
+impl From<BlockingTaskError> for JsonError {
+    fn from(_: BlockingTaskError) -> Self {
+        Self::Malformed
     }
-    Box::pin(tokio::task::spawn_blocking(read)).await.unwrap_or(Err(JsonError::Malformed))
 }
 
 /// Truncates a client string to 128 characters, because each subscription keeps a copy.

@@ -11,11 +11,12 @@ use super::connection::Connection;
 use super::http2::Message;
 use super::outbox::topic::Module;
 use super::payload::{GrpcError, JsonObject, Payload, encode_response, parts};
-use super::request::{HandlerOutput, RequestContext, off_thread};
+use super::request::{HandlerOutput, RequestContext};
 use super::{Server, fuzzy_watch, lock, naming};
 use crate::api::rate_limit::RATE_LIMITED;
 use crate::auth::{Action, AuthState, AuthUnavailable, Caller, Credentials, RequiredAccess};
 use crate::codec::lenient_json::{JsonError, JsonFields};
+use crate::platform::blocking::{LARGE_BYTES, off_thread};
 use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 
 /// Delay of overload responses, which keeps clients from retrying in a tight loop.
@@ -233,7 +234,7 @@ pub(super) async fn handle_unary(
         .await;
     }
     let context = RequestContext { server, connection, caller: &caller };
-    match off_thread(body.len(), move || JsonFields::parse(&body)).await {
+    match off_thread(body.len() > LARGE_BYTES, move || JsonFields::parse(&body)).await {
         Ok(fields) => {
             connection.touch();
             handle(context, kind, fields).await
@@ -251,8 +252,13 @@ async fn respond_large(context: RequestContext<'_>, query: ConfigQuery, bytes: u
     };
     let (node, connection) = (server.app.node.clone(), Arc::clone(connection));
     let respond = move || Ok(query.respond(&node, &connection, query.find(&node, &connection)));
-    serialize_response(server, RequestKind::ConfigQuery, off_thread(bytes, respond).await, permit)
-        .await
+    serialize_response(
+        server,
+        RequestKind::ConfigQuery,
+        off_thread(bytes > LARGE_BYTES, respond).await,
+        permit,
+    )
+    .await
 }
 
 fn overloaded() -> Message {

@@ -13,6 +13,8 @@ use super::response::{EarlyResponse, error_page, failed};
 use crate::api::state::App;
 use crate::codec::form::Form;
 use crate::domain::error::OperationError;
+pub(crate) use crate::platform::blocking::LARGE_BYTES;
+use crate::platform::blocking::{self, BlockingTaskError};
 use crate::platform::memory_budget::{Budget, BudgetPermit};
 
 /// Maximum total time to receive a body, even if data keeps arriving.
@@ -156,25 +158,19 @@ impl<'a> BodyReader<'a> {
     }
 }
 
-/// Size above which decoding and MD5 take long enough (0.5 ms or more) to move off the request
-/// threads.
-pub(crate) const LARGE_BYTES: usize = 256 * 1024;
-
-/// Runs `read` inline, or on a blocking thread if the request is large.
-///
-/// # Errors
-/// Any error of `read`, or 500 if it panicked on the blocking thread.
-pub(crate) async fn off_thread<T: Send + 'static>(
-    large: bool,
-    read: impl FnOnce() -> Result<T, EarlyResponse> + Send + 'static,
-) -> Result<T, EarlyResponse> {
-    if !large {
-        return read();
-    }
-    tokio::task::spawn_blocking(read).await.unwrap_or_else(|_| {
+impl From<BlockingTaskError> for EarlyResponse {
+    fn from(_: BlockingTaskError) -> Self {
         let status = StatusCode::INTERNAL_SERVER_ERROR;
-        Err(Box::new(error_page(status, "internal error while parsing the request", "")))
-    })
+        Self::new(error_page(status, "internal error while parsing the request", ""))
+    }
+}
+
+/// [`blocking::off_thread`] with the error type of HTTP handlers.
+pub(crate) fn off_thread<T: Send + 'static>(
+    is_large: bool,
+    read: impl FnOnce() -> Result<T, EarlyResponse> + Send + 'static,
+) -> impl Future<Output = Result<T, EarlyResponse>> {
+    blocking::off_thread(is_large, read)
 }
 
 /// Interprets the body as a form according to its `Content-Type`. The charset parameter is ignored,

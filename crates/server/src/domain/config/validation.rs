@@ -29,6 +29,7 @@ use serde_json::{Map, Value};
 use super::search::TextMatcher;
 use crate::auth::policy::RULES_GROUP;
 use crate::domain::error::OperationError;
+use crate::platform::blocking::{BlockingTaskError, off_thread};
 
 /// The data ID of a namespace's rules.
 pub(crate) const RULES_DATA_ID: &str = "validation.json";
@@ -64,26 +65,58 @@ fn any() -> String {
     "*".to_owned()
 }
 
+/// The reason a namespace's rules do not compile.
+#[derive(Debug, thiserror::Error)]
+enum RulesError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("wellFormed: unknown type {0}")]
+    UnknownType(String),
+    #[error("invalid schema for {data_id}: {cause}")]
+    Schema { data_id: String, cause: Box<jsonschema::ValidationError<'static>> },
+    #[error(transparent)]
+    Task(#[from] BlockingTaskError),
+}
+
+/// The reason content fails validation.
+#[derive(Debug, thiserror::Error)]
+enum ContentViolation {
+    #[error(transparent)]
+    Syntax(#[from] syntax::ContentError),
+    #[error(transparent)]
+    Conversion(#[from] syntax::ConversionError),
+    #[error("content does not match the schema: {}", .0.join("; "))]
+    Schema(Vec<String>),
+    #[error(transparent)]
+    Task(#[from] BlockingTaskError),
+}
+
+/// A schema and the configs that it applies to.
+#[derive(Debug)]
+struct CompiledSchema {
+    data_id: TextMatcher,
+    group: TextMatcher,
+    validator: Validator,
+}
+
 /// The compiled rules of a namespace.
 #[derive(Debug)]
 struct ValidationRules {
     well_formed: Vec<ContentType>,
-    schemas: Vec<(TextMatcher, TextMatcher, Validator)>,
+    schemas: Vec<CompiledSchema>,
 }
 
 impl ValidationRules {
-    fn read(content: &[u8]) -> Result<Self, String> {
+    fn read(content: &[u8]) -> Result<Self, RulesError> {
         // Parse as a map first, because serde would also accept an array for a struct.
-        let object: Map<String, Value> =
-            serde_json::from_slice(content).map_err(|error| error.to_string())?;
-        let RulesDocument { well_formed, schemas } =
-            serde_json::from_value(object.into()).map_err(|error| error.to_string())?;
+        let object: Map<String, Value> = serde_json::from_slice(content)?;
+        let RulesDocument { well_formed, schemas } = serde_json::from_value(object.into())?;
         let well_formed = well_formed
             .into_iter()
             .map(|name| {
                 let known = ContentType::parse_or_text(&name);
                 let can_be_checked = syntax::can_check(known) && known.as_str() == name;
-                can_be_checked.then_some(known).ok_or(format!("wellFormed: unknown type {name}"))
+                can_be_checked.then_some(known).ok_or(RulesError::UnknownType(name))
             })
             .collect::<Result<_, _>>()?;
         let schemas = schemas
@@ -92,22 +125,26 @@ impl ValidationRules {
                 // This regex engine has no look-around and runs in linear time. References must
                 // stay within the schema, because nothing is fetched.
                 let options = jsonschema::options().with_pattern_options(PatternOptions::regex());
-                let validator = options
-                    .build(&schema)
-                    .map_err(|error| format!("invalid schema for {data_id}: {error}"))?;
-                Ok((TextMatcher::like(&data_id), TextMatcher::like(&group), validator))
+                let validator = options.build(&schema).map_err(|cause| RulesError::Schema {
+                    data_id: data_id.clone(),
+                    cause: Box::new(cause),
+                })?;
+                let (data_id, group) = (TextMatcher::like(&data_id), TextMatcher::like(&group));
+                Ok(CompiledSchema { data_id, group, validator })
             })
-            .collect::<Result<_, String>>()?;
+            .collect::<Result<_, RulesError>>()?;
         Ok(Self { well_formed, schemas })
     }
 
     /// Validates content against the rules.
-    ///
-    /// # Errors
-    /// A description of the violation.
-    fn check(&self, key: &GroupKey, kind: ContentType, content: &[u8]) -> Result<(), String> {
-        let applies = |(data_id, group, _): &&(TextMatcher, TextMatcher, Validator)| {
-            data_id.matches(key.data_id()) && group.matches(key.group())
+    fn check(
+        &self,
+        key: &GroupKey,
+        kind: ContentType,
+        content: &[u8],
+    ) -> Result<(), ContentViolation> {
+        let applies = |schema: &&CompiledSchema| {
+            schema.data_id.matches(key.data_id()) && schema.group.matches(key.group())
         };
         let mut schemas = self.schemas.iter().filter(applies).peekable();
         if schemas.peek().is_none() {
@@ -117,7 +154,7 @@ impl ValidationRules {
             };
         }
         let documents = syntax::values(kind, content)?;
-        for (_, _, validator) in schemas {
+        for CompiledSchema { validator, .. } in schemas {
             for document in &documents {
                 let violations: Vec<String> = validator
                     .iter_errors(document)
@@ -132,10 +169,7 @@ impl ValidationRules {
                     })
                     .collect();
                 if !violations.is_empty() {
-                    return Err(format!(
-                        "content does not match the schema: {}",
-                        violations.join("; ")
-                    ));
+                    return Err(ContentViolation::Schema(violations));
                 }
             }
         }
@@ -151,7 +185,7 @@ fn display_pointer(path: &str) -> &str {
 /// Cache of compiled rules, by the MD5 of their source.
 static COMPILED: Mutex<BTreeMap<[u8; 16], Arc<ValidationRules>>> = Mutex::new(BTreeMap::new());
 
-fn compiled(md5: Md5, content: &[u8]) -> Result<Arc<ValidationRules>, String> {
+fn compiled(md5: Md5, content: &[u8]) -> Result<Arc<ValidationRules>, RulesError> {
     if let Some(rules) = COMPILED.lock().get(&md5.0) {
         return Ok(Arc::clone(rules));
     }
@@ -203,9 +237,9 @@ pub(crate) async fn check(
 ) -> Result<(), OperationError> {
     let Some(rules_key) = rules_key_for(key) else { return Ok(()) };
     let invalid = |text| OperationError::Invalid { part: 0, text };
-    let copy = content.clone();
+    let (copy, is_large) = (content.clone(), content.len() > LARGE_BYTES);
     if rules_key == *key {
-        let read = off_thread(content.len(), move || ValidationRules::read(&copy).map(drop)).await;
+        let read = off_thread(is_large, move || ValidationRules::read(&copy).map(drop)).await;
         return read.map_err(|reason| invalid(format!("invalid validation rules: {reason}")));
     }
     let (Some(rules), _) = node.store().config(&rules_key) else { return Ok(()) };
@@ -213,24 +247,13 @@ pub(crate) async fn check(
         Ok(rules) => rules,
         // The rules may predate validation support, so they must not block every publish.
         Err(reason) => {
-            tracing::warn!(key = %rules_key, why = reason, "invalid validation rules; skipping validation");
+            tracing::warn!(key = %rules_key, why = %reason, "invalid validation rules; skipping validation");
             return Ok(());
         }
     };
     let config_key = key.clone();
-    let checked = off_thread(content.len(), move || rules.check(&config_key, kind, &copy)).await;
+    let checked = off_thread(is_large, move || rules.check(&config_key, kind, &copy)).await;
     checked.map_err(|reason| invalid(format!("validation failed for {}: {reason}", key.data_id())))
-}
-
-/// Runs a check inline, or on a blocking thread if the content is large.
-async fn off_thread(
-    bytes: usize,
-    check: impl FnOnce() -> Result<(), String> + Send + 'static,
-) -> Result<(), String> {
-    if bytes <= LARGE_BYTES {
-        return check();
-    }
-    tokio::task::spawn_blocking(check).await.unwrap_or_else(|error| Err(error.to_string()))
 }
 
 #[cfg(test)]
@@ -240,14 +263,14 @@ mod tests {
     fn check(rules: &str, data_id: &str, kind: &str, content: &str) -> Result<(), String> {
         let key = GroupKey::parse("", "G", data_id).unwrap();
         let kind = ContentType::parse_or_text(kind);
-        ValidationRules::read(rules.as_bytes())?.check(&key, kind, content.as_bytes())
+        let rules = ValidationRules::read(rules.as_bytes()).unwrap();
+        rules.check(&key, kind, content.as_bytes()).map_err(|error| error.to_string())
     }
 
     #[test]
     fn costly_xml_is_rejected() {
         let element = |count: usize| -> String {
-            let attributes: String =
-                (0..count).map(|display_pointer| format!(" a{display_pointer}='>\"'")).collect();
+            let attributes: String = (0..count).map(|index| format!(" a{index}='>\"'")).collect();
             format!("<!-- \"\" --><a{attributes}><b x='1'/></a>")
         };
         let rules = "{\"wellFormed\": [\"xml\"]}";

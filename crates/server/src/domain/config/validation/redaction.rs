@@ -103,7 +103,10 @@ mod tests {
     fn error(rules: &str, kind: &str, content: &str) -> Option<String> {
         let key = GroupKey::parse("", "G", "d").unwrap();
         let rules = ValidationRules::read(rules.as_bytes()).unwrap();
-        rules.check(&key, ContentType::parse_or_text(kind), content.as_bytes()).err()
+        rules
+            .check(&key, ContentType::parse_or_text(kind), content.as_bytes())
+            .err()
+            .map(|error| error.to_string())
     }
 
     #[test]

@@ -25,7 +25,8 @@ pub(super) fn can_check(kind: ContentType) -> bool {
 }
 
 /// A syntax error and its position.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
 pub(super) struct ContentError {
     pub(super) text: String,
     /// The substring of `text` that gives the parser's own position, which may be counted
@@ -54,10 +55,17 @@ impl ContentError {
     }
 }
 
-impl From<ContentError> for String {
-    fn from(error: ContentError) -> Self {
-        error.text
-    }
+/// The reason content cannot be converted to JSON values.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ConversionError {
+    #[error(transparent)]
+    Encoding(#[from] std::str::Utf8Error),
+    #[error(transparent)]
+    Syntax(#[from] ContentError),
+    #[error(transparent)]
+    Unrepresentable(serde_json::Error),
+    #[error("schema validation requires the type json, yaml or toml, not {}", .0.as_str())]
+    UnsupportedType(ContentType),
 }
 
 /// Checks the syntax of content. Types without a check always pass.
@@ -101,8 +109,8 @@ fn read(kind: ContentType, text: &str) -> Result<(), ContentError> {
 ///
 /// # Errors
 /// A syntax error, or a content type that cannot be converted to JSON.
-pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, String> {
-    let text = std::str::from_utf8(content).map_err(|error| error.to_string())?;
+pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, ConversionError> {
+    let text = std::str::from_utf8(content)?;
     if text.starts_with(BOM) {
         check(kind, content)?;
     }
@@ -119,12 +127,11 @@ pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, St
             Ok(documents)
         }
         "toml" => {
-            let value = serde_json::to_value(toml(text)?).map_err(|error| error.to_string())?;
+            let value =
+                serde_json::to_value(toml(text)?).map_err(ConversionError::Unrepresentable)?;
             Ok(vec![value])
         }
-        other => {
-            Err(format!("schema validation requires the type json, yaml or toml, not {other}"))
-        }
+        _ => Err(ConversionError::UnsupportedType(kind)),
     }
 }
 

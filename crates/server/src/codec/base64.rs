@@ -1,44 +1,50 @@
 //! Base64 encoding and lenient decoding.
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, STANDARD, URL_SAFE_NO_PAD};
+use base64::{Engine as _, alphabet};
 
-/// Decodes Base64 with or without padding, ignoring leftover bits. Returns `None` for a character
+const LENIENT: GeneralPurpose =
+    GeneralPurpose::new(&alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+
+/// Decodes Base64 with any amount of padding, ignoring leftover bits. Returns `None` for a character
 /// outside the alphabet.
 pub(crate) fn decode(text: &str) -> Option<Vec<u8>> {
-    let (mut bytes, mut bits, mut count) = (Vec::new(), 0_u32, 0);
-    for character in text.trim().trim_end_matches('=').bytes() {
-        let value = ALPHABET.iter().position(|known| *known == character)?;
-        bits = bits << 6 | u32::try_from(value).ok()?;
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            bytes.push(u8::try_from(bits >> count & 0xff).ok()?);
-        }
+    let text = text.trim().trim_end_matches('=');
+    if text.len() % 4 != 1 {
+        return LENIENT.decode(text).ok();
     }
+    // The library rejects a last character that completes no byte, but a Nacos token key may have
+    // any length. Complete the byte, and then discard it.
+    let mut bytes = LENIENT.decode(format!("{text}A")).ok()?;
+    bytes.pop();
     Some(bytes)
 }
 
 /// Encodes bytes as padded Base64.
 pub(crate) fn encode(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for part in bytes.chunks(3) {
-        let bits = (0..3)
-            .fold(0, |bits, at| bits << 8 | usize::from(part.get(at).copied().unwrap_or_default()));
-        let letters = (0..4).map(|at| ALPHABET.get(bits >> (18 - 6 * at) & 63).copied());
-        text.extend(letters.take(part.len() + 1).flatten().map(char::from));
-        text.extend(std::iter::repeat_n('=', 3 - part.len()));
-    }
-    text
+    STANDARD.encode(bytes)
 }
 
 /// Encodes bytes as URL-safe Base64 without padding (RFC 4648 §5).
 pub(crate) fn encode_url_safe(bytes: &[u8]) -> String {
-    encode(bytes).trim_end_matches('=').replace('+', "-").replace('/', "_")
+    URL_SAFE_NO_PAD.encode(bytes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn decoding_ignores_padding_and_leftover_bits() {
+        for (text, plain) in
+            [("Zg", "f"), (" Zg=\n", "f"), ("Zh====", "f"), ("Zm9v/", "foo"), ("Z", "")]
+        {
+            assert_eq!(decode(text).as_deref(), Some(plain.as_bytes()), "{text}");
+        }
+        for invalid in ["Zm9v!", "Zg==Zg", "Zm8=A", "Zm 9v", "-_", "é"] {
+            assert_eq!(decode(invalid), None, "{invalid}");
+        }
+    }
 
     /// RFC 4648 §10, and the example of RFC 7636 B.
     #[test]

@@ -6,6 +6,8 @@
 
 use std::borrow::Cow;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
 /// Maximum number of parameters in a request, as in Nacos's servlet container.
 pub(crate) const MAX_PAIRS: usize = 10_000;
 
@@ -257,16 +259,13 @@ pub(crate) fn encoded(text: &str) -> String {
 
 /// Like [`encoded`], but appends to `into`.
 pub(crate) fn encode(text: &str, into: &mut String) {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    let digit = |value: u8| DIGITS.get(usize::from(value & 15)).copied().map_or('0', char::from);
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'*' | b'_' | b'-' => {
-                into.push(char::from(byte));
-            }
-            b' ' => into.push('+'),
-            other => into.extend(['%', digit(other >> 4), digit(other)]),
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'.').remove(b'*').remove(b'_').remove(b'-');
+    for (index, word) in text.split(' ').enumerate() {
+        if index > 0 {
+            into.push('+');
         }
+        into.extend(utf8_percent_encode(word, ESCAPED));
     }
 }
 

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 /// Encodes bytes as lowercase hexadecimal.
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    data_encoding::HEXLOWER.encode(bytes)
 }
 
 /// Formats an address like `to_string`, but about ten times faster for IPv4. It runs for every

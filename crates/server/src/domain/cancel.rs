@@ -1,31 +1,30 @@
 //! Cancels a long scan when its client disconnects.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// A guard that the request holds. Dropping it cancels the scan.
-#[derive(Debug, Default)]
-pub(crate) struct CancelGuard(Arc<AtomicBool>);
-
-/// The cancellation flag that a scan checks.
 #[derive(Debug)]
-pub(crate) struct Cancellation(Arc<AtomicBool>);
+pub(crate) struct CancelGuard(DropGuard);
 
-impl CancelGuard {
-    pub(crate) fn cancellation(&self) -> Cancellation {
-        Cancellation(Arc::clone(&self.0))
+/// The scan's side of a cancellation token, which it can check but not cancel.
+#[derive(Debug)]
+pub(crate) struct Cancellation(CancellationToken);
+
+impl Default for CancelGuard {
+    fn default() -> Self {
+        Self(CancellationToken::new().drop_guard())
     }
 }
 
-impl Drop for CancelGuard {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
+impl CancelGuard {
+    pub(crate) fn cancellation(&self) -> Cancellation {
+        Cancellation(self.0.token().clone())
     }
 }
 
 impl Cancellation {
     pub(crate) fn is_active(&self) -> bool {
-        !self.0.load(Ordering::Relaxed)
+        !self.0.is_cancelled()
     }
 
     /// Yields the items until the scan is canceled.

@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::auth::NacosTokenKey;
 use crate::codec::encoding::decode_text;
+use crate::codec::format::hex;
 
 /// The secret that all nodes share. `Debug` redacts it.
 #[derive(Clone)]
@@ -12,7 +13,7 @@ pub(crate) struct ClusterSecret(Vec<u8>);
 impl ClusterSecret {
     /// Returns the secret in hexadecimal, as sent in request headers.
     pub(crate) fn header_text(&self) -> String {
-        self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+        hex(&self.0)
     }
 
     /// Returns whether the secret starts with a byte order mark. The mark is not stripped, because

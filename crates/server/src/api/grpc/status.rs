@@ -1,7 +1,7 @@
 //! gRPC status codes. A failed Nacos request gets a normal response, so these codes are only for
 //! calls that fail before reaching a handler.
 
-use std::fmt::Write as _;
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 
 /// Maximum length of a status message in bytes, before encoding.
 const MAX_TEXT: usize = 1024;
@@ -30,15 +30,9 @@ impl Status {
 
     /// Encodes the message for `grpc-message`, percent-encoding all but printable ASCII.
     pub(super) fn encoded(&self) -> String {
-        let mut text = String::new();
-        for byte in self.message.bytes().take(MAX_TEXT) {
-            match byte {
-                b' '..=b'~' if byte != b'%' => text.push(char::from(byte)),
-                // Writing to a `String` cannot fail.
-                _ => drop(write!(text, "%{byte:02X}")),
-            }
-        }
-        text
+        const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+        let bytes = self.message.as_bytes();
+        percent_encode(bytes.get(..MAX_TEXT).unwrap_or(bytes), ESCAPED).to_string()
     }
 }
 

@@ -15,6 +15,7 @@ use crate::api::http::response_budget;
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read};
 use crate::codec::form::{Form, FormParams};
+use crate::codec::format::hex;
 use crate::domain::config;
 
 static FORM: HeaderValue = HeaderValue::from_static("application/json; charset=UTF-8");
@@ -99,7 +100,6 @@ fn peers(status: &Status) -> Vec<Peer> {
 }
 
 fn describe(status: &Status) -> RaftStateBody {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     RaftStateBody {
         services: 0,
         peers: peers(status),

@@ -69,7 +69,7 @@ impl AuditSubject {
 
     /// Describes a request by its JSON body. Other bodies are not recorded, because a form may hold credentials.
     pub(super) fn from_body(client: &Client, bytes: &[u8]) -> Option<Self> {
-        client.is_audited.then(|| redacted_json(bytes)).flatten().map(Self)
+        client.is_audited.then(|| describe_body(bytes)).flatten().map(Self)
     }
 
     pub(super) fn attach(subject: Option<Self>, response: &mut Response) {
@@ -81,6 +81,11 @@ impl AuditSubject {
     pub(super) fn into_text(self) -> String {
         self.0
     }
+}
+
+/// Returns the resource that a JSON body names. Clients send `null` or `{}` to routes without parameters.
+fn describe_body(bytes: &[u8]) -> Option<String> {
+    redacted_json(bytes).filter(|json| !matches!(json.trim(), "null" | "{}"))
 }
 
 /// Returns a JSON document without credentials and metadata values, or `None` if it is not JSON.
@@ -127,5 +132,18 @@ impl FailedMarker {
 
     pub(super) fn is_marked(response: &Response) -> bool {
         response.extensions().get::<Self>().is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn body_without_parameters_names_no_resource() {
+        for body in ["", "null", "null\n", "{}"] {
+            assert_eq!(describe_body(body.as_bytes()), None, "{body}");
+        }
+        assert_eq!(describe_body(br#"{"id":null}"#).as_deref(), Some(r#"{"id":null}"#));
     }
 }

@@ -138,20 +138,19 @@ pub(crate) enum OperationError {
         subject: Subject,
     },
     /// The proposal failed, or its outcome is unknown.
-    #[error("cannot complete the write of {subject}")]
+    #[error("cannot complete the write of {subject}: {cause}")]
     Propose {
         /// The target of the write.
         subject: Subject,
         /// The error from Raft.
-        #[source]
         cause: ProposeError,
     },
     /// A history entry is corrupt on this node's disk.
     #[error("cannot read the history on this node; try another node")]
     History,
     /// This node cannot serve the read with the requested consistency.
-    #[error("cannot complete the read")]
-    Read(#[source] ReadError),
+    #[error("cannot complete the read: {0}")]
+    Read(ReadError),
     /// The memory budget for request bodies is exhausted.
     #[error("too many request bytes in flight")]
     BodiesInFlight,
@@ -273,6 +272,15 @@ mod tests {
     use quorate_core::key::{DataId, Group, NamespaceId};
 
     use super::*;
+
+    #[test]
+    fn display_includes_raft_cause() {
+        let write =
+            OperationError::Propose { subject: Subject::Switches, cause: ProposeError::NoLeader };
+        assert_eq!(write.to_string(), "cannot complete the write of switches: no leader");
+        let read = OperationError::Read(ReadError::Stopped).to_string();
+        assert_eq!(read, format!("cannot complete the read: {}", ReadError::Stopped));
+    }
 
     #[test]
     fn write_errors_distinguish_unknown_outcome_from_failure() {

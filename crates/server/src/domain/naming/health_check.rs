@@ -104,13 +104,19 @@ async fn check(
         is_auth_enforced,
         members,
     );
-    let target =
-        match timeout(CHECK_TIMEOUT, addresses).await.map_err(std::io::Error::from).flatten() {
-            Ok(addresses) if addresses.is_empty() => Err(CheckResult::Skipped),
-            Ok(addresses) => Ok(CheckTarget { host: &instance.ip, port, addresses }),
-            Err(error) if is_local_resource_error(&error) => Err(CheckResult::Skipped),
-            Err(_) => Err(CheckResult::SoftFailure),
-        };
+    let target = match timeout(CHECK_TIMEOUT, addresses)
+        .await
+        .map_err(std::io::Error::from)
+        .flatten()
+    {
+        Ok(addresses) if addresses.is_empty() => Err(CheckResult::Skipped),
+        Ok(addresses) => Ok(CheckTarget { host: &instance.ip, port, addresses }),
+        Err(error) if is_local_resource_error(&error) => Err(CheckResult::Skipped),
+        Err(error) => {
+            tracing::debug!(%service, ip = %instance.ip, %error, "cannot resolve the address to health-check");
+            Err(CheckResult::SoftFailure)
+        }
+    };
     let is_disallowed = matches!(target, Err(CheckResult::Skipped));
     let (result, intervals) = match &cluster.checker {
         Checker::None => (CheckResult::Skipped, &switches.tcp_health_params),

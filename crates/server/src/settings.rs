@@ -5,9 +5,11 @@
 //!
 //! - [`schema`]: the list of settings, with their defaults.
 //! - [`file`](mod@file), [`reader`], [`source_names`]: read the values and name their source in errors.
-//! - [`endpoint`], [`units`], [`log`], [`secret`], [`proxies`], [`ldap`], [`oidc`]: parse the values.
+//! - [`values`], [`endpoint`], [`units`], [`log`], [`secret`], [`proxies`], [`ldap`], [`oidc`]: parse the
+//!   values. [`error`] lists the reasons for rejecting one.
 
 pub(crate) mod endpoint;
+mod error;
 pub(crate) mod file;
 mod ldap;
 mod log;
@@ -18,8 +20,9 @@ pub(crate) mod schema;
 mod secret;
 mod source_names;
 mod units;
+mod values;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +37,11 @@ use self::reader::SettingsReader;
 use self::schema::RawSettings;
 pub(crate) use self::secret::ClusterSecret;
 pub(crate) use self::source_names::SettingNames;
+use self::values::{
+    JoinOnly, auth_mode, context_path, data_directory, dns_address, join_only, password_file,
+    peer_list,
+};
+pub(crate) use self::values::{duration, probe_timeout};
 use crate::audit::AuditRetention;
 use crate::auth::records::AuthMode;
 use crate::auth::{IssuerFiles, LdapSettings, NacosTokenKey};
@@ -390,108 +398,6 @@ impl RaftSettings {
         );
         raft
     }
-}
-
-/// Parses the timeout of `quorate health`.
-///
-/// # Errors
-/// Returns a message with the valid range.
-pub(crate) fn probe_timeout(text: &str) -> Result<Duration, String> {
-    units::duration(text, &(Duration::from_millis(1)..=Duration::from_hours(1)))
-}
-
-/// Parses a duration given to a CLI command.
-///
-/// # Errors
-/// Returns a message with the valid range.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    units::duration(text, &(Duration::from_secs(1)..=Duration::from_hours(366 * 24)))
-}
-
-/// Value of the `join_only` setting.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum JoinOnly {
-    No,
-    Yes,
-    /// Join only if this node's address is not listed in `peers`.
-    Unlisted,
-}
-
-fn join_only(text: &str) -> Result<JoinOnly, String> {
-    if text.trim() == "unlisted" {
-        return Ok(JoinOnly::Unlisted);
-    }
-    let enabled = units::parse_bool(text)
-        .map_err(|_| format!("{text:?}: expected true, false or unlisted"))?;
-    Ok(if enabled { JoinOnly::Yes } else { JoinOnly::No })
-}
-
-/// Parses the `auth` setting. A blank value selects the default.
-fn auth_mode(text: &str) -> Result<Option<AuthMode>, String> {
-    match text.trim().to_ascii_lowercase().as_str() {
-        "" => Ok(None),
-        "off" => Ok(Some(AuthMode::Off)),
-        "observe" => Ok(Some(AuthMode::Observe)),
-        "enforce" => Ok(Some(AuthMode::Enforce)),
-        _ => Err(format!("{text:?}: expected enforce, observe or off")),
-    }
-}
-
-/// Checks the path of a password file. The file is read on demand and need not exist yet.
-fn password_file(text: &str) -> Result<PathBuf, String> {
-    let path = Path::new(text);
-    if path.is_dir() { Err(format!("{text} is not a file")) } else { Ok(path.to_owned()) }
-}
-
-fn data_directory(text: &str) -> Result<PathBuf, String> {
-    if text.is_empty() {
-        return Err("the path is empty".to_owned());
-    }
-    let path = Path::new(text);
-    if path.exists() && !path.is_dir() {
-        return Err(format!("{text:?} exists and is not a directory"));
-    }
-    Ok(path.to_owned())
-}
-
-fn peer_list(text: &str) -> Result<Vec<Endpoint>, String> {
-    let mut peers = Vec::new();
-    let mut errors = Vec::new();
-    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-        match Endpoint::parse(part) {
-            Err(reason) => errors.push(reason),
-            Ok(peer) if peer.port() == 0 || peer.is_unspecified() => {
-                errors.push(format!(
-                    "{part:?} is not a reachable address: use a specific host and a port \
-                         other than 0"
-                ));
-            }
-            Ok(peer) if peers.contains(&peer) => errors.push(format!("{part:?} is listed twice")),
-            Ok(peer) => peers.push(peer),
-        }
-    }
-    if errors.is_empty() { Ok(peers) } else { Err(errors.join("; ")) }
-}
-
-/// Parses a context path, with or without leading and trailing slashes.
-fn context_path(text: &str) -> Result<String, String> {
-    let names = text.trim().trim_matches('/');
-    let is_plain =
-        |character: char| character.is_ascii_alphanumeric() || "-_.~/".contains(character);
-    if !names.chars().all(is_plain) || names.contains("//") {
-        return Err(format!(
-            "{text:?}: expected a path of letters, digits and - _ . ~ /, such as /nacos"
-        ));
-    }
-    if names.split('/').next() == Some("console") {
-        return Err(format!("{text:?}: this path is reserved for the web console"));
-    }
-    Ok(if names.is_empty() { String::new() } else { format!("/{names}") })
-}
-
-/// Parses the DNS listen address, or `none`.
-fn dns_address(text: &str) -> Result<Option<Endpoint>, String> {
-    if text == "none" { Ok(None) } else { Endpoint::parse(text).map(Some) }
 }
 
 #[cfg(test)]

@@ -1,13 +1,41 @@
 //! Decodes text files in UTF-8 or UTF-16, including password files.
 
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Bytes that are neither UTF-8 nor UTF-16 with a byte order mark.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct InvalidEncoding {
+    /// The line of the first invalid byte, if it is known.
+    line: Option<usize>,
+}
+
+/// The reason a text file cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TextFileError {
+    #[error("{}: {cause}", .path.display())]
+    Io { path: PathBuf, cause: io::Error },
+    #[error(
+        "{}{} is not UTF-8: save it as UTF-8",
+        .path.display(),
+        .line.map(|line| format!(", line {line},")).unwrap_or_default()
+    )]
+    Encoding { path: PathBuf, line: Option<usize> },
+}
+
+impl From<TextFileError> for String {
+    fn from(error: TextFileError) -> Self {
+        error.to_string()
+    }
+}
 
 /// Reads a password file, without its byte order mark and trailing line breaks.
 ///
 /// # Errors
-/// Returns a message with the path if the file cannot be read or decoded.
-pub(crate) fn password(path: &Path) -> Result<String, String> {
-    let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+/// The file cannot be read or decoded.
+pub(crate) fn password(path: &Path) -> Result<String, TextFileError> {
+    let bytes =
+        std::fs::read(path).map_err(|cause| TextFileError::Io { path: path.into(), cause })?;
     let text = text(path, bytes)?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
@@ -15,21 +43,24 @@ pub(crate) fn password(path: &Path) -> Result<String, String> {
 /// Decodes the contents of a text file.
 ///
 /// # Errors
-/// Returns a message with the path if the encoding is not supported.
-pub(crate) fn text(path: &Path, bytes: Vec<u8>) -> Result<String, String> {
+/// The encoding is not supported.
+pub(crate) fn text(path: &Path, bytes: Vec<u8>) -> Result<String, TextFileError> {
     decode_text(bytes)
-        .map_err(|location| format!("{}{location} is not UTF-8: save it as UTF-8", path.display()))
+        .map_err(|InvalidEncoding { line }| TextFileError::Encoding { path: path.into(), line })
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which some Windows editors write.
 ///
 /// # Errors
-/// Returns the location of the invalid bytes as ", line N,", or an empty string if it is unknown.
-pub(crate) fn decode_text(bytes: Vec<u8>) -> Result<String, String> {
+/// The bytes are in neither encoding.
+pub(crate) fn decode_text(bytes: Vec<u8>) -> Result<String, InvalidEncoding> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, odd) = rest.as_chunks::<2>();
         let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
-        String::from_utf16(&units).ok().filter(|_| odd.is_empty()).ok_or_else(String::new)
+        String::from_utf16(&units)
+            .ok()
+            .filter(|_| odd.is_empty())
+            .ok_or(InvalidEncoding { line: None })
     };
     match bytes.as_slice() {
         [0xFF, 0xFE, rest @ ..] => return utf16(rest, u16::from_le_bytes),
@@ -39,11 +70,23 @@ pub(crate) fn decode_text(bytes: Vec<u8>) -> Result<String, String> {
     let text = String::from_utf8(bytes).map_err(|error| {
         let valid = error.utf8_error().valid_up_to();
         let before = error.as_bytes().iter().take(valid);
-        format!(", line {},", 1 + before.filter(|byte| **byte == b'\n').count())
+        InvalidEncoding { line: Some(1 + before.filter(|byte| **byte == b'\n').count()) }
     })?;
     // UTF-16 without a byte order mark is valid UTF-8, but contains NUL characters.
     if text.contains('\0') {
-        return Err(String::new());
+        return Err(InvalidEncoding { line: None });
     }
     Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn encoding_error_names_file_and_known_line() {
+        let error = |bytes: &[u8]| text(Path::new("f"), bytes.to_vec()).unwrap_err().to_string();
+        assert_eq!(error(b"a\n\xff"), "f, line 2, is not UTF-8: save it as UTF-8");
+        assert_eq!(error(b"a\0"), "f is not UTF-8: save it as UTF-8");
+    }
 }

@@ -146,7 +146,8 @@ fn actor() -> Actor {
 async fn create_first_admin(app: &App, path: &Path) -> Result<bool, AccessChangeError> {
     let rejection =
         |reason: String| AccessChangeError::Invalid(format!("{}: {reason}", path.display()));
-    let password = encoding::password(path).map_err(AccessChangeError::Invalid)?;
+    let password =
+        encoding::password(path).map_err(|error| AccessChangeError::Invalid(error.to_string()))?;
     let actor = actor();
     let transaction = AccessTransaction {
         deadline: Instant::now() + ATTEMPT_TIMEOUT,

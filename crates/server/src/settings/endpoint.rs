@@ -5,6 +5,53 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+/// An invalid endpoint, as it was written, and its problem.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{text:?}{problem}")]
+pub(crate) struct EndpointError {
+    text: String,
+    problem: EndpointProblem,
+}
+
+/// The problem of an endpoint. Each message continues a sentence that starts with the endpoint.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum EndpointProblem {
+    #[error(" is a URL; use {0}")]
+    Url(String),
+    #[error(" has no host; expected HOST:PORT")]
+    NoHost,
+    #[error(" has no host; expected HOST:PORT, such as 127.0.0.1:{0}")]
+    OnlyPort(String),
+    #[error(" has no port; expected HOST:PORT, such as 127.0.0.1:8848, [::1]:8848 or node-1:8848")]
+    NoPort,
+    #[error(": {0:?} is not a valid IP address or host name")]
+    InvalidHost(String),
+    #[error(" has the invalid port {0:?}; expected 0 to 65535")]
+    InvalidPort(String),
+    #[error(" has an invalid IPv6 address in the brackets")]
+    InvalidIpv6,
+    #[error(": put an IPv6 address in brackets, such as [::1]:8848")]
+    NoBrackets,
+    #[error(" is missing the closing ]")]
+    UnclosedBracket,
+    #[error(" has {0:?} after ]; expected [IPv6]:PORT")]
+    TextAfterBracket(String),
+    #[error(": port 0 cannot be advertised; expected 1 to 65535")]
+    AdvertisedPortZero,
+    #[error(": a wildcard address cannot be advertised")]
+    AdvertisedWildcard,
+    #[error(" is not a reachable address: use a specific host and a port other than 0")]
+    Unreachable,
+    #[error(" is listed twice")]
+    Duplicate,
+}
+
+impl EndpointProblem {
+    pub(super) fn in_text(self, text: &str) -> EndpointError {
+        EndpointError { text: text.to_owned(), problem: self }
+    }
+}
+
 /// A host and a port. The host is normalized (lower case, shortest address form), so that different
 /// spellings compare equal.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,14 +74,11 @@ impl Endpoint {
     /// Parses `HOST:PORT`. Port 0 selects any free port.
     ///
     /// # Errors
-    /// Returns a message that describes the invalid part.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        match Self::parse_optional_port(text)? {
+    /// The host or the port is missing or invalid.
+    pub(crate) fn parse(text: &str) -> Result<Self, EndpointError> {
+        match Self::parse_optional_port(text).map_err(|problem| problem.in_text(text))? {
             (host, Some(port)) => Ok(Self { host, port }),
-            (_, None) => Err(format!(
-                "{text:?} has no port; expected HOST:PORT, such as 127.0.0.1:8848, [::1]:8848 or \
-                 node-1:8848"
-            )),
+            (_, None) => Err(EndpointProblem::NoPort.in_text(text)),
         }
     }
 
@@ -42,55 +86,49 @@ impl Endpoint {
     /// defaults to `default_port`.
     ///
     /// # Errors
-    /// Returns a message that describes the invalid part.
-    pub(crate) fn parse_advertised(text: &str, default_port: u16) -> Result<Self, String> {
-        let (host, port) = Self::parse_optional_port(text)?;
+    /// The host or the port is missing or invalid.
+    pub(crate) fn parse_advertised(text: &str, default_port: u16) -> Result<Self, EndpointError> {
+        let (host, port) =
+            Self::parse_optional_port(text).map_err(|problem| problem.in_text(text))?;
         if port == Some(0) {
-            return Err(format!("{text:?}: port 0 cannot be advertised; expected 1 to 65535"));
+            return Err(EndpointProblem::AdvertisedPortZero.in_text(text));
         }
         let endpoint = Self { host, port: port.unwrap_or(default_port) };
         if endpoint.is_unspecified() {
-            return Err(format!("{text:?}: a wildcard address cannot be advertised"));
+            return Err(EndpointProblem::AdvertisedWildcard.in_text(text));
         }
         Ok(endpoint)
     }
 
-    fn parse_optional_port(text: &str) -> Result<(String, Option<u16>), String> {
+    fn parse_optional_port(text: &str) -> Result<(String, Option<u16>), EndpointProblem> {
         let trimmed = text.trim();
         if let Some((_, rest)) = trimmed.split_once("://") {
-            return Err(format!("{text:?} is a URL; use {}", rest.trim_end_matches('/')));
+            return Err(EndpointProblem::Url(rest.trim_end_matches('/').to_owned()));
         }
         if trimmed.bytes().all(|byte| byte.is_ascii_digit()) && !trimmed.is_empty() {
-            return Err(format!(
-                "{text:?} has no host; expected HOST:PORT, such as 127.0.0.1:{trimmed}"
-            ));
+            return Err(EndpointProblem::OnlyPort(trimmed.to_owned()));
         }
         let (host, port) = if let Some(rest) = trimmed.strip_prefix('[') {
-            let (inside, after) =
-                rest.split_once(']').ok_or_else(|| format!("{text:?} is missing the closing ]"))?;
-            let address: Ipv6Addr = inside
-                .parse()
-                .map_err(|_| format!("{text:?} has an invalid IPv6 address in the brackets"))?;
+            let (inside, after) = rest.split_once(']').ok_or(EndpointProblem::UnclosedBracket)?;
+            let address: Ipv6Addr = inside.parse().map_err(|_| EndpointProblem::InvalidIpv6)?;
             match after.strip_prefix(':') {
                 Some(port) => (address.to_string(), Some(port)),
                 None if after.is_empty() => (address.to_string(), None),
                 None => {
-                    return Err(format!("{text:?} has {after:?} after ]; expected [IPv6]:PORT"));
+                    return Err(EndpointProblem::TextAfterBracket(after.to_owned()));
                 }
             }
         } else {
             if trimmed.parse::<Ipv6Addr>().is_ok() || trimmed.matches(':').count() > 1 {
-                return Err(format!(
-                    "{text:?}: put an IPv6 address in brackets, such as [::1]:8848"
-                ));
+                return Err(EndpointProblem::NoBrackets);
             }
             match trimmed.split_once(':') {
-                Some((host, port)) => (host_name(text, host)?, Some(port)),
-                None => (host_name(text, trimmed)?, None),
+                Some((host, port)) => (host_name(host)?, Some(port)),
+                None => (host_name(trimmed)?, None),
             }
         };
         match port {
-            Some(port) => Ok((host, Some(port_number(text, port)?))),
+            Some(port) => Ok((host, Some(port_number(port)?))),
             None => Ok((host, None)),
         }
     }
@@ -147,17 +185,17 @@ impl fmt::Display for Endpoint {
     }
 }
 
-fn port_number(text: &str, port: &str) -> Result<u16, String> {
+fn port_number(port: &str) -> Result<u16, EndpointProblem> {
     // `u16::from_str` accepts a leading `+`, which other tools reject in a port.
     port.parse()
         .ok()
         .filter(|_| port.bytes().all(|byte| byte.is_ascii_digit()))
-        .ok_or_else(|| format!("{text:?} has the invalid port {port:?}; expected 0 to 65535"))
+        .ok_or_else(|| EndpointProblem::InvalidPort(port.to_owned()))
 }
 
-fn host_name(text: &str, host: &str) -> Result<String, String> {
+fn host_name(host: &str) -> Result<String, EndpointProblem> {
     if host.is_empty() {
-        return Err(format!("{text:?} has no host; expected HOST:PORT"));
+        return Err(EndpointProblem::NoHost);
     }
     if let Ok(address) = host.parse::<Ipv4Addr>() {
         return Ok(address.to_string());
@@ -169,7 +207,7 @@ fn host_name(text: &str, host: &str) -> Result<String, String> {
     let name = host.strip_suffix('.').unwrap_or(host);
     let numeric = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     if name.len() > 253 || numeric || !name.split('.').all(label_fits) {
-        return Err(format!("{text:?}: {host:?} is not a valid IP address or host name"));
+        return Err(EndpointProblem::InvalidHost(host.to_owned()));
     }
     Ok(name.to_ascii_lowercase())
 }
@@ -179,7 +217,9 @@ mod tests {
     use super::*;
 
     fn check(text: &str, expected: Result<&str, &str>) {
-        let parsed = Endpoint::parse(text).map(|endpoint| endpoint.to_string());
+        let parsed = Endpoint::parse(text)
+            .map(|endpoint| endpoint.to_string())
+            .map_err(|error| error.to_string());
         assert_eq!(parsed.as_deref().map_err(String::as_str), expected, "{text}");
     }
 
@@ -227,8 +267,8 @@ mod tests {
         assert_eq!(advertised("node-1").as_deref(), Ok("node-1:7848"));
         assert_eq!(advertised("[fe80::1]").as_deref(), Ok("[fe80::1]:7848"));
         assert_eq!(advertised("node-1:1").as_deref(), Ok("node-1:1"));
-        assert!(advertised("node-1:0").unwrap_err().contains("port 0"));
-        assert!(advertised("[::]:7848").unwrap_err().contains("wildcard"));
+        assert!(advertised("node-1:0").unwrap_err().to_string().contains("port 0"));
+        assert!(advertised("[::]:7848").unwrap_err().to_string().contains("wildcard"));
     }
 
     #[test]

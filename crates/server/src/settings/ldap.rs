@@ -1,11 +1,13 @@
 //! Validation of the LDAP settings.
 
+use std::convert::Infallible;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
 use hyper::Uri;
 use rustls::pki_types::CertificateDer;
 
+use super::error::{SettingPathError, ValueError};
 use super::reader::SettingsReader;
 use super::units;
 use crate::auth::{BindAccount, LdapSettings};
@@ -25,7 +27,8 @@ impl SettingsReader {
         let bind = self.value("ldap_bind", parse_dn);
         let password = self.value("ldap_password_file", password);
         let revalidation_interval = self.duration("ldap_ask_every", 1_000..=86_400_000, 300_000);
-        let user_attribute = self.value(USER_ATTRIBUTE, |text| Ok(text.trim().to_owned()));
+        let user_attribute =
+            self.value(USER_ATTRIBUTE, |text| Ok::<_, Infallible>(text.trim().to_owned()));
         let group_base = self.value("ldap_group_base", parse_dn);
         let depth = |text: &str| units::count(text, &(0..=MAX_NESTED_GROUP_DEPTH));
         let nested_group_depth = self.value("ldap_nested_group_depth", depth).unwrap_or(0);
@@ -86,8 +89,8 @@ impl SettingsReader {
 }
 
 /// Validates an LDAP URL. Returns the URL and whether its host is loopback.
-fn parse_url(text: &str) -> Result<(String, bool), String> {
-    let invalid = || format!("{text:?}: use ldaps://HOST[:PORT], or ldap:// for StartTLS");
+fn parse_url(text: &str) -> Result<(String, bool), ValueError> {
+    let invalid = || ValueError::LdapUrl(text.to_owned());
     let uri: Uri = text.trim().parse().map_err(|_| invalid())?;
     let is_known = matches!(uri.scheme_str(), Some("ldap" | "ldaps")) && uri.path().len() <= 1;
     let authority = uri.authority().filter(|it| is_known && !it.as_str().contains('@'));
@@ -100,20 +103,21 @@ fn parse_url(text: &str) -> Result<(String, bool), String> {
 }
 
 /// Checks that a value looks like a distinguished name.
-fn parse_dn(text: &str) -> Result<String, String> {
-    let invalid = || format!("{text:?}: expected a distinguished name, such as dc=example,dc=org");
+fn parse_dn(text: &str) -> Result<String, ValueError> {
+    let invalid =
+        || ValueError::unexpected(text, "a distinguished name, such as dc=example,dc=org");
     let is_name = text.split_once('=').is_some_and(|(attribute, _)| !attribute.trim().is_empty());
     if is_name { Ok(text.trim().to_owned()) } else { Err(invalid()) }
 }
 
-fn filter(text: &str) -> Result<String, String> {
+fn filter(text: &str) -> Result<String, ValueError> {
     // The login name must be compared with whole values, never with substrings.
     let compares_whole_values = text.matches("{}").count() == text.matches("={})").count();
     let is_valid = text.starts_with('(') && text.contains("={})") && compares_whole_values;
     if is_valid {
         Ok(text.to_owned())
     } else {
-        Err(format!("{text:?}: expected an LDAP filter such as (uid={{}})"))
+        Err(ValueError::unexpected(text, "an LDAP filter such as (uid={})"))
     }
 }
 
@@ -137,9 +141,13 @@ fn is_attribute_name(text: &str) -> bool {
         && text.chars().all(|it| it.is_ascii_alphanumeric() || it == '-')
 }
 
-fn password(path: &str) -> Result<(PathBuf, String), String> {
+fn password(path: &str) -> Result<(PathBuf, String), SettingPathError> {
     let text = encoding::password(path.as_ref())?;
-    if text.is_empty() { Err(format!("{path} is empty")) } else { Ok((path.into(), text)) }
+    if text.is_empty() {
+        Err(SettingPathError::EmptyFile(path.to_owned()))
+    } else {
+        Ok((path.into(), text))
+    }
 }
 
 #[cfg(test)]

@@ -1,22 +1,24 @@
 //! The `log` and `log_format` settings.
 
+use super::error::ValueError;
 use crate::telemetry::logging::LogFormat;
 
-pub(super) fn filter(text: &str) -> Result<String, String> {
+pub(super) fn filter(text: &str) -> Result<String, ValueError> {
     match tracing_subscriber::EnvFilter::try_new(text) {
         Ok(_) if !text.trim().is_empty() => Ok(text.to_owned()),
-        Ok(_) | Err(_) => Err(format!(
-            "{text:?}: expected error, warn, info, debug, trace or off, or comma-separated \
-             target=level pairs"
+        Ok(_) | Err(_) => Err(ValueError::unexpected(
+            text,
+            "error, warn, info, debug, trace or off, or comma-separated \
+             target=level pairs",
         )),
     }
 }
 
-pub(super) fn parse_format(text: &str) -> Result<LogFormat, String> {
+pub(super) fn parse_format(text: &str) -> Result<LogFormat, ValueError> {
     match text {
         "text" => Ok(LogFormat::Text),
         "json" => Ok(LogFormat::Json),
-        _ => Err(format!("{text:?}: expected text or json")),
+        _ => Err(ValueError::unexpected(text, "text or json")),
     }
 }
 

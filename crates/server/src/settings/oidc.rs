@@ -18,7 +18,7 @@ impl SettingsReader {
         });
         let secrets = self.value("issuer_secret_file", |text| {
             let path = PathBuf::from(text);
-            ClientSecrets::read(&path).map(|read| (path, read)).map_err(|error| error.to_string())
+            ClientSecrets::read(&path).map(|read| (path, read))
         });
         let initial = authorities.as_ref().map(|(_, read)| read.clone()).unwrap_or_default();
         (initial, Arc::new(IssuerFiles::new(authorities, secrets)))

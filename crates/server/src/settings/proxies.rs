@@ -4,6 +4,8 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+use super::error::ValueError;
+
 /// The header in which trusted proxies report the client address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum ProxyHeader {
@@ -17,26 +19,24 @@ pub(crate) enum ProxyHeader {
 }
 
 impl ProxyHeader {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, ValueError> {
         match text.to_ascii_lowercase().as_str() {
             "auto" => Ok(Self::Auto),
             "x-forwarded-for" => Ok(Self::XForwardedFor),
             "x-real-ip" => Ok(Self::XRealIp),
             "forwarded" => Ok(Self::Forwarded),
-            _ => Err(format!(
-                "{text:?} is not supported: use auto, X-Forwarded-For, X-Real-IP or Forwarded"
-            )),
+            _ => Err(ValueError::ProxyHeader(text.to_owned())),
         }
     }
 }
 
 /// Parses a comma-separated list of networks and addresses, or `none`.
-pub(super) fn networks(text: &str) -> Result<Vec<IpNet>, String> {
+pub(super) fn networks(text: &str) -> Result<Vec<IpNet>, ValueError> {
     let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty() && *part != "none");
     let network = |part: &str| {
         let address = part.parse::<IpAddr>().map(IpNet::from);
         address.or_else(|_| part.parse()).map_err(|_| {
-            format!("{part:?}: expected an IP address or a CIDR network, such as 10.0.0.0/8")
+            ValueError::unexpected(part, "an IP address or a CIDR network, such as 10.0.0.0/8")
         })
     };
     parts.map(network).collect()

@@ -1,6 +1,7 @@
 //! Parses individual settings, checks the rules between them, and collects the errors.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,9 +11,11 @@ use quorate_core::model::history;
 use quorate_raft::node::history_retention::HistoryRetention;
 
 use super::endpoint::Endpoint;
+use super::error::{SettingPathError, ValueError};
 use super::schema::RawSettings;
 use super::source_names::SettingNames;
-use super::{ClusterSecret, JoinOnly, units};
+use super::values::JoinOnly;
+use super::{ClusterSecret, units};
 use crate::platform::tls::Tls;
 use crate::platform::tls::files::{CLIENT_SETTINGS, PEER_SETTINGS, TlsFileError, TlsPaths};
 use crate::platform::tls::peers::PeerTls;
@@ -36,10 +39,10 @@ impl SettingsReader {
         Self { raw, errors, invalid, names: SettingNames::default() }
     }
 
-    pub(super) fn value<T>(
+    pub(super) fn value<T, E: Display>(
         &mut self,
         key: &'static str,
-        parse: impl FnOnce(&str) -> Result<T, String>,
+        parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Option<T> {
         let (name, text) = self.raw.take(key)?;
         self.names.add(key, name.clone());
@@ -345,21 +348,21 @@ enum TlsMode {
 }
 
 /// Parses a TLS mode. A blank value selects the default.
-fn parse_tls_mode(text: &str) -> Result<Option<TlsMode>, String> {
+fn parse_tls_mode(text: &str) -> Result<Option<TlsMode>, ValueError> {
     match text.trim().to_ascii_lowercase().as_str() {
         "" => Ok(None),
         "off" => Ok(Some(TlsMode::Off)),
         "optional" => Ok(Some(TlsMode::Optional)),
         "required" => Ok(Some(TlsMode::Required)),
-        _ => Err(format!("{text:?}: expected off, optional or required")),
+        _ => Err(ValueError::unexpected(text, "off, optional or required")),
     }
 }
 
-fn existing_file(text: &str) -> Result<PathBuf, String> {
+fn existing_file(text: &str) -> Result<PathBuf, SettingPathError> {
     let path = PathBuf::from(text);
     match path.metadata() {
         Ok(metadata) if metadata.is_file() => Ok(path),
-        Ok(_) => Err(format!("{text} is not a file")),
-        Err(error) => Err(format!("{text}: {error}")),
+        Ok(_) => Err(SettingPathError::NotFile(text.to_owned())),
+        Err(error) => Err(SettingPathError::io(text, error)),
     }
 }

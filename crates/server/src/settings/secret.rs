@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::error::SettingPathError;
 use crate::auth::NacosTokenKey;
 use crate::codec::encoding::decode_text;
 use crate::codec::format::hex;
@@ -25,29 +26,34 @@ impl ClusterSecret {
     /// Like [`Self::read`], but returns `None` if the file does not exist.
     ///
     /// # Errors
-    /// Returns a message if the file exists and is invalid.
-    pub(crate) fn read_if_exists(path: &str) -> Result<Option<Self>, String> {
+    /// The file exists and is invalid.
+    pub(crate) fn read_if_exists(path: &str) -> Result<Option<Self>, SettingPathError> {
         if std::path::Path::new(path).exists() { Self::read(path).map(Some) } else { Ok(None) }
     }
 
     /// Reads the secret from a file, without trailing line breaks.
     ///
     /// # Errors
-    /// Returns a message if the file is unreadable or the secret is too short.
-    pub(crate) fn read(path: &str) -> Result<Self, String> {
+    /// The file is unreadable or the secret is too short.
+    pub(crate) fn read(path: &str) -> Result<Self, SettingPathError> {
         const MIN_BYTES: usize = 16;
         // Check the file type first, because opening a named pipe would block.
-        let metadata = std::fs::metadata(path).map_err(|error| format!("{path}: {error}"))?;
+        let metadata =
+            std::fs::metadata(path).map_err(|error| SettingPathError::io(path, error))?;
         if !metadata.is_file() {
-            return Err(format!("{path} is not a file"));
+            return Err(SettingPathError::NotFile(path.to_owned()));
         }
-        let mut secret = std::fs::read(path).map_err(|error| format!("{path}: {error}"))?;
+        let mut secret = std::fs::read(path).map_err(|error| SettingPathError::io(path, error))?;
         while secret.last().is_some_and(|byte| b"\r\n".contains(byte)) {
             secret.truncate(secret.len() - 1);
         }
         if secret.len() < MIN_BYTES {
             let found = secret.len();
-            return Err(format!("{path} has {found} bytes; at least {MIN_BYTES} are required"));
+            return Err(SettingPathError::ShortSecret {
+                path: path.to_owned(),
+                found,
+                min: MIN_BYTES,
+            });
         }
         Ok(Self(secret))
     }
@@ -56,11 +62,12 @@ impl ClusterSecret {
 /// Reads the token signing key of a Nacos cluster.
 ///
 /// # Errors
-/// Returns a message if the file is unreadable or the key is invalid.
-pub(super) fn token_key(path: &str) -> Result<NacosTokenKey, String> {
-    let bytes = std::fs::read(path).map_err(|error| format!("{path}: {error}"))?;
-    let text = decode_text(bytes).map_err(|_| format!("{path} is not a text file"))?;
-    NacosTokenKey::parse(&text).map_err(|reason| format!("{path} {reason}"))
+/// The file is unreadable or the key is invalid.
+pub(super) fn token_key(path: &str) -> Result<NacosTokenKey, SettingPathError> {
+    let bytes = std::fs::read(path).map_err(|error| SettingPathError::io(path, error))?;
+    let text = decode_text(bytes).map_err(|_| SettingPathError::NotText(path.to_owned()))?;
+    NacosTokenKey::parse(&text)
+        .map_err(|cause| SettingPathError::TokenKey { path: path.to_owned(), cause: cause.into() })
 }
 
 impl fmt::Debug for ClusterSecret {

@@ -3,6 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use super::error::ValueError;
+
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 const GIB: u64 = 1024 * MIB;
@@ -10,11 +12,11 @@ const GIB: u64 = 1024 * MIB;
 /// Parses a size in bytes: an integer with an optional unit `B`, `KiB`, `MiB` or `GiB`.
 ///
 /// # Errors
-/// Returns a message with the valid range.
-pub(crate) fn size_bytes(text: &str, allowed: &RangeInclusive<u64>) -> Result<u64, String> {
+/// The value is malformed or outside `allowed`.
+pub(crate) fn size_bytes(text: &str, allowed: &RangeInclusive<u64>) -> Result<u64, ValueError> {
     let invalid = || {
         let (min, max) = (format_size(*allowed.start()), format_size(*allowed.end()));
-        format!("{text:?}: expected a size from {min} to {max}, such as 512KiB or 64MiB")
+        ValueError::Size { text: text.to_owned(), min, max }
     };
     let (number, unit) = number_and_unit(text).ok_or_else(invalid)?;
     let factor = match unit {
@@ -31,11 +33,14 @@ pub(crate) fn size_bytes(text: &str, allowed: &RangeInclusive<u64>) -> Result<u6
 /// seconds.
 ///
 /// # Errors
-/// Returns a message with the valid range.
-pub(crate) fn duration(text: &str, allowed: &RangeInclusive<Duration>) -> Result<Duration, String> {
+/// The value is malformed or outside `allowed`.
+pub(crate) fn duration(
+    text: &str,
+    allowed: &RangeInclusive<Duration>,
+) -> Result<Duration, ValueError> {
     let invalid = || {
         let (min, max) = (format_duration(*allowed.start()), format_duration(*allowed.end()));
-        format!("{text:?}: expected a duration from {min} to {max}, such as 100ms or 5s")
+        ValueError::Duration { text: text.to_owned(), min, max }
     };
     let (number, unit) = number_and_unit(text).ok_or_else(invalid)?;
     let milliseconds = match unit {
@@ -52,12 +57,10 @@ pub(crate) fn duration(text: &str, allowed: &RangeInclusive<Duration>) -> Result
 /// Parses an integer within `allowed`.
 ///
 /// # Errors
-/// Returns a message with the valid range.
-pub(crate) fn count(text: &str, allowed: &RangeInclusive<usize>) -> Result<usize, String> {
-    let invalid = || {
-        let (min, max) = (allowed.start(), allowed.end());
-        format!("{text:?}: expected an integer from {min} to {max}")
-    };
+/// The value is malformed or outside `allowed`.
+pub(crate) fn count(text: &str, allowed: &RangeInclusive<usize>) -> Result<usize, ValueError> {
+    let invalid =
+        || ValueError::Count { text: text.to_owned(), min: *allowed.start(), max: *allowed.end() };
     let (number, unit) = number_and_unit(text).ok_or_else(invalid)?;
     let number = usize::try_from(number).ok().filter(|_| unit.is_empty());
     number.filter(|it| allowed.contains(it)).ok_or_else(invalid)
@@ -66,12 +69,12 @@ pub(crate) fn count(text: &str, allowed: &RangeInclusive<usize>) -> Result<usize
 /// Parses `true`, `false`, `1` or `0`.
 ///
 /// # Errors
-/// Returns a message with the valid values.
-pub(crate) fn parse_bool(text: &str) -> Result<bool, String> {
+/// The value is none of these.
+pub(crate) fn parse_bool(text: &str) -> Result<bool, ValueError> {
     match text.trim() {
         "true" | "1" => Ok(true),
         "false" | "0" => Ok(false),
-        _ => Err(format!("{text:?}: expected true or false")),
+        _ => Err(ValueError::unexpected(text, "true or false")),
     }
 }
 
@@ -117,7 +120,7 @@ mod tests {
         {
             let expected =
                 format!("{invalid:?}: expected a size from 1KiB to 2GiB, such as 512KiB or 64MiB");
-            assert_eq!(read(invalid), Err(expected));
+            assert_eq!(read(invalid).unwrap_err().to_string(), expected);
         }
     }
 
@@ -133,7 +136,7 @@ mod tests {
         {
             let expected =
                 format!("{invalid:?}: expected a duration from 5ms to 1h, such as 100ms or 5s");
-            assert_eq!(read(invalid), Err(expected));
+            assert_eq!(read(invalid).unwrap_err().to_string(), expected);
         }
     }
 
@@ -142,10 +145,10 @@ mod tests {
         assert_eq!(count("7", &(0..=7)), Ok(7));
         for invalid in ["8", "", "-1", "7s"] {
             let expected = format!("{invalid:?}: expected an integer from 0 to 7");
-            assert_eq!(count(invalid, &(0..=7)), Err(expected));
+            assert_eq!(count(invalid, &(0..=7)).unwrap_err().to_string(), expected);
         }
         assert_eq!((parse_bool("true"), parse_bool("1")), (Ok(true), Ok(true)));
         assert_eq!((parse_bool("false"), parse_bool("0")), (Ok(false), Ok(false)));
-        assert_eq!(parse_bool("yes"), Err("\"yes\": expected true or false".to_owned()));
+        assert_eq!(parse_bool("yes").unwrap_err().to_string(), "\"yes\": expected true or false");
     }
 }

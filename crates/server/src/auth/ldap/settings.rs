@@ -65,7 +65,7 @@ impl BindAccount {
                 return password;
             }
             Ok(Ok(_)) => format!("{} is empty", self.password_file.display()),
-            Ok(Err(error)) => error,
+            Ok(Err(error)) => error.to_string(),
             Err(error) => error.to_string(),
         };
         tracing::warn!(error, "cannot read ldap_password_file; using the previous password");

@@ -1,0 +1,115 @@
+//! Parsers for the settings that have a syntax of their own, and for the durations in CLI flags.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::endpoint::{Endpoint, EndpointError, EndpointProblem};
+use super::error::{SettingPathError, ValueError};
+use super::units;
+use crate::auth::records::AuthMode;
+
+/// Parses the timeout of `quorate health`.
+///
+/// # Errors
+/// The value is malformed or out of range.
+pub(crate) fn probe_timeout(text: &str) -> Result<Duration, ValueError> {
+    units::duration(text, &(Duration::from_millis(1)..=Duration::from_hours(1)))
+}
+
+/// Parses a duration given to a CLI command.
+///
+/// # Errors
+/// The value is malformed or out of range.
+pub(crate) fn duration(text: &str) -> Result<Duration, ValueError> {
+    units::duration(text, &(Duration::from_secs(1)..=Duration::from_hours(366 * 24)))
+}
+
+/// Value of the `join_only` setting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum JoinOnly {
+    No,
+    Yes,
+    /// Join only if this node's address is not listed in `peers`.
+    Unlisted,
+}
+
+pub(super) fn join_only(text: &str) -> Result<JoinOnly, ValueError> {
+    if text.trim() == "unlisted" {
+        return Ok(JoinOnly::Unlisted);
+    }
+    let enabled = units::parse_bool(text)
+        .map_err(|_| ValueError::unexpected(text, "true, false or unlisted"))?;
+    Ok(if enabled { JoinOnly::Yes } else { JoinOnly::No })
+}
+
+/// Parses the `auth` setting. A blank value selects the default.
+pub(super) fn auth_mode(text: &str) -> Result<Option<AuthMode>, ValueError> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "" => Ok(None),
+        "off" => Ok(Some(AuthMode::Off)),
+        "observe" => Ok(Some(AuthMode::Observe)),
+        "enforce" => Ok(Some(AuthMode::Enforce)),
+        _ => Err(ValueError::unexpected(text, "enforce, observe or off")),
+    }
+}
+
+/// Checks the path of a password file. The file is read on demand and need not exist yet.
+pub(super) fn password_file(text: &str) -> Result<PathBuf, SettingPathError> {
+    let path = Path::new(text);
+    if path.is_dir() {
+        Err(SettingPathError::NotFile(text.to_owned()))
+    } else {
+        Ok(path.to_owned())
+    }
+}
+
+pub(super) fn data_directory(text: &str) -> Result<PathBuf, SettingPathError> {
+    if text.is_empty() {
+        return Err(SettingPathError::EmptyPath);
+    }
+    let path = Path::new(text);
+    if path.exists() && !path.is_dir() {
+        return Err(SettingPathError::NotDirectory(text.to_owned()));
+    }
+    Ok(path.to_owned())
+}
+
+pub(super) fn peer_list(text: &str) -> Result<Vec<Endpoint>, ValueError> {
+    let mut peers = Vec::new();
+    let mut errors = Vec::new();
+    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+        match Endpoint::parse(part) {
+            Err(reason) => errors.push(reason),
+            Ok(peer) if peer.port() == 0 || peer.is_unspecified() => {
+                errors.push(EndpointProblem::Unreachable.in_text(part));
+            }
+            Ok(peer) if peers.contains(&peer) => {
+                errors.push(EndpointProblem::Duplicate.in_text(part))
+            }
+            Ok(peer) => peers.push(peer),
+        }
+    }
+    if errors.is_empty() { Ok(peers) } else { Err(ValueError::Peers(errors)) }
+}
+
+/// Parses a context path, with or without leading and trailing slashes.
+pub(super) fn context_path(text: &str) -> Result<String, ValueError> {
+    let names = text.trim().trim_matches('/');
+    let is_plain =
+        |character: char| character.is_ascii_alphanumeric() || "-_.~/".contains(character);
+    if !names.chars().all(is_plain) || names.contains("//") {
+        return Err(ValueError::unexpected(
+            text,
+            "a path of letters, digits and - _ . ~ /, such as /nacos",
+        ));
+    }
+    if names.split('/').next() == Some("console") {
+        return Err(ValueError::ReservedPath(text.to_owned()));
+    }
+    Ok(if names.is_empty() { String::new() } else { format!("/{names}") })
+}
+
+/// Parses the DNS listen address, or `none`.
+pub(super) fn dns_address(text: &str) -> Result<Option<Endpoint>, EndpointError> {
+    if text == "none" { Ok(None) } else { Endpoint::parse(text).map(Some) }
+}

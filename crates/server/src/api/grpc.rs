@@ -14,6 +14,7 @@ mod http2;
 mod lock;
 mod message_reader;
 mod naming;
+mod naming_lifecycle;
 mod outbox;
 mod payload;
 mod request;
@@ -40,7 +41,7 @@ use self::connection::{Connection, Setup, SetupResult};
 use self::driver::ConnectionDriver;
 use self::fuzzy_watch::FuzzyPatterns;
 use self::lock::wait_queue::{self, LockWaitQueue};
-use self::naming::DisconnectedClients;
+use self::naming_lifecycle::DisconnectedClients;
 use self::outbox::ConnectionHealth;
 use self::outbox::topic::Module;
 use super::state::App;
@@ -277,7 +278,7 @@ impl Drop for ConnectionGuard {
         let Self { server, connection, number, _permit } = self;
         server.connections.lock().remove(number);
         connection.end();
-        naming::clean_up(server, connection);
+        naming_lifecycle::clean_up(server, connection);
         server.patterns.unregister(server, connection, None);
         if let Some(setup) = connection.setup() {
             server.release_ip_slot(&setup.client_ip);
@@ -341,9 +342,9 @@ fn check_connection(server: &Server, connection: &Connection, now: Instant) -> u
         return 0;
     }
     if let Some(caller) = connection.reauthorize(&server.app.auth) {
-        naming::reauthorize(server, connection, &caller);
+        naming_lifecycle::reauthorize(server, connection, &caller);
     }
-    naming::push_first_lists(connection, now);
+    naming_lifecycle::push_first_lists(connection, now);
     let mut outbox = connection.outbox.lock();
     let (verdict, lost) = outbox.check_timeouts(now, active, server.ip(), || server.push_id());
     let pending = outbox.len();

@@ -338,9 +338,6 @@ impl Metrics {
 
     /// Updates the sampled gRPC gauges.
     pub(crate) fn sample_grpc(&self, connections: usize, watches: usize, waiting: usize) {
-        let set = |gauge: &UintGauge, value: usize| {
-            gauge.set(u64::try_from(value).unwrap_or(u64::MAX));
-        };
         set(&self.grpc_connections, connections);
         set(&self.grpc_watches, watches);
         set(&self.grpc_waiting, waiting);
@@ -353,9 +350,6 @@ impl Metrics {
         subscribers: usize,
         retained: usize,
     ) {
-        let set = |gauge: &UintGauge, value: usize| {
-            gauge.set(u64::try_from(value).unwrap_or(u64::MAX));
-        };
         let ServiceCounts { services, records, own, orphaned } = *counts;
         set(&self.naming.services, services);
         set(&self.naming.records, records);
@@ -402,13 +396,14 @@ impl Metrics {
 
     /// Updates the gauges that are sampled at each scrape.
     pub(crate) fn sample(&self, held_polls: usize, poll_keys: usize, body_bytes: usize) {
-        let set = |gauge: &UintGauge, value: usize| {
-            gauge.set(u64::try_from(value).unwrap_or(u64::MAX));
-        };
         set(&self.held_polls, held_polls);
         set(&self.poll_keys, poll_keys);
         set(&self.body_bytes, body_bytes);
     }
+}
+
+fn set(gauge: &UintGauge, value: usize) {
+    gauge.set(u64::try_from(value).unwrap_or(u64::MAX));
 }
 
 impl NamingGauges {

@@ -189,16 +189,11 @@ pub(super) async fn handle_unary(
         let code = if is_unaware { 500 } else { 301 };
         return GrpcError::new(code, "Connection is unregistered.").error_response();
     }
+    let reject = |output| serialize_response(server, kind, Ok(output), BudgetPermit::default());
     let (rates, is_counted) =
         (&server.app.rate_limiter, kind.required_access() != RequiredAccess::Public);
     if is_counted && !rates.allows_address(connection.peer.ip()) {
-        return serialize_response(
-            server,
-            kind,
-            Ok(rate_limited(server, kind)),
-            BudgetPermit::default(),
-        )
-        .await;
+        return reject(rate_limited(server, kind)).await;
     }
     let caller =
         match authenticate(server, connection, kind.required_access(), &metadata.headers).await {
@@ -215,23 +210,11 @@ pub(super) async fn handle_unary(
             caller
         }
         Err(denied) => {
-            return serialize_response(
-                server,
-                kind,
-                Ok(error_output(kind, denied.into())),
-                BudgetPermit::default(),
-            )
-            .await;
+            return reject(error_output(kind, denied.into())).await;
         }
     };
     if is_counted && !rates.allows_user(&caller) {
-        return serialize_response(
-            server,
-            kind,
-            Ok(rate_limited(server, kind)),
-            BudgetPermit::default(),
-        )
-        .await;
+        return reject(rate_limited(server, kind)).await;
     }
     let context = RequestContext { server, connection, caller: &caller };
     match off_thread(body.len() > LARGE_BYTES, move || JsonFields::parse(&body)).await {

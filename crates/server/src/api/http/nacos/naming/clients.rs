@@ -118,14 +118,23 @@ fn service_row(version: ApiVersion, key: &ServiceKey, more: [(&str, Value); 2]) 
     row.into()
 }
 
+/// Returns the requested client if it has an instance or a subscription.
+fn find_active(
+    request: &NamingRequest,
+    cancellation: &Cancellation,
+) -> Result<ClientSummary, ApiError> {
+    let client = find(request, cancellation)?;
+    if client.published.is_empty() && client.subscribed.is_empty() {
+        return Err(not_found(&client.id));
+    }
+    Ok(client)
+}
+
 pub(super) fn published(
     request: &NamingRequest,
     cancellation: &Cancellation,
 ) -> Result<Response, ApiError> {
-    let ClientSummary { id, published, subscribed } = find(request, cancellation)?;
-    if published.is_empty() && subscribed.is_empty() {
-        return Err(not_found(&id));
-    }
+    let published = find_active(request, cancellation)?.published;
     let version = request.route.version;
     let row = |publisher: &Publisher, it: &Instance| {
         if version == ApiVersion::V2 {
@@ -146,10 +155,7 @@ pub(super) fn subscribed(
     request: &NamingRequest,
     cancellation: &Cancellation,
 ) -> Result<Response, ApiError> {
-    let ClientSummary { id, published, subscribed } = find(request, cancellation)?;
-    if published.is_empty() && subscribed.is_empty() {
-        return Err(not_found(&id));
-    }
+    let subscribed = find_active(request, cancellation)?.subscribed;
     let version = request.route.version;
     let row = |(key, it): &(ServiceKey, Subscriber)| {
         let address = responses::address(it);

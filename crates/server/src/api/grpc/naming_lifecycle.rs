@@ -1,0 +1,119 @@
+//! The life of a connection's registrations and subscriptions after the request that made them: pushes,
+//! lost permissions and disconnects.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use quorate_core::naming::{ClientId, ServiceKey};
+use quorate_raft::node::Node;
+use tokio::time::Instant;
+
+use super::Server;
+use super::connection::{Connection, RevokedResource};
+use super::connection_services::ConnectionServices;
+use crate::auth::{Allowed, Caller, Read, Write};
+use crate::domain::naming::instances;
+use crate::domain::naming::subscribe::ServiceListener;
+
+/// Grace period for a client to register again after it was forced to reconnect and authenticate.
+const RECONNECT_GRACE: Duration = Duration::from_secs(15);
+/// Delay before a new subscriber gets the instance list as a push, in addition to the response.
+const FIRST_PUSH_DELAY: Duration = Duration::from_millis(200);
+
+/// Clients that disconnected while this process was paused or that were forced to reconnect, by
+/// service, each with its deadline to register again.
+#[derive(Debug, Default)]
+pub(super) struct DisconnectedClients(HashMap<ServiceKey, Vec<(ClientId, Instant)>>);
+
+impl DisconnectedClients {
+    /// Deregisters the old instances of clients that have registered again or whose deadline has
+    /// passed.
+    pub(super) fn deregister_expired(&mut self, node: &Node, now: Instant) {
+        self.0.retain(|service, clients| {
+            let succeeded = node.naming().superseded_clients(service);
+            clients.retain(|(client, until)| {
+                let is_over = now >= *until || succeeded.contains(client);
+                if is_over {
+                    let service = Allowed::unchecked(service.clone());
+                    instances::deregister(node, &service, client, None);
+                }
+                !is_over
+            });
+            !clients.is_empty()
+        });
+    }
+}
+
+/// Pushes the instance lists of recent subscriptions. Clients that resubscribe after a reconnect
+/// ignore the response, and others treat a response that a push overtook as the newer list.
+pub(super) fn push_first_lists(connection: &Connection, now: Instant) {
+    let due = connection.with_services(|services| {
+        let is_due = |(since, _): &(Instant, ServiceKey)| now >= *since + FIRST_PUSH_DELAY;
+        services.fresh.extract_if(.., |fresh| is_due(fresh)).collect::<Vec<_>>()
+    });
+    for (_, service) in due.into_iter().flatten() {
+        connection.service_changed(&service);
+    }
+}
+
+/// Removes the instances and subscriptions for which the caller has lost permission. An
+/// unauthenticated client is forced to reconnect instead, and keeps its instances meanwhile.
+pub(super) fn reauthorize(server: &Server, connection: &Connection, caller: &Caller) {
+    connection.with_services(|services| {
+        let is_revoked = services.published.iter().any(|service| !caller.can_write(service))
+            || services.subscribed.keys().any(|service| !caller.can_list(service));
+        if is_revoked && caller.is_unauthenticated() {
+            connection.force_reconnect();
+            return;
+        }
+        let ConnectionServices { published, subscribed, fresh } = services;
+        published.retain(|service| {
+            let is_allowed = caller.is_still_allowed::<Write>(service);
+            if !is_allowed {
+                connection.record_revoked(RevokedResource::Instances(service.clone()));
+                let service = Allowed::unchecked(service.clone());
+                instances::deregister(&server.app.node, &service, &connection.client, None);
+            }
+            is_allowed
+        });
+        subscribed.retain(|service, _| {
+            let is_allowed = caller.is_still_allowed::<Read>(service);
+            if !is_allowed {
+                connection.record_revoked(RevokedResource::Subscription(service.clone()));
+                server.app.naming.subscriptions.unsubscribe(service, &connection.id);
+            }
+            is_allowed
+        });
+        fresh.retain(|(_, service)| subscribed.contains_key(service));
+    });
+}
+
+/// Removes the instances and subscriptions of a closed connection.
+pub(super) fn clean_up(server: &Server, connection: &Connection) {
+    let Some(services) = connection.end_services() else { return };
+    let (node, client) = (&server.app.node, &connection.client);
+    let grace =
+        if connection.is_reconnect_forced() { RECONNECT_GRACE } else { node.disconnect_grace() };
+    // During shutdown, the other nodes clean up these instances.
+    for service in services.published.iter().filter(|_| !server.app.naming.is_stopping()) {
+        if grace.is_zero() {
+            let service = Allowed::unchecked(service.clone());
+            instances::deregister(node, &service, client, None);
+        } else {
+            let until = (client.clone(), Instant::now() + grace);
+            server.disconnected.lock().0.entry(service.clone()).or_default().push(until);
+        }
+    }
+    for service in services.subscribed.keys() {
+        server.app.naming.subscriptions.unsubscribe(service, &connection.id);
+    }
+}
+
+impl ServiceListener for Connection {
+    fn service_changed(&self, service: &ServiceKey) {
+        let woken = self.outbox.lock().service_changed(service);
+        if let Some(waker) = woken {
+            waker.wake();
+        }
+    }
+}

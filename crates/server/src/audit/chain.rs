@@ -39,6 +39,17 @@ pub(crate) fn append(at: &ChainHead, record: &AuditRecord) -> (String, ChainHead
     (format!("{LINE_PREFIX}{chain}\",{rest}"), ChainHead { number, chain })
 }
 
+/// The reason a line fails verification.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ChainError {
+    #[error("malformed audit record")]
+    Malformed,
+    #[error("hash mismatch; the record was modified")]
+    Modified,
+    #[error("broken hash chain; earlier records were removed or rewritten")]
+    OutOfSequence,
+}
+
 /// Parses a line and verifies its digest and its link to the previous line.
 ///
 /// # Errors
@@ -46,20 +57,20 @@ pub(crate) fn append(at: &ChainHead, record: &AuditRecord) -> (String, ChainHead
 pub(crate) fn verify_line(
     before: Option<&ChainHead>,
     line: &str,
-) -> Result<(AuditRecord, ChainHead), &'static str> {
-    const CHANGED: &str = "hash mismatch; the record was modified";
+) -> Result<(AuditRecord, ChainHead), ChainError> {
     let (chain, rest) = line
         .strip_prefix(LINE_PREFIX)
         .and_then(|rest| rest.split_at_checked(DIGEST_DIGITS))
-        .ok_or("malformed audit record")?;
-    let body = format!("{{{}", rest.strip_prefix("\",").ok_or(CHANGED)?);
+        .ok_or(ChainError::Malformed)?;
+    let body = format!("{{{}", rest.strip_prefix("\",").ok_or(ChainError::Modified)?);
     if hex(digest(&SHA256, body.as_bytes()).as_ref()) != chain {
-        return Err(CHANGED);
+        return Err(ChainError::Modified);
     }
-    let ChainLine { after, number, record } = serde_json::from_str(&body).map_err(|_| CHANGED)?;
+    let ChainLine { after, number, record } =
+        serde_json::from_str(&body).map_err(|_| ChainError::Modified)?;
     match before {
         Some(before) if before.number + 1 != number || before.chain != after => {
-            Err("broken hash chain; earlier records were removed or rewritten")
+            Err(ChainError::OutOfSequence)
         }
         _ => Ok((record, ChainHead { number, chain: chain.to_owned() })),
     }
@@ -92,7 +103,7 @@ pub(super) mod tests {
         assert_eq!(verify_line(None, &first).unwrap(), (record(1, "a"), at.clone()));
         assert_eq!(verify_line(Some(&at), &second).unwrap(), (record(2, "\"}{\n"), end.clone()));
         assert!(!second.contains('\n'));
-        assert!(verify_line(Some(&at), &third).unwrap_err().contains("broken hash chain"));
+        assert_eq!(verify_line(Some(&at), &third), Err(ChainError::OutOfSequence));
         assert!(verify_line(Some(&end), &second).is_err());
         for at in 0..second.len() {
             let mut bytes = second.clone().into_bytes();

@@ -6,7 +6,7 @@ pub(crate) mod permissions;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 
@@ -22,6 +22,21 @@ pub(crate) const OPERATOR_KEY: &str = "operator.key";
 /// Length of a generated secret, which gives more than 256 bits of entropy.
 const SECRET_CHARS: usize = 43;
 
+/// The reason the data directory is unusable.
+#[derive(Debug, thiserror::Error)]
+enum DataDirError {
+    #[error("cannot create {}: {cause}", .path.display())]
+    Create { path: PathBuf, cause: Box<Self> },
+    #[error(
+        "user {uid} cannot write to {}, which is owned by user {owner}; {advice}, or choose another \
+         data directory",
+        .path.display()
+    )]
+    Permission { path: PathBuf, uid: u32, owner: u32, advice: String },
+    #[error("cannot write to {}: {cause}; choose another data directory", .path.display())]
+    Io { path: PathBuf, cause: io::Error },
+}
+
 /// Creates the data directory if necessary, makes everything that this process creates private, and
 /// warns about existing data that other users can access.
 ///
@@ -36,7 +51,7 @@ pub(crate) fn prepare(settings: &Settings) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn check(data_dir: &Path) -> Result<(), String> {
+fn check(data_dir: &Path) -> Result<(), DataDirError> {
     // Use an absolute path, because the reader may not know the working directory.
     let data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
     let shown = data_dir.display();
@@ -44,8 +59,8 @@ fn check(data_dir: &Path) -> Result<(), String> {
     if let Err(error) = fs::create_dir_all(&data_dir) {
         let parent = data_dir.ancestors().skip(1).find(|parent| parent.exists());
         let advice = format!("create the directory (install -d -o {uid} {shown})");
-        let reason = write_error(parent.unwrap_or(&data_dir), uid, &error, &advice);
-        return Err(format!("cannot create {shown}: {reason}"));
+        let cause = write_error(parent.unwrap_or(&data_dir), uid, error, &advice);
+        return Err(DataDirError::Create { path: data_dir.clone(), cause: Box::new(cause) });
     }
     // Suggest a recursive chown only if this is already a node's data directory.
     let all = if data_dir.join("node.json").exists() { "-R " } else { "" };
@@ -54,21 +69,19 @@ fn check(data_dir: &Path) -> Result<(), String> {
         WRITABLE_ENTRIES.iter().map(|name| data_dir.join(name)).filter(|path| path.exists());
     for path in std::iter::once(data_dir.clone()).chain(written) {
         let writable = access(&path, Access::WRITE_OK);
-        writable.map_err(|error| write_error(&path, uid, &error.into(), &advice))?;
+        writable.map_err(|error| write_error(&path, uid, error.into(), &advice))?;
     }
     Ok(())
 }
 
 /// Explains why an existing path is not writable. Includes `advice` if permissions are the cause.
-fn write_error(path: &Path, uid: u32, error: &io::Error, advice: &str) -> String {
-    let shown = path.display();
-    match (error.kind(), fs::metadata(path)) {
-        (io::ErrorKind::PermissionDenied, Ok(metadata)) => format!(
-            "user {uid} cannot write to {shown}, which is owned by user {}; {advice}, or choose \
-             another data directory",
-            metadata.uid()
-        ),
-        _ => format!("cannot write to {shown}: {error}; choose another data directory"),
+fn write_error(path: &Path, uid: u32, cause: io::Error, advice: &str) -> DataDirError {
+    let path = path.to_owned();
+    match (cause.kind(), fs::metadata(&path)) {
+        (io::ErrorKind::PermissionDenied, Ok(metadata)) => {
+            DataDirError::Permission { path, uid, owner: metadata.uid(), advice: advice.to_owned() }
+        }
+        _ => DataDirError::Io { path, cause },
     }
 }
 

@@ -109,21 +109,30 @@ fn modules(log: &str) -> &'static [&'static str] {
     }
 }
 
+/// The reason a log level cannot be changed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LogLevelError {
+    #[error("invalid log level: use trace, debug, info, warn, error or off")]
+    UnknownLevel,
+    #[error(transparent)]
+    Filter(#[from] tracing_subscriber::filter::ParseError),
+    #[error("cannot reload the log filter")]
+    Reload,
+}
+
 /// Sets the level for a Nacos log name on this node until it restarts. As in Nacos, an unknown name
 /// is ignored.
 ///
 /// # Errors
 /// The level is not `trace`, `debug`, `info`, `warn`, `error` or `off`.
-pub(crate) fn set_level(log: &str, level: &str) -> Result<(), String> {
-    let level = level.trim().parse::<LevelFilter>();
-    let level =
-        level.map_err(|_| "invalid log level: use trace, debug, info, warn, error or off")?;
+pub(crate) fn set_level(log: &str, level: &str) -> Result<(), LogLevelError> {
+    let level: LevelFilter = level.trim().parse().map_err(|_| LogLevelError::UnknownLevel)?;
     let Some(levels) = LEVELS.get() else { return Ok(()) };
     let mut overrides = levels.overrides.lock();
     overrides.extend(modules(log).iter().map(|module| (*module, level)));
     let filter = filter(&levels.settings, &overrides);
-    let filter = EnvFilter::try_new(&filter).map_err(|error| error.to_string())?;
-    if (levels.reload)(filter) { Ok(()) } else { Err("cannot reload the log filter".to_owned()) }
+    let filter = EnvFilter::try_new(&filter)?;
+    if (levels.reload)(filter) { Ok(()) } else { Err(LogLevelError::Reload) }
 }
 
 /// Builds the filter string. The last directive for a module wins.

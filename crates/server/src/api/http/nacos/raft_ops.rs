@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use quorate_raft::membership::MembershipChange;
+use quorate_raft::membership::{MembershipChange, MembershipError};
 use quorate_raft::types::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -19,6 +19,35 @@ use crate::codec::form::{Form, FormParams};
 /// Timeout for a membership change, which may need an election and two commits.
 pub(in crate::api::http) const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The reason a command failed.
+#[derive(Debug, thiserror::Error)]
+enum RaftCommandError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("the request body must be JSON or a URL-encoded form")]
+    Form,
+    #[error("not this raft group : {0}")]
+    UnknownGroup(String),
+    #[error("Not support command : {0}")]
+    UnknownCommand(String),
+    #[error("no cluster member has the peer address {0}")]
+    UnknownMember(String),
+    #[error("value must list at least one peer address")]
+    NoPeers,
+    #[error(
+        "doSnapshot applies only to the node that receives it ({local}); send the request to {requested}"
+    )]
+    OtherNode { local: String, requested: String },
+    #[error(
+        "resetPeers is not supported because it could create a second cluster; restore a backup instead"
+    )]
+    ResetPeers,
+    #[error(transparent)]
+    Snapshot(std::io::Error),
+    #[error(transparent)]
+    Membership(#[from] MembershipError),
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct RaftCommandForm {
@@ -30,11 +59,11 @@ struct RaftCommandForm {
 
 impl RaftCommandForm {
     /// Parses JSON, or the form that the Nacos maintainer client sends.
-    fn read(body: &[u8]) -> Result<Self, String> {
+    fn read(body: &[u8]) -> Result<Self, RaftCommandError> {
         if body.trim_ascii_start().starts_with(b"{") {
-            return serde_json::from_slice(body).map_err(|error| error.to_string());
+            return Ok(serde_json::from_slice(body)?);
         }
-        let unreadable = |_| "the request body must be JSON or a URL-encoded form".to_owned();
+        let unreadable = |_| RaftCommandError::Form;
         let params = FormParams::parse("", Form::UrlEncoded(body)).map_err(unreadable)?;
         let text =
             |name| params.first(name).map_err(unreadable).map(|text| text.map(Cow::into_owned));
@@ -73,7 +102,7 @@ pub(in crate::api::http) async fn handle(app: &App, body: &[u8]) -> Response {
     };
     match execute(app, body).await {
         Ok(()) => response(200, None),
-        Err(reason) => FailedMarker::mark(response(500, Some(reason))),
+        Err(reason) => FailedMarker::mark(response(500, Some(reason.to_string()))),
     }
 }
 
@@ -86,33 +115,29 @@ pub(in crate::api::http) async fn handle_v3(app: &App, body: &[u8]) -> Response 
             json(StatusCode::OK, &PLAIN_JSON, &body)
         }
         Err(reason) => {
-            let body = RestResult { code: 30000, message: Some(reason), data: None };
+            let body = RestResult { code: 30000, message: Some(reason.to_string()), data: None };
             json(StatusCode::INTERNAL_SERVER_ERROR, &PLAIN_JSON, &body)
         }
     }
 }
 
-async fn execute(app: &App, body: &[u8]) -> Result<(), String> {
+async fn execute(app: &App, body: &[u8]) -> Result<(), RaftCommandError> {
     let RaftCommandForm { group_id, command, value } = RaftCommandForm::read(body)?;
     if let Some(group) = group_id.filter(|group| !GROUPS.contains(&group.as_str())) {
-        return Err(format!("not this raft group : {group}"));
+        return Err(RaftCommandError::UnknownGroup(group));
     }
     let command = command.unwrap_or_default();
     match command.as_str() {
         "transferLeader" => {
-            let to = member_id(app, &value)
-                .ok_or_else(|| format!("no cluster member has the peer address {value}"))?;
+            let to = member_id(app, &value).ok_or(RaftCommandError::UnknownMember(value))?;
             change(app, MembershipChange::Transfer { to: Some(to) }).await
         }
         "doSnapshot" => {
             let local_address = app.node.status().local_member.peer;
             if value != local_address {
-                return Err(format!(
-                    "doSnapshot applies only to the node that receives it ({local_address}); send the \
-                     request to {value}"
-                ));
+                return Err(RaftCommandError::OtherNode { local: local_address, requested: value });
             }
-            app.node.take_snapshot().await.map(drop).map_err(|error| error.to_string())
+            app.node.take_snapshot().await.map(drop).map_err(RaftCommandError::Snapshot)
         }
         // Removing a node that is not a member succeeds.
         "removePeer" | "removePeers" => {
@@ -125,12 +150,8 @@ async fn execute(app: &App, body: &[u8]) -> Result<(), String> {
         }
         // `restRaftCluster` is Nacos's spelling.
         "restRaftCluster" | "changePeers" => change_to(app, &value).await,
-        "resetPeers" => {
-            Err("resetPeers is not supported because it could create a second cluster; restore a \
-             backup instead"
-                .to_owned())
-        }
-        _ => Err(format!("Not support command : {command}")),
+        "resetPeers" => Err(RaftCommandError::ResetPeers),
+        _ => Err(RaftCommandError::UnknownCommand(command)),
     }
 }
 
@@ -143,17 +164,17 @@ fn member_id(app: &App, address: &str) -> Option<NodeId> {
     status.members.iter().find(|it| it.member.peer == address).map(|it| it.id)
 }
 
-async fn change(app: &App, change: MembershipChange) -> Result<(), String> {
-    let result = app.node.change_membership(change, Instant::now() + CHANGE_TIMEOUT).await;
-    result.map(drop).map_err(|error| error.to_string())
+async fn change(app: &App, change: MembershipChange) -> Result<(), RaftCommandError> {
+    app.node.change_membership(change, Instant::now() + CHANGE_TIMEOUT).await?;
+    Ok(())
 }
 
 /// Changes the membership to the given addresses. Adds the missing nodes first, then removes the
 /// others.
-async fn change_to(app: &App, value: &str) -> Result<(), String> {
+async fn change_to(app: &App, value: &str) -> Result<(), RaftCommandError> {
     let addresses: BTreeSet<_> = list(value).collect();
     if addresses.is_empty() {
-        return Err("value must list at least one peer address".to_owned());
+        return Err(RaftCommandError::NoPeers);
     }
     for address in &addresses {
         if member_id(app, address).is_none() {

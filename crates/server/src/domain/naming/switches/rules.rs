@@ -7,16 +7,42 @@ use serde_json::{Map, Value};
 use super::super::{NamingCode, NamingError};
 use super::{CheckIntervals, Switches};
 
-type SwitchResult<T> = Result<T, String>;
+/// An invalid switch value.
+#[derive(Debug, thiserror::Error)]
+enum SwitchError {
+    #[error("For input string: \"{0}\"")]
+    NotNumber(String),
+    /// A value below its minimum, with Nacos's message for that switch.
+    #[error("{0}")]
+    TooSmall(&'static str),
+    #[error("json param invalid.")]
+    Json,
+    #[error("malformed factor")]
+    Factor,
+    #[error("invalid input for limited urls")]
+    NoStatus,
+    #[error("url can not be empty, url: ")]
+    EmptyUrl,
+    #[error("illegal normal status code: {0}")]
+    Status(i32),
+    #[error("distroThreshold can not be zero or negative: {0:?}")]
+    Threshold(f32),
+    #[error("illegal version, must match: [0-9]+\\.[0-9]+\\.[0-9]+")]
+    Version,
+    #[error("unsupported client type: {0}")]
+    ClientType(String),
+}
+
+type SwitchResult<T> = Result<T, SwitchError>;
 
 fn number<T: FromStr>(text: &str) -> SwitchResult<T> {
-    text.trim().parse().map_err(|_| format!("For input string: \"{text}\""))
+    text.trim().parse().map_err(|_| SwitchError::NotNumber(text.to_owned()))
 }
 
 /// Parses a number that must be at least `min`.
-fn at_least(text: &str, min: u64, message: &str) -> SwitchResult<u64> {
+fn at_least(text: &str, min: u64, message: &'static str) -> SwitchResult<u64> {
     let value: i64 = number(text)?;
-    u64::try_from(value).ok().filter(|value| *value >= min).ok_or_else(|| message.to_owned())
+    u64::try_from(value).ok().filter(|value| *value >= min).ok_or(SwitchError::TooSmall(message))
 }
 
 fn is_true(text: &str) -> bool {
@@ -29,34 +55,33 @@ fn parse_flag(text: &str) -> bool {
 }
 
 fn parse_intervals(text: &str) -> SwitchResult<CheckIntervals> {
-    serde_json::from_str(text).map_err(|_| "json param invalid.".to_owned())
+    serde_json::from_str(text).map_err(|_| SwitchError::Json)
 }
 
 fn parse_checked_intervals(text: &str) -> SwitchResult<CheckIntervals> {
     let intervals = parse_intervals(text)?;
-    let message = if intervals.min < 500 {
-        "min check time for http or tcp is too small(<500)"
+    if intervals.min < 500 {
+        Err(SwitchError::TooSmall("min check time for http or tcp is too small(<500)"))
     } else if intervals.max < 3000 {
-        "max check time for http or tcp is too small(<3000)"
+        Err(SwitchError::TooSmall("max check time for http or tcp is too small(<3000)"))
     } else if !(0.0..=1.0).contains(&intervals.factor) {
-        "malformed factor"
+        Err(SwitchError::Factor)
     } else {
-        return Ok(intervals);
-    };
-    Err(message.to_owned())
+        Ok(intervals)
+    }
 }
 
 /// Parses `url:status,url:status`.
 fn limited_urls(text: &str) -> SwitchResult<Map<String, Value>> {
     let mut limited = Map::new();
     for entry in text.split(',') {
-        let (url, status) = entry.split_once(':').ok_or("invalid input for limited urls")?;
+        let (url, status) = entry.split_once(':').ok_or(SwitchError::NoStatus)?;
         if url.is_empty() {
-            return Err("url can not be empty, url: ".to_owned());
+            return Err(SwitchError::EmptyUrl);
         }
         let status: i32 = number(status)?;
         if status <= 0 {
-            return Err(format!("illegal normal status code: {status}"));
+            return Err(SwitchError::Status(status));
         }
         limited.insert(url.to_owned(), status.into());
     }
@@ -84,7 +109,7 @@ impl Switches {
                     }
                 }),
             };
-        result.map_err(|text| NamingError::new(NamingCode::Server, text))
+        result.map_err(|error| NamingError::new(NamingCode::Server, error.to_string()))
     }
 
     /// Sets a numeric switch. Returns false if `entry` is not one.
@@ -93,8 +118,7 @@ impl Switches {
             "distroThreshold" => {
                 let threshold: f32 = number(value)?;
                 if threshold.is_nan() || threshold <= 0.0 {
-                    let text = "distroThreshold can not be zero or negative:";
-                    return Err(format!("{text} {threshold:?}"));
+                    return Err(SwitchError::Threshold(threshold));
                 }
                 self.distro_threshold = threshold;
             }
@@ -152,7 +176,7 @@ impl Switches {
         let (client, version) = value.split_once(':').unwrap_or((value, ""));
         let is_number = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
         if version.split('.').count() != 3 || !version.split('.').all(is_number) {
-            return Err("illegal version, must match: [0-9]+\\.[0-9]+\\.[0-9]+".to_owned());
+            return Err(SwitchError::Version);
         }
         let field = match client {
             "java" => &mut self.push_version_of_java,
@@ -160,7 +184,7 @@ impl Switches {
             "c" => &mut self.push_version_of_c,
             "go" => &mut self.push_version_of_go,
             "csharp" => &mut self.push_version_of_csharp,
-            other => return Err(format!("unsupported client type: {other}")),
+            other => return Err(SwitchError::ClientType(other.to_owned())),
         };
         version.clone_into(field);
         Ok(())

@@ -27,7 +27,8 @@ pub(super) fn set_log(request: &AdminRequest) -> Result<Response, ApiError> {
             LogLevelForm { log_name, log_level: request.required(&params, "logLevel")? }
         }
     };
-    logging::set_level(&log_name, &log_level).map_err(ApiError::invalid)?;
+    logging::set_level(&log_name, &log_level)
+        .map_err(|error| ApiError::invalid(error.to_string()))?;
     Ok(match (request.version, request.operation) {
         (ApiVersion::V1, _) => respond(StatusCode::OK, &TEXT, "200"),
         (ApiVersion::V2, _) => rest(200, None, serde_json::Value::Null),

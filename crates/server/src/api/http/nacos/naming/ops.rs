@@ -170,7 +170,7 @@ pub(super) fn set_log(request: &NamingRequest) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
     let (log, level) =
         (parameters.required("logName", "String")?, parameters.required("logLevel", "String")?);
-    logging::set_level(&log, &level).map_err(ApiError::invalid)?;
+    logging::set_level(&log, &level).map_err(|error| ApiError::invalid(error.to_string()))?;
     Ok(request.done())
 }
 

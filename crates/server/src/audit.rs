@@ -147,7 +147,7 @@ impl AuditLog {
         }
         let (sender, inbox) = mpsc::channel(QUEUE_CAPACITY);
         let writer =
-            AuditWriter::new((audit.directory.clone(), retention), audit.node.clone(), dropped);
+            AuditWriter::new(audit.directory.clone(), retention, audit.node.clone(), dropped);
         let thread = std::thread::Builder::new().name("audit".to_owned());
         match thread.spawn(move || writer.run(inbox)) {
             Ok(_) => audit.writer = Some(sender),

@@ -48,8 +48,7 @@ impl DnsServer {
         from: IpAddr,
     ) -> Option<Vec<u8>> {
         let caller = self.app.auth.dns_caller(from);
-        let respond =
-            || answer::build_response((&self.app, &caller), &self.names, query, transport);
+        let respond = || answer::build_response(&self.app, &caller, &self.names, query, transport);
         let mut response = respond()?;
         for _ in 0..MAX_REBUILDS {
             if let Err(StaleIndex) = response {

@@ -213,7 +213,7 @@ pub(crate) async fn serve(listener: TcpListener, server: Server, stop: Cancellat
         };
         // Gray release rules use IPv4 addresses, so unmap those from a dual-stack socket.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        let connection = Connection::new(server.app.node.clone(), (peer, local_port));
+        let connection = Connection::new(server.app.node.clone(), peer, local_port);
         // Register here, so that the next limit check counts this connection.
         let guard = ConnectionGuard::new(server.clone(), Arc::new(connection), permit);
         tasks.spawn(run_connection(guard, stream, stop.clone()));

@@ -132,22 +132,42 @@ impl Deref for App {
     }
 }
 
+/// The inputs of [`App::new`].
+pub(crate) struct AppParts {
+    pub(crate) node: Node,
+    pub(crate) limits: Limits,
+    pub(crate) http: HttpSettings,
+    pub(crate) metrics: Arc<Metrics>,
+    /// Backs `/metrics`, and already contains `metrics`.
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) auth: auth::AuthSettings,
+    pub(crate) audit: Arc<AuditLog>,
+    pub(crate) cluster_secrets: Vec<String>,
+    /// Identifies this node in the persistence trace.
+    pub(crate) self_ip: Box<str>,
+    pub(crate) naming: NamingSettings,
+}
+
 impl App {
     /// Returns whether this node is ready to serve clients.
     pub(crate) fn is_ready(&self) -> bool {
         self.node.is_ready() && self.auth.auth_state() != AuthState::Pending
     }
 
-    /// Creates the shared state. `registry` backs `/metrics` and already contains [`Metrics`].
-    /// `self_ip` identifies this node in the persistence trace.
-    pub(crate) fn new(
-        node: Node,
-        (limits, http): (Limits, HttpSettings),
-        metrics: Arc<Metrics>,
-        registry: Arc<Registry>,
-        (auth, audit, cluster_secrets): (auth::AuthSettings, Arc<AuditLog>, Vec<String>),
-        (self_ip, naming): (&str, NamingSettings),
-    ) -> Self {
+    /// Creates the shared state.
+    pub(crate) fn new(parts: AppParts) -> Self {
+        let AppParts {
+            node,
+            limits,
+            http,
+            metrics,
+            registry,
+            auth,
+            audit,
+            cluster_secrets,
+            self_ip,
+            naming,
+        } = parts;
         let auth = Auth::new(node.clone(), auth, Arc::clone(&audit));
         let naming = Arc::new(Naming::new(node.clone(), Arc::clone(&metrics), naming));
         let (bodies, responses) = (
@@ -159,7 +179,7 @@ impl App {
             Budget::new((limits.bodies_in_flight_bytes / 16).max(2 * limits.body_bytes));
         let rate_limiter = RateLimiters::new(limits.requests_per_user, limits.requests_per_address);
         let switches = SwitchCache::new(limits.poll_hold_min);
-        let self_ip = self_ip.into();
+
         Self {
             shared: Arc::new(AppState {
                 node,

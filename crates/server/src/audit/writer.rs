@@ -44,7 +44,8 @@ pub(super) struct AuditWriter {
 
 impl AuditWriter {
     pub(super) fn new(
-        (directory, retention): (PathBuf, AuditRetention),
+        directory: PathBuf,
+        retention: AuditRetention,
         node: String,
         dropped: Counter,
     ) -> Self {
@@ -280,7 +281,7 @@ mod tests {
             (temp_dir.path().join("audit"), AuditRetention { files: 2, bytes: 1 << 20 });
         fs::write(&at, "in the way").unwrap();
         let dropped = Counter::default();
-        let mut writer = AuditWriter::new((at.clone(), retention), "1".to_owned(), dropped.clone());
+        let mut writer = AuditWriter::new(at.clone(), retention, "1".to_owned(), dropped.clone());
         writer.record_event(1, record(1, "a").event);
         assert_eq!(dropped.get(), 1);
         fs::remove_file(&at).unwrap();
@@ -319,11 +320,8 @@ mod tests {
     fn identical_events_are_aggregated_per_minute() {
         let temp_dir = tempfile::tempdir().unwrap();
         let retention = AuditRetention { files: 2, bytes: 1 << 20 };
-        let mut writer = AuditWriter::new(
-            (temp_dir.path().to_owned(), retention),
-            "1".into(),
-            Counter::default(),
-        );
+        let mut writer =
+            AuditWriter::new(temp_dir.path().to_owned(), retention, "1".into(), Counter::default());
         (0..5).for_each(|_| writer.record_event(7, record(0, "a").event));
         writer.record_event(7, record(0, "b").event);
         writer.write_repeats();

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::FutureExt;
-use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use quorate_core::long_poll::PollLimits;
 use quorate_core::time::WallClock;
@@ -26,7 +25,7 @@ use tokio_util::task::TaskTracker;
 use super::bind::{self, Listeners};
 use super::peer_query_handler::ServerQueryHandler;
 use super::{auth_bootstrap, data_dir, sd_notify};
-use crate::api::state::{self, App};
+use crate::api::state::{self, App, AppParts};
 use crate::api::{dns, grpc, http};
 use crate::audit::{AuditEvent, AuditLog};
 use crate::auth;
@@ -100,7 +99,6 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     let metrics = Arc::new(Metrics::register(&mut registry));
     let expiry = ExpiryMonitor::register(&mut registry);
     let max_polls = settings.limits.max_held_polls.unwrap_or(connections).min(connections);
-    let counters = (metrics.issuer_failures.clone(), metrics.password_checks.clone());
     let local_member = member(&settings, &ports);
     let raft_settings =
         node_settings(&settings, local_member.clone(), command(&ports.http_address), max_polls)?;
@@ -117,22 +115,19 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         node.id(),
         metrics.audit_dropped.clone(),
     );
-    let app = App::new(
-        node.clone(),
-        (limits(&settings, limiter), http_settings(&settings)),
+    let peer_address = settings.advertise.with_port(ports.peer).to_string();
+    let app = App::new(AppParts {
+        node: node.clone(),
+        limits: limits(&settings, limiter),
+        http: http_settings(&settings),
+        auth: auth_settings(&settings, &node, &metrics).await,
         metrics,
-        Arc::new(registry),
-        (auth_settings(&settings, &node, counters).await, Arc::new(audit), secret_texts(&settings)),
-        (
-            settings
-                .advertise
-                .with_port(ports.peer)
-                .to_string()
-                .rsplit_once(':')
-                .map_or("", |it| it.0),
-            naming_settings(&settings, &ports),
-        ),
-    );
+        registry: Arc::new(registry),
+        audit: Arc::new(audit),
+        cluster_secrets: secret_texts(&settings),
+        self_ip: peer_address.rsplit_once(':').map_or("", |(host, _)| host).into(),
+        naming: naming_settings(&settings, &ports),
+    });
     let server = grpc::Server::new(app.clone(), grpc_limits(&settings, connections));
     node.set_query_handler(Arc::new(ServerQueryHandler {
         node: node.clone(),
@@ -408,11 +403,7 @@ fn secret_texts(settings: &Settings) -> Vec<String> {
 
 /// Builds the node-local auth settings. If a key cannot be stored, a temporary one is used, and
 /// users must log in again after a restart.
-async fn auth_settings(
-    settings: &Settings,
-    node: &Node,
-    (issuer_failures, password_checks): (Counter, Counter),
-) -> auth::AuthSettings {
+async fn auth_settings(settings: &Settings, node: &Node, metrics: &Metrics) -> auth::AuthSettings {
     let failed = |error: std::io::Error| {
         tracing::warn!(%error, "cannot store a key in the data directory; using a temporary key until restart");
         random_string(43).unwrap_or_default()
@@ -451,8 +442,8 @@ async fn auth_settings(
         issuer_files: Arc::clone(&settings.issuer_files),
         oidc_revalidation_interval: settings.oidc_revalidation_interval,
         ldap: settings.ldap.clone(),
-        issuer_failures,
-        password_checks,
+        issuer_failures: metrics.issuer_failures.clone(),
+        password_checks: metrics.password_checks.clone(),
     }
 }
 

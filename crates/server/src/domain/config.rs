@@ -216,6 +216,12 @@ pub(crate) async fn check(node: &Node, request: &PublishRequest) -> Result<(), O
     validation::check(node, &request.key, kind, &request.content).await
 }
 
+/// New values for a config's metadata. `None` keeps the stored value.
+pub(crate) struct MetadataUpdate {
+    pub(crate) tags: Option<String>,
+    pub(crate) description: Option<String>,
+}
+
 /// Updates a config's tags and description. `None` leaves a field unchanged.
 ///
 /// # Errors
@@ -224,7 +230,7 @@ pub(crate) async fn check(node: &Node, request: &PublishRequest) -> Result<(), O
 pub(crate) async fn update_metadata(
     node: &Node,
     key: &Allowed<Write, GroupKey>,
-    (tags, description): (Option<String>, Option<String>),
+    MetadataUpdate { tags, description }: MetadataUpdate,
     write_source: WriteSource,
     deadline: Instant,
 ) -> Result<(), OperationError> {

@@ -88,10 +88,11 @@ impl Owner {
 async fn write(
     node: &Node,
     name: &LockName,
-    (key, expected, mutation): (KvKey, Precondition, Mutation),
+    precondition: Precondition,
+    mutation: Mutation,
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
-    let write = KvOp { key, precondition: expected, mutation };
+    let write = KvOp { key: name.kv_key(), precondition, mutation };
     let command = Command::KvTransaction(vec![write]);
     propose(node, Subject::Lock(name.0.clone()), command, deadline).await
 }
@@ -113,7 +114,7 @@ pub(crate) async fn acquire(
     deadline: Instant,
 ) -> Result<Revision, OperationError> {
     let mutation = put_with_ttl(Bytes::copy_from_slice(owner.0.as_bytes()), ttl);
-    Ok(write(node, name, (name.kv_key(), Precondition::Absent, mutation), deadline).await?.revision)
+    Ok(write(node, name, Precondition::Absent, mutation, deadline).await?.revision)
 }
 
 /// Returns a lock's holder according to this node's state.
@@ -142,8 +143,7 @@ pub(crate) async fn renew(
     let owner =
         entry.map(|entry| entry.value.clone()).ok_or(OperationError::CasMismatch { part: 1 })?;
     drop(state);
-    let change = (name.kv_key(), Precondition::Created(token), put_with_ttl(owner, ttl));
-    write(node, name, change, deadline).await?;
+    write(node, name, Precondition::Created(token), put_with_ttl(owner, ttl), deadline).await?;
     Ok(())
 }
 
@@ -157,8 +157,7 @@ pub(crate) async fn release(
     token: Revision,
     deadline: Instant,
 ) -> Result<(), OperationError> {
-    let change = (name.kv_key(), Precondition::Created(token), Mutation::Delete);
-    write(node, name, change, deadline).await?;
+    write(node, name, Precondition::Created(token), Mutation::Delete, deadline).await?;
     Ok(())
 }
 
@@ -169,8 +168,7 @@ pub(crate) async fn force_release(
     name: &Allowed<Write, LockName>,
     deadline: Instant,
 ) -> Result<bool, OperationError> {
-    let change = (name.kv_key(), Precondition::Present, Mutation::Delete);
-    match write(node, name, change, deadline).await {
+    match write(node, name, Precondition::Present, Mutation::Delete, deadline).await {
         Ok(_) => return Ok(true),
         Err(OperationError::NotFound { .. }) => {}
         Err(failure) => return Err(failure),
@@ -184,7 +182,7 @@ pub(crate) async fn force_release(
     if !is_left {
         return Ok(false);
     }
-    match write(node, name, (key, Precondition::Absent, Mutation::Delete), deadline).await {
+    match write(node, name, Precondition::Absent, Mutation::Delete, deadline).await {
         Ok(_) => Ok(true),
         // Another client has acquired the lock in the meantime and keeps it.
         Err(OperationError::Exists { .. }) => Ok(false),

@@ -28,6 +28,7 @@ pub(crate) mod udp_push;
 use hyper::StatusCode;
 use quorate_core::command::{Command, Reply};
 use quorate_core::model::kv::KvOp;
+use quorate_core::naming::Instance;
 use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
@@ -51,6 +52,20 @@ pub(crate) enum NamingError {
     /// A replicated read or write failed.
     #[error(transparent)]
     Failed(#[from] OperationError),
+}
+
+/// The borrowed address of an instance within its service.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct InstanceLocation<'a> {
+    pub(crate) ip: &'a str,
+    pub(crate) port: u16,
+    pub(crate) cluster: &'a str,
+}
+
+impl<'a> From<&'a Instance> for InstanceLocation<'a> {
+    fn from(instance: &'a Instance) -> Self {
+        Self { ip: &instance.ip, port: instance.port, cluster: instance.cluster() }
+    }
 }
 
 /// Nacos's error codes for naming.

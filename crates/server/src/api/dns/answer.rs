@@ -35,7 +35,8 @@ pub(super) enum Transport {
 /// Builds the response to a query. Returns `None` if the message is not a query, and [`StaleIndex`] if the
 /// name index must be rebuilt first.
 pub(super) fn build_response(
-    context: (&App, &Caller),
+    app: &App,
+    caller: &Caller,
     names: &NameResolver,
     request: &[u8],
     transport: Transport,
@@ -59,7 +60,7 @@ pub(super) fn build_response(
             match request.queries.as_slice() {
                 _ if request.version() > 0 => ResponseCode::BADVERS,
                 _ if header.op_code != OpCode::Query => ResponseCode::NotImp,
-                [query] => match resolve_into(context, names, query, &mut response) {
+                [query] => match resolve_into(app, caller, names, query, &mut response) {
                     Ok(code) => code,
                     Err(old) => return Some(Err(old)),
                 },
@@ -80,7 +81,8 @@ pub(super) fn build_response(
 }
 
 fn resolve_into(
-    (app, caller): (&App, &Caller),
+    app: &App,
+    caller: &Caller,
     names: &NameResolver,
     query: &Query,
     response: &mut Message,

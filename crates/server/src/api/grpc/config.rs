@@ -176,7 +176,7 @@ pub(super) async fn publish(
         let cas = fields.text("casMd5")?.filter(|md5| !md5.trim().is_empty());
         let addition = fields.object("additionMap")?;
         // The request buffer is freed in this closure, since the content has been copied out.
-        read_publish((&connection, &caller), &sent_key, content, cas, addition)
+        read_publish(&connection, &caller, &sent_key, content, cas, addition)
     });
     let request = match read.await? {
         Ok(request) => request,
@@ -189,7 +189,8 @@ pub(super) async fn publish(
 }
 
 fn read_publish(
-    (connection, caller): (&Connection, &Caller),
+    connection: &Connection,
+    caller: &Caller,
     sent_key: &SentKey,
     content: String,
     cas: Option<String>,

@@ -132,7 +132,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(node: Node, (peer, local_port): (SocketAddr, u16)) -> Self {
+    pub(super) fn new(node: Node, peer: SocketAddr, local_port: u16) -> Self {
         let created_ms = clock::unix_ms();
         let id = format!("{created_ms}_{}_{}", peer.ip(), peer.port());
         Self {

@@ -288,7 +288,7 @@ pub(super) async fn watch(
             // Do not report the deletion of keys that the caller may not read.
             let known = known.iter().filter_map(|key| module.topic(key));
             let known = known.filter(|topic| caller.can_list(topic)).collect();
-            start_watch(server, connection, watched, pattern, (known, is_first)).await
+            start_watch(server, connection, watched, pattern, known, is_first).await
         }
         (Some(_), "CANCEL_WATCH") => {
             server.patterns.unregister(server, connection, Some(&watched));
@@ -321,7 +321,8 @@ async fn start_watch(
     connection: &Arc<Connection>,
     watched: PatternKey,
     pattern: WatchPattern,
-    (known, is_first): (BTreeSet<Topic>, bool),
+    known: BTreeSet<Topic>,
+    is_first: bool,
 ) -> Result<(), GrpcError> {
     let (node, module) = (server.app.node.clone(), watched.0);
     // The order matters: set up the outbox, register the watcher, then compare. Later writes are

@@ -19,7 +19,7 @@ use super::request::{HandlerOutput, RequestContext};
 use crate::auth::{Allowed, Write};
 use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::error::OperationError;
-use crate::domain::lock::owned::{self, LockKind};
+use crate::domain::lock::owned::{self, LockKind, OwnedLock};
 use crate::domain::lock::{self, LockName, MAX_TTL, Owner};
 
 /// The lock type without an owner.
@@ -93,7 +93,7 @@ pub(super) async fn operate(
                 lock_error("owner must be 1 to 512 bytes long and contain no control characters")
             })?;
             let request = OwnedLockRequest { server, connection, name: &name, kind, owner: &owner };
-            return request.operate(&operation, (ttl, wait)).await;
+            return request.operate(&operation, ttl, wait).await;
         }
         match operation.as_str() {
             "ACQUIRE" => acquire(server, connection, &name, ttl).await.map(LockOutcome::plain),
@@ -155,10 +155,11 @@ impl OwnedLockRequest<'_> {
     async fn operate(
         &self,
         operation: &str,
-        (ttl, wait): (Option<String>, Option<String>),
+        ttl: Option<String>,
+        wait: Option<String>,
     ) -> Result<LockOutcome, GrpcError> {
         let (node, deadline) = (&self.server.app.node, self.server.app.deadline());
-        let lock = (self.name, self.kind);
+        let lock = OwnedLock { name: self.name, kind: self.kind };
         let detailed = |detail| LockOutcome {
             result: matches!(detail, LockDetail::Count(_)),
             extra: Some(detail),

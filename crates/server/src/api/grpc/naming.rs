@@ -368,7 +368,7 @@ pub(super) async fn list(context: RequestContext<'_>, fields: &JsonFields) -> Ha
     }
     let (caller, namespace, group) = (caller.clone(), namespace.into_owned(), group.into_owned());
     let listed = server.app.scan_blocking(&server.app.service_lists, move |app, cancellation| {
-        let names = services::names(&app.node, &caller, (&namespace, &group), cancellation);
+        let names = services::names(&app.node, &caller, &namespace, &group, cancellation);
         let first = page.saturating_sub(1).saturating_mul(size);
         let shown: Vec<_> = names.iter().skip(first).take(size).collect();
         (names.len(), serde_json::to_vec(&shown).unwrap_or_default())

@@ -97,7 +97,7 @@ impl PushStream {
         }
     }
 
-    fn set_up(&mut self, (setup, negotiates): (Setup, bool)) {
+    fn set_up(&mut self, SetupRequest { setup, negotiates }: SetupRequest) {
         if !self.server.app.node.has_started() || !self.server.admit(&self.connection, setup) {
             // Like Nacos, close without a message. The client then tries another server.
             self.has_ended = true;
@@ -133,8 +133,15 @@ impl PushStream {
 /// Maximum size of a setup request in bytes. Its data is kept for the life of the connection.
 const MAX_SETUP: usize = 16 * 1024;
 
-/// Parses a setup request. Also returns whether the client negotiates abilities.
-fn read_setup(body: &Bytes, client_ip: String) -> Result<(Setup, bool), JsonError> {
+/// A `ConnectionSetupRequest`.
+struct SetupRequest {
+    setup: Setup,
+    /// Whether the client negotiates abilities.
+    negotiates: bool,
+}
+
+/// Parses a setup request.
+fn read_setup(body: &Bytes, client_ip: String) -> Result<SetupRequest, JsonError> {
     if body.len() + client_ip.len() > MAX_SETUP {
         return Err(JsonError::Malformed);
     }
@@ -151,7 +158,8 @@ fn read_setup(body: &Bytes, client_ip: String) -> Result<(Setup, bool), JsonErro
     let version_and_app = version_and_app.map(|app| truncate(format!("{version} {app}")).into());
     let negotiates = fields.object("abilityTable")?.is_some();
     let client_ip = truncate(client_ip);
-    Ok((Setup { client_ip, version, version_and_app, namespace, labels, gray }, negotiates))
+    let setup = Setup { client_ip, version, version_and_app, namespace, labels, gray };
+    Ok(SetupRequest { setup, negotiates })
 }
 
 fn label<'a>(labels: &'a [(String, String)], name: &str) -> &'a str {

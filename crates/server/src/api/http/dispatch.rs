@@ -178,7 +178,7 @@ fn serve_immediate<B>(
             .unwrap_or_else(|| console::handle(request.headers(), path)),
         HandlerId::Announcement { is_v1: is_old } => health::announcement(query, is_old),
         HandlerId::Members(route) => {
-            cluster_nodes::handle(app, route, (request.method(), path, query))
+            cluster_nodes::handle(app, route, request.method(), path, query)
         }
         HandlerId::RaftState => legacy_raft::state(app),
         HandlerId::RaftLeader => legacy_raft::leader(app),

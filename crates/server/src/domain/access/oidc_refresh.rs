@@ -142,8 +142,8 @@ async fn revalidate(
     let transaction =
         AccessTransaction { node, access, actor: &actor, deadline: Instant::now() + WRITE_TIMEOUT };
     let ended = transaction.commit(("login end", &next.name), |state| {
-        let times = (node.monotonic_time(), access.token_ttl());
-        let writes = revocation_writes(state, (user_id.as_str(), at), &next, times);
+        let (now, token_ttl) = (node.monotonic_time(), access.token_ttl());
+        let writes = revocation_writes(state, user_id.as_str(), at, &next, now, token_ttl);
         let is_over = !writes.is_empty();
         Ok((writes, is_over))
     });
@@ -161,9 +161,11 @@ async fn revalidate(
 /// replaced the refresh token that was written at revision `at`.
 fn revocation_writes(
     state: &State,
-    (user_id, at): (&str, Revision),
+    user_id: &str,
+    at: Revision,
     next: &Login,
-    (now, token_ttl): (MonotonicTime, Duration),
+    now: MonotonicTime,
+    token_ttl: Duration,
 ) -> Vec<KvOp> {
     let (key, token_key) = (login_key(user_id), refresh_token_key(user_id));
     let is_same =
@@ -184,7 +186,7 @@ mod tests {
 
     const HOUR_MS: u64 = 60 * 60 * 1000;
 
-    fn apply(state: &mut State, (revision, time): (u64, u64), writes: Vec<KvOp>) {
+    fn apply(state: &mut State, revision: u64, time: u64, writes: Vec<KvOp>) {
         let (id, command) = (ProposalId::default(), Command::KvTransaction(writes));
         state.apply(Revision(revision), &Proposal { id, time: Timestamp::at(time), command });
     }
@@ -204,11 +206,11 @@ mod tests {
     fn revocation_record_outlives_all_tokens() {
         let (ttl, now) = (Duration::from_hours(5), HOUR_MS);
         let revocation_writes = |state: &State, at| {
-            revocation_writes(state, ("p", Revision(at)), &login("b"), (MonotonicTime(now), ttl))
+            revocation_writes(state, "p", Revision(at), &login("b"), MonotonicTime(now), ttl)
         };
         for (hours, until) in [(2, 6 * HOUR_MS), (20, 20 * HOUR_MS - 1)] {
             let mut state = State::default();
-            apply(&mut state, (1, 0), stored_login(hours));
+            apply(&mut state, 1, 0, stored_login(hours));
             assert_eq!(records::users_with_refresh_token(&state).collect::<Vec<_>>(), ["p"]);
             assert_eq!(
                 revocation_writes(&state, 0),
@@ -216,10 +218,10 @@ mod tests {
                 "a newer login replaced the refresh token"
             );
             let writes = revocation_writes(&state, 1);
-            apply(&mut state, (2, now), writes);
+            apply(&mut state, 2, now, writes);
             assert_eq!(records::users_with_refresh_token(&state).count(), 0);
             let other = put(login_key("q"), &login("c"), None);
-            apply(&mut state, (3, until), vec![other]);
+            apply(&mut state, 3, until, vec![other]);
             let left: Option<Login> = records::read(&state, &login_key("p"));
             assert_eq!(left, Some(login("b")), "{hours}");
         }

@@ -45,13 +45,14 @@ impl PublishRequest {
         write_source: WriteSource,
     ) -> Self {
         let md5 = Md5::compute(&content);
-        Self::with_md5(key, (content, md5), ContentType::default(), write_source)
+        Self::with_md5(key, content, md5, ContentType::default(), write_source)
     }
 
     /// Like [`Self::new`], but with a known MD5 and content type.
     fn with_md5(
         key: Allowed<Write, GroupKey>,
-        (content, md5): (Bytes, Md5),
+        content: Bytes,
+        md5: Md5,
         content_type: ContentType,
         write_source: WriteSource,
     ) -> Self {
@@ -77,7 +78,7 @@ impl PublishRequest {
     ) -> Self {
         // Copy the content, which is a slice of the stored entry's larger allocation.
         let content = Bytes::copy_from_slice(&entry.content());
-        Self::with_md5(key, (content, entry.md5()), entry.content_type(), write_source)
+        Self::with_md5(key, content, entry.md5(), entry.content_type(), write_source)
     }
 
     /// Returns whether validation uses the stored content type. That is the case for a request

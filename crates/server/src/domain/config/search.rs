@@ -91,16 +91,24 @@ impl ConfigFilter {
     }
 }
 
+/// The page of the results to return.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PageRequest {
+    /// The page number, starting at 1.
+    pub(crate) number: usize,
+    pub(crate) size: usize,
+}
+
 /// A matching config.
 pub(crate) type SearchHit = (GroupKey, ConfigEntry);
 
 /// Returns one page of the matching configs that the caller may read, ordered by namespace, group
-/// and data ID. Page numbers start at 1.
+/// and data ID.
 pub(crate) fn search(
     node: &Node,
     caller: &Caller,
     filter: &ConfigFilter,
-    (number, size): (usize, usize),
+    PageRequest { number, size }: PageRequest,
     cancellation: &Cancellation,
 ) -> Page<SearchHit> {
     let state = node.store().snapshot();
@@ -167,7 +175,8 @@ pub(crate) fn config_id(key: &GroupKey) -> u64 {
 pub(crate) fn by_ids(
     node: &Node,
     caller: &Caller,
-    (ids, within): (&BTreeSet<u64>, Option<&NamespaceId>),
+    ids: &BTreeSet<u64>,
+    within: Option<&NamespaceId>,
     cancellation: &Cancellation,
 ) -> Vec<SearchHit> {
     let state = node.store().snapshot();

@@ -16,6 +16,13 @@ use crate::auth::{Allowed, Write};
 use crate::domain::error::{OperationError, Subject};
 use crate::domain::propose::update_kv;
 
+/// A lock that the caller may write.
+#[derive(Clone, Copy)]
+pub(crate) struct OwnedLock<'a> {
+    pub(crate) name: &'a Allowed<Write, LockName>,
+    pub(crate) kind: LockKind,
+}
+
 /// The type of an owned lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LockKind {
@@ -80,7 +87,7 @@ pub(crate) fn is_free(node: &Node, key: &KvKey) -> bool {
 /// or if it is already held and not reentrant.
 pub(crate) async fn acquire(
     node: &Node,
-    (name, kind): (&Allowed<Write, LockName>, LockKind),
+    OwnedLock { name, kind }: OwnedLock<'_>,
     owner: &Owner,
     ttl: Duration,
     deadline: Instant,
@@ -115,7 +122,7 @@ pub(crate) async fn acquire(
 /// hold it.
 async fn change(
     node: &Node,
-    (name, kind): (&Allowed<Write, LockName>, LockKind),
+    OwnedLock { name, kind }: OwnedLock<'_>,
     owner: &Owner,
     deadline: Instant,
     change: impl Fn(Ownership, Duration) -> (u32, Mutation),
@@ -141,7 +148,7 @@ async fn change(
 /// Sets the lease to `ttl` from now. Returns false if `owner` does not hold the lock.
 pub(crate) async fn renew(
     node: &Node,
-    lock: (&Allowed<Write, LockName>, LockKind),
+    lock: OwnedLock<'_>,
     owner: &Owner,
     ttl: Duration,
     deadline: Instant,
@@ -154,7 +161,7 @@ pub(crate) async fn renew(
 /// Decrements the hold count and returns it, or `None` if `owner` does not hold the lock.
 pub(crate) async fn release(
     node: &Node,
-    lock: (&Allowed<Write, LockName>, LockKind),
+    lock: OwnedLock<'_>,
     owner: &Owner,
     deadline: Instant,
 ) -> Result<Option<u32>, OperationError> {

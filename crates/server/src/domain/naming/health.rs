@@ -5,7 +5,7 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::records::{self, Versioned};
-use super::{NamingCode, NamingError};
+use super::{InstanceLocation, NamingCode, NamingError};
 use crate::auth::{Allowed, Write};
 use crate::domain::error::Subject;
 use crate::domain::kv;
@@ -15,7 +15,7 @@ use crate::domain::propose::update_kv;
 pub(crate) async fn set_health(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
-    (ip, port, cluster): (&str, u16, &str),
+    InstanceLocation { ip, port, cluster }: InstanceLocation<'_>,
     is_healthy: bool,
     deadline: Instant,
 ) -> Result<(), NamingError> {
@@ -28,14 +28,15 @@ pub(crate) async fn set_health(
         let text = format!("health check is still working, service: {service}, cluster: {cluster}");
         return Err(NamingError::new(NamingCode::Server, text));
     }
-    write_health(node, key, (ip, port), is_healthy, deadline).await
+    write_health(node, key, ip, port, is_healthy, deadline).await
 }
 
 /// Stores a persistent instance's health, if the instance exists and its health differs.
 pub(crate) async fn write_health(
     node: &Node,
     key: &ServiceKey,
-    (ip, port): (&str, u16),
+    ip: &str,
+    port: u16,
     is_healthy: bool,
     deadline: Instant,
 ) -> Result<(), NamingError> {

@@ -70,7 +70,7 @@ pub(crate) async fn run(naming: Arc<Naming>, clients: usize, tasks: TaskTracker)
             let (naming, schedule, switches) =
                 (Arc::clone(&naming), Arc::clone(&schedule), Arc::clone(&switches));
             tasks.spawn(async move {
-                check(&naming, &schedule, &switches, (&name, &service, &instance)).await;
+                check(&naming, &schedule, &switches, &name, &service, &instance).await;
                 drop(permit);
             });
         }
@@ -81,7 +81,9 @@ async fn check(
     naming: &Naming,
     schedule: &Mutex<Schedule>,
     switches: &Switches,
-    (name, service, instance): (&Arc<str>, &ServiceKey, &Instance),
+    name: &Arc<str>,
+    service: &ServiceKey,
+    instance: &Instance,
 ) {
     let state = naming.node.store().snapshot();
     let settings = naming_records::settings(&state, service).map(|settings| settings.value);
@@ -100,7 +102,8 @@ async fn check(
     let is_auth_enforced = mode == Some(AuthMode::Enforce);
     let members = || naming.node.members().into_iter().map(|(_, member)| member).collect();
     let addresses = naming.settings.health_check_policy.allowed_addresses(
-        (&instance.ip, port),
+        &instance.ip,
+        port,
         is_auth_enforced,
         members,
     );
@@ -132,16 +135,23 @@ async fn check(
             tracing::warn!(%service, %ip, port, "health check skipped: the address is not allowed by probe_networks or belongs \
                  to a cluster node");
         }
-        probe.record(result, started.elapsed(), (intervals, switches.check_times))
+        probe.record(result, started.elapsed(), intervals, switches.check_times)
     });
     let Some(is_healthy) = verdict.flatten().filter(|is_healthy| *is_healthy != instance.healthy)
     else {
         return;
     };
     tracing::info!(%service, ip = %instance.ip, port = instance.port, is_healthy, "instance health changed");
-    let target = (&*instance.ip, instance.port);
-    if let Err(error) =
-        write_health(&naming.node, service, target, is_healthy, naming.deadline()).await
+
+    if let Err(error) = write_health(
+        &naming.node,
+        service,
+        &instance.ip,
+        instance.port,
+        is_healthy,
+        naming.deadline(),
+    )
+    .await
     {
         // The next check will try again.
         tracing::warn!(%service, %error, "cannot store instance health");

@@ -10,6 +10,7 @@ use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
+use super::InstanceLocation;
 use super::records::{self, InstanceOverride, Service, Versioned, snapshot};
 use super::{NamingCode, NamingError, write_kv};
 use crate::auth::{Allowed, Write};
@@ -235,7 +236,7 @@ impl StaleOverrides {
 pub(crate) async fn catch_up(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
-    address: (&str, u16, &str),
+    address: InstanceLocation<'_>,
     deadline: Instant,
 ) -> Result<(), OperationError> {
     if find(node, key, address).is_err() {
@@ -318,7 +319,8 @@ pub(crate) struct BeatOutcome {
 pub(crate) fn beat(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
-    (ip, port): (&str, u16),
+    ip: &str,
+    port: u16,
     fallback: Option<Instance>,
     default_interval_ms: u64,
 ) -> Result<BeatOutcome, NamingError> {
@@ -340,7 +342,7 @@ pub(crate) fn beat(
 pub(crate) fn find<A>(
     node: &Node,
     key: &Allowed<A, ServiceKey>,
-    (ip, port, cluster): (&str, u16, &str),
+    InstanceLocation { ip, port, cluster }: InstanceLocation<'_>,
 ) -> Result<(Service, Instance), NamingError> {
     let service = snapshot(node, key);
     let is_it = |it: &&Instance| &*it.ip == ip && it.port == port && it.cluster() == cluster;
@@ -360,8 +362,9 @@ pub(crate) fn find<A>(
 pub(crate) async fn update_override(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
-    (ip, port, cluster): (&str, u16, &str),
-    (initial, deadline): (&InstanceOverride, Instant),
+    InstanceLocation { ip, port, cluster }: InstanceLocation<'_>,
+    initial: &InstanceOverride,
+    deadline: Instant,
     change: impl Fn(InstanceOverride) -> InstanceOverride,
 ) -> Result<(), NamingError> {
     let kv_key = records::override_key(key, ip, port, cluster);
@@ -392,11 +395,11 @@ pub(crate) async fn update(
         );
         return Err(NamingError::new(NamingCode::Instance, text));
     }
-    let Instance { ip, port, enabled, weight, metadata, .. } = instance;
-    let address = (&**ip, *port, instance.cluster());
+    let Instance { enabled, weight, metadata, .. } = instance;
+    let address = InstanceLocation::from(instance);
     let replacement =
         |_| InstanceOverride { enabled: *enabled, weight: *weight, metadata: metadata.clone() };
-    update_override(node, key, address, (&InstanceOverride::default(), deadline), replacement).await
+    update_override(node, key, address, &InstanceOverride::default(), deadline, replacement).await
 }
 
 /// Returns the keys and modification revisions of a service's overrides that have no instance.
@@ -445,7 +448,8 @@ pub(crate) async fn edit_metadata(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     named: &[InstanceAddress],
-    (edit, metadata): (MetadataEdit, &Metadata),
+    edit: MetadataEdit,
+    metadata: &Metadata,
     initial: fn(&Instance) -> InstanceOverride,
     deadline: Instant,
 ) -> Result<(Vec<InstanceAddress>, bool), NamingError> {
@@ -460,7 +464,8 @@ pub(crate) async fn edit_metadata(
             },
             ..before
         };
-        update_override(node, key, (ip, *port, cluster), (initial, deadline), change).await?;
+        let address = InstanceLocation { ip, port: *port, cluster };
+        update_override(node, key, address, initial, deadline, change).await?;
     }
     Ok((selected.into_iter().map(|(address, _)| address).collect(), service.is_ephemeral))
 }

@@ -74,18 +74,25 @@ async fn change(
     changed.await.map(drop)
 }
 
+/// The settings of a service that an update replaces.
+pub(crate) struct ServiceOptions {
+    pub(crate) protect_threshold: f32,
+    pub(crate) selector: Selector,
+    pub(crate) metadata: Metadata,
+}
+
 /// Updates a service's protection threshold, selector and metadata. Its clusters and kind are kept.
 pub(crate) async fn update(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
-    (threshold, selector, metadata): (f32, Selector, Metadata),
+    ServiceOptions { protect_threshold, selector, metadata }: ServiceOptions,
     deadline: Instant,
 ) -> Result<(), NamingError> {
     if !records::snapshot(node, key).exists {
         return Err(not_found(key));
     }
     change(node, key, deadline, |before| ServiceSettings {
-        protect_threshold: finite(threshold),
+        protect_threshold: finite(protect_threshold),
         selector: selector.clone(),
         metadata: metadata.clone(),
         ..before
@@ -245,7 +252,8 @@ pub(crate) fn all_unchecked(node: &Node, namespace: Option<&str>) -> BTreeSet<Se
 pub(crate) fn names(
     node: &Node,
     caller: &Caller,
-    (namespace, group): (&str, &str),
+    namespace: &str,
+    group: &str,
     cancellation: &Cancellation,
 ) -> Vec<String> {
     let all = all(node, caller, Some(namespace), cancellation);

@@ -53,9 +53,10 @@ pub(crate) enum MembersRoute {
 pub(in crate::api::http) fn handle(
     app: &App,
     asked: MembersRoute,
-    request: (&Method, &str, &str),
+    method: &Method,
+    path: &str,
+    query: &str,
 ) -> Response {
-    let (method, path, query) = request;
     let filter = match MemberFilter::parse(query) {
         Ok(filter) => filter,
         Err(reason) => return *malformed(reason),

@@ -76,7 +76,8 @@ impl HealthCheckPolicy {
     /// The host name cannot be resolved.
     pub(super) async fn allowed_addresses(
         &self,
-        (host, port): (&str, u16),
+        host: &str,
+        port: u16,
         is_auth_enforced: bool,
         members: impl FnOnce() -> Vec<Member>,
     ) -> std::io::Result<Vec<SocketAddr>> {
@@ -128,7 +129,7 @@ mod tests {
             (policy("127.0.0.0/8", false), "127.0.0.1", true, true),
         ] {
             let found =
-                chosen.allowed_addresses((host, 80), is_auth_enforced, Vec::new).await.unwrap();
+                chosen.allowed_addresses(host, 80, is_auth_enforced, Vec::new).await.unwrap();
             assert_eq!(!found.is_empty(), expected, "{chosen:?} {host}");
         }
     }
@@ -158,9 +159,8 @@ mod tests {
             ("2001:db8::1", 18848, false),
             ("127.0.0.1", 18848, false),
         ] {
-            let found = async |counts| {
-                policy.allowed_addresses((host, port), counts, members).await.unwrap()
-            };
+            let found =
+                async |counts| policy.allowed_addresses(host, port, counts, members).await.unwrap();
             assert_eq!(!found(true).await.is_empty(), expected, "{host} {port}");
             assert!(
                 !found(false).await.is_empty(),

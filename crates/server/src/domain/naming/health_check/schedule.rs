@@ -47,7 +47,8 @@ impl CheckState {
         &mut self,
         result: CheckResult,
         elapsed: Duration,
-        (intervals, times): (&CheckIntervals, u32),
+        intervals: &CheckIntervals,
+        times: u32,
     ) -> Option<bool> {
         let took_ms = match result {
             CheckResult::Healthy => u64::try_from(elapsed.as_millis()).unwrap_or(intervals.max),
@@ -239,7 +240,7 @@ mod tests {
     fn health_changes_after_consecutive_results() {
         let intervals = CheckIntervals { max: 5000, min: 1000, factor: 0.75 };
         let mut check = CheckState::new(Instant::now());
-        let mut note = |result| check.record(result, Duration::from_millis(1), (&intervals, 3));
+        let mut note = |result| check.record(result, Duration::from_millis(1), &intervals, 3);
         let actual: Vec<_> = [
             CheckResult::SoftFailure,
             CheckResult::Skipped,

@@ -233,7 +233,7 @@ fn read_clone(
     check_fields(&ConfigMetadata::default(), &write_source)?;
     let numbers = items.iter().map(|item| item.id.value()).collect();
     let (node, caller) = (&request.app.node, &request.client.caller);
-    let found = search::by_ids(node, caller, (&numbers, within.as_ref()), cancellation);
+    let found = search::by_ids(node, caller, &numbers, within.as_ref(), cancellation);
     let mut found: BTreeMap<u64, SearchHit> =
         found.into_iter().map(|found| (search::config_id(&found.0), found)).collect();
     let mut copies = Vec::new();

@@ -29,7 +29,7 @@ use crate::codec::form::FormParams;
 use crate::domain::Page;
 use crate::domain::config::bulk::ConflictPolicy;
 use crate::domain::config::search::{self, ConfigFilter, NamespaceScope, TextMatcher};
-use crate::domain::config::{self, PublishRequest, dry_run};
+use crate::domain::config::{self, MetadataUpdate, PublishRequest, dry_run};
 use crate::domain::error::OperationError;
 use crate::platform::memory_budget::BudgetPermit;
 
@@ -155,7 +155,8 @@ pub(super) async fn update_metadata(request: AdminRequest) -> Result<Response, A
         (request.authorized_key(&params)?, tags, text("desc")?, request.write_source(&params)?)
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
-    match config::update_metadata(node, &key, (tags, description), write_source, deadline).await {
+    let update = MetadataUpdate { tags, description };
+    match config::update_metadata(node, &key, update, write_source, deadline).await {
         Ok(()) => Ok(success(true)),
         Err(OperationError::NotFound { .. }) => {
             Err(ApiError::not_found("Config not exist, please publish Config first."))
@@ -211,7 +212,8 @@ pub(super) async fn remove_many(request: AdminRequest) -> Result<Response, ApiEr
         Ok(search::by_ids(
             &app.node,
             &Caller::unrestricted(),
-            (&ids, namespace_scope.as_ref()),
+            &ids,
+            namespace_scope.as_ref(),
             cancellation,
         ))
     });
@@ -306,7 +308,13 @@ pub(super) async fn search(request: AdminRequest) -> Result<Response, ApiError> 
     let (version, caller) = (request.version, request.client.caller.clone());
     // The page size is unlimited, so the response is also built on the blocking thread.
     let listed = scan(&request.app, move |app, cancellation| {
-        let found = search::search(&app.node, &caller, &filter, (number, size), cancellation);
+        let found = search::search(
+            &app.node,
+            &caller,
+            &filter,
+            search::PageRequest { number, size },
+            cancellation,
+        );
         list(app, version, found, !is_accurate)
     });
     listed.await

@@ -141,10 +141,11 @@ impl ExportSelection {
     fn find(&self, node: &Node, caller: &Caller, cancellation: &Cancellation) -> Vec<SearchHit> {
         match self {
             Self::Ids(ids, scope) => {
-                search::by_ids(node, caller, (ids, scope.as_ref()), cancellation)
+                search::by_ids(node, caller, ids, scope.as_ref(), cancellation)
             }
             Self::Matching(filter) => {
-                search::search(node, caller, filter, (1, MAX_EXPORTED + 1), cancellation).items
+                let page = search::PageRequest { number: 1, size: MAX_EXPORTED + 1 };
+                search::search(node, caller, filter, page, cancellation).items
             }
         }
     }

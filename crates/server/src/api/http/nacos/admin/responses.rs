@@ -65,13 +65,21 @@ pub(super) fn metadata(entry: &ConfigEntry, with_type: bool) -> Value {
     Value::Object(row)
 }
 
+/// The description of content in a v3 row.
+#[derive(Default)]
+struct ContentSummary<'a> {
+    md5: Option<String>,
+    kind: Option<&'a str>,
+}
+
 /// Renders the fields that all v3 rows start with.
 fn basic(
     key: &GroupKey,
     id: &str,
-    (md5, kind): (Option<String>, Option<&str>),
+    ContentSummary { md5, kind }: ContentSummary<'_>,
     app: &str,
-    times: (u64, u64),
+    created_ms: u64,
+    modified_ms: u64,
 ) -> Value {
     json!({
         "id": id,
@@ -81,14 +89,14 @@ fn basic(
         "md5": md5,
         "type": kind,
         "appName": app,
-        "createTime": times.0,
-        "modifyTime": times.1,
+        "createTime": created_ms,
+        "modifyTime": modified_ms,
     })
 }
 
 /// Returns the MD5 and type of the formal content.
-fn md5_and_type(entry: &ConfigEntry) -> (Option<String>, Option<&'static str>) {
-    (Some(entry.md5().to_string()), Some(entry.content_type().as_str()))
+fn md5_and_type(entry: &ConfigEntry) -> ContentSummary<'static> {
+    ContentSummary { md5: Some(entry.md5().to_string()), kind: Some(entry.content_type().as_str()) }
 }
 
 fn with(mut row: Value, more: Value) -> Value {
@@ -101,7 +109,7 @@ fn with(mut row: Value, more: Value) -> Value {
 /// Renders a config for a v3 list.
 pub(super) fn listed_v3(key: &GroupKey, entry: &ConfigEntry) -> Value {
     let detail = entry.detail();
-    let row = basic(key, &config_id(key).to_string(), md5_and_type(entry), &detail.app, (0, 0));
+    let row = basic(key, &config_id(key).to_string(), md5_and_type(entry), &detail.app, 0, 0);
     let mut fields = Map::new();
     for (name, value) in row.as_object().into_iter().flatten() {
         fields.insert(name.clone(), value.clone());
@@ -119,7 +127,7 @@ pub(super) fn detail_v3(key: &GroupKey, entry: &ConfigEntry) -> Value {
     let detail = entry.detail();
     let modified = entry.modified().0;
     let id = config_id(key).to_string();
-    let row = basic(key, &id, md5_and_type(entry), &detail.app, (modified, modified));
+    let row = basic(key, &id, md5_and_type(entry), &detail.app, modified, modified);
     let row = with(
         row,
         json!({
@@ -142,7 +150,14 @@ pub(super) fn named_only(key: &GroupKey, entry: &ConfigEntry, is_v3: bool) -> Va
     let app = entry.detail().app;
     let kind = entry.content_type().as_str();
     if is_v3 {
-        return basic(key, "0", (None, Some(kind)), &app, (0, entry.modified().0));
+        return basic(
+            key,
+            "0",
+            ContentSummary { md5: None, kind: Some(kind) },
+            &app,
+            0,
+            entry.modified().0,
+        );
     }
     json!({
         "id": "0",
@@ -195,9 +210,9 @@ pub(super) fn beta_v1(key: &GroupKey, gray: &GrayRelease) -> Value {
 /// Renders a gray release for v3. The console API adds the type of the formal content.
 pub(super) fn gray_v3(key: &GroupKey, gray: &GrayRelease, kind: Option<&str>) -> Value {
     let id = gray.create_revision.0.to_string();
-    let content = (Some(gray.md5.to_string()), kind);
+    let content = ContentSummary { md5: Some(gray.md5.to_string()), kind };
     with(
-        basic(key, &id, content, &gray.app, (0, gray.modified.0)),
+        basic(key, &id, content, &gray.app, 0, gray.modified.0),
         json!({
             "content": text(&gray.content),
             "desc": null,
@@ -298,12 +313,14 @@ pub(super) fn history_v3(record: &HistoryRecord, is_detail: bool) -> Value {
     let (app, encrypted_data_key, publish_type) = payload_fields(&record.payload);
     let id = record.id.to_string();
     let content = match &record.payload {
-        _ if !is_detail => (None, None),
+        _ if !is_detail => ContentSummary::default(),
         HistoryPayload::Formal(entry) => md5_and_type(entry),
-        HistoryPayload::Gray(gray) => (Some(gray.md5.to_string()), None),
+        HistoryPayload::Gray(gray) => {
+            ContentSummary { md5: Some(gray.md5.to_string()), kind: None }
+        }
     };
     let row = with(
-        basic(&record.key, &id, content, &app, (record.time.0, record.time.0)),
+        basic(&record.key, &id, content, &app, record.time.0, record.time.0),
         json!({
             "srcIp": record.source.ip,
             "srcUser": null_if_empty(&record.source.user),

@@ -12,9 +12,9 @@ use super::{NamingOperation, NamingParams, NamingRequest, code};
 use crate::api::http::response::{PLAIN_JSON, Response, TEXT, check_failed, respond};
 use crate::api::params::naming as check;
 use crate::auth::{Allowed, Write};
-use crate::domain::naming::NamingCode;
 use crate::domain::naming::instances::{self, BeatOutcome, MetadataEdit};
 use crate::domain::naming::records::InstanceOverride;
+use crate::domain::naming::{InstanceLocation, NamingCode};
 
 /// The service, the instance, and whether the instance is ephemeral.
 type InstanceTarget = (Allowed<Write, ServiceKey>, Instance, bool);
@@ -47,7 +47,7 @@ pub(super) async fn register_or_beat(request: &NamingRequest) -> Result<Response
         if parameters.strict_flag("heartBeat", false)? {
             let key = request.authorized_key(&parameters)?;
             let (ip, port, _) = parameters.address()?;
-            Some(instances::beat(&request.app.node, &key, (&ip, port), None, 0)?)
+            Some(instances::beat(&request.app.node, &key, &ip, port, None, 0)?)
         } else {
             None
         }
@@ -78,7 +78,7 @@ pub(super) async fn deregister(request: &NamingRequest) -> Result<Response, ApiE
 pub(super) async fn update(request: &NamingRequest) -> Result<Response, ApiError> {
     let (key, instance, is_ephemeral) = parse_target(request)?;
     let (node, deadline) = (&request.app.node, request.app.deadline());
-    let address = (&*instance.ip, instance.port, instance.cluster());
+    let address = InstanceLocation::from(&instance);
     instances::catch_up(node, &key, address, deadline).await?;
     instances::update(node, &key, &instance, is_ephemeral, deadline).await?;
     Ok(request.done())
@@ -100,7 +100,8 @@ pub(super) async fn patch(request: &NamingRequest) -> Result<Response, ApiError>
         let address = (ip.into_owned(), port, cluster.into_owned());
         (request.authorized_key(&parameters)?, address, parameters.weight()?, enabled, metadata)
     };
-    let (node, address) = (&request.app.node, (ip.as_str(), port, cluster.as_str()));
+    let (node, address) =
+        (&request.app.node, InstanceLocation { ip: &ip, port, cluster: &cluster });
     instances::catch_up(node, &key, address, request.app.deadline()).await?;
     let default_override = InstanceOverride::neutral_for(&instances::find(node, &key, address)?.1);
     let change = |before: InstanceOverride| InstanceOverride {
@@ -109,7 +110,7 @@ pub(super) async fn patch(request: &NamingRequest) -> Result<Response, ApiError>
         metadata: metadata.clone().unwrap_or(before.metadata),
     };
     let deadline = request.app.deadline();
-    instances::update_override(node, &key, address, (&default_override, deadline), change).await?;
+    instances::update_override(node, &key, address, &default_override, deadline, change).await?;
     if request.route.version == ApiVersion::V2 {
         return Ok(respond(StatusCode::OK, &TEXT, "ok"));
     }
@@ -140,13 +141,12 @@ pub(super) fn beat(request: &NamingRequest) -> Result<Response, ApiError> {
     };
     let fallback_instance = match &info {
         Some(info) => {
-            Some(instance_from_beat(&parameters, info, (&ip, port), request.max_metadata())?)
+            Some(instance_from_beat(&parameters, info, &ip, port, request.max_metadata())?)
         }
         None => None,
     };
     let interval = switches.client_beat_interval;
-    let outcome =
-        instances::beat(&request.app.node, &key, (&ip, port), fallback_instance, interval)?;
+    let outcome = instances::beat(&request.app.node, &key, &ip, port, fallback_instance, interval)?;
     let code = if outcome.is_known { 10200 } else { 20404 };
     let (interval, is_light) = (outcome.interval_ms, switches.light_beat_enabled);
     let body = format!(
@@ -159,7 +159,8 @@ pub(super) fn beat(request: &NamingRequest) -> Result<Response, ApiError> {
 fn instance_from_beat(
     parameters: &NamingParams<'_>,
     info: &BeatInfo,
-    (ip, port): (&str, u16),
+    ip: &str,
+    port: u16,
     max_metadata: usize,
 ) -> Result<Instance, ApiError> {
     let cluster = match info.cluster.as_deref().filter(|name| !name.trim().is_empty()) {
@@ -197,9 +198,17 @@ pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, A
     } else {
         InstanceOverride::neutral_for
     };
-    let edit = (edit, &metadata);
-    let edited =
-        instances::edit_metadata(node, &key, &addresses, edit, default_override, deadline).await?;
+
+    let edited = instances::edit_metadata(
+        node,
+        &key,
+        &addresses,
+        edit,
+        &metadata,
+        default_override,
+        deadline,
+    )
+    .await?;
     let (locations, is_ephemeral) = edited;
     let kind = if is_ephemeral { "ephemeral" } else { "persist" };
     let updated =

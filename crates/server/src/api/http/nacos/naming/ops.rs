@@ -14,7 +14,9 @@ use super::{NamingRequest, bare};
 use crate::api::http::response::{Response, TEXT, respond};
 use crate::auth::{Action, Area, RequiredAccess};
 use crate::domain::cancel::Cancellation;
-use crate::domain::naming::{NamingError, health, publishers, services, switches};
+use crate::domain::naming::{
+    InstanceLocation, NamingError, health, publishers, services, switches,
+};
 use crate::platform::cpu_stats;
 use crate::telemetry::logging;
 
@@ -46,7 +48,8 @@ pub(super) async fn set_health(request: &NamingRequest) -> Result<Response, ApiE
         )
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
-    health::set_health(node, &key, (&ip, port, &cluster), is_healthy, deadline).await?;
+    let address = InstanceLocation { ip: &ip, port, cluster: &cluster };
+    health::set_health(node, &key, address, is_healthy, deadline).await?;
     Ok(request.done())
 }
 

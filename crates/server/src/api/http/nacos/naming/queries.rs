@@ -19,7 +19,7 @@ use crate::codec::form::decode;
 use crate::domain::cancel::Cancellation;
 use crate::domain::naming::service_info::{Host, ListFormat, MetadataJson};
 use crate::domain::naming::udp_push::UdpClient;
-use crate::domain::naming::{instances, services};
+use crate::domain::naming::{InstanceLocation, instances, services};
 
 static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
 
@@ -46,7 +46,7 @@ pub(super) fn list(request: &NamingRequest) -> Result<Response, ApiError> {
     let port =
         check::port(&parameters.text(if is_v1 { "udpPort" } else { "port" })?.unwrap_or_default());
     if let Ok(port @ 1..) = port {
-        subscribe_over_udp(request, &parameters, (&key, &filter), port)?;
+        subscribe_over_udp(request, &parameters, &key, &filter, port)?;
     }
     let form = if is_legacy_client(request) { ListFormat::Legacy } else { ListFormat::Http };
     let body = naming.info(&key, form, &filter);
@@ -78,7 +78,8 @@ fn enveloped(data: &Bytes) -> Response {
 fn subscribe_over_udp(
     request: &NamingRequest,
     parameters: &NamingParams<'_>,
-    (key, filter): (&Allowed<Read, ServiceKey>, &InstanceFilter),
+    key: &Allowed<Read, ServiceKey>,
+    filter: &InstanceFilter,
     port: u16,
 ) -> Result<(), ApiError> {
     let name = if request.is_v1() { "clientIP" } else { "ip" };
@@ -110,7 +111,8 @@ pub(super) fn detail(request: &NamingRequest) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
     let key = request.authorized_key::<Read>(&parameters)?;
     let (ip, port, cluster) = parameters.address()?;
-    let (service, it) = instances::find(&request.app.node, &key, (&ip, port, &cluster))?;
+    let address = InstanceLocation { ip: &ip, port, cluster: &cluster };
+    let (service, it) = instances::find(&request.app.node, &key, address)?;
     let grouped = key.grouped_name();
     if request.route.version.is_v3() {
         return Ok(request.value(Host::new(&it, &key, &grouped, service.is_ephemeral)));
@@ -165,7 +167,7 @@ pub(super) fn names(
     };
     let (namespace, group) = (parameters.namespace()?, parameters.group()?);
     let (node, caller) = (&request.app.node, &request.client.caller);
-    let names = services::names(node, caller, (&namespace, &group), cancellation);
+    let names = services::names(node, caller, &namespace, &group, cancellation);
     let first = page.saturating_sub(1).saturating_mul(size);
     let shown: Vec<_> = names.iter().skip(first).take(size).collect();
     let member = if request.is_v1() { "doms" } else { "services" };

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_core::naming::{Metadata, ServiceKey};
+use quorate_core::naming::ServiceKey;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -17,6 +17,7 @@ use crate::codec::form::decode;
 use crate::domain::Page;
 use crate::domain::cancel::Cancellation;
 use crate::domain::naming::records::{Checker, Cluster, Selector, ServiceSettings};
+use crate::domain::naming::services::ServiceOptions;
 use crate::domain::naming::{NamingCode, NamingError, services, subscribe};
 
 /// Timeout for other nodes to report their subscribers.
@@ -25,7 +26,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) async fn create(request: &NamingRequest) -> Result<Response, ApiError> {
     let (key, settings) = {
         let parameters = request.parameters()?;
-        let (protect_threshold, selector, metadata) = parse_settings(request, &parameters)?;
+        let ServiceOptions { protect_threshold, selector, metadata } =
+            parse_settings(request, &parameters)?;
         // v1 creates only persistent services.
         let is_ephemeral = !request.is_v1() && parameters.flag(&["ephemeral"], false)?;
         let clusters = Default::default();
@@ -42,7 +44,7 @@ pub(super) async fn create(request: &NamingRequest) -> Result<Response, ApiError
 fn parse_settings(
     request: &NamingRequest,
     parameters: &NamingParams<'_>,
-) -> Result<(f32, Selector, Metadata), ApiError> {
+) -> Result<ServiceOptions, ApiError> {
     let text = parameters.text("selector")?.unwrap_or_default();
     // v1 decodes the selector a second time.
     let text = if request.is_v1() { decode(text.as_bytes()).unwrap_or_default() } else { text };
@@ -54,7 +56,8 @@ fn parse_settings(
         let part = |name| parsed.get(name).and_then(Value::as_str).unwrap_or_default();
         Selector::parse(part("type"), part("expression"))?
     };
-    Ok((parameters.number("protectThreshold", 0.0)?, selector, parameters.metadata()?))
+    let protect_threshold = parameters.number("protectThreshold", 0.0)?;
+    Ok(ServiceOptions { protect_threshold, selector, metadata: parameters.metadata()? })
 }
 
 pub(super) async fn update(request: &NamingRequest) -> Result<Response, ApiError> {

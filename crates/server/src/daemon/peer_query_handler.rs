@@ -1,5 +1,6 @@
 //! Handlers for the peer queries that other nodes send to this node ([`ask`](crate::domain::peer_query)).
 
+use std::error::Error;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,6 +17,9 @@ use crate::domain::config::{listener_clients, listeners};
 use crate::domain::peer_query::{Load, PeerQuery};
 use crate::platform::cpu_stats;
 
+/// A failure of any query. The querying node receives only its message.
+type QueryFailure = Box<dyn Error + Send + Sync>;
+
 /// The peer query handler of this node.
 pub(crate) struct ServerQueryHandler {
     pub(crate) node: Node,
@@ -26,20 +30,17 @@ impl PeerQueryHandler for ServerQueryHandler {
     fn handle(&self, query: Bytes) -> QueryFuture {
         let (node, server) = (self.node.clone(), self.server.clone());
         Box::pin(async move {
-            let query = serde_json::from_slice(&query).map_err(|error| error.to_string())?;
-            let response = handle(&node, &server, query).await?;
-            response.map(Bytes::from).map_err(|error| error.to_string())
+            let response =
+                handle(&node, &server, &query).await.map_err(|error| error.to_string())?;
+            Ok(Bytes::from(response))
         })
     }
 }
 
-async fn handle(
-    node: &Node,
-    server: &Server,
-    query: PeerQuery,
-) -> Result<serde_json::Result<Vec<u8>>, String> {
-    let key = |text: String| GroupKey::from_record(&text).map_err(|error| error.to_string());
-    Ok(match query {
+async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, QueryFailure> {
+    let query: PeerQuery = serde_json::from_slice(query)?;
+    let key = |text: String| GroupKey::from_record(&text);
+    let response = match query {
         PeerQuery::ListenersOfKey(config_key) => {
             serde_json::to_vec(&listeners::local_by_key(node, &key(config_key)?))
         }
@@ -75,8 +76,7 @@ async fn handle(
         PeerQuery::Refusals => {
             let refusals = Arc::clone(&server.app().auth.denials);
             let read = tokio::task::spawn_blocking(move || refusals.list());
-            let read = read.await.map_err(|error| error.to_string())?;
-            serde_json::to_vec(&read.map_err(|error| error.to_string())?)
+            serde_json::to_vec(&read.await??)
         }
         PeerQuery::Uses => serde_json::to_vec(&server.app().auth.last_used()),
         PeerQuery::Audit(filter) => {
@@ -84,13 +84,13 @@ async fn handle(
             // Wait until the events recorded before this query are in the files.
             audit.flush().await;
             let read = tokio::task::spawn_blocking(move || audit::list_local(&audit, &filter));
-            serde_json::to_vec(&read.await.map_err(|error| error.to_string())??)
+            serde_json::to_vec(&read.await??)
         }
         PeerQuery::CheckAudit => {
             let (node, audit) = (node.clone(), Arc::clone(&server.app().audit));
             audit.flush().await;
             let read = tokio::task::spawn_blocking(move || audit::check_local(&node, &audit));
-            serde_json::to_vec(&read.await.map_err(|error| error.to_string())??)
+            serde_json::to_vec(&read.await??)
         }
         PeerQuery::Subscribers(service) => {
             serde_json::to_vec(&server.app().naming.subscriptions.subscribers_of(&service))
@@ -110,7 +110,8 @@ async fn handle(
             }
             serde_json::to_vec(&())
         }
-    })
+    };
+    Ok(response?)
 }
 
 fn load(node: &Node, server: &Server) -> Load {

@@ -122,12 +122,15 @@ pub(crate) async fn query_all_counting_failures<T: DeserializeOwned>(
         }
     };
     let local = async {
-        match peer_deadline {
-            Some(deadline) => timeout_at(deadline, node.query_local(encoded.clone()))
+        let response = node.query_local(encoded.clone());
+        let response = match peer_deadline {
+            Some(deadline) => timeout_at(deadline, response)
                 .await
-                .map_err(|elapsed| elapsed.to_string())?,
-            None => node.query_local(encoded.clone()).await,
-        }
+                .inspect_err(|_| tracing::debug!("local query timed out"))
+                .ok()?,
+            None => response.await,
+        };
+        response.inspect_err(|error| tracing::debug!(%error, "local query failed")).ok()
     };
     let (local, peers) = tokio::join!(local, peers);
     let peer_count = peers.len();
@@ -136,13 +139,13 @@ pub(crate) async fn query_all_counting_failures<T: DeserializeOwned>(
         match response {
             Ok(response) => responses.push(response),
             Err(reason) => {
-                tracing::debug!(node = format!("{id:016x}"), why = reason, "peer query failed")
+                tracing::debug!(node = format!("{id:016x}"), why = %reason, "peer query failed")
             }
         }
     }
-    let encoded = peer_count + 1;
+    let queried = peer_count + 1;
     let responses: Vec<T> =
         responses.iter().filter_map(|response| serde_json::from_slice(response).ok()).collect();
-    let failed = encoded - responses.len();
+    let failed = queried - responses.len();
     (responses, failed)
 }

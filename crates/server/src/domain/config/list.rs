@@ -127,11 +127,10 @@ fn list_page_in(
 ) -> CatalogPage {
     let matches =
         |configs: &StoredConfig<'_>| query.matches(*configs) && caller.can_list(configs.0);
-    let matches = (matches, cancellation);
     let (mut configs, total) = if query.sort == Sort::Name {
-        by_name(state, query, matches)
+        by_name(state, query, matches, cancellation)
     } else {
-        by_value(state, query, matches)
+        by_value(state, query, matches, cancellation)
     };
     let has_more = configs.len() > query.limit;
     configs.truncate(query.limit);
@@ -153,7 +152,8 @@ type Rows<'a> = (Vec<StoredConfig<'a>>, Option<usize>);
 fn by_name<'a>(
     state: &'a State,
     query: &CatalogFilter,
-    (matches, cancellation): (impl Fn(&StoredConfig<'a>) -> bool, &Cancellation),
+    matches: impl Fn(&StoredConfig<'a>) -> bool,
+    cancellation: &Cancellation,
 ) -> Rows<'a> {
     let after = query.after.as_ref().map(|cursor| &cursor.key);
     let between = if query.is_descending { (None, after) } else { (after, None) };
@@ -177,7 +177,8 @@ fn by_name<'a>(
 fn by_value<'a>(
     state: &'a State,
     query: &CatalogFilter,
-    (matches, cancellation): (impl Fn(&StoredConfig<'a>) -> bool, &Cancellation),
+    matches: impl Fn(&StoredConfig<'a>) -> bool,
+    cancellation: &Cancellation,
 ) -> Rows<'a> {
     let is_after_cursor = |value: &SortValue, key: &GroupKey| {
         let after = query.after.as_ref();

@@ -178,7 +178,7 @@ pub(super) async fn publish(
         // The request buffer is freed in this closure, since the content has been copied out.
         read_publish(&connection, &caller, &sent_key, content, cas, addition)
     });
-    let request = match read.await? {
+    let request = match read.await.map_err(|_| JsonError::Malformed)?? {
         Ok(request) => request,
         Err(rejection) => return Ok(empty_output(Err(rejection))),
     };

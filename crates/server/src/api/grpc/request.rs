@@ -1,4 +1,4 @@
-//! The context and the output of a request handler, and the handling of large input.
+//! The context and the output of a request handler.
 
 use std::sync::Arc;
 
@@ -6,8 +6,6 @@ use super::Server;
 use super::connection::Connection;
 use super::payload::{GrpcError, JsonObject};
 use crate::auth::Caller;
-use crate::codec::lenient_json::JsonError;
-use crate::platform::blocking::BlockingTaskError;
 
 /// The outcome of a handler and its response body.
 #[derive(Debug)]
@@ -23,12 +21,6 @@ pub(super) struct RequestContext<'a> {
     pub(super) server: &'a Server,
     pub(super) connection: &'a Arc<Connection>,
     pub(super) caller: &'a Caller,
-}
-
-impl From<BlockingTaskError> for JsonError {
-    fn from(_: BlockingTaskError) -> Self {
-        Self::Malformed
-    }
 }
 
 /// Truncates a client string to 128 characters, because each subscription keeps a copy.

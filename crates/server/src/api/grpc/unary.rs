@@ -217,7 +217,8 @@ pub(super) async fn handle_unary(
         return reject(rate_limited(server, kind)).await;
     }
     let context = RequestContext { server, connection, caller: &caller };
-    match off_thread(body.len() > LARGE_BYTES, move || JsonFields::parse(&body)).await {
+    let parsed = off_thread(body.len() > LARGE_BYTES, move || JsonFields::parse(&body)).await;
+    match parsed.unwrap_or(Err(JsonError::Malformed)) {
         Ok(fields) => {
             connection.touch();
             handle(context, kind, fields).await
@@ -234,14 +235,9 @@ async fn respond_large(context: RequestContext<'_>, query: ConfigQuery, bytes: u
         return overloaded();
     };
     let (node, connection) = (server.app.node.clone(), Arc::clone(connection));
-    let respond = move || Ok(query.respond(&node, &connection, query.find(&node, &connection)));
-    serialize_response(
-        server,
-        RequestKind::ConfigQuery,
-        off_thread(bytes > LARGE_BYTES, respond).await,
-        permit,
-    )
-    .await
+    let respond = move || query.respond(&node, &connection, query.find(&node, &connection));
+    let output = off_thread(bytes > LARGE_BYTES, respond).await.map_err(|_| JsonError::Malformed);
+    serialize_response(server, RequestKind::ConfigQuery, output, permit).await
 }
 
 fn overloaded() -> Message {

@@ -13,8 +13,8 @@ use super::response::{EarlyResponse, error_page, failed};
 use crate::api::state::App;
 use crate::codec::form::Form;
 use crate::domain::error::OperationError;
+use crate::platform::blocking;
 pub(crate) use crate::platform::blocking::LARGE_BYTES;
-use crate::platform::blocking::{self, BlockingTaskError};
 use crate::platform::memory_budget::{Budget, BudgetPermit};
 
 /// Maximum total time to receive a body, even if data keeps arriving.
@@ -158,19 +158,15 @@ impl<'a> BodyReader<'a> {
     }
 }
 
-impl From<BlockingTaskError> for EarlyResponse {
-    fn from(_: BlockingTaskError) -> Self {
-        let status = StatusCode::INTERNAL_SERVER_ERROR;
-        Self::new(error_page(status, "internal error while parsing the request", ""))
-    }
-}
-
-/// [`blocking::off_thread`] with the error type of HTTP handlers.
-pub(crate) fn off_thread<T: Send + 'static>(
+/// Runs `read` with [`blocking::off_thread`], and turns a panic into a 500 response.
+pub(crate) async fn off_thread<T: Send + 'static>(
     is_large: bool,
     read: impl FnOnce() -> Result<T, EarlyResponse> + Send + 'static,
-) -> impl Future<Output = Result<T, EarlyResponse>> {
-    blocking::off_thread(is_large, read)
+) -> Result<T, EarlyResponse> {
+    blocking::off_thread(is_large, read).await.unwrap_or_else(|_| {
+        let status = StatusCode::INTERNAL_SERVER_ERROR;
+        Err(Box::new(error_page(status, "internal error while parsing the request", "")))
+    })
 }
 
 /// Interprets the body as a form according to its `Content-Type`. The charset parameter is ignored,

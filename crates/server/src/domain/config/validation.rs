@@ -25,11 +25,12 @@ use quorate_core::key::GroupKey;
 use quorate_raft::node::Node;
 use serde::Deserialize;
 use serde_json::{Map, Value};
+use tokio::task::JoinError;
 
 use super::search::TextMatcher;
 use crate::auth::policy::RULES_GROUP;
 use crate::domain::error::OperationError;
-use crate::platform::blocking::{BlockingTaskError, off_thread};
+use crate::platform::blocking::off_thread;
 
 /// The data ID of a namespace's rules.
 pub(crate) const RULES_DATA_ID: &str = "validation.json";
@@ -75,7 +76,7 @@ enum RulesError {
     #[error("invalid schema for {data_id}: {cause}")]
     Schema { data_id: String, cause: Box<jsonschema::ValidationError<'static>> },
     #[error(transparent)]
-    Task(#[from] BlockingTaskError),
+    Task(#[from] JoinError),
 }
 
 /// The reason content fails validation.
@@ -88,7 +89,7 @@ enum ContentViolation {
     #[error("content does not match the schema: {}", .0.join("; "))]
     Schema(Vec<String>),
     #[error(transparent)]
-    Task(#[from] BlockingTaskError),
+    Task(#[from] JoinError),
 }
 
 /// A schema and the configs that it applies to.
@@ -240,6 +241,7 @@ pub(crate) async fn check(
     let (copy, is_large) = (content.clone(), content.len() > LARGE_BYTES);
     if rules_key == *key {
         let read = off_thread(is_large, move || ValidationRules::read(&copy).map(drop)).await;
+        let read = read.unwrap_or_else(|error| Err(error.into()));
         return read.map_err(|reason| invalid(format!("invalid validation rules: {reason}")));
     }
     let (Some(rules), _) = node.store().config(&rules_key) else { return Ok(()) };
@@ -253,6 +255,7 @@ pub(crate) async fn check(
     };
     let config_key = key.clone();
     let checked = off_thread(is_large, move || rules.check(&config_key, kind, &copy)).await;
+    let checked = checked.unwrap_or_else(|error| Err(error.into()));
     checked.map_err(|reason| invalid(format!("validation failed for {}: {reason}", key.data_id())))
 }
 

@@ -144,7 +144,8 @@ mod tests {
     fn missing_directory_is_created() {
         let temp_dir = tempfile::tempdir().unwrap();
         let data = temp_dir.path().join("a/b");
-        assert_eq!((check(&data), check(&data)), (Ok(()), Ok(())));
+        check(&data).unwrap();
+        check(&data).unwrap();
         assert!(data.is_dir());
     }
 
@@ -159,14 +160,14 @@ mod tests {
              another data directory",
             data.display(),
         );
-        assert_eq!(check(&data), Err(expected));
+        assert_eq!(check(&data).unwrap_err().to_string(), expected);
         // The tests may run as root, so the permission error is simulated.
         let owner = fs::metadata(temp_dir.path()).unwrap().uid();
         let denied = io::Error::from(io::ErrorKind::PermissionDenied);
         assert_eq!(
-            write_error(temp_dir.path(), 7, &denied, "ask"),
+            write_error(temp_dir.path(), 7, denied, "run chown").to_string(),
             format!(
-                "user 7 cannot write to {}, which is owned by user {owner}; ask, or choose \
+                "user 7 cannot write to {}, which is owned by user {owner}; run chown, or choose \
                  another data directory",
                 temp_dir.path().display()
             )

@@ -49,7 +49,8 @@ pub(super) fn read(path: &Path) -> FileSettings {
         Ok(bytes) => bytes,
         Err(error) => return failed(format!("--config: cannot read {shown}: {error}")),
     };
-    text(path, bytes).map_or_else(failed, |text| parse(&text, &shown.to_string()))
+    text(path, bytes)
+        .map_or_else(|error| failed(error.to_string()), |text| parse(&text, &shown.to_string()))
 }
 
 /// Reports every invalid line, and parses the remaining lines.

@@ -3,6 +3,8 @@
 mod certificates;
 mod setting_names;
 
+use std::path::Path;
+
 use super::schema::SETTINGS;
 use super::*;
 

@@ -2,11 +2,13 @@
 //!
 //! - [`http`], [`grpc`], [`dns`]: one module for each protocol.
 //! - [`state`]: the state that all handlers share.
+//! - [`native_types`]: the JSON bodies that the server shares with the CLI.
 //! - [`params`], [`rate_limit`]: parameter checks and rate limits.
 
 pub(crate) mod dns;
 pub(crate) mod grpc;
 pub(crate) mod http;
+pub(crate) mod native_types;
 pub(crate) mod params;
 mod rate_limit;
 pub(crate) mod state;

@@ -39,14 +39,14 @@ const MINUTE: Duration = Duration::from_mins(1);
 const CHECKPOINT_MINUTES: u32 = 10;
 
 /// The matching audit records, oldest first.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub(crate) struct AuditPage {
-    records: Vec<AuditRecord>,
+    pub(crate) records: Vec<AuditRecord>,
     /// Whether older records were omitted.
-    is_cut: bool,
+    pub(crate) is_cut: bool,
     /// Number of nodes that did not respond.
-    silent_nodes: usize,
+    pub(crate) silent_nodes: usize,
 }
 
 /// Returns the matching records in this node's files, and whether there are more.
@@ -168,15 +168,15 @@ pub(crate) fn check_local(node: &Node, audit: &AuditLog) -> Result<NodeAuditChec
 }
 
 /// The verification result for the whole cluster.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub(crate) struct ClusterAuditCheck {
-    is_whole: bool,
+    pub(crate) is_whole: bool,
     /// The result for the replicated log.
-    changes: ChainCheck,
+    pub(crate) changes: ChainCheck,
     /// The result for each node's files.
-    nodes: Vec<NodeAuditCheck>,
-    silent_nodes: usize,
+    pub(crate) nodes: Vec<NodeAuditCheck>,
+    pub(crate) silent_nodes: usize,
 }
 
 /// Verifies the replicated log and the files of all nodes.

@@ -28,55 +28,55 @@ use crate::platform::clock;
 const MAX_ENTRIES: usize = 1000;
 
 /// The users and roles to import.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(crate) struct AccessImport {
     #[serde(default)]
-    users: Vec<NewUser>,
+    pub(crate) users: Vec<NewUser>,
     #[serde(default)]
-    roles: Vec<NewRole>,
+    pub(crate) roles: Vec<NewRole>,
     /// Whether to overwrite existing entries that differ.
     #[serde(default)]
-    replace: bool,
+    pub(crate) replace: bool,
     /// Whether to report the result without writing.
     #[serde(default)]
-    dry_run: bool,
+    pub(crate) dry_run: bool,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct NewUser {
-    name: String,
+pub(crate) struct NewUser {
+    pub(crate) name: String,
     /// The bcrypt password hash. Without one, the user is created disabled.
-    hash: Option<String>,
+    pub(crate) hash: Option<String>,
     #[serde(default)]
-    roles: BTreeSet<String>,
+    pub(crate) roles: BTreeSet<String>,
     #[serde(default)]
-    is_admin: bool,
+    pub(crate) is_admin: bool,
     #[serde(default)]
-    is_disabled: bool,
+    pub(crate) is_disabled: bool,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct NewRole {
-    name: String,
+pub(crate) struct NewRole {
+    pub(crate) name: String,
     #[serde(default)]
-    permissions: BTreeSet<Permission>,
+    pub(crate) permissions: BTreeSet<Permission>,
 }
 
 /// The result of an import, with one line per entry.
-#[derive(Debug, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub(crate) struct ImportReport {
     /// Entries that were created.
-    taken: Vec<String>,
+    pub(crate) taken: Vec<String>,
     /// Entries that exist with other values. They were overwritten if `replace` was set.
-    changed: Vec<String>,
+    pub(crate) changed: Vec<String>,
     /// Created users that cannot log in until an administrator enables them.
-    disabled: Vec<String>,
+    pub(crate) disabled: Vec<String>,
     /// Entries that are invalid or unsupported.
-    not_understood: Vec<String>,
+    pub(crate) not_understood: Vec<String>,
 }
 
 /// Imports users and roles in one atomic write.

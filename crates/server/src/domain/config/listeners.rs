@@ -259,8 +259,8 @@ pub(crate) struct AwaitedListeners {
 }
 
 /// The delivery report of a change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub(crate) struct DeliveryReport {
     /// Number of listeners before the change, on all nodes that responded.
     pub(crate) total: usize,

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::body::Body;
 use hyper::http::request::Parts;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -18,13 +17,17 @@ use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, error_page, json as answer_json,
 };
 use crate::api::http::{body, client_address};
+use crate::api::native_types::access::{
+    AccessChange, AccessChangeResult, AccessList, DenialList, IssuerSummary, PermissionSummary,
+    RoleSummary, TokenSummary, UserSummary,
+};
 use crate::api::state::App;
 use crate::audit::Actor;
 use crate::auth::policy::{is_unmatchable_lock, is_valid_resource};
 use crate::auth::records::{AuthMode, Issuer, Permission, Role};
 use crate::auth::{AuthState, AuthUnavailable, DenialSummary, RECENT_MS};
 use crate::codec::date::iso8601;
-use crate::domain::access::import::{self, AccessImport};
+use crate::domain::access::import;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
 use crate::domain::access::{issuers, mode, users, warnings};
 use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failures};
@@ -50,84 +53,6 @@ const WITH_USES: &str = "uses=true";
 const NO_SECRET: &str = "cannot enforce access control without a cluster secret, because nodes would reject each \
      other's tokens; set cluster_secret_file on every node first";
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase", rename_all_fields = "camelCase")]
-enum AccessChange {
-    Mode {
-        mode: AuthMode,
-        /// Enforce even if some clients would be denied.
-        #[serde(default)]
-        anyway: bool,
-    },
-    AddUser {
-        name: String,
-        /// If `None`, an API token is generated and serves as the password.
-        password: Option<String>,
-        #[serde(default)]
-        is_admin: bool,
-    },
-    RemoveUser {
-        name: String,
-    },
-    SetPassword {
-        name: String,
-        password: Option<String>,
-        #[serde(default)]
-        overlap_seconds: u64,
-    },
-    SetDisabled {
-        name: String,
-        is_disabled: bool,
-    },
-    Bind {
-        role: String,
-        name: String,
-    },
-    Unbind {
-        role: String,
-        name: Option<String>,
-    },
-    Grant {
-        role: String,
-        resource: String,
-        action: String,
-    },
-    Revoke {
-        role: String,
-        resource: String,
-        action: String,
-    },
-    AddToken {
-        name: String,
-        roles: Option<BTreeSet<String>>,
-        seconds: u64,
-    },
-    RevokeToken {
-        id: String,
-    },
-    RotateKeys,
-    AddIssuer {
-        name: String,
-        url: String,
-        #[serde(default)]
-        audience: String,
-        /// Pairs of claim name and pattern.
-        claims: Vec<(String, String)>,
-        roles: BTreeSet<String>,
-        #[serde(default)]
-        is_for_login: bool,
-        #[serde(default)]
-        scopes: BTreeSet<String>,
-        /// Pairs of parameter name and value.
-        #[serde(default)]
-        auth_params: Vec<(String, String)>,
-    },
-    RemoveIssuer {
-        name: String,
-    },
-    Import(AccessImport),
-}
-
 /// Handles an access control request.
 pub(crate) async fn handle<B>(
     app: App,
@@ -148,10 +73,10 @@ where
         Err(rejection) => return *rejection,
     };
     let result = match route {
-        AccessRoute::List => Ok(list(&app, parts.uri.query() == Some(WITH_USES)).await),
+        AccessRoute::List => Ok(json!(list(&app, parts.uri.query() == Some(WITH_USES)).await)),
         AccessRoute::Denials => {
             let (denials, unreachable) = denials(&app).await;
-            Ok(json!({"refusals": denials, "silentNodes": unreachable}))
+            Ok(json!(DenialList { refusals: denials, silent_nodes: unreachable }))
         }
         AccessRoute::Change => match serde_json::from_slice(&buffered.bytes) {
             Ok(request) => {
@@ -183,7 +108,7 @@ async fn last_used(app: &App) -> BTreeMap<String, u64> {
     latest
 }
 
-async fn list(app: &App, with_uses: bool) -> Value {
+async fn list(app: &App, with_uses: bool) -> AccessList {
     let last_used = if with_uses { last_used(app).await } else { BTreeMap::new() };
     let users::AccessRecords { mode, users, roles, tokens } = users::list(&app.node);
     let passwords = tokens.iter().filter(|(_, token)| token.is_password);
@@ -194,37 +119,43 @@ async fn list(app: &App, with_uses: bool) -> Value {
         .map(|(name, user)| {
             let has_password = user.credentials.iter().any(|it| it.is_valid_at(now))
                 || passwords.contains(&**name);
-            json!({"name": name, "isAdmin": user.is_admin, "isDisabled": user.is_disabled,
-                "roles": user.roles, "hasPassword": has_password})
-        })
-        .collect();
-    let permission = |it: &Permission| {
-        json!({"resource": it.resource, "action": it.action,
-            "isUnderstood": is_valid_resource(&it.resource)})
-    };
-    let roles: Vec<_> = roles
-        .iter()
-        .map(|(name, role)| {
-            let permissions: Vec<_> = role.permissions.iter().map(permission).collect();
-            json!({"name": name, "permissions": permissions})
-        })
-        .collect();
-    let tokens: Vec<_> = tokens
-        .iter()
-        .map(|(id, token)| {
-            let mut row = json!({"id": id, "name": token.user, "roles": token.roles,
-                "isPassword": token.is_password, "until": app.auth.token_expiry(id)});
-            if with_uses && let Some(row) = row.as_object_mut() {
-                row.insert("used".to_owned(), json!(last_used.get(id)));
+            UserSummary {
+                name: name.clone(),
+                is_admin: user.is_admin,
+                is_disabled: user.is_disabled,
+                roles: user.roles.clone(),
+                has_password,
             }
-            row
         })
         .collect();
-    let issuers: Vec<_> = issuers::list(&app.node)
-        .iter()
-        .map(|(name, Issuer { url, audience, claims, roles, is_for_login, scopes, auth_params })| {
-            json!({"name": name, "url": url, "audience": audience, "claims": claims, "roles": roles,
-                "isForLogin": is_for_login, "scopes": scopes, "authParams": auth_params})
+    let permission = |it: &Permission| PermissionSummary {
+        resource: it.resource.clone(),
+        action: it.action.clone(),
+        is_understood: is_valid_resource(&it.resource),
+    };
+    let roles = roles
+        .into_iter()
+        .map(|(name, role)| RoleSummary {
+            name,
+            permissions: role.permissions.iter().map(permission).collect(),
+        })
+        .collect();
+    let tokens = tokens
+        .into_iter()
+        .map(|(id, token)| TokenSummary {
+            name: token.user,
+            roles: token.roles,
+            is_password: token.is_password,
+            until: app.auth.token_expiry(&id),
+            used: with_uses.then(|| last_used.get(&id).copied()),
+            id,
+        })
+        .collect();
+    let issuers = issuers::list(&app.node)
+        .into_iter()
+        .map(|(name, issuer)| {
+            let Issuer { url, audience, claims, roles, is_for_login, scopes, auth_params } = issuer;
+            IssuerSummary { name, url, audience, claims, roles, is_for_login, scopes, auth_params }
         })
         .collect();
     let description = match app.auth.auth_state() {
@@ -233,8 +164,7 @@ async fn list(app: &App, with_uses: bool) -> Value {
         AuthState::Observing => "denials are recorded but not enforced",
         AuthState::Enforcing => "access control is enforced",
     };
-    json!({"mode": mode, "here": description, "users": users, "roles": roles, "tokens": tokens,
-        "issuers": issuers})
+    AccessList { mode, here: description.to_owned(), users, roles, tokens, issuers }
 }
 
 /// Returns the actual and observed denials of all reachable nodes, newest first, and the number of
@@ -335,13 +265,7 @@ async fn change(
             return Ok(json!(import::import(transaction, &request).await?));
         }
     }
-    let mut result = json!({"done": is_done, "secret": secret});
-    if !warnings.is_empty()
-        && let Some(result) = result.as_object_mut()
-    {
-        result.insert("warnings".to_owned(), json!(warnings));
-    }
-    Ok(result)
+    Ok(json!(AccessChangeResult { done: Some(is_done), secret, warnings }))
 }
 
 /// Collects pairs into a map, or fails with `message` if a name occurs twice.

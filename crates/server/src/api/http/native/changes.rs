@@ -22,6 +22,7 @@ use crate::api::http::response::{
     PLAIN_JSON, Response, json as answer_json, respond, set_revision,
 };
 use crate::api::http::{body, client_address};
+use crate::api::native_types::config::ChangesResult;
 use crate::api::params;
 use crate::api::state::App;
 use crate::auth::{Caller, Denied};
@@ -199,10 +200,7 @@ async fn apply(
 }
 
 fn done(revision: Revision, count: usize, delivery: Option<DeliveryReport>) -> Response {
-    let mut body = json!({"revision": revision, "changes": count});
-    if let (Some(body), Some(delivery)) = (body.as_object_mut(), delivery) {
-        body.insert("listeners".to_owned(), json!(delivery));
-    }
+    let body = ChangesResult { revision: Some(revision.0), changes: count, listeners: delivery };
     answer_json(StatusCode::OK, &PLAIN_JSON, &body)
 }
 

@@ -16,8 +16,6 @@ use hyper::http::request::Parts;
 use quorate_raft::admin::hash_check::{HashComparison, MemberHash};
 use quorate_raft::membership::{MembershipChange, MembershipError, RELEASE};
 use quorate_raft::node::status::{MemberStatus, Status};
-use quorate_raft::types::NodeId;
-use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 
@@ -28,6 +26,10 @@ use crate::api::http::nacos::raft_ops::{self, CHANGE_TIMEOUT};
 use crate::api::http::request_context::Client;
 use crate::api::http::response::{PLAIN_JSON, Response, error_page, json};
 use crate::api::http::{body, client_address, credentials};
+use crate::api::native_types::cluster::{
+    ChangeBody, CheckedMember, ClusterCheck, ClusterStatus, HexId, Join, MemberBody, MembersChange,
+    Snapshot,
+};
 use crate::api::state::App;
 use crate::auth::request_signing;
 
@@ -150,49 +152,6 @@ fn is_local_or_has_secret(app: &App, headers: &HeaderMap, peer: IpAddr) -> bool 
     app.cluster_secrets.iter().any(|secret| given.as_bytes().ct_eq(secret.as_bytes()).into())
 }
 
-/// A node ID in JSON, written as 16 hexadecimal digits because JSON numbers cannot safely hold 64
-/// bits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct HexId(NodeId);
-
-impl<'de> Deserialize<'de> for HexId {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        let id = u64::from_str_radix(&text, 16);
-        id.map(Self).map_err(|_| {
-            serde::de::Error::custom(format!(
-                "invalid node ID {text:?}: expected up to 16 hexadecimal digits"
-            ))
-        })
-    }
-}
-
-impl Serialize for HexId {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&format_args!("{:016x}", self.0))
-    }
-}
-
-/// The request body of a membership change.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-enum MembersChange {
-    #[serde(rename_all = "camelCase")]
-    Add {
-        address: String,
-        #[serde(default)]
-        stays_learner: bool,
-    },
-    Remove(Vec<HexId>),
-    Replace {
-        old: HexId,
-        new: HexId,
-    },
-    Transfer {
-        to: Option<HexId>,
-    },
-}
-
 impl From<MembersChange> for MembershipChange {
     fn from(change: MembersChange) -> Self {
         match change {
@@ -204,26 +163,6 @@ impl From<MembersChange> for MembershipChange {
             MembersChange::Transfer { to } => Self::Transfer { to: to.map(|id| id.0) },
         }
     }
-}
-
-/// A request for this node to join another cluster.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Join {
-    /// Peer address of a member of that cluster.
-    address: String,
-    /// Whether this node may set its existing data aside.
-    #[serde(default)]
-    give_up_data: bool,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ChangeBody {
-    done: String,
-    /// The cluster that this node is joining.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cluster_id: Option<HexId>,
 }
 
 /// Renders the result of `join` or `keep`, which affect only this node.
@@ -252,55 +191,6 @@ async fn change_membership(app: &App, change: MembersChange) -> Response {
     }
 }
 
-#[derive(Serialize)]
-struct Snapshot {
-    index: u64,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ClusterStatus {
-    cluster_id: Option<HexId>,
-    node_id: HexId,
-    role: &'static str,
-    term: u64,
-    leader: Option<HexId>,
-    leader_http: Option<String>,
-    is_ready: bool,
-    feature_level: u32,
-    last_index: Option<u64>,
-    commit_index: Option<u64>,
-    applied_index: Option<u64>,
-    snapshot_index: Option<u64>,
-    purged_index: Option<u64>,
-    revision: u64,
-    configs: usize,
-    members: Vec<MemberBody>,
-    /// Peer address of this node.
-    peer: String,
-    release: &'static str,
-    waits_for: Vec<String>,
-    problems: Vec<String>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct MemberBody {
-    id: HexId,
-    peer: String,
-    http: String,
-    grpc: String,
-    role: &'static str,
-    is_voter: bool,
-    is_reachable: bool,
-    /// Measured by the node that responds.
-    round_trip_ms: Option<f64>,
-    matching_index: Option<u64>,
-    waits: Option<String>,
-    release: Option<String>,
-    feature_level: Option<u32>,
-}
-
 impl ClusterStatus {
     /// Removes the alarms and wait reasons, which only operators may see.
     fn redacted(mut self) -> Self {
@@ -322,7 +212,8 @@ fn describe(status: &Status) -> ClusterStatus {
             (true, _) => "leader",
             (false, true) => "follower",
             (false, false) => "learner",
-        },
+        }
+        .to_owned(),
         is_voter: it.is_voter,
         is_reachable: it.is_reachable,
         round_trip_ms: it.round_trip.map(|time| (time.as_secs_f64() * 1e6).round() / 1e3),
@@ -334,7 +225,7 @@ fn describe(status: &Status) -> ClusterStatus {
     ClusterStatus {
         cluster_id: status.cluster_id.map(HexId),
         node_id: HexId(status.id),
-        role: role(status.role),
+        role: role(status.role).to_owned(),
         term: status.term,
         leader: status.leader.map(HexId),
         leader_http: leader.map(|it| it.member.http.clone()),
@@ -349,27 +240,10 @@ fn describe(status: &Status) -> ClusterStatus {
         configs: status.fingerprint.configs,
         members: status.members.iter().map(member).collect(),
         peer: status.local_member.peer.clone(),
-        release: RELEASE,
+        release: RELEASE.to_owned(),
         waits_for: status.awaited_peers.clone(),
         problems: status.alarms.iter().map(ToString::to_string).collect(),
     }
-}
-
-#[derive(Serialize)]
-struct ClusterCheck {
-    revision: u64,
-    healthy: bool,
-    problems: Vec<String>,
-    members: Vec<CheckedMember>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct CheckedMember {
-    id: HexId,
-    peer: String,
-    state_hash: Option<String>,
-    problem: Option<String>,
 }
 
 async fn check(app: &App, path: &str) -> Response {

@@ -278,13 +278,3 @@ fn encode_cursor(key: &GroupKey) -> String {
 fn decode_cursor(cursor: &str) -> Option<GroupKey> {
     GroupKey::from_record(&cursor.replace(SEPARATOR, "\u{2}")).ok()
 }
-
-/// Returns a JSON object with the key's fields followed by `more`.
-fn row(key: &GroupKey, more: Value) -> Value {
-    let mut row =
-        json!({"namespace": key.namespace(), "group": key.group(), "dataId": key.data_id()});
-    if let (Some(row), Value::Object(more)) = (row.as_object_mut(), more) {
-        row.extend(more);
-    }
-    row
-}

@@ -3,23 +3,15 @@
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use quorate_raft::admin::backup::{Backup, BackupError, MAX_CHUNK_BYTES};
-use serde::Serialize;
 
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, error_page, json, malformed, missing, respond,
 };
+use crate::api::native_types::cluster::BackupInfo;
 use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
 
 static BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct BackupInfo {
-    name: String,
-    size_bytes: u64,
-    index: u64,
-}
 
 fn failed(error: &BackupError, path: &str) -> Response {
     let status = match error {

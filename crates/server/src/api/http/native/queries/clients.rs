@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::ViewParameters;
 use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::config::{ConfigClient, ConfigClients};
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::config::listener_clients::{self, ListeningClient};
@@ -19,26 +20,18 @@ pub(super) async fn handle(
     let key = caller.authorize(parameters.key()?)?;
     let max = parameters.number("limit", CLIENT_LIMITS.0, CLIENT_LIMITS.1)?;
     let (all, unreachable_nodes) = listener_clients::list_all(&app.node, &key, max).await;
-    let rows: Vec<Value> = all.clients.iter().map(|(node, it)| row(node, it)).collect();
-    Ok(json!({
-        "total": all.total,
-        "current": all.current,
-        "silentNodes": unreachable_nodes,
-        "isCut": rows.len() < all.total,
-        "clients": rows,
+    let clients: Vec<_> = all.clients.into_iter().map(|(node, it)| row(node, it)).collect();
+    Ok(json!(ConfigClients {
+        total: all.total,
+        current: all.current,
+        silent_nodes: unreachable_nodes,
+        is_cut: clients.len() < all.total,
+        clients,
     }))
 }
 
-fn row(node: &str, listener: &ListeningClient) -> Value {
+fn row(node: String, listener: ListeningClient) -> ConfigClient {
     let ListeningClient { address, app, tag, polls, md5, is_current } = listener;
-    let protocol = if *polls { "http" } else { "grpc" };
-    json!({
-        "address": address,
-        "app": app,
-        "tag": tag,
-        "protocol": protocol,
-        "node": node,
-        "md5": md5,
-        "isCurrent": is_current,
-    })
+    let protocol = if polls { "http" } else { "grpc" }.to_owned();
+    ConfigClient { address, app, tag, protocol, node, md5, is_current }
 }

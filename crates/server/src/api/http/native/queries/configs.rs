@@ -2,8 +2,9 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{SEPARATOR, ViewParameters, decode_cursor, encode_cursor, invalid_cursor, row, scan};
+use super::{SEPARATOR, ViewParameters, decode_cursor, encode_cursor, invalid_cursor, scan};
 use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::config::{ConfigList, ConfigSummary};
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::config::list::{
@@ -24,10 +25,9 @@ pub(super) async fn handle(
         list::list_page(&app.node, &caller, &query, cancellation)
     })
     .await?;
-    let rows: Vec<Json> = page.rows.iter().map(render).collect();
-    Ok(
-        json!({"total": page.total, "configs": rows, "next": page.next.as_ref().map(encode_list_cursor)}),
-    )
+    let configs = page.rows.iter().map(render).collect();
+    let next = page.next.as_ref().map(encode_list_cursor);
+    Ok(json!(ConfigList { total: page.total, configs, next }))
 }
 
 fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, EarlyResponse> {
@@ -92,27 +92,25 @@ fn decode_list_cursor(text: &str, sort: Sort) -> Option<CatalogCursor> {
     Some(CatalogCursor { value, key: decode_cursor(key)? })
 }
 
-fn render(entry: &CatalogRow) -> Json {
+fn render(entry: &CatalogRow) -> ConfigSummary {
     let CatalogRow { key, entry: config_entry, has_gray, may_write } = entry;
     let detail = config_entry.detail();
-    row(
-        key,
-        json!({
-            "type": config_entry.content_type().as_str(),
-            "md5": config_entry.md5().to_string(),
-            "bytes": config_entry.content_bytes(),
-            "revision": config_entry.modify_revision().0,
-            "number": config_id(key).to_string(),
-            "time": config_entry.modified().0,
-            "user": detail.source.user,
-            "address": detail.source.ip,
-            "app": detail.app,
-            "tags": detail.tags,
-            "description": detail.description,
-            "hasGray": has_gray,
-            "mayWrite": may_write,
-        }),
-    )
+    ConfigSummary {
+        name: key.into(),
+        r#type: config_entry.content_type().as_str().to_owned(),
+        md5: config_entry.md5().to_string(),
+        bytes: config_entry.content_bytes(),
+        revision: config_entry.modify_revision().0,
+        number: config_id(key).to_string(),
+        time: config_entry.modified().0,
+        user: detail.source.user,
+        address: detail.source.ip,
+        app: detail.app,
+        tags: detail.tags,
+        description: detail.description,
+        has_gray: *has_gray,
+        may_write: *may_write,
+    }
 }
 
 #[cfg(test)]

@@ -11,13 +11,13 @@ use quorate_core::long_poll::PollRejected;
 use quorate_core::model::gray::ClientLabels;
 use quorate_core::naming::registry::node_records::SetId;
 use quorate_core::time::Revision;
-use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{SEPARATOR, ViewParameters, error_response, invalid_cursor, row};
+use super::{SEPARATOR, ViewParameters, error_response, invalid_cursor};
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, json as answer_json, set_revision,
 };
+use crate::api::native_types::config::{ConfigEvent, EventList};
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::events::{EventBatch, EventCursor, POLL_INTERVAL, StaleList};
@@ -124,13 +124,12 @@ fn decode_cursor(text: &str) -> Option<EventCursor> {
     })
 }
 
-fn render(events: &EventBatch) -> Value {
+fn render(events: &EventBatch) -> EventList {
     let EventBatch { cursor, configs, services, stale: again } = events;
-    let config =
-        |(key, revision): (&GroupKey, &Revision)| row(key, json!({"revision": revision.0}));
-    let service = services
-        .iter()
-        .map(|key| json!({"namespace": key.namespace(), "group": key.group(), "name": key.name()}));
+    let config = |(key, revision): (&GroupKey, &Revision)| ConfigEvent {
+        name: key.into(),
+        revision: revision.0,
+    };
     let list = |list: &StaleList| match list {
         StaleList::Configs => "configs",
         StaleList::Services => "services",
@@ -138,12 +137,12 @@ fn render(events: &EventBatch) -> Value {
         StaleList::Members => "members",
         StaleList::Access => "access",
     };
-    json!({
-        "next": encode_cursor(cursor),
-        "configs": configs.iter().map(config).collect::<Vec<_>>(),
-        "services": service.collect::<Vec<_>>(),
-        "again": again.iter().map(list).collect::<Vec<_>>(),
-    })
+    EventList {
+        next: encode_cursor(cursor),
+        configs: configs.iter().map(config).collect(),
+        services: services.iter().map(Into::into).collect(),
+        again: again.iter().map(list).map(str::to_owned).collect(),
+    }
 }
 
 #[cfg(test)]

@@ -4,8 +4,9 @@ use quorate_core::command::Cause;
 use quorate_core::model::history::{HistoryPayload, Operation};
 use serde_json::{Value, json};
 
-use super::{ViewParameters, bad_request, invalid_cursor, row, scan};
+use super::{ViewParameters, bad_request, invalid_cursor, scan};
 use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow};
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::config::history::{self, HistoryFilter, LoadedEntry};
@@ -38,22 +39,21 @@ pub(super) async fn handle(
         history::scan_page(&app.node, &caller, &filter, cancellation)
     })
     .await?;
-    let rows: Vec<Value> = records.iter().map(to_row).collect();
-    let mut page = json!({"records": rows, "next": next.map(|id| id.to_string())});
     // The total lets a client detect entries that have expired or that the caller cannot read.
     let total = records.iter().filter_map(|(_, entry)| Some(entry.as_ref()?.parts)).max();
-    if let (Some(page), Some(_), Some(total @ 1..)) = (page.as_object_mut(), revision, total) {
-        page.insert("revisionChanges".to_owned(), total.into());
-    }
-    Ok(page)
+    Ok(json!(HistoryList {
+        records: records.iter().map(to_row).collect(),
+        next: next.map(|id| id.to_string()),
+        revision_changes: total.filter(|total| revision.is_some() && *total > 0).map(u64::from),
+    }))
 }
 
 /// Formats an entry as a row. Fields that cannot be read from a corrupt record are null.
-fn to_row((entry, full_record): &LoadedEntry) -> Value {
+fn to_row((entry, full_record): &LoadedEntry) -> HistoryRow {
     let operation = match entry.operation {
-        Operation::Insert => "create",
-        Operation::Update => "update",
-        Operation::Delete => "remove",
+        Operation::Insert => HistoryOperation::Create,
+        Operation::Update => HistoryOperation::Update,
+        Operation::Delete => HistoryOperation::Remove,
     };
     let payload = full_record.as_ref().map(|full_record| &full_record.payload);
     let (kind, bytes) = match payload {
@@ -70,21 +70,20 @@ fn to_row((entry, full_record): &LoadedEntry) -> Value {
         Some(Cause::Rollback { history_id: rollback_of }) => (Some("rollback"), Some(rollback_of)),
         None => (None, None),
     };
-    row(
-        &entry.key,
-        json!({
-            "id": entry.id,
-            "operation": operation,
-            "grayName": entry.gray_name,
-            "md5": payload.map(|payload| payload.md5().to_string()),
-            "type": kind,
-            "bytes": bytes,
-            "revision": entry.revision.0,
-            "time": entry.time.0,
-            "user": full_record.as_ref().map(|full_record| &full_record.source.user),
-            "address": full_record.as_ref().map(|full_record| &full_record.source.ip),
-            "cause": cause,
-            "rollbackOf": rollback_of,
-        }),
-    )
+    let source = full_record.as_ref().map(|full_record| &full_record.source);
+    HistoryRow {
+        name: (&entry.key).into(),
+        id: entry.id,
+        operation,
+        gray_name: entry.gray_name.as_deref().map(str::to_owned),
+        md5: payload.map(|payload| payload.md5().to_string()),
+        r#type: kind.map(str::to_owned),
+        bytes,
+        revision: entry.revision.0,
+        time: entry.time.0,
+        user: source.map(|source| source.user.clone()),
+        address: source.map(|source| source.ip.clone()),
+        cause: cause.map(str::to_owned),
+        rollback_of,
+    }
 }

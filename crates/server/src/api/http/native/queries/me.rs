@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 use super::{Client, ViewParameters, scan};
 use crate::api::http::client_address;
 use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::access::CallerInfo;
 use crate::api::state::App;
 use crate::auth::{Action, Area, AuthState, Caller, Resource};
 use crate::domain::namespace;
@@ -51,13 +52,13 @@ pub(super) fn handle(
     };
     let namespaces: Map<String, Value> =
         namespace::names(&app.node, principal).into_iter().map(namespace_entry).collect();
-    Ok(json!({
-        "user": principal.user().unwrap_or_default(),
-        "isAdmin": principal.is_admin() || !principal.is_enforced() && is_here,
-        "mode": mode,
-        "areas": areas,
-        "namespaces": namespaces,
-        "key": key_permissions(principal, parameters)?,
+    Ok(json!(CallerInfo {
+        user: principal.user().unwrap_or_default().to_owned(),
+        is_admin: principal.is_admin() || !principal.is_enforced() && is_here,
+        mode: mode.to_owned(),
+        areas,
+        namespaces,
+        key: key_permissions(principal, parameters)?,
     }))
 }
 

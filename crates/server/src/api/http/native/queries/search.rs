@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::{ViewParameters, bad_request, encode_cursor, row, scan};
+use super::{ViewParameters, bad_request, encode_cursor, scan};
 use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::config::{MatchList, SearchMatch};
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::config::content_search::{self, LineMatch, LineQuery, MatchedLine, Needle};
@@ -30,23 +31,21 @@ pub(super) async fn handle(
         content_search::find(&app.node, &caller, &query, cancellation)
     })
     .await?;
-    let rows: Vec<Value> = found.matches.iter().map(render).collect();
-    Ok(json!({"matches": rows, "next": found.next.as_ref().map(encode_cursor)}))
+    let matches = found.matches.into_iter().map(render).collect();
+    Ok(json!(MatchList { matches, next: found.next.as_ref().map(encode_cursor) }))
 }
 
-fn render(line_match: &LineMatch) -> Value {
+fn render(line_match: LineMatch) -> SearchMatch {
     let LineMatch { key, content_type, line } = line_match;
     let MatchedLine { number, column, before, found, after, is_truncated } = line;
-    row(
-        key,
-        json!({
-            "type": content_type.as_str(),
-            "line": number,
-            "column": column,
-            "before": before,
-            "match": found,
-            "after": after,
-            "isCut": is_truncated,
-        }),
-    )
+    SearchMatch {
+        name: (&key).into(),
+        r#type: content_type.as_str().to_owned(),
+        line: number,
+        column,
+        before,
+        r#match: found,
+        after,
+        is_cut: is_truncated,
+    }
 }

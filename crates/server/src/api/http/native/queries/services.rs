@@ -12,6 +12,9 @@ use tokio::time::Instant;
 use super::configs::ROW_LIMITS;
 use super::{ViewParameters, bad_request, error_response, failed, scan};
 use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::service::{
+    InstanceList, InstanceRow, InstancesUpdated, ServiceList, ServiceRow,
+};
 use crate::api::params::naming as check;
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read};
@@ -19,7 +22,6 @@ use crate::domain::ListSlice;
 use crate::domain::naming::NamingError;
 use crate::domain::naming::batch_update::{self, InstanceUpdate};
 use crate::domain::naming::search::{self, ServiceFilter, ServiceSummary};
-use crate::domain::naming::service_info::MetadataJson;
 use crate::domain::naming::subscribe::{self, Subscriber};
 
 /// Timeout for other nodes to report their subscribers.
@@ -55,7 +57,7 @@ pub(super) async fn handle(
     let found =
         scan(app, move |app, cancellation| search::find(&app.node, &caller, &filter, cancellation))
             .await?;
-    Ok(render_slice("services", found, |row| {
+    let ListSlice { total, items, next } = found.map(|row| {
         let ServiceSummary {
             key,
             clusters,
@@ -66,19 +68,18 @@ pub(super) async fn handle(
             is_protected,
             may_write,
         } = row;
-        json!({
-            "namespace": key.namespace(),
-            "group": key.group(),
-            "name": key.name(),
-            "clusters": clusters,
-            "instances": instances,
-            "healthy": healthy,
-            "enabled": enabled,
-            "isEphemeral": is_ephemeral,
-            "isProtected": is_protected,
-            "mayWrite": may_write,
-        })
-    }))
+        ServiceRow {
+            name: (&key).into(),
+            clusters,
+            instances,
+            healthy,
+            enabled,
+            is_ephemeral,
+            is_protected,
+            may_write,
+        }
+    });
+    Ok(json!(ServiceList { total, services: items, next: next.map(|next| next.to_string()) }))
 }
 
 /// Returns the key of the requested service, authorized for reading.
@@ -106,18 +107,17 @@ pub(super) fn instances(
             format!("service {name:?} not found in namespace {namespace:?}, group {group:?}");
         error_response(StatusCode::NOT_FOUND, &text)
     })?;
-    Ok(render_slice("instances", found, |it: Instance| {
-        json!({
-            "ip": it.ip,
-            "port": it.port,
-            "cluster": it.cluster(),
-            "weight": it.weight,
-            "isHealthy": it.healthy,
-            "isEnabled": it.enabled,
-            "isEphemeral": is_ephemeral,
-            "metadata": MetadataJson(&it.metadata),
-        })
-    }))
+    let ListSlice { total, items, next } = found.map(|it: Instance| InstanceRow {
+        ip: it.ip.to_string(),
+        port: it.port,
+        cluster: it.cluster().to_owned(),
+        weight: it.weight,
+        is_healthy: it.healthy,
+        is_enabled: it.enabled,
+        is_ephemeral,
+        metadata: it.metadata.iter().map(|(key, value)| (key.to_owned(), value.into())).collect(),
+    });
+    Ok(json!(InstanceList { total, instances: items, next: next.map(|next| next.to_string()) }))
 }
 
 #[derive(Deserialize)]
@@ -184,7 +184,7 @@ pub(super) async fn change(
         NamingError::Rejected { status, text, .. } => error_response(status, &text),
         NamingError::Failed(failure) => failed(&failure),
     })?;
-    Ok(json!({"revision": revision.0, "instances": addresses.len()}))
+    Ok(json!(InstancesUpdated { revision: revision.0, instances: addresses.len() }))
 }
 
 pub(super) async fn subscribers(

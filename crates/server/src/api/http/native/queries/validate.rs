@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::bad_request;
 use crate::api::http::body::{BufferedBody, LARGE_BYTES, off_thread};
 use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::config::{SyntaxCheck, SyntaxProblem};
 use crate::domain::config::validation::{SyntaxError, check_syntax};
 
 #[derive(Deserialize)]
@@ -19,16 +20,16 @@ struct DraftForm {
 pub(super) async fn handle(buffered: BufferedBody) -> Result<Value, EarlyResponse> {
     off_thread(buffered.bytes.len() > LARGE_BYTES / 4, move || {
         let draft = serde_json::from_slice(&buffered.bytes);
-        let DraftForm { r#type: kind, content } = draft.map_err(|error| bad_request(&error.to_string()))?;
+        let DraftForm { r#type: kind, content } =
+            draft.map_err(|error| bad_request(&error.to_string()))?;
         let known = ContentType::parse_or_text(&kind);
         if known.as_str() != kind {
             return Err(bad_request(&format!("unknown config type {kind:?}")));
         }
         let found = check_syntax(known, &content);
-        let found = found.map(
-            |SyntaxError { text, line, column }| json!({"line": line, "column": column, "text": text}),
-        );
-        Ok(json!({"mistake": found}))
+        let mistake =
+            found.map(|SyntaxError { text, line, column }| SyntaxProblem { line, column, text });
+        Ok(json!(SyntaxCheck { mistake }))
     })
     .await
 }

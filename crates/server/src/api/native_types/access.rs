@@ -1,0 +1,196 @@
+//! The bodies of `/quorate/v1/access` and `/quorate/v1/me`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::auth::DenialSummary;
+use crate::auth::records::AuthMode;
+use crate::domain::access::import::AccessImport;
+
+/// The body of `POST /quorate/v1/access`.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub(crate) enum AccessChange {
+    Mode {
+        mode: AuthMode,
+        /// Enforce even if some clients would be denied.
+        #[serde(default)]
+        anyway: bool,
+    },
+    AddUser {
+        name: String,
+        /// If `None`, an API token is generated and serves as the password.
+        password: Option<String>,
+        #[serde(default)]
+        is_admin: bool,
+    },
+    RemoveUser {
+        name: String,
+    },
+    SetPassword {
+        name: String,
+        password: Option<String>,
+        #[serde(default)]
+        overlap_seconds: u64,
+    },
+    SetDisabled {
+        name: String,
+        is_disabled: bool,
+    },
+    Bind {
+        role: String,
+        name: String,
+    },
+    Unbind {
+        role: String,
+        name: Option<String>,
+    },
+    Grant {
+        role: String,
+        resource: String,
+        action: String,
+    },
+    Revoke {
+        role: String,
+        resource: String,
+        action: String,
+    },
+    AddToken {
+        name: String,
+        roles: Option<BTreeSet<String>>,
+        seconds: u64,
+    },
+    RevokeToken {
+        id: String,
+    },
+    RotateKeys,
+    AddIssuer {
+        name: String,
+        url: String,
+        #[serde(default)]
+        audience: String,
+        /// Pairs of claim name and pattern.
+        claims: Vec<(String, String)>,
+        roles: BTreeSet<String>,
+        // Older releases reject the remaining fields, so they are sent only when used.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_for_login: bool,
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        scopes: BTreeSet<String>,
+        /// Pairs of parameter name and value.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        auth_params: Vec<(String, String)>,
+    },
+    RemoveIssuer {
+        name: String,
+    },
+    Import(AccessImport),
+}
+
+/// The result of an [`AccessChange`] other than an import.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct AccessChangeResult {
+    /// False if the item to remove did not exist. The oldest releases omit it.
+    pub(crate) done: Option<bool>,
+    /// The API token that the change generated.
+    pub(crate) secret: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
+}
+
+/// The response of `GET /quorate/v1/access`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct AccessList<U = UserSummary, R = RoleSummary, T = TokenSummary, I = IssuerSummary>
+{
+    pub(crate) mode: Option<AuthMode>,
+    /// The effect of the mode on the responding node, in words.
+    pub(crate) here: String,
+    pub(crate) users: Vec<U>,
+    pub(crate) roles: Vec<R>,
+    pub(crate) tokens: Vec<T>,
+    pub(crate) issuers: Vec<I>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct UserSummary {
+    pub(crate) name: String,
+    pub(crate) is_admin: bool,
+    pub(crate) is_disabled: bool,
+    pub(crate) roles: BTreeSet<String>,
+    pub(crate) has_password: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct RoleSummary {
+    pub(crate) name: String,
+    pub(crate) permissions: Vec<PermissionSummary>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct PermissionSummary {
+    pub(crate) resource: String,
+    pub(crate) action: String,
+    /// False if the resource is invalid, so that the permission grants nothing.
+    pub(crate) is_understood: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct TokenSummary {
+    pub(crate) id: String,
+    /// The token's user.
+    pub(crate) name: String,
+    /// `None` grants all of the user's permissions.
+    pub(crate) roles: Option<BTreeSet<String>>,
+    pub(crate) is_password: bool,
+    /// The expiry time, in Unix seconds.
+    pub(crate) until: Option<u64>,
+    /// The last use, in Unix seconds. Omitted unless requested, and null if the token is unused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) used: Option<Option<u64>>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct IssuerSummary {
+    pub(crate) name: String,
+    pub(crate) url: String,
+    pub(crate) audience: String,
+    pub(crate) claims: BTreeMap<String, String>,
+    pub(crate) roles: BTreeSet<String>,
+    pub(crate) is_for_login: bool,
+    pub(crate) scopes: BTreeSet<String>,
+    pub(crate) auth_params: BTreeMap<String, String>,
+}
+
+/// The response of `GET /quorate/v1/access/refusals`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct DenialList {
+    pub(crate) refusals: Vec<DenialSummary>,
+    /// Number of nodes that did not respond.
+    pub(crate) silent_nodes: usize,
+}
+
+/// The response of `GET /quorate/v1/me`. Actions are strings of permission letters, such as `rw`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct CallerInfo {
+    /// Empty for an anonymous caller, and while access control is off.
+    pub(crate) user: String,
+    pub(crate) is_admin: bool,
+    pub(crate) mode: String,
+    /// The permitted actions in each cluster area.
+    pub(crate) areas: Map<String, Value>,
+    /// The actions permitted on at least one resource of each visible namespace.
+    pub(crate) namespaces: Map<String, Value>,
+    /// The permitted actions on the config or service that the request names.
+    pub(crate) key: Option<String>,
+}

@@ -1,0 +1,196 @@
+//! The responses of the native routes for configs, their history and events.
+
+use quorate_core::key::GroupKey;
+use serde::{Deserialize, Serialize};
+
+use super::service::ServiceName;
+use crate::domain::config::listeners::DeliveryReport;
+
+/// The fields that identify a config.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ConfigName {
+    pub(crate) namespace: String,
+    pub(crate) group: String,
+    pub(crate) data_id: String,
+}
+
+impl From<&GroupKey> for ConfigName {
+    fn from(key: &GroupKey) -> Self {
+        Self {
+            namespace: key.namespace().to_owned(),
+            group: key.group().to_owned(),
+            data_id: key.data_id().to_owned(),
+        }
+    }
+}
+
+/// The response of `GET /quorate/v1/configs`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ConfigList<R = ConfigSummary> {
+    pub(crate) total: Option<usize>,
+    pub(crate) configs: Vec<R>,
+    pub(crate) next: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ConfigSummary {
+    #[serde(flatten)]
+    pub(crate) name: ConfigName,
+    pub(crate) r#type: String,
+    pub(crate) md5: String,
+    pub(crate) bytes: usize,
+    pub(crate) revision: u64,
+    /// The config's ID in the Nacos API.
+    pub(crate) number: String,
+    /// The time of the last change, in Unix milliseconds.
+    pub(crate) time: u64,
+    pub(crate) user: String,
+    pub(crate) address: String,
+    pub(crate) app: String,
+    pub(crate) tags: String,
+    pub(crate) description: String,
+    pub(crate) has_gray: bool,
+    pub(crate) may_write: bool,
+}
+
+/// The response of `GET /quorate/v1/history`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct HistoryList<R = HistoryRow> {
+    pub(crate) records: Vec<R>,
+    pub(crate) next: Option<String>,
+    /// The number of changes in the requested revision. Servers before 0.3.0 omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) revision_changes: Option<u64>,
+}
+
+/// A history entry. The fields that cannot be read from a corrupt record are null.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct HistoryRow {
+    #[serde(flatten)]
+    pub(crate) name: ConfigName,
+    pub(crate) id: u64,
+    pub(crate) operation: HistoryOperation,
+    /// Set if the change was to a gray release.
+    pub(crate) gray_name: Option<String>,
+    /// The MD5 of the stored version.
+    pub(crate) md5: Option<String>,
+    pub(crate) r#type: Option<String>,
+    pub(crate) bytes: Option<usize>,
+    pub(crate) revision: u64,
+    /// The time of the change, in Unix milliseconds.
+    pub(crate) time: u64,
+    pub(crate) user: Option<String>,
+    pub(crate) address: Option<String>,
+    pub(crate) cause: Option<String>,
+    pub(crate) rollback_of: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum HistoryOperation {
+    Create,
+    #[default]
+    Update,
+    Remove,
+}
+
+/// The response of `GET /quorate/v1/search`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct MatchList<R = SearchMatch> {
+    pub(crate) matches: Vec<R>,
+    pub(crate) next: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct SearchMatch {
+    #[serde(flatten)]
+    pub(crate) name: ConfigName,
+    pub(crate) r#type: String,
+    /// `None` if the data ID matched.
+    pub(crate) line: Option<usize>,
+    pub(crate) column: usize,
+    pub(crate) before: String,
+    pub(crate) r#match: String,
+    pub(crate) after: String,
+    /// Whether the line was truncated.
+    pub(crate) is_cut: bool,
+}
+
+/// The response of `GET /quorate/v1/configs/clients`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ConfigClients {
+    pub(crate) total: usize,
+    /// Number of clients that have the current content.
+    pub(crate) current: usize,
+    /// Number of nodes that did not respond.
+    pub(crate) silent_nodes: usize,
+    /// Whether the list was truncated.
+    pub(crate) is_cut: bool,
+    pub(crate) clients: Vec<ConfigClient>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ConfigClient {
+    pub(crate) address: String,
+    pub(crate) app: String,
+    pub(crate) tag: String,
+    pub(crate) protocol: String,
+    pub(crate) node: String,
+    pub(crate) md5: Option<String>,
+    pub(crate) is_current: bool,
+}
+
+/// The response of `POST /quorate/v1/configs/check`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct SyntaxCheck {
+    /// The first syntax error.
+    pub(crate) mistake: Option<SyntaxProblem>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct SyntaxProblem {
+    pub(crate) line: usize,
+    pub(crate) column: usize,
+    pub(crate) text: String,
+}
+
+/// The response of `POST /quorate/v1/changes` and of a rollback.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ChangesResult {
+    /// `None` only in the CLI's output, if there was nothing to change.
+    pub(crate) revision: Option<u64>,
+    pub(crate) changes: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) listeners: Option<DeliveryReport>,
+}
+
+/// The response of `GET /quorate/v1/events`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct EventList {
+    pub(crate) next: String,
+    pub(crate) configs: Vec<ConfigEvent>,
+    pub(crate) services: Vec<ServiceName>,
+    /// The lists that the client must reload, because the changes cannot be named.
+    pub(crate) again: Vec<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ConfigEvent {
+    #[serde(flatten)]
+    pub(crate) name: ConfigName,
+    pub(crate) revision: u64,
+}

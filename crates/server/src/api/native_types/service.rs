@@ -1,0 +1,78 @@
+//! The responses of `/quorate/v1/services`.
+
+use quorate_core::naming::ServiceKey;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// The fields that identify a service.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ServiceName {
+    pub(crate) namespace: String,
+    pub(crate) group: String,
+    pub(crate) name: String,
+}
+
+impl From<&ServiceKey> for ServiceName {
+    fn from(key: &ServiceKey) -> Self {
+        Self {
+            namespace: key.namespace().to_owned(),
+            group: key.group().to_owned(),
+            name: key.name().to_owned(),
+        }
+    }
+}
+
+/// The response of `GET /quorate/v1/services`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ServiceList<R = ServiceRow> {
+    pub(crate) total: usize,
+    pub(crate) services: Vec<R>,
+    pub(crate) next: Option<String>,
+}
+
+/// A service with the numbers of its clusters and instances.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ServiceRow {
+    #[serde(flatten)]
+    pub(crate) name: ServiceName,
+    pub(crate) clusters: usize,
+    pub(crate) instances: usize,
+    pub(crate) healthy: usize,
+    pub(crate) enabled: usize,
+    pub(crate) is_ephemeral: bool,
+    pub(crate) is_protected: bool,
+    pub(crate) may_write: bool,
+}
+
+/// The response of `GET /quorate/v1/services/instances`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct InstanceList<R = InstanceRow> {
+    pub(crate) total: usize,
+    pub(crate) instances: Vec<R>,
+    pub(crate) next: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct InstanceRow {
+    pub(crate) ip: String,
+    pub(crate) port: u16,
+    pub(crate) cluster: String,
+    pub(crate) weight: f64,
+    pub(crate) is_healthy: bool,
+    pub(crate) is_enabled: bool,
+    pub(crate) is_ephemeral: bool,
+    pub(crate) metadata: Map<String, Value>,
+}
+
+/// The response of `POST /quorate/v1/services/instances`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct InstancesUpdated {
+    pub(crate) revision: u64,
+    pub(crate) instances: usize,
+}

@@ -35,10 +35,10 @@ fn pack_console() -> Result<(), Box<dyn Error>> {
         fs::write(packed.join(name), file.finish()?)?;
     }
     let page = fs::read_to_string(built.join("index.html"))?;
-    let place = page.split("/console/-/").nth(1).and_then(|rest| rest.split('/').next());
+    let hash = page.split("/console/-/").nth(1).and_then(|rest| rest.split('/').next());
     println!(
-        "cargo::rustc-env=CONSOLE_PLACE={}",
-        place.ok_or("index.html references no console assets")?
+        "cargo::rustc-env=CONSOLE_HASH={}",
+        hash.ok_or("index.html references no console assets")?
     );
     Ok(())
 }

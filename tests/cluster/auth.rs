@@ -4,6 +4,7 @@ mod access_changes;
 mod audit;
 pub(crate) mod authorization;
 mod cli_input;
+mod console_session;
 mod denials;
 mod information_disclosure;
 mod login_limits;

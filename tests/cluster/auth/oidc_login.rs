@@ -318,14 +318,14 @@ async fn login_rejects_response_from_other_issuer() {
     };
     let redirect = callback("/sso?code=c&state=s").await;
     let iss = sso.url.replace(':', "%3A").replace('/', "%2F");
-    let next = format!("/console/login?code=c&state=s&iss={iss}");
+    let next = format!("../login?code=c&state=s&iss={iss}");
     assert_eq!((redirect.status, redirect.header("location")), (302, Some(&*next)));
     assert!(
         redirect.header("cache-control").unwrap().contains("no-store"),
         "the redirect contains a code"
     );
     let forged = callback("/sso?iss=x&code=c").await;
-    assert_eq!(forged.header("location"), Some(&*format!("/console/login?code=c&iss={iss}")));
+    assert_eq!(forged.header("location"), Some(&*format!("../login?code=c&iss={iss}")));
     assert_eq!([callback("/sso").await.status, callback("?code=c").await.status], [200; 2]);
     assert_eq!(finish_login(&auth_cluster, &pending, Some(&sso.url)).await.0, 200);
     assert_eq!(sso.state.lock().last_redirect_uri, pending.redirect_uri);

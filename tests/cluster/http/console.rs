@@ -4,10 +4,24 @@ use crate::harness::{Client, Cluster, Options};
 
 const BROWSER: (&str, &str) = ("Accept", "text/html,application/xhtml+xml,*/*;q=0.8");
 
-/// Returns the URL in `page` of the asset whose name ends with `end`.
+/// Returns the relative URL in `page` of the asset whose name ends with `end`.
 fn asset_url<'a>(page: &'a str, end: &str) -> &'a str {
-    let mut urls = page.split('"').filter(|text| text.starts_with("/console/-/"));
+    let mut urls = page.split('"').filter(|text| text.starts_with("./"));
     urls.find(|url| url.ends_with(end)).unwrap_or_else(|| panic!("no {end} in {page}"))
+}
+
+/// Resolves a relative URL against a path, as a browser does.
+fn resolve(base: &str, relative: &str) -> String {
+    let mut segments: Vec<_> = base.split('/').collect();
+    segments.pop();
+    for segment in relative.split('/').filter(|segment| *segment != ".") {
+        if segment == ".." {
+            segments.pop();
+        } else {
+            segments.push(segment);
+        }
+    }
+    segments.join("/")
 }
 
 async fn page(client: &Client, path: &str) -> String {
@@ -30,7 +44,7 @@ async fn console_is_served_without_login() {
     for (end, kind) in
         [("/app.js", "text/javascript;charset=UTF-8"), ("/app.css", "text/css;charset=UTF-8")]
     {
-        let file = client.get_path(asset_url(&first, end)).await.unwrap();
+        let file = client.get_path(&resolve("/console/", asset_url(&first, end))).await.unwrap();
         assert_eq!((file.status, file.header("content-type")), (200, Some(kind)));
         assert!(
             file.header("cache-control").unwrap().contains("immutable") && file.text().len() > 1000
@@ -46,7 +60,45 @@ async fn console_is_served_without_login() {
 async fn context_root_redirects_only_browsers() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(0);
-    let sent = client.get_with("/nacos/", &[BROWSER]).await.unwrap();
-    assert_eq!((sent.status, sent.header("location")), (302, Some("/console/")));
+    for (path, console) in [
+        ("/nacos/", "/nacos/console/?entry"),
+        ("/nacos", "/nacos/console/?entry"),
+        ("/nacos/index.html", "/nacos/console/?entry"),
+        ("/", "/console/?entry"),
+    ] {
+        let sent = client.get_with(path, &[BROWSER]).await.unwrap();
+        assert_eq!(
+            (sent.status, &*resolve(path, sent.header("location").unwrap())),
+            (302, console)
+        );
+    }
     assert_eq!(client.get_path("/nacos/").await.unwrap().status, 200);
+    assert_eq!(client.get_path("/").await.unwrap().status, 404);
+}
+
+#[tokio::test]
+async fn console_and_its_api_are_served_below_any_prefix() {
+    for context in ["/nacos", "/config/center", "/"] {
+        let cluster =
+            Cluster::start_standalone(&Options::default().with("--context-path", context)).await;
+        let client = cluster.client(0);
+        for prefix in ["", context.trim_end_matches('/'), "/tools/quorate"] {
+            for view in ["", "/", "/config", "/config/", "/a/b/c"] {
+                let path = format!("{prefix}/console{view}");
+                let script = resolve(&path, asset_url(&page(client, &path).await, "/app.js"));
+                assert!(script.starts_with(&format!("{prefix}/console/-/")), "{path}: {script}");
+                let file = client.get_path(&script).await.unwrap();
+                assert_eq!(file.header("content-type"), Some("text/javascript;charset=UTF-8"));
+            }
+            for route in
+                ["/quorate/v1/me", "/v3/console/server/state", "/v3/admin/core/namespace/list"]
+            {
+                let header = [("Quorate-Console", "prefix=")];
+                let response = client.get_with(&format!("{prefix}{route}"), &header).await.unwrap();
+                assert_eq!(response.status, 200, "{context}: {prefix}{route}");
+            }
+        }
+        // Other clients get no additional paths.
+        assert_eq!(client.get_path("/tools/quorate/v1/me").await.unwrap().status, 404);
+    }
 }

@@ -12,6 +12,15 @@ const MAX_ENTRIES: usize = 100_000;
 /// Maximum total size of the cached keys and credentials.
 const MAX_BYTES: usize = 64 << 20;
 
+/// The key of a cached session.
+#[derive(Clone, Copy)]
+pub(super) enum SessionKey<'a> {
+    /// A token that a client sent.
+    Token(&'a str),
+    /// A key that the server built.
+    Internal(&'a str),
+}
+
 /// The cached sessions and permissions.
 #[derive(Default)]
 pub(super) struct SessionCache {
@@ -36,18 +45,20 @@ impl SessionCache {
         }
     }
 
-    /// Looks up a session by token or internal key.
-    pub(super) fn session(&self, (key, is_token): (&str, bool)) -> Option<&Arc<Session>> {
-        if is_token { self.tokens.get(key) } else { self.others.get(key) }
+    pub(super) fn session(&self, key: SessionKey<'_>) -> Option<&Arc<Session>> {
+        match key {
+            SessionKey::Token(token) => self.tokens.get(token),
+            SessionKey::Internal(name) => self.others.get(name),
+        }
     }
 
-    pub(super) fn insert(&mut self, (key, is_token): (&str, bool), session: Arc<Session>) {
-        self.bytes += key.len() + session.credential.len();
-        if is_token {
-            self.tokens.insert(key.into(), session);
-        } else {
-            self.others.insert(key.into(), session);
-        }
+    pub(super) fn insert(&mut self, key: SessionKey<'_>, session: Arc<Session>) {
+        let (SessionKey::Token(text) | SessionKey::Internal(text)) = key;
+        self.bytes += text.len() + session.credential.len();
+        match key {
+            SessionKey::Token(token) => self.tokens.insert(token.into(), session),
+            SessionKey::Internal(name) => self.others.insert(name.into(), session),
+        };
     }
 }
 

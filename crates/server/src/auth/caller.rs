@@ -10,8 +10,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::authorized::{ActionMarker, Allowed, Resource};
-use super::denial::{DenialReason, MissingPermission};
-use super::denials::Denials;
+use super::denial::{DenialReason, MissingPermission, RequiredGrant};
+use super::denials::{Denials, DeniedRequest};
 use super::policy::{Action, Area, PermissionSet, ResourcePath};
 use super::session::Session;
 
@@ -80,6 +80,16 @@ impl Denied {
         self.1.as_ref().map_or_else(|| "permission denied".to_owned(), ToString::to_string)
     }
 
+    /// Returns whether the caller has no valid credentials.
+    pub(crate) const fn is_unauthenticated(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    /// Returns the permission that would allow the request.
+    pub(crate) fn required_grant(&self) -> Option<RequiredGrant> {
+        self.1.as_ref()?.missing.required_grant()
+    }
+
     /// Removes the resource name from the reason. Use this when the server looked the key up, for example by ID.
     pub(crate) fn redacted(mut self) -> Self {
         if let Some(reason) = &mut self.1 {
@@ -128,8 +138,10 @@ impl CallerContext {
     fn deny(&self, resource: &str, action: Action) -> Result<(), Denied> {
         let Session { user, auth_error, .. } = &*self.session;
         let reason = if user.is_empty() { auth_error } else { "authorization failed!" };
-        let actor = (&**user, self.address, &*self.client);
-        self.denials.record(actor, (resource, action), (reason, self.is_enforced));
+        let (address, client, is_enforced) = (self.address, &*self.client, self.is_enforced);
+        let request =
+            DeniedRequest { user, address, client, resource, action, reason, is_enforced };
+        self.denials.record(request);
         self.outcome()
     }
 

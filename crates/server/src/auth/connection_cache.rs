@@ -24,18 +24,24 @@ impl std::fmt::Debug for LastCaller {
     }
 }
 
+/// The period for which a cached caller is valid. Both values are read before authentication.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct CacheEpoch {
+    permissions_version: u64,
+    unix_seconds: u64,
+}
+
 struct TokenUse {
     /// The token followed by the client name, in one allocation for cache locality.
     texts: Box<[u8]>,
     token_bytes: usize,
     address: IpAddr,
-    /// [`Auth::permissions_version`] and the Unix time in seconds, both read before authentication.
-    time: (u64, u64),
+    time: CacheEpoch,
     caller: Caller,
 }
 
 impl TokenUse {
-    fn new(token: &str, origin: RequestOrigin<'_>, time: (u64, u64), caller: Caller) -> Self {
+    fn new(token: &str, origin: RequestOrigin<'_>, time: CacheEpoch, caller: Caller) -> Self {
         let texts = [token.as_bytes(), origin.client.as_bytes()].concat().into();
         Self { texts, token_bytes: token.len(), address: origin.address, time, caller }
     }
@@ -78,7 +84,10 @@ impl Auth {
         let Credentials::Token(token) = credentials else {
             return self.authenticate_cached(credentials, origin);
         };
-        let time = (self.permissions_version(), clock::unix_ms() / 1000);
+        let time = CacheEpoch {
+            permissions_version: self.permissions_version(),
+            unix_seconds: clock::unix_ms() / 1000,
+        };
         if let Some(last) = &*last.0.lock()
             && last.time == time
             && last.matches(token, origin)
@@ -106,7 +115,7 @@ mod tests {
         let origin =
             RequestOrigin { address: [127, 0, 0, 1].into(), client: "java", is_local: false };
         let token = "0123456789".repeat(4);
-        let used = TokenUse::new(&token, origin, (0, 0), Caller::unrestricted());
+        let used = TokenUse::new(&token, origin, CacheEpoch::default(), Caller::unrestricted());
         assert!(used.matches(&token, origin));
         for at in 0..token.len() {
             let mut other = token.clone();

@@ -14,7 +14,7 @@ pub(super) enum MissingPermission {
     /// The route needs the action on at least one resource.
     AnyResource(Action),
     /// The action on one config, service or lock.
-    Resource(Action, ResourceKind, String),
+    Resource(Action, DeniedResource),
     /// The action on a config whose name the caller did not send and must not learn.
     UnnamedConfig(Action),
     Area(Action, Area),
@@ -24,14 +24,46 @@ pub(super) enum MissingPermission {
     PasswordChange,
 }
 
+/// The key of a denied config, service or lock.
+#[derive(Debug, Clone)]
+pub(super) struct DeniedResource {
+    /// The namespace and group, separated by a colon.
+    scope: String,
+    kind: ResourceKind,
+    name: String,
+}
+
+/// A permission that would allow a denied request.
+pub(crate) struct RequiredGrant {
+    pub(crate) action: Action,
+    /// The resource in the syntax of a grant. `None` if any resource would do, or if it must not be revealed.
+    pub(crate) resource: Option<String>,
+}
+
 impl MissingPermission {
     pub(super) fn on(path: ResourcePath<'_>, action: Action) -> Self {
         let ResourcePath { namespace, group, kind, name } = path;
-        let name = match kind {
-            ResourceKind::Config | ResourceKind::Naming => format!("{namespace}:{group}:{name}"),
-            ResourceKind::Lock => name.to_owned(),
+        let scope = format!("{namespace}:{group}");
+        Self::Resource(action, DeniedResource { scope, kind, name: name.to_owned() })
+    }
+
+    pub(super) fn required_grant(&self) -> Option<RequiredGrant> {
+        let (action, resource) = match self {
+            Self::Authentication | Self::PasswordChange => return None,
+            Self::AnyResource(action) | Self::UnnamedConfig(action) => (*action, None),
+            Self::Resource(action, DeniedResource { scope, kind, name }) => {
+                let kind = match kind {
+                    ResourceKind::Config => "config",
+                    ResourceKind::Naming => "naming",
+                    ResourceKind::Lock => "lock",
+                };
+                (*action, Some(format!("{scope}:{kind}/{name}")))
+            }
+            Self::Area(action, area) => (*action, Some(format!("cluster/{}", area.name()))),
+            Self::NamespaceAccess(id) => (Action::Read, Some(format!("{id}:*:*"))),
+            Self::NamespaceAdministration(id) => (Action::Administer, Some(format!("{id}:*:*"))),
         };
-        Self::Resource(action, kind, name)
+        Some(RequiredGrant { action, resource })
     }
 }
 
@@ -42,11 +74,11 @@ impl fmt::Display for MissingPermission {
             Self::AnyResource(action) => {
                 write!(f, "{} permission on any config, service or lock", action.as_str())
             }
-            Self::Resource(action, kind, name) => {
-                let kind = match kind {
-                    ResourceKind::Config => "config",
-                    ResourceKind::Naming => "service",
-                    ResourceKind::Lock => "lock",
+            Self::Resource(action, DeniedResource { scope, kind, name }) => {
+                let (kind, name) = match kind {
+                    ResourceKind::Config => ("config", format!("{scope}:{name}")),
+                    ResourceKind::Naming => ("service", format!("{scope}:{name}")),
+                    ResourceKind::Lock => ("lock", name.clone()),
                 };
                 write!(f, "{} permission on {kind} {name:?}", action.as_str())
             }

@@ -57,6 +57,18 @@ struct DenialCount {
     last_ms: u64,
 }
 
+/// A request that was denied, or that would be denied if access control were enforced.
+#[derive(Clone, Copy)]
+pub(super) struct DeniedRequest<'a> {
+    pub(super) user: &'a str,
+    pub(super) address: IpAddr,
+    pub(super) client: &'a str,
+    pub(super) resource: &'a str,
+    pub(super) action: Action,
+    pub(super) reason: &'static str,
+    pub(super) is_enforced: bool,
+}
+
 /// The denials on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Denials {
@@ -76,12 +88,9 @@ impl Denials {
         Self { audit, started_ms: clock::unix_ms(), ..Self::default() }
     }
 
-    pub(super) fn record(
-        &self,
-        (user, address, client): (&str, IpAddr, &str),
-        (resource, action): (&str, Action),
-        (reason, is_enforced): (&'static str, bool),
-    ) {
+    pub(super) fn record(&self, request: DeniedRequest<'_>) {
+        let DeniedRequest { user, address, client, resource, action, reason, is_enforced } =
+            request;
         self.audit.record(AuditEvent {
             actor: Actor {
                 user: user.to_owned(),
@@ -168,19 +177,23 @@ impl Denials {
 mod tests {
     use super::*;
 
+    fn denied_read<'a>(user: &'a str, client: &'a str, resource: &'a str) -> DeniedRequest<'a> {
+        let (address, action) = (IpAddr::from([127, 0, 0, 1]), Action::Read);
+        DeniedRequest { user, address, client, resource, action, reason: "no", is_enforced: true }
+    }
+
     #[test]
     fn identical_denials_are_aggregated() {
         let denials = Denials::default();
-        let here = IpAddr::from([127, 0, 0, 1]);
         for (user, resource) in [("a", "dev:G"), ("a", "dev:G"), ("a", "dev:H"), ("", "dev:G")] {
-            denials.record((user, here, "client"), (resource, Action::Read), ("no", true));
+            denials.record(denied_read(user, "client", resource));
         }
-        denials.record(("a", here, "curl"), ("dev:G", Action::Read), ("no", true));
+        denials.record(denied_read("a", "curl", "dev:G"));
         let mut counts: Vec<_> = denials.list().unwrap().iter().map(|row| row.count).collect();
         counts.sort_unstable();
         assert_eq!(counts, [1, 1, 1, 2]);
         for number in 0..2 * MAX_SUMMARIES {
-            denials.record(("", here, ""), (&number.to_string(), Action::Read), ("no", true));
+            denials.record(denied_read("", "", &number.to_string()));
         }
         assert_eq!(denials.list().unwrap().len(), MAX_SUMMARIES);
     }

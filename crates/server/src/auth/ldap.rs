@@ -7,7 +7,6 @@ mod settings;
 mod tokens;
 
 use std::collections::{BTreeSet, HashMap};
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +24,7 @@ use self::search::{LdapRequestError, Membership, Searcher};
 use self::tokens::{LdapTokens, TokenSubject};
 use super::dn::{is_dn, normalize};
 use super::oidc::{GROUPS, LDAP_ISSUER};
+use super::passwords::LoginAttempt;
 use super::passwords::PasswordTag;
 use super::{Auth, AuthUnavailable, records};
 use crate::codec::glob::matches;
@@ -276,7 +276,7 @@ impl Auth {
     pub(super) async fn authenticate_ldap(
         &self,
         ldap: &LdapClient,
-        (login, from): (&str, IpAddr),
+        LoginAttempt { name: login, from }: LoginAttempt<'_>,
         password: &str,
     ) -> Result<(), AuthUnavailable> {
         let tag = self.passwords.tag(login, password, "");

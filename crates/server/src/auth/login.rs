@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use quorate_core::store::State;
 
+use super::passwords::LoginAttempt;
 use super::records::{self, Salts, User};
+use super::session_store::LocalCredential;
 use super::tokens::{self, Claims, SigningKey};
 use super::{Auth, AuthUnavailable, PLACEHOLDER_TOKEN, SessionResult, USER_NOT_FOUND, ldap};
 use crate::platform::clock;
@@ -71,7 +73,8 @@ impl Auth {
             let Some((record, until)) = record.filter(|(record, _)| record.user == name) else {
                 return Some(Err(USER_NOT_FOUND));
             };
-            let session = self.session(&snapshot, (name, id), record.roles.as_ref(), until);
+            let local = LocalCredential { user: name, id };
+            let session = self.session(&snapshot, local, record.roles.as_ref(), until);
             return Some(session.map(|session| {
                 self.last_used.record(&session, clock::unix_ms() / 1000);
                 Arc::new(session)
@@ -118,13 +121,13 @@ impl Auth {
         let user: Option<User> =
             self.node.store().with_state(|state| records::read(state, &records::user_key(name)));
         if let (None, Some(directory)) = (&user, &self.ldap) {
-            return self.authenticate_ldap(directory, (name, from), password).await;
+            return self.authenticate_ldap(directory, LoginAttempt { name, from }, password).await;
         }
         let now = clock::unix_ms();
         let credentials = user.map(|user| user.credentials).unwrap_or_default();
         let valid = credentials.iter().filter(|it| it.is_valid_at(now));
         let hashes: Vec<_> = valid.map(|it| &*it.hash).collect();
-        self.passwords.check((name, from), password, &hashes).await.map(drop)
+        self.passwords.check(LoginAttempt { name, from }, password, &hashes).await.map(drop)
     }
 
     /// Logs a user in and returns the user name, which for an LDAP user can differ from `name`. Returns `None`

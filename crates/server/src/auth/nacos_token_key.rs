@@ -23,6 +23,20 @@ const PUBLISHED_KEYS: &[&str] = &[
     "dPMHMPczVPsIono4LTiMMAQHxiC2qrliX3aCuy0iTL8Nhr80",
 ];
 
+/// The reason a key is rejected. The text follows the name of the key file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TokenKeyError {
+    #[error("contains whitespace; the file must contain only the key")]
+    Whitespace,
+    #[error("contains a key of {0} bytes; at least {MIN_KEY_BYTES} are required")]
+    TooShort(usize),
+    #[error(
+        "contains a publicly known or easily guessed key, which would allow forged tokens; remove \
+         this setting and let clients log in again"
+    )]
+    Guessable,
+}
+
 /// A validated Nacos signing key.
 #[derive(Clone)]
 pub(crate) struct NacosTokenKey(SigningKey);
@@ -39,7 +53,7 @@ impl NacosTokenKey {
     ///
     /// # Errors
     /// The key is malformed, too short or publicly known.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, TokenKeyError> {
         let text = text.trim();
         let is_name = |name: &str| {
             let name = name.trim();
@@ -50,25 +64,18 @@ impl NacosTokenKey {
             _ => text,
         };
         if text.contains(char::is_whitespace) {
-            return Err("contains whitespace; the file must contain only the key".to_owned());
+            return Err(TokenKeyError::Whitespace);
         }
         // Nacos up to 2.1 used a key that is not valid Base64 as raw bytes.
         let key = base64::decode(text).unwrap_or_else(|| text.as_bytes().to_vec());
         if key.len() < MIN_KEY_BYTES {
-            let found = key.len();
-            return Err(format!(
-                "contains a key of {found} bytes; at least {MIN_KEY_BYTES} are required"
-            ));
+            return Err(TokenKeyError::TooShort(key.len()));
         }
         let plain = String::from_utf8_lossy(&key);
         let is_published =
             PUBLISHED_KEYS.iter().any(|part| text.contains(part) || plain.contains(part));
         if is_published || key.iter().collect::<BTreeSet<_>>().len() < MIN_DISTINCT_BYTES {
-            return Err(
-                "contains a publicly known or easily guessed key, which would allow forged \
-                 tokens; remove this setting and let clients log in again"
-                    .to_owned(),
-            );
+            return Err(TokenKeyError::Guessable);
         }
         Ok(Self(key.into()))
     }
@@ -110,15 +117,23 @@ mod tests {
                 [key.to_owned(), format!("nacos.core.auth.plugin.nacos.token.secret.key={key}\n")]
             {
                 assert!(
-                    NacosTokenKey::parse(&text).unwrap_err().contains("publicly known"),
+                    NacosTokenKey::parse(&text).unwrap_err().to_string().contains("publicly known"),
                     "{text}"
                 );
             }
         }
         for short in ["", "c2hvcnQ=", "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MA=="] {
-            assert!(NacosTokenKey::parse(short).unwrap_err().contains("at least 32"), "{short}");
+            assert!(
+                NacosTokenKey::parse(short).unwrap_err().to_string().contains("at least 32"),
+                "{short}"
+            );
         }
-        assert!(NacosTokenKey::parse("# the key\nabc").unwrap_err().contains("only the key"));
+        assert!(
+            NacosTokenKey::parse("# the key\nabc")
+                .unwrap_err()
+                .to_string()
+                .contains("only the key")
+        );
     }
 
     /// Covers both ways in which Nacos reads a key: as Base64 and as raw bytes.

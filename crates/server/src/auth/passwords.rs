@@ -86,6 +86,13 @@ pub(super) struct Passwords {
     checks: Counter,
 }
 
+/// The user name and source address of a login. Failed logins are counted for each pair.
+#[derive(Clone, Copy)]
+pub(super) struct LoginAttempt<'a> {
+    pub(super) name: &'a str,
+    pub(super) from: IpAddr,
+}
+
 impl Passwords {
     /// Creates a verifier. `checks` counts the bcrypt verifications.
     pub(super) fn new(checks: Counter) -> Self {
@@ -125,7 +132,7 @@ impl Passwords {
     /// [`AuthUnavailable`].
     pub(super) async fn check(
         &self,
-        (name, from): (&str, IpAddr),
+        LoginAttempt { name, from }: LoginAttempt<'_>,
         password: &str,
         hashes: &[&str],
     ) -> Result<bool, AuthUnavailable> {
@@ -134,7 +141,7 @@ impl Passwords {
         }
         let hashes = if hashes.is_empty() { &[DUMMY_HASH] } else { hashes };
         for hash in hashes {
-            match self.check_one((name, from), password, hash).await? {
+            match self.check_one(LoginAttempt { name, from }, password, hash).await? {
                 Some(true) => return Ok(true),
                 Some(false) => {}
                 None => {
@@ -151,7 +158,7 @@ impl Passwords {
     /// Checks one hash. Returns `None` if the check was skipped after too many failed logins.
     async fn check_one(
         &self,
-        (name, from): (&str, IpAddr),
+        LoginAttempt { name, from }: LoginAttempt<'_>,
         password: &str,
         hash: &str,
     ) -> Result<Option<bool>, AuthUnavailable> {
@@ -255,13 +262,17 @@ mod tests {
 
     const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
+    const fn attempt(name: &str) -> LoginAttempt<'_> {
+        LoginAttempt { name, from: LOCALHOST }
+    }
+
     #[tokio::test]
     async fn check_results_are_cached() {
         let passwords = Passwords::new(Counter::default());
         let hash = passwords.hash("right").await.unwrap();
         assert!(hash.starts_with("$2a$10$") && hash.len() == 60, "{hash}");
         let check = async |password, hashes: &[&str]| {
-            passwords.check(("me", LOCALHOST), password, hashes).await
+            passwords.check(attempt("me"), password, hashes).await
         };
         assert_eq!(passwords.cached("me", "right", &hash), None);
         assert_eq!(check("right", &[&hash]).await, Ok(true));
@@ -280,9 +291,9 @@ mod tests {
         let (old, new) =
             (passwords.hash("old").await.unwrap(), passwords.hash("new").await.unwrap());
         let hashes = [&*old, &*new];
-        assert_eq!(passwords.check(("me", LOCALHOST), "new", &hashes).await, Ok(true));
+        assert_eq!(passwords.check(attempt("me"), "new", &hashes).await, Ok(true));
         assert!(passwords.failed_logins.lock().is_empty());
-        assert_eq!(passwords.check(("me", LOCALHOST), "other", &hashes).await, Ok(false));
+        assert_eq!(passwords.check(attempt("me"), "other", &hashes).await, Ok(false));
         let counts: Vec<_> =
             passwords.failed_logins.lock().values().map(|it| it.tags.len()).collect();
         assert_eq!(counts, [1, 1], "one count per user name and one per address");
@@ -294,8 +305,7 @@ mod tests {
         let hash = passwords.hash("right").await.unwrap();
         let failed_logins: Vec<_> = (0..40).map(|guess| guess.to_string()).collect();
         tokio::time::pause();
-        let check =
-            async |guess: &String| passwords.check(("me", LOCALHOST), guess, &[&hash]).await;
+        let check = async |guess: &String| passwords.check(attempt("me"), guess, &[&hash]).await;
         let all = futures_util::future::join_all(failed_logins.iter().map(check)).await;
         assert!(all.iter().all(|it| *it == Ok(false)));
         let checked = passwords.cached.lock().len();
@@ -313,9 +323,9 @@ mod tests {
             .queue_slots
             .try_acquire_many(u32::try_from(MAX_QUEUED_CHECKS).unwrap())
             .unwrap();
-        assert_eq!(passwords.check(("me", LOCALHOST), "wrong", &[]).await, Err(AuthUnavailable));
+        assert_eq!(passwords.check(attempt("me"), "wrong", &[]).await, Err(AuthUnavailable));
         drop(crowd);
-        assert_eq!(passwords.check(("me", LOCALHOST), "wrong", &[]).await, Ok(false));
+        assert_eq!(passwords.check(attempt("me"), "wrong", &[]).await, Ok(false));
     }
 
     /// Other programs use different bcrypt version prefixes.
@@ -326,7 +336,7 @@ mod tests {
         let passwords = Passwords::new(Counter::default());
         for version in ["$2a$", "$2b$", "$2y$"] {
             let hash = hash.replacen("$2a$", version, 1);
-            assert_eq!(passwords.check(("nacos", LOCALHOST), "nacos", &[&hash]).await, Ok(true));
+            assert_eq!(passwords.check(attempt("nacos"), "nacos", &[&hash]).await, Ok(true));
         }
     }
 

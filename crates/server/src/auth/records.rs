@@ -206,6 +206,8 @@ pub(crate) struct RefreshToken {
 const ISSUER: &str = "issuer\u{2}";
 /// Key prefix of OIDC logins in [`Table::Access`] and of refresh tokens in [`Table::Audit`].
 pub(crate) const LOGIN: &str = "login\u{2}";
+/// Key prefix of the console's logouts in [`Table::Audit`]. A write to that table does not clear the session cache.
+pub(crate) const LOGOUT: &str = "logout\u{2}";
 
 /// Reads a record. Returns `None` if it is missing or malformed.
 pub(crate) fn read<T: DeserializeOwned>(state: &State, key: &KvKey) -> Option<T> {

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use aws_lc_rs::{digest, hmac};
 use parking_lot::Mutex;
 
-use super::tokens::random_id;
+use super::tokens::{RandomError, random_id};
 use crate::codec::format::hex;
 use crate::platform::clock;
 
@@ -37,7 +37,7 @@ fn signing_input(request: &SignedRequest<'_>, time_ms: u64, nonce: &str) -> Vec<
 ///
 /// # Errors
 /// The system random number generator failed.
-pub(crate) fn sign(secret: &[u8], request: &SignedRequest<'_>) -> Result<String, String> {
+pub(crate) fn sign(secret: &[u8], request: &SignedRequest<'_>) -> Result<String, RandomError> {
     let (time_ms, nonce) = (clock::unix_ms(), random_id()?);
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
     let tag = hmac::sign(&key, &signing_input(request, time_ms, &nonce));

@@ -25,6 +25,41 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    /// Returns the session of the operator key, which has all permissions.
+    pub(super) fn operator() -> Self {
+        Self { is_unrestricted: true, ..Self::permanent("operator", PermissionSet::all()) }
+    }
+
+    /// Returns the session of a request that is signed with the cluster secret.
+    pub(super) fn cluster_secret() -> Self {
+        let mut permissions = PermissionSet::default();
+        for area in ["backup", "members", "operations", "state"] {
+            permissions.grant(&format!("cluster/{area}"), "rw");
+        }
+        Self::permanent("cluster-secret", permissions)
+    }
+
+    /// Returns the session of a caller without valid credentials. `role` is its reserved role, if any.
+    pub(super) fn unauthenticated(
+        permissions: PermissionSet,
+        role: &str,
+        auth_error: &'static str,
+    ) -> Self {
+        Self { credential: role.into(), auth_error, ..Self::permanent("", permissions) }
+    }
+
+    fn permanent(user: &str, permissions: PermissionSet) -> Self {
+        Self {
+            user: user.into(),
+            credential: "".into(),
+            permissions: Arc::new(permissions),
+            expires_at: u64::MAX,
+            is_unrestricted: false,
+            auth_error: "",
+            last_used: AtomicU64::default(),
+        }
+    }
+
     pub(super) fn is_used_since(&self, then: u64) -> bool {
         self.last_used.load(Ordering::Relaxed) > then
     }

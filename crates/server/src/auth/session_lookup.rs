@@ -6,6 +6,7 @@ use subtle::ConstantTimeEq;
 
 use super::oidc::IssuerClaims;
 use super::records::{self, ApiToken, User};
+use super::session_store::LocalCredential;
 use super::tokens::{self, Claims};
 use super::{Auth, AuthSnapshot, Session, USER_NOT_FOUND};
 use crate::platform::clock;
@@ -22,7 +23,12 @@ impl Auth {
         if let Some(id) = tokens::api_token_id(token) {
             let (record, expires_at) =
                 self.api_token(&snapshot.state, id, token).ok_or("token invalid!")?;
-            return self.session(snapshot, (&record.user, id), record.roles.as_ref(), expires_at);
+            return self.session(
+                snapshot,
+                LocalCredential { user: &record.user, id },
+                record.roles.as_ref(),
+                expires_at,
+            );
         }
         if let Some(claims) = self.verify_oidc_token(&snapshot.state, token) {
             return claims?.session(&snapshot.state, u64::MAX);
@@ -82,10 +88,11 @@ impl Auth {
         expires_at: u64,
     ) -> Result<Session, &'static str> {
         let state = &snapshot.state;
+        let local = LocalCredential { user: name, id };
         if id == NACOS_CREDENTIAL_ID {
             // Nacos may still have a default password, so its tokens never grant administrator
             // access and cannot create lasting credentials.
-            let session = self.session(snapshot, (name, id), None, expires_at)?;
+            let session = self.session(snapshot, local, None, expires_at)?;
             let is_admin = session.permissions.is_admin();
             return if is_admin {
                 Err("token invalid!")
@@ -105,14 +112,14 @@ impl Auth {
         {
             let expires_at =
                 expires_at.min(record.until_ms.map_or(u64::MAX, |until_ms| until_ms / 1000));
-            return self.session(snapshot, (name, id), None, expires_at);
+            return self.session(snapshot, local, None, expires_at);
         }
         let entry =
             state.kv_entry(&records::token_key(id)).and_then(|entry| self.entry_expiry(entry));
         let record: Option<ApiToken> = records::read(state, &records::token_key(id));
         match record.filter(|record| record.user == name).zip(entry) {
             Some((record, end)) => {
-                self.session(snapshot, (name, id), record.roles.as_ref(), expires_at.min(end))
+                self.session(snapshot, local, record.roles.as_ref(), expires_at.min(end))
             }
             None => Err("token expired!"),
         }

@@ -92,16 +92,20 @@ const RANDOM_CHARS: usize = 43;
 const CHECKSUM_CHARS: usize = 6;
 const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
+/// A failure of the system random number generator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the system random number generator failed")]
+pub(crate) struct RandomError;
+
 /// Returns random letters and digits, each with nearly six bits of entropy.
 ///
 /// # Errors
 /// The system random number generator failed.
-pub(crate) fn random_string(length: usize) -> Result<String, String> {
+pub(crate) fn random_string(length: usize) -> Result<String, RandomError> {
     let mut text = String::with_capacity(length);
     while text.len() < length {
         let mut bytes = [0; 64];
-        rand::fill(&mut bytes)
-            .map_err(|_| "the system random number generator failed".to_owned())?;
+        rand::fill(&mut bytes).map_err(|_| RandomError)?;
         // Discard bytes from 248 (4 × 62) up, which would bias the result.
         let fair = bytes.iter().filter(|byte| **byte < 248);
         let characters = fair.filter_map(|byte| ALPHABET.get(usize::from(*byte) % ALPHABET.len()));
@@ -114,9 +118,9 @@ pub(crate) fn random_string(length: usize) -> Result<String, String> {
 ///
 /// # Errors
 /// As [`random_string`].
-pub(crate) fn random_id() -> Result<String, String> {
+pub(crate) fn random_id() -> Result<String, RandomError> {
     let mut bytes = [0; ID_DIGITS / 2];
-    rand::fill(&mut bytes).map_err(|_| "the system random number generator failed".to_owned())?;
+    rand::fill(&mut bytes).map_err(|_| RandomError)?;
     Ok(hex(&bytes))
 }
 
@@ -141,7 +145,7 @@ fn checksum(text: &str) -> String {
 ///
 /// # Errors
 /// As [`random_string`].
-pub(crate) fn api_token(id: &str) -> Result<String, String> {
+pub(crate) fn api_token(id: &str) -> Result<String, RandomError> {
     let text = format!("{PREFIX}{id}_{}", random_string(RANDOM_CHARS)?);
     Ok(format!("{text}{}", checksum(&text)))
 }

@@ -545,7 +545,7 @@ impl ApiClient {
                     request_signing::SignedRequest { method: method.as_str(), path, body };
                 request_signing::sign(secret.as_bytes(), &request)
                     .map(Some)
-                    .map_err(HttpError::Setup)
+                    .map_err(|error| HttpError::Setup(error.to_string()))
             }
             (None, None) => Ok(None),
         }

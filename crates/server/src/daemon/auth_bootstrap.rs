@@ -84,6 +84,7 @@ async fn bootstrap(app: &App, settings: AuthBootstrapSettings) {
             Err(reason) => {
                 let reason = match reason {
                     AccessChangeError::Invalid(text) => text,
+                    AccessChangeError::Record(record) => record.message,
                     AccessChangeError::Busy | AccessChangeError::Failed(_) => format!("{reason:?}"),
                 };
                 if last_error.as_ref() != Some(&reason) {
@@ -118,7 +119,9 @@ async fn initialize_mode(app: &App, mode: AuthMode, password_file: Option<&Path>
             match create_first_admin(app, path).await {
                 Err(AccessChangeError::Busy | AccessChangeError::Failed(_)) => {}
                 // `bootstrap` tries again and reports the error.
-                Ok(_) | Err(AccessChangeError::Invalid(_)) => is_admin_created = true,
+                Ok(_) | Err(AccessChangeError::Invalid(_) | AccessChangeError::Record(_)) => {
+                    is_admin_created = true
+                }
             }
         }
         if is_new && (is_admin_created || password_file.is_none()) {
@@ -156,7 +159,9 @@ async fn create_first_admin(app: &App, path: &Path) -> Result<bool, AccessChange
     let done = users::create_first_admin(transaction, &password);
     let is_first = done.await.map_err(|error| match error {
         AccessChangeError::Invalid(text) => rejection(text),
-        AccessChangeError::Busy | AccessChangeError::Failed(_) => error,
+        AccessChangeError::Record(_) | AccessChangeError::Busy | AccessChangeError::Failed(_) => {
+            error
+        }
     })?;
     if is_first {
         tracing::info!(user = users::FIRST_ADMIN, password_file = %path.display(), "initial administrator created");

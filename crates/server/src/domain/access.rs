@@ -4,11 +4,13 @@
 //! - [`names`]: the rules for user and role names.
 //! - [`transaction`], [`audit`]: commit a change with its audit record, and query the audit log.
 //! - [`import`], [`warnings`]: import from Nacos, and warnings about likely mistakes.
+//! - [`logout`]: ends a console session on all nodes.
 //! - [`oidc_refresh`], [`maintenance`]: background tasks.
 
 pub(crate) mod audit;
 pub(crate) mod import;
 pub(crate) mod issuers;
+pub(crate) mod logout;
 pub(crate) mod maintenance;
 pub(crate) mod mode;
 pub(crate) mod names;

@@ -14,6 +14,7 @@ use hyper::header::{CONNECTION, HeaderMap, HeaderValue, USER_AGENT};
 use hyper::{Request, StatusCode};
 
 use super::audit_hook::{AuditGuard, is_audited, is_replicated};
+use super::error_code::{ApiErrorCode, WithErrorCode};
 use super::request_context::Client;
 use super::response::{
     EarlyResponse, Response, STARTING, set_retry_after, unavailable, with_cause,
@@ -94,7 +95,7 @@ where
         return dispatch::respond_now(app, route_spec, unavailable(STARTING));
     }
     let required = route_spec.required_access;
-    let credentials = extract_credentials(&request, required);
+    let credentials = extract_credentials(app, &request, required);
     let headers = request.headers();
     let is_in_body = credentials == Credentials::None
         && required != RequiredAccess::Public
@@ -137,9 +138,16 @@ fn rate_limited(app: &App) -> Response {
     response
 }
 
-/// Returns the credentials in the headers and query.
+/// Returns the credentials in the session cookie, the headers or the query.
 #[inline]
-fn extract_credentials<B>(request: &Request<B>, required: RequiredAccess) -> Credentials<'_> {
+fn extract_credentials<'a, B>(
+    app: &App,
+    request: &'a Request<B>,
+    required: RequiredAccess,
+) -> Credentials<'a> {
+    if let Some(credentials) = credentials::from_session(app, request.headers()) {
+        return credentials;
+    }
     let credentials = credentials::from_headers(request);
     if credentials == Credentials::None && !required.is_write() {
         credentials::basic(request.headers())
@@ -166,7 +174,9 @@ fn origin<'a>(
 
 impl From<AuthUnavailable> for EarlyResponse {
     fn from(AuthUnavailable: AuthUnavailable) -> Self {
-        Self::new(unavailable(&AuthUnavailable.to_string()))
+        Self::new(
+            unavailable(&AuthUnavailable.to_string()).with_code(ApiErrorCode::AuthUnavailable),
+        )
     }
 }
 
@@ -181,7 +191,7 @@ async fn authenticate_slow<B>(
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    let credentials = extract_credentials(&request, required);
+    let credentials = extract_credentials(app, &request, required);
     if credentials != Credentials::None {
         let caller = app
             .auth

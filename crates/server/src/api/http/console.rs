@@ -14,22 +14,25 @@ use hyper::header::{
 };
 
 use super::client_address::header;
-use super::response::{Response, TEXT, error_page, respond};
+use super::response::{Response, TEXT, error_page, respond, value};
 
 /// URL path of the console.
 pub(super) const PATH: &str = "/console";
 
 /// The response to non-browser clients at the context root, where Nacos had its console before 3.0.
-/// Scripts use this route as a liveness check. Browsers are redirected to [`PATH`].
+/// Scripts use this route as a liveness check. Browsers are redirected to the console.
 const WELCOME: &str =
     "Quorate, a Nacos-compatible server. The console is at /console/ on this port.";
 
 /// A path segment that changes with the content of the files, so browsers can cache them
 /// indefinitely.
-const ASSET_HASH: &str = env!("CONSOLE_PLACE");
+const ASSET_HASH: &str = env!("CONSOLE_HASH");
 
-/// A weak ETag, shared by the compressed and uncompressed page.
-const PAGE_ETAG: &str = concat!("W/\"", env!("CONSOLE_PLACE"), "\"");
+/// The ETag of the page.
+const PAGE_ETAG: &str = concat!("W/\"", env!("CONSOLE_HASH"), "\"");
+
+/// Limits the size of the page. No real page is nested this deeply.
+const MAX_PAGE_DEPTH: usize = 32;
 
 /// The Content Security Policy. It allows only this server's files and forbids creating markup from
 /// strings.
@@ -84,7 +87,7 @@ static FILES: [Asset; 5] = [
 /// Handles a `GET` at or below [`PATH`]. Any path that is not a static file returns the page, which
 /// does its own routing.
 pub(super) fn handle(headers: &HeaderMap, path: &str) -> Response {
-    let Some(asset_path) = path.strip_prefix("/console/-/") else { return page(headers) };
+    let Some(asset_path) = path.strip_prefix("/console/-/") else { return page(headers, path) };
     let name = asset_path.strip_prefix(ASSET_HASH).and_then(|rest| rest.strip_prefix('/'));
     match name.and_then(|name| FILES.iter().find(|file| file.name == name)) {
         Some(file) => {
@@ -102,10 +105,20 @@ pub(super) fn handle(headers: &HeaderMap, path: &str) -> Response {
     }
 }
 
-fn page(headers: &HeaderMap) -> Response {
+/// Returns the page with asset URLs that are relative to `path`, because a proxy may have removed a prefix.
+fn render_page(path: &str) -> String {
+    let assets = match path.matches('/').count().checked_sub(2) {
+        Some(depth) => format!("\"./{}-/", "../".repeat(depth.min(MAX_PAGE_DEPTH))),
+        None => "\"./console/-/".to_owned(),
+    };
+    String::from_utf8_lossy(&PAGE.plain()).replace("\"/console/-/", &assets)
+}
+
+fn page(headers: &HeaderMap, path: &str) -> Response {
     let known = header(headers, &IF_NONE_MATCH).unwrap_or_default();
     let is_known = known.split(',').any(|tag| tag.trim() == PAGE_ETAG);
-    let mut response = respond_with_asset(headers, &PAGE);
+    let mut response =
+        respond(StatusCode::OK, &HeaderValue::from_static(PAGE.kind), render_page(path));
     if is_known {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         *response.body_mut() = Bytes::new().into();
@@ -145,14 +158,23 @@ fn accepts_gzip(headers: &HeaderMap) -> bool {
     })
 }
 
-/// Handles the context root: redirects browsers to the console, and returns a short text to other
-/// clients.
-pub(super) fn welcome(headers: &HeaderMap) -> Response {
-    let is_browser = header(headers, &ACCEPT).is_some_and(|kinds| kinds.contains("text/html"));
+/// Returns whether a request is a browser's navigation.
+pub(super) fn is_browser(headers: &HeaderMap) -> bool {
+    header(headers, &ACCEPT).is_some_and(|kinds| kinds.contains("text/html"))
+}
+
+/// Handles the context root: redirects browsers to the console below it, and returns a short text
+/// to other clients. The console moves on to [`PATH`] if the browser can reach it.
+pub(super) fn welcome(headers: &HeaderMap, context: &str, path: &str) -> Response {
+    let is_browser = is_browser(headers);
     let mut response =
         respond(if is_browser { StatusCode::FOUND } else { StatusCode::OK }, &TEXT, WELCOME);
     if is_browser {
-        response.headers_mut().insert(LOCATION, HeaderValue::from_static("/console/"));
+        // The location is relative, because a proxy may have removed a prefix.
+        let is_in_directory = path.ends_with('/') || path.ends_with("/index.html");
+        let directory = context.rfind('/').and_then(|at| context.get(at..));
+        let directory = directory.filter(|_| !is_in_directory).unwrap_or_default();
+        response.headers_mut().insert(LOCATION, value(format!(".{directory}/console/?entry")));
     }
     response.headers_mut().insert(VARY, HeaderValue::from_static("accept"));
     response
@@ -200,7 +222,7 @@ mod tests {
 
     #[test]
     fn decompressed_assets_are_shared() {
-        for path in ["/console".to_owned(), format!("/console/-/{ASSET_HASH}/editor.js")] {
+        for path in ["app.js", "editor.js"].map(|it| format!("/console/-/{ASSET_HASH}/{it}")) {
             let [one, other] = [(); 2].map(|()| body_bytes(get(&path, &[]).into_body()));
             assert!(!one.is_empty(), "{path}");
             assert_eq!(one.as_ptr(), other.as_ptr(), "{path}");
@@ -212,7 +234,8 @@ mod tests {
         for (accepted, expected) in
             [("gzip, br", true), ("br;q=1, GZIP;q=0.5", true), ("gzip;q=0", false), ("br", false)]
         {
-            let response = get("/console/", &[(ACCEPT_ENCODING, accepted)]);
+            let response =
+                get(&format!("/console/-/{ASSET_HASH}/app.js"), &[(ACCEPT_ENCODING, accepted)]);
             assert_eq!(response.headers().contains_key(CONTENT_ENCODING), expected, "{accepted}");
         }
     }

@@ -7,10 +7,11 @@ use http_body_util::Full;
 use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Request, Uri};
 
-use super::console;
+use super::console_request::CONSOLE;
 use super::response::{ErrorPageMark, Response, body_bytes};
 use super::routes::handler::HandlerId;
 use super::routes::{self, DEFAULT_CONTEXT_PATH};
+use super::{console, console_path};
 
 /// Maps a path below `context` to the same path below [`DEFAULT_CONTEXT_PATH`]. Returns `None` if the path stays
 /// unchanged.
@@ -42,9 +43,17 @@ pub(super) fn inner<'a>(context: &str, path: &'a str) -> Cow<'a, str> {
     canonical.map_or(Cow::Borrowed(path), Cow::Owned)
 }
 
+/// Returns whether the request's path may differ from the form that the route table uses.
+#[inline]
+pub(super) fn needs_rewrite<B>(context: &str, request: &Request<B>) -> bool {
+    context != DEFAULT_CONTEXT_PATH || request.headers().contains_key(&CONSOLE)
+}
+
 /// Rewrites the request's path to the form that the route table uses.
 pub(super) fn rewrite_request<B>(context: &str, request: &mut Request<B>) {
-    let Some(path) = canonical_path(context, request.uri().path()) else { return };
+    let (path, is_console) = (request.uri().path(), request.headers().contains_key(&CONSOLE));
+    let from_console = if is_console { console_path::api_path(context, path) } else { None };
+    let Some(path) = from_console.or_else(|| canonical_path(context, path)) else { return };
     let text = match request.uri().query() {
         Some(query) => format!("{path}?{query}"),
         None => path,

@@ -1,4 +1,4 @@
-//! Extracts credentials from a request's headers, query or form.
+//! Extracts credentials from a request's headers, query, form or session cookie.
 
 use std::borrow::Cow;
 
@@ -6,6 +6,9 @@ use hyper::Request;
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName};
 
 use super::client_address::header;
+use super::console_request::ConsoleRequest;
+use super::session_cookie::SessionCookie;
+use crate::api::state::App;
 use crate::auth::Credentials;
 use crate::auth::request_signing::SCHEME;
 use crate::codec::base64;
@@ -52,6 +55,17 @@ fn extract<'a>(
     let bearer = authorization(headers, "Bearer ").map(Cow::Borrowed);
     let login = || (either("username", &NAME), either("password", &PASSWORD));
     Credentials::select(bearer, || either("accessToken", &TOKEN), login)
+}
+
+/// Returns the token in the session cookie, or `None` unless the request comes from a logged-in console.
+#[inline]
+pub(super) fn from_session(app: &App, headers: &HeaderMap) -> Option<Credentials<'static>> {
+    let console = ConsoleRequest::read(headers).filter(|console| !console.user.is_empty())?;
+    // Tabs share the cookie, so it may belong to a user who has logged in since this tab was loaded.
+    let session = SessionCookie::new(app, &console, headers).session();
+    let session = session.filter(|session| session.user == console.user);
+    // The empty token is invalid, so the request does not get the permissions of the anonymous role.
+    Some(Credentials::Token(session.map(|session| session.token).unwrap_or_default().into()))
 }
 
 /// Returns HTTP Basic credentials, which Prometheus sends. Browsers add them automatically, so they

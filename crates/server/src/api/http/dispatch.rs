@@ -6,9 +6,10 @@ use hyper::header::ALLOW;
 use hyper::http::request::Parts;
 use hyper::{Method, Request, StatusCode};
 
+use super::error_code::WithErrorCode;
 use super::nacos::config::{v1, v3};
 use super::nacos::{admin, cluster_nodes, legacy_raft, login, naming, prometheus_sd, users};
-use super::native::{access, audit, changes, cluster, locks, oidc_login, queries};
+use super::native::{access, audit, changes, cluster, locks, oidc_login, queries, session};
 use super::request_context::Client;
 use super::response::{
     Response, TEXT, default_to_no_store, error_page, respond, set_retry_after, value,
@@ -16,7 +17,7 @@ use super::response::{
 use super::response_future::ResponseFuture;
 use super::routes::handler::HandlerId;
 use super::routes::{self, RouteSpec, deprecated};
-use super::{body, console, context_path, health, response_budget};
+use super::{body, console, console_path, context_path, health, response_budget};
 use crate::api::state::App;
 
 /// Calls the handler for a request that passed the route's authorization check.
@@ -32,82 +33,69 @@ where
     if let Some(response) = deprecated::reject_if_disabled(app, spec.switch, request.uri().path()) {
         return respond_now(app, spec, response);
     }
+    let (parts, body) = request.into_parts();
     match spec.route {
         HandlerId::ConfigAdmin(route) => {
-            let (parts, body) = request.into_parts();
             respond_later(app, spec, admin::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Publish | HandlerId::Remove => {
-            let (parts, body) = request.into_parts();
             ResponseFuture::pending(serve_by_form(app.clone(), client, spec, parts, body))
         }
-        HandlerId::Listen => {
-            respond_later(app, spec, v1::listen::listen(app.clone(), client, request))
-        }
-        HandlerId::Get => {
-            let (parts, _) = request.into_parts();
-            match v1::get_now(app, &client, &parts) {
-                Some(response) => respond_now(app, spec, response),
-                None => respond_later(app, spec, v1::get_later(app.clone(), client, parts)),
-            }
-        }
+        HandlerId::Listen => respond_later(
+            app,
+            spec,
+            v1::listen::listen(app.clone(), client, Request::from_parts(parts, body)),
+        ),
+        HandlerId::Get => match v1::get_now(app, &client, &parts) {
+            Some(response) => respond_now(app, spec, response),
+            None => respond_later(app, spec, v1::get_later(app.clone(), client, parts)),
+        },
         HandlerId::Cluster(route) => {
-            let (parts, body) = request.into_parts();
             respond_later(app, spec, cluster::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Changes(route) => {
-            let (parts, body) = request.into_parts();
             respond_later(app, spec, changes::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Locks(route) => {
-            let (parts, body) = request.into_parts();
             respond_later(app, spec, locks::handle(app.clone(), client.caller, route, parts, body))
         }
         HandlerId::Targets => {
             let future =
-                prometheus_sd::handle(app.clone(), client.caller, request.uri().path().to_owned());
+                prometheus_sd::handle(app.clone(), client.caller, parts.uri.path().to_owned());
             respond_later(app, spec, future)
         }
         HandlerId::Naming(route) => {
-            let (parts, body) = request.into_parts();
             let request = naming::NamingRequest::new(app.clone(), client, route, parts);
             match request.try_handle_now(!body.is_end_stream()) {
                 Some(response) => respond_now(app, spec, response),
                 None => respond_later(app, spec, request.handle(body)),
             }
         }
-        HandlerId::GetV3 => {
-            let (parts, _) = request.into_parts();
-            respond_later(app, spec, v3::get(app.clone(), client, parts))
-        }
+        HandlerId::GetV3 => respond_later(app, spec, v3::get(app.clone(), client, parts)),
         HandlerId::Users(route) => {
-            let (parts, body) = request.into_parts();
             respond_later(app, spec, users::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Access(route) => {
-            let (parts, body) = request.into_parts();
             respond_later(app, spec, access::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Audit(route) => {
-            let (parts, _) = request.into_parts();
             respond_later(app, spec, audit::handle(app.clone(), client, route, parts))
         }
         HandlerId::View(route) => {
-            let (parts, body) = request.into_parts();
             respond_later(app, spec, queries::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Events => {
-            let (parts, _) = request.into_parts();
             respond_later(app, spec, queries::events::handle(app.clone(), client.caller, &parts))
         }
         HandlerId::Login => {
-            let (parts, body) = request.into_parts();
             respond_later(app, spec, login::handle(app.clone(), client.peer, parts, body))
         }
         HandlerId::Oidc(route) => {
-            let (parts, body) = request.into_parts();
             let future = oidc_login::handle(app.clone(), client.peer, route, parts, body);
             respond_later(app, spec, future)
+        }
+        HandlerId::Session(route) => {
+            respond_later(app, spec, session::handle(app.clone(), client, route, parts, body))
         }
         HandlerId::Readiness(_)
         | HandlerId::Liveness(_)
@@ -122,10 +110,10 @@ where
         | HandlerId::Metrics
         | HandlerId::WrongMethod
         | HandlerId::Unknown => {
-            respond_now(app, spec, serve_immediate(app, &client, spec.route, &request))
+            respond_now(app, spec, serve_immediate(app, &client, spec.route, &parts))
         }
         HandlerId::RaftDatum => {
-            let future = legacy_raft::datum(app.clone(), client.caller, request.uri().clone());
+            let future = legacy_raft::datum(app.clone(), client.caller, parts.uri.clone());
             respond_later(app, spec, future)
         }
     }
@@ -162,29 +150,27 @@ where
 }
 
 /// Handles the routes that read no body and never wait.
-fn serve_immediate<B>(
-    app: &App,
-    client: &Client,
-    route: HandlerId,
-    request: &Request<B>,
-) -> Response {
-    let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) -> Response {
+    let (path, query) = (parts.uri.path(), parts.uri.query().unwrap_or_default());
     match route {
         HandlerId::Readiness(form) => health::readiness(app, form),
         HandlerId::Liveness(form) => health::liveness(form),
         HandlerId::ServerState(is_enveloped) => health::state(app, &client.caller, is_enveloped),
-        HandlerId::Welcome => console::welcome(request.headers()),
-        HandlerId::Console => oidc_login::redirect_callback(app, request.uri())
-            .unwrap_or_else(|| console::handle(request.headers(), path)),
+        HandlerId::Welcome => console::welcome(&parts.headers, &app.http.context_path, path),
+        HandlerId::Console => {
+            let path = console_path::page_path(path).unwrap_or(path);
+            oidc_login::redirect_callback(app, path, query)
+                .unwrap_or_else(|| console::handle(&parts.headers, path))
+        }
         HandlerId::Announcement { is_v1: is_old } => health::announcement(query, is_old),
         HandlerId::Members(route) => {
-            cluster_nodes::handle(app, route, request.method(), path, query)
+            cluster_nodes::handle(app, route, &parts.method, path, query)
         }
         HandlerId::RaftState => legacy_raft::state(app),
         HandlerId::RaftLeader => legacy_raft::leader(app),
         HandlerId::RaftPeer => legacy_raft::peer(app),
         HandlerId::Metrics => health::metrics(app, path),
-        HandlerId::WrongMethod if request.method() == Method::OPTIONS => {
+        HandlerId::WrongMethod if parts.method == Method::OPTIONS => {
             let mut response = respond(StatusCode::OK, &TEXT, "");
             response
                 .headers_mut()
@@ -192,7 +178,7 @@ fn serve_immediate<B>(
             response
         }
         HandlerId::WrongMethod => {
-            let message = format!("Request method '{}' is not supported", request.method());
+            let message = format!("Request method '{}' is not supported", parts.method);
             let mut response = error_page(StatusCode::METHOD_NOT_ALLOWED, &message, path);
             response.headers_mut().insert(ALLOW, value(routes::methods(path)));
             response
@@ -210,6 +196,7 @@ fn serve_immediate<B>(
         | HandlerId::Naming(_)
         | HandlerId::Login
         | HandlerId::Oidc(_)
+        | HandlerId::Session(_)
         | HandlerId::Users(_)
         | HandlerId::Access(_)
         | HandlerId::Audit(_)
@@ -217,7 +204,7 @@ fn serve_immediate<B>(
         | HandlerId::Events
         | HandlerId::RaftDatum
         | HandlerId::Cluster(_) => {
-            let hint = context_path::hint(&app.http.context_path, request.method(), path);
+            let hint = context_path::hint(&app.http.context_path, &parts.method, path);
             let message = format!("No static resource {}.{hint}", path.trim_start_matches('/'));
             error_page(StatusCode::NOT_FOUND, &message, path)
         }
@@ -228,7 +215,7 @@ pub(super) fn respond_now(app: &App, spec: &RouteSpec, response: Response) -> Re
     ResponseFuture::from_ready(finish(app, spec, response))
 }
 
-/// Applies cache headers, the response memory budget, `Retry-After` and metrics to a response.
+/// Applies cache headers, the response memory budget, `Retry-After`, metrics and the error code to a response.
 pub(super) fn finish(app: &App, spec: &RouteSpec, mut response: Response) -> Response {
     if spec.route.is_uncacheable() {
         default_to_no_store(response.headers_mut());
@@ -240,7 +227,7 @@ pub(super) fn finish(app: &App, spec: &RouteSpec, mut response: Response) -> Res
         set_retry_after(&mut response);
     }
     app.metrics.record_response(spec.counted, response.status());
-    response
+    response.with_default_code()
 }
 
 fn respond_later(

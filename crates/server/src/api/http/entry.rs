@@ -9,13 +9,14 @@ use hyper::{Request, StatusCode};
 
 use super::auth::{self, RequestBody};
 use super::dispatch::respond_now;
+use super::error_code::{ApiErrorCode, WithErrorCode};
 use super::response::{
     Response, STARTING, TEXT, error_page, respond, set_retry_after, unavailable,
 };
 use super::response_future::ResponseFuture;
 use super::routes::handler::HandlerId;
 use super::routes::{self, RouteSpec};
-use super::{client_address, context_path, health};
+use super::{client_address, console, console_path, context_path, health};
 use crate::api::state::App;
 use crate::auth::LastCaller;
 
@@ -30,7 +31,7 @@ where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     super::forwarded::normalize(&mut request, peer, &app.http);
-    if app.http.context_path == routes::DEFAULT_CONTEXT_PATH {
+    if !context_path::needs_rewrite(&app.http.context_path, &request) {
         return handle_canonical(app, peer, last, request);
     }
     let requested = request.uri().path().to_owned();
@@ -50,12 +51,27 @@ fn handle_canonical<B>(
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    let (method, uri) = (request.method(), request.uri());
-    let spec = routes::find(method, uri.path(), uri.query());
+    let spec = find_route(&request);
     if let Some(rejection) = reject_early(app, peer, spec, &request) {
         return respond_now(app, spec, rejection);
     }
     auth::authenticate_and_serve(app, peer, last, spec, request.map(RequestBody::Streaming))
+}
+
+/// Finds the route of a request. The console's pages are also served below any path prefix.
+#[inline]
+fn find_route<B>(request: &Request<B>) -> &'static RouteSpec {
+    let (method, uri) = (request.method(), request.uri());
+    let spec = routes::find(method, uri.path(), uri.query());
+    if spec.route != HandlerId::Unknown {
+        spec
+    } else if console_path::page_path(uri.path()).is_some() {
+        routes::find(method, console::PATH, None)
+    } else if uri.path() == "/" && console::is_browser(request.headers()) {
+        routes::find(method, routes::DEFAULT_CONTEXT_PATH, None)
+    } else {
+        spec
+    }
 }
 
 /// Returns an error if the node cannot serve data yet, or if the request is a cross-site write.
@@ -77,6 +93,7 @@ fn reject_early<B>(
     is_cross_site.then(|| {
         let message = "cross-site request rejected: a page from another site cannot make changes";
         error_page(StatusCode::FORBIDDEN, message, request.uri().path())
+            .with_code(ApiErrorCode::CrossSite)
     })
 }
 
@@ -104,5 +121,5 @@ where
     let mut response =
         respond(StatusCode::SERVICE_UNAVAILABLE, &TEXT, "caused: too many connections;");
     set_retry_after(&mut response);
-    ResponseFuture::from_ready(response)
+    ResponseFuture::from_ready(response.with_code(ApiErrorCode::Overloaded))
 }

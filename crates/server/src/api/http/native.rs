@@ -12,3 +12,4 @@ pub(super) mod cluster;
 pub(super) mod locks;
 pub(crate) mod oidc_login;
 pub(super) mod queries;
+pub(super) mod session;

@@ -17,6 +17,7 @@ use hyper::header::{
 use quorate_core::time::Revision;
 use serde::Serialize;
 
+use super::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::params::allowed;
 use crate::auth::Denied;
 use crate::codec::date::iso8601;
@@ -220,10 +221,11 @@ pub(crate) fn missing(parameter: &str, path: &str) -> EarlyResponse {
 /// parameters were accepted.
 pub(crate) fn failed(failure: &OperationError) -> Response {
     let status = failure.status();
-    match failure.client_message() {
+    let response = match failure.client_message() {
         Some(text) => with_cause(status, &text),
         None => respond(status, &JSON, "false"),
-    }
+    };
+    response.with_code_of(failure)
 }
 
 /// Error for requests that arrive before the node has the state to serve them.
@@ -231,7 +233,8 @@ pub(super) const STARTING: &str = "the node is starting, try again later";
 
 /// Returns a 503 error, which clients should retry.
 pub(super) fn unavailable(text: &str) -> Response {
-    with_cause(StatusCode::SERVICE_UNAVAILABLE, text)
+    let code = if text == STARTING { ApiErrorCode::Starting } else { ApiErrorCode::Unavailable };
+    with_cause(StatusCode::SERVICE_UNAVAILABLE, text).with_code(code)
 }
 
 /// Adds `Retry-After: 1`, which every 503 response has.

@@ -89,6 +89,13 @@ impl From<AuthUnavailable> for OidcLoginError {
     }
 }
 
+/// The parameters of a token request with an authorization code.
+struct CodeGrant<'a> {
+    code: &'a str,
+    redirect_uri: &'a str,
+    verifier: &'a str,
+}
+
 /// A token endpoint response. A missing token is empty.
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -158,17 +165,21 @@ impl Auth {
     }
 
     /// Maps a request to an issuer-specific redirect URI to the shared one, with `iss` set to that
-    /// issuer. Returns `None` for any other path.
+    /// issuer. The result is relative, because a proxy may have removed a prefix from `path`.
+    /// Returns `None` for any other path.
     pub(crate) fn shared_redirect_uri(&self, path: &str, query: &str) -> Option<String> {
         let name = path.strip_prefix(REDIRECT_PATH)?.strip_prefix('/')?;
+        if name.contains('/') {
+            return None;
+        }
         let name = form::decode(name.as_bytes()).ok()?;
         let Ok((issuer, _)) = self.login_issuer(&name) else {
-            return Some(format!("{REDIRECT_PATH}?{query}"));
+            return Some(format!("../login?{query}"));
         };
         let iss_param = format!("iss={}", form::encoded(&issuer.url));
         let others = query.split('&').filter(|pair| !pair.starts_with("iss="));
         let pairs: Vec<&str> = others.chain([&*iss_param]).collect();
-        Some(format!("{REDIRECT_PATH}?{}", pairs.join("&")))
+        Some(format!("../login?{}", pairs.join("&")))
     }
 
     /// Starts a login for the console at the base URL `console`.
@@ -187,7 +198,9 @@ impl Auth {
         ProviderUrl::parse(endpoint).map_err(|reason| {
             OidcLoginError::Provider(format!("{name}: authorization endpoint: {reason}"))
         })?;
-        let random = || random_string(RANDOM_CHARS).map_err(OidcLoginError::Provider);
+        let random = || {
+            random_string(RANDOM_CHARS).map_err(|error| OidcLoginError::Provider(error.to_string()))
+        };
         let (state, nonce, verifier) = (random()?, random()?, random()?);
         let challenge = base64::encode_url_safe(digest(&SHA256, verifier.as_bytes()).as_ref());
         let mut address = format!("{endpoint}{}", if endpoint.contains('?') { '&' } else { '?' });
@@ -261,7 +274,11 @@ impl Auth {
             };
             let tokens = self
                 .oidc_keys
-                .exchange_code(&discovery, &issuer, (code, redirect_uri, &ticket.verifier))
+                .exchange_code(
+                    &discovery,
+                    &issuer,
+                    CodeGrant { code, redirect_uri, verifier: &ticket.verifier },
+                )
                 .await;
             if tokens.as_ref().is_err_and(ProviderError::is_invalid_grant) {
                 let tag = self.passwords.tag(&limit_key, code, "");
@@ -364,7 +381,7 @@ impl OidcKeyCache {
         &self,
         discovery: &Discovery,
         issuer: &Issuer,
-        (code, redirect_uri, verifier): (&str, &str, &str),
+        CodeGrant { code, redirect_uri, verifier }: CodeGrant<'_>,
     ) -> Result<IssuedTokens, ProviderError> {
         let params = vec![
             ("grant_type", "authorization_code"),

@@ -39,7 +39,8 @@ impl EditBuffer {
     }
 
     fn open(name: &ResourceName, before: &str) -> Result<Self, String> {
-        let directory = std::env::temp_dir().join(format!("quorate-{}", random_id()?));
+        let directory = std::env::temp_dir()
+            .join(format!("quorate-{}", random_id().map_err(|error| error.to_string())?));
         // Editors choose syntax highlighting by the file extension.
         let file = directory.join(&name.name);
         let created = DirBuilder::new().mode(0o700).create(&directory);

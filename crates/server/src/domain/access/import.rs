@@ -105,8 +105,7 @@ pub(crate) async fn import(
             return invalid(format!("the role {ADMIN_ROLE} cannot be bound; set isAdmin instead"));
         }
     }
-    let ids = users.iter().map(|_| random_id()).collect::<Result<Vec<_>, _>>();
-    let ids = ids.map_err(AccessChangeError::Invalid)?;
+    let ids = users.iter().map(|_| random_id()).collect::<Result<Vec<_>, _>>()?;
     let permissions = roles.iter().flat_map(|role| &role.permissions);
     let unsupported = permissions.map(|it| &it.resource).filter(|it| !is_valid_resource(it));
     let (unsupported, state): (Vec<_>, _) =

@@ -134,7 +134,7 @@ pub(crate) async fn add(
         AccessTransaction { deadline: transaction.deadline + started.elapsed(), ..transaction };
     transaction.commit(("issuer add", &format!("{name}: {}", issuer.url)), |state| {
         if state.kv_entry(&issuer_key(name)).is_some() {
-            return invalid(format!("issuer '{name}' already exists"));
+            return Err(AccessChangeError::exists("issuer", name, format!("issuer '{name}' already exists")));
         }
         if records::issuers(state).count() >= MAX_MAPPINGS {
             return invalid(format!(

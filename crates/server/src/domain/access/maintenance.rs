@@ -15,7 +15,7 @@ use super::mode::rotate_keys;
 use super::transaction::AccessTransaction;
 use crate::audit::Actor;
 use crate::auth::Auth;
-use crate::auth::records::{self, AuthMode, LOGIN, ModeRecord, mode_key, salts_key};
+use crate::auth::records::{self, AuthMode, LOGIN, LOGOUT, ModeRecord, mode_key, salts_key};
 use crate::domain::error::{OperationError, Subject};
 use crate::domain::propose::propose;
 
@@ -71,6 +71,7 @@ fn expired_removals(state: &State, now: MonotonicTime) -> Vec<KvOp> {
         (Table::Token, ""),
         (Table::Access, LOGIN),
         (Table::Audit, LOGIN),
+        (Table::Audit, LOGOUT),
         // Services that are retained briefly after their last instance is removed.
         (Table::Service, ""),
     ];
@@ -117,7 +118,8 @@ mod tests {
         let of = |key, life_ms| with_ttl(put(key, &"", None), Some(life_ms));
         let forever = put(token_key("c"), &"", None);
         let service = KvKey::new(Table::Service, "public\u{2}G\u{2}s");
-        let expired = [token_key("a"), login_key("p"), refresh_token_key("p"), service];
+        let logout = KvKey::new(Table::Audit, &format!("{LOGOUT}p"));
+        let expired = [token_key("a"), login_key("p"), refresh_token_key("p"), logout, service];
         let mut writes: Vec<_> = expired.iter().map(|key| of(key.clone(), 5)).collect();
         writes.push(of(token_key("b"), 50));
         let state = after([(0, writes), (0, vec![forever])]);

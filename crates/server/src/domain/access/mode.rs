@@ -55,7 +55,7 @@ pub(crate) async fn set_mode(
 pub(crate) async fn rotate_keys(
     transaction: AccessTransaction<'_>,
 ) -> Result<(), AccessChangeError> {
-    let fresh = random_string(16).map_err(AccessChangeError::Invalid)?;
+    let fresh = random_string(16)?;
     let now = clock::unix_ms();
     let life_ms = u64::try_from(transaction.access.token_ttl().as_millis()).unwrap_or(u64::MAX);
     let until_ms = now.saturating_add(life_ms.saturating_mul(2));

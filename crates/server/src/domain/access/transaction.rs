@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::audit::{Actor, AuditEvent, AuditRecord, Outcome, replicated};
+use crate::auth::tokens::RandomError;
 use crate::auth::{Auth, AuthUnavailable, records};
 use crate::domain::error::{OperationError, Subject};
 use crate::domain::propose::update_kv;
@@ -18,6 +19,7 @@ use crate::platform::clock;
 pub(crate) enum AccessChangeError {
     /// The change is invalid. The message is Nacos's where Nacos has one.
     Invalid(String),
+    Record(RecordError),
     Busy,
     Failed(OperationError),
 }
@@ -25,6 +27,33 @@ pub(crate) enum AccessChangeError {
 impl From<OperationError> for AccessChangeError {
     fn from(failure: OperationError) -> Self {
         Self::Failed(failure)
+    }
+}
+
+/// A record that exists although it must not, or the reverse.
+#[derive(Debug)]
+pub(crate) struct RecordError {
+    pub(crate) exists: bool,
+    /// `user`, `role_binding` or `issuer`.
+    pub(crate) kind: &'static str,
+    pub(crate) name: String,
+    /// Nacos's message, where Nacos has one.
+    pub(crate) message: String,
+}
+
+impl AccessChangeError {
+    pub(super) fn exists(kind: &'static str, name: &str, message: String) -> Self {
+        Self::Record(RecordError { exists: true, kind, name: name.to_owned(), message })
+    }
+
+    pub(super) fn user_not_found(name: &str, message: String) -> Self {
+        Self::Record(RecordError { exists: false, kind: "user", name: name.to_owned(), message })
+    }
+}
+
+impl From<RandomError> for AccessChangeError {
+    fn from(error: RandomError) -> Self {
+        Self::Invalid(error.to_string())
     }
 }
 

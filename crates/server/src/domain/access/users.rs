@@ -55,7 +55,7 @@ fn check_password(password: &str) -> Result<(), AccessChangeError> {
 
 async fn credential(access: &Auth, password: &str) -> Result<Credential, AccessChangeError> {
     check_password(password)?;
-    let id = random_id().map_err(AccessChangeError::Invalid)?;
+    let id = random_id()?;
     Ok(Credential { id, hash: access.hash_password(password).await?, until_ms: None })
 }
 
@@ -78,7 +78,11 @@ pub(crate) async fn create_user(
         .commit(("user add", name), |state| {
             let key = user_key(name);
             if state.kv_entry(&key).is_some() {
-                return invalid(format!("user '{name}' already exist!"));
+                return Err(AccessChangeError::exists(
+                    "user",
+                    name,
+                    format!("user '{name}' already exist!"),
+                ));
             }
             let user = User { credentials: credentials.clone(), is_admin, ..User::default() };
             Ok((vec![put(key, &user, None)], ()))
@@ -151,7 +155,10 @@ pub(crate) async fn set_password(
         .commit(("user password", name), |state| {
             let key = user_key(name);
             let Some((mut user, revision)) = read_versioned::<User>(state, &key) else {
-                return invalid(format!("user {name} not exist!"));
+                return Err(AccessChangeError::user_not_found(
+                    name,
+                    format!("user {name} not exist!"),
+                ));
             };
             let now = clock::unix_ms();
             let until_ms = now.saturating_add(overlap_ms);
@@ -198,8 +205,8 @@ struct NewToken {
 
 impl NewToken {
     fn generate() -> Result<Self, AccessChangeError> {
-        let id = random_id().map_err(AccessChangeError::Invalid)?;
-        let text = api_token(&id).map_err(AccessChangeError::Invalid)?;
+        let id = random_id()?;
+        let text = api_token(&id)?;
         Ok(Self { id, text })
     }
 
@@ -223,11 +230,14 @@ pub(crate) async fn set_disabled(
     is_disabled: bool,
 ) -> Result<(), AccessChangeError> {
     let ids = (0..MAX_PASSWORDS).map(|_| random_id());
-    let ids = ids.collect::<Result<Vec<_>, _>>().map_err(AccessChangeError::Invalid)?;
+    let ids = ids.collect::<Result<Vec<_>, _>>()?;
     transaction
         .commit((if is_disabled { "user disable" } else { "user enable" }, name), |state| {
             let Some((mut user, revision)) = read_versioned::<User>(state, &user_key(name)) else {
-                return invalid(format!("user {name} not exist!"));
+                return Err(AccessChangeError::user_not_found(
+                    name,
+                    format!("user {name} not exist!"),
+                ));
             };
             if is_disabled && is_last_admin(state, name, &user) {
                 return invalid(format!(
@@ -293,10 +303,17 @@ pub(crate) async fn bind(
     transaction
         .commit(("role bind", &format!("{role} to {name}")), |state| {
             let Some((mut user, revision)) = read_versioned::<User>(state, &user_key(name)) else {
-                return invalid(format!("user '{name}' not found!"));
+                return Err(AccessChangeError::user_not_found(
+                    name,
+                    format!("user '{name}' not found!"),
+                ));
             };
             if !user.roles.insert(role.to_owned()) {
-                return invalid(format!("user '{name}' already bound to the role '{role}'!"));
+                return Err(AccessChangeError::exists(
+                    "role_binding",
+                    role,
+                    format!("user '{name}' already bound to the role '{role}'!"),
+                ));
             }
             let mut writes = vec![put(user_key(name), &user, Some(revision))];
             // Create a missing role, so that it appears in listings.
@@ -438,7 +455,10 @@ pub(crate) async fn create_token(
     transaction
         .commit(("token add", &format!("{} of {name}", token.id)), |state| {
             if state.kv_entry(&user_key(name)).is_none() {
-                return invalid(format!("user '{name}' not found!"));
+                return Err(AccessChangeError::user_not_found(
+                    name,
+                    format!("user '{name}' not found!"),
+                ));
             }
             Ok((vec![token.write(name, roles.clone(), lifetime_ms)], ()))
         })

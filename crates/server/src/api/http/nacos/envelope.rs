@@ -4,6 +4,7 @@
 use hyper::StatusCode;
 use serde::Serialize;
 
+use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{
     JSON, PLAIN_JSON, Response, failed, json, respond, set_allowed_header, with_cause,
 };
@@ -11,6 +12,7 @@ use crate::api::state::ScanError;
 use crate::auth::Denied;
 use crate::domain::Page;
 use crate::domain::error::OperationError;
+use crate::domain::naming::NamingCode;
 
 /// One page of results.
 #[derive(Serialize)]
@@ -80,6 +82,21 @@ impl ResultCode {
     pub(crate) const NO_NAMESPACE: Self = Self(22001, "namespace not exist");
     pub(crate) const NAMESPACE_EXISTS: Self = Self(22002, "namespace already exist");
     pub(crate) const SERVER: Self = Self(30000, "server error");
+
+    /// Adds the error code that corresponds to this result code, if the status does not imply it.
+    fn classify(self, response: Response) -> Response {
+        let is_naming = |code: NamingCode| self.0 == code.code_and_message().0;
+        let (code, kind) = match self {
+            Self::NAMESPACE_EXISTS => (ApiErrorCode::AlreadyExists, "namespace"),
+            Self::NO_NAMESPACE => (ApiErrorCode::NotFound, "namespace"),
+            _ if is_naming(NamingCode::ServiceExists) => (ApiErrorCode::AlreadyExists, "service"),
+            _ if is_naming(NamingCode::NoService) => (ApiErrorCode::NotFound, "service"),
+            _ if is_naming(NamingCode::ServiceInUse) => (ApiErrorCode::InUse, "service"),
+            _ if is_naming(NamingCode::NoInstance) => (ApiErrorCode::NotFound, "instance"),
+            _ => return response,
+        };
+        response.with_code(code).with_detail("kind", kind)
+    }
 }
 
 /// An error of an administrative request.
@@ -145,14 +162,16 @@ impl ApiError {
     pub(crate) fn render(self, version: ApiVersion) -> Response {
         match self {
             Self::Rendered(response) => *response,
-            Self::Status(status, _, text) if version == ApiVersion::V1 => with_cause(status, &text),
+            Self::Status(status, code, text) if version == ApiVersion::V1 => {
+                code.classify(with_cause(status, &text))
+            }
             Self::Status(status, code, text) => {
                 let mut response = result(status, code, &text);
                 set_allowed_header(response.headers_mut(), &text);
-                response
+                code.classify(response)
             }
             Self::Failed(failure) if version == ApiVersion::V1 => failed(&failure),
-            Self::Failed(failure) => render_failure(&failure),
+            Self::Failed(failure) => render_failure(&failure).with_code_of(&failure),
         }
     }
 }

@@ -12,6 +12,7 @@ use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT};
 use hyper::http::request::Parts;
 use serde::Serialize;
 
+use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::request_context::Client;
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, STARTING, TEXT, json, malformed, missing, respond,
@@ -85,7 +86,35 @@ async fn log_in(
     let params =
         FormParams::parse(parts.uri.query().unwrap_or_default(), form).map_err(malformed)?;
     let credentials = read(parts, &params)?;
-    let (name, logged_in) = match &credentials {
+    let LoginOutcome { name, logged_in } = verify(app, peer, parts, &credentials).await?;
+    let is_open = matches!(app.auth.auth_state(), AuthState::Off | AuthState::Observing);
+    Ok(match logged_in {
+        Some(LoggedIn { token, ttl, is_admin }) => {
+            login_response(&name, &token, reported_ttl(&parts.headers, ttl), is_admin)
+        }
+        None if is_open => {
+            let name = if name.is_empty() { "nacos" } else { &name };
+            login_response(name, PLACEHOLDER_TOKEN, PLACEHOLDER_TTL, true)
+        }
+        None => rejection(app),
+    })
+}
+
+/// The result of checking a login's credentials.
+pub(in crate::api::http) struct LoginOutcome {
+    pub(in crate::api::http) name: String,
+    /// `None` if the credentials are wrong.
+    pub(in crate::api::http) logged_in: Option<LoggedIn>,
+}
+
+/// Checks a login's credentials, and records the attempt in the audit log.
+pub(in crate::api::http) async fn verify(
+    app: &App,
+    peer: IpAddr,
+    parts: &Parts,
+    credentials: &Credentials<'_>,
+) -> Result<LoginOutcome, EarlyResponse> {
+    let (name, logged_in) = match credentials {
         Credentials::Password { name, password } => {
             let from = client_address::verified_address(app, &parts.headers, peer);
             let (user, logged_in) = app.auth.log_in(name, password, from).await?.unzip();
@@ -94,7 +123,6 @@ async fn log_in(
         Credentials::Token(token) => app.auth.log_in_with_token(token).await?.unwrap_or_default(),
         Credentials::None => Default::default(),
     };
-    let is_open = matches!(app.auth.auth_state(), AuthState::Off | AuthState::Observing);
     if logged_in.is_some() || app.auth.auth_state() != AuthState::Off {
         // Any other text in this field may be a password or a token.
         let is_safe = logged_in.is_some() || name.is_empty() || has_user(&app.node, &name);
@@ -106,23 +134,17 @@ async fn log_in(
             logged_in.is_some(),
         );
     }
-    Ok(match logged_in {
-        Some(LoggedIn { token, ttl, is_admin }) => {
-            login_response(&name, &token, reported_ttl(&parts.headers, ttl), is_admin)
-        }
-        None if is_open => {
-            let name = if name.is_empty() { "nacos" } else { &name };
-            login_response(name, PLACEHOLDER_TOKEN, PLACEHOLDER_TTL, true)
-        }
-        // The node may not have replicated the users yet.
-        None if !app.node.has_started() || app.auth.auth_state() == AuthState::Pending => {
-            unavailable(STARTING)
-        }
-        None => {
-            let text = "User not found! Please check user exist or password is right!";
-            respond(StatusCode::FORBIDDEN, &TEXT, text)
-        }
-    })
+    Ok(LoginOutcome { name, logged_in })
+}
+
+/// Returns the response to wrong credentials.
+pub(in crate::api::http) fn rejection(app: &App) -> Response {
+    // The node may not have replicated the users yet.
+    if !app.node.has_started() || app.auth.auth_state() == AuthState::Pending {
+        return unavailable(STARTING);
+    }
+    let text = "User not found! Please check user exist or password is right!";
+    respond(StatusCode::FORBIDDEN, &TEXT, text).with_code(ApiErrorCode::InvalidCredentials)
 }
 
 /// Returns the `tokenTtl` for a login response: see [`MAX_JAVA_TTL`].

@@ -30,6 +30,7 @@ use crate::api::http::audit_subject::AuditSubject;
 use crate::api::http::body::{self, BufferedBody};
 use crate::api::http::client_address;
 use crate::api::http::denial::with_reason;
+use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::request_context::{Client, LOCAL_ONLY};
 use crate::api::http::response::{
     PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond,
@@ -221,7 +222,7 @@ impl NamingRequest {
             ApiError::Status(status, _, text) if self.is_v1() => respond(status, &TEXT, text),
             ApiError::Failed(failure) if self.is_v1() => {
                 let text = failure.client_message().unwrap_or_else(|| failure.to_string());
-                respond(failure.status(), &TEXT, text)
+                respond(failure.status(), &TEXT, text).with_code_of(&failure)
             }
             ApiError::Status(..) | ApiError::Failed(_) | ApiError::Rendered(_) => {
                 error.render(self.route.version)

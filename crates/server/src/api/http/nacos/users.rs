@@ -10,6 +10,7 @@ use hyper::http::request::Parts;
 use serde_json::{Value, json};
 
 use super::envelope::{ApiError, ApiVersion, PageBody, ResultCode, bare, rest, result, success};
+use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::request_context::Client;
 use crate::api::http::response::{Response, malformed, with_cause};
 use crate::api::http::{body, client_address};
@@ -55,6 +56,10 @@ impl From<AccessChangeError> for ApiError {
         match error {
             AccessChangeError::Invalid(text) => {
                 Self::Rendered(Box::new(with_cause(StatusCode::BAD_REQUEST, &text)))
+            }
+            AccessChangeError::Record(record) => {
+                let response = with_cause(StatusCode::BAD_REQUEST, &record.message);
+                Self::Rendered(Box::new(response.with_record(&record)))
             }
             AccessChangeError::Busy => Self::Rendered(crate::auth::AuthUnavailable.into()),
             AccessChangeError::Failed(failure) => Self::Failed(failure),
@@ -213,7 +218,7 @@ async fn create_first_admin(
     let given = params.first("password").map_err(malformed)?.filter(|text| !text.trim().is_empty());
     let password = match given {
         Some(password) => password.into_owned(),
-        None => random_string(16).map_err(ApiError::invalid)?,
+        None => random_string(16).map_err(AccessChangeError::from)?,
     };
     let actor = client_address::actor(app, client, &parts.headers);
     let is_created = users::create_first_admin(app.access_transaction(&actor), &password).await?;

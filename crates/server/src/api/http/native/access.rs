@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::api::http::denial::forbidden;
+use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::nacos::users::is_permitted_or_local;
 use crate::api::http::request_context::{Client, LOCAL_ONLY};
 use crate::api::http::response::{
@@ -87,11 +88,16 @@ where
     };
     match result {
         Ok(body) => answer_json(StatusCode::OK, &PLAIN_JSON, &body),
-        Err(AccessChangeError::Invalid(text)) => error_page(StatusCode::CONFLICT, &text, path),
+        Err(AccessChangeError::Invalid(text)) => {
+            error_page(StatusCode::CONFLICT, &text, path).with_code(ApiErrorCode::InvalidRequest)
+        }
+        Err(AccessChangeError::Record(record)) => {
+            error_page(StatusCode::CONFLICT, &record.message, path).with_record(&record)
+        }
         Err(AccessChangeError::Busy) => *EarlyResponse::from(AuthUnavailable),
         Err(AccessChangeError::Failed(failure)) => {
             let text = failure.client_message().unwrap_or_else(|| failure.to_string());
-            error_page(failure.status(), &text, path)
+            error_page(failure.status(), &text, path).with_code_of(&failure)
         }
     }
 }

@@ -16,6 +16,7 @@ use quorate_core::time::Revision;
 use serde::Deserialize;
 use serde_json::json;
 
+use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, WAIT_MS, is_dry_run};
 use crate::api::http::request_context::Client;
 use crate::api::http::response::{
@@ -176,7 +177,7 @@ fn failed(failure: &OperationError) -> Box<Response> {
         && !matches!(failure, OperationError::Invalid { .. } | OperationError::OverCapacity { .. });
     let status = if is_conflict { StatusCode::CONFLICT } else { failure.status() };
     let text = failure.client_message().unwrap_or_else(|| failure.to_string());
-    error_response(status, part, &text)
+    Box::new(error_response(status, part, &text).with_code_of(failure))
 }
 
 async fn apply(

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use crate::api::http::audit_subject::AuditSubject;
 use crate::api::http::denial::forbidden;
+use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::nacos::legacy_raft::{address, role};
 use crate::api::http::nacos::raft_ops::{self, CHANGE_TIMEOUT};
 use crate::api::http::request_context::Client;
@@ -186,7 +187,10 @@ async fn change_membership(app: &App, change: MembersChange) -> Response {
         }
         Err(MembershipError::Rejected(reason)) => error_page(StatusCode::CONFLICT, &reason, path),
         Err(error @ (MembershipError::NoLeader | MembershipError::OutcomeUnknown(_))) => {
-            error_page(StatusCode::SERVICE_UNAVAILABLE, &error.to_string(), path)
+            let is_unknown = matches!(error, MembershipError::OutcomeUnknown(_));
+            let code =
+                if is_unknown { ApiErrorCode::OutcomeUnknown } else { ApiErrorCode::NoLeader };
+            error_page(StatusCode::SERVICE_UNAVAILABLE, &error.to_string(), path).with_code(code)
         }
     }
 }

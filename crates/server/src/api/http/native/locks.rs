@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::api::http::body;
+use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::response::{self, PLAIN_JSON, Response, json as answer_json, set_revision};
 use crate::api::state::App;
 use crate::auth::{Caller, Denied};
@@ -58,6 +59,7 @@ enum LockApiError {
     /// The status and JSON body of the response.
     Response(StatusCode, Value),
     Denied(Denied),
+    Failed(OperationError),
 }
 
 impl From<Denied> for LockApiError {
@@ -77,8 +79,7 @@ impl From<OperationError> for LockApiError {
                  expired or been released";
             return Self::Response(StatusCode::CONFLICT, json!({"error": text}));
         }
-        let text = failure.client_message().unwrap_or_else(|| failure.to_string());
-        Self::Response(failure.status(), json!({"error": text}))
+        Self::Failed(failure)
     }
 }
 
@@ -102,12 +103,16 @@ where
         LockRoute::Renew => renew(&app, &caller, &buffered.bytes).await,
         LockRoute::Release => release(&app, &caller, &buffered.bytes).await,
     };
-    let (status, body) = match result {
-        Ok(body) => (StatusCode::OK, body),
-        Err(LockApiError::Response(status, body)) => (status, body),
+    let mut response = match result {
+        Ok(body) => answer_json(StatusCode::OK, &PLAIN_JSON, &body),
+        Err(LockApiError::Response(status, body)) => answer_json(status, &PLAIN_JSON, &body),
+        Err(LockApiError::Failed(failure)) => {
+            let text = failure.client_message().unwrap_or_else(|| failure.to_string());
+            answer_json(failure.status(), &PLAIN_JSON, &json!({"error": text}))
+                .with_code_of(&failure)
+        }
         Err(LockApiError::Denied(denied)) => return *response::EarlyResponse::from(denied),
     };
-    let mut response = answer_json(status, &PLAIN_JSON, &body);
     set_revision(response.headers_mut(), app.node.store().revision());
     response
 }

@@ -4,19 +4,22 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
+use hyper::StatusCode;
 use hyper::body::Body;
 use hyper::header::{HeaderMap, HeaderValue, LOCATION, ORIGIN, REFERRER_POLICY};
 use hyper::http::request::Parts;
-use hyper::{StatusCode, Uri};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::super::response::{
     EarlyResponse, PLAIN_JSON, Response, STARTING, TEXT, default_to_no_store, error_page,
-    json as answer_json, respond, unavailable,
+    json as json_response, respond, unavailable,
 };
 use super::super::{body, client_address};
+use super::session::{require_console, start_session};
+use crate::api::http::console_request::{CONSOLE, ConsoleRequest};
+use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::nacos::login::{audit_login, login_response};
 use crate::api::state::App;
 use crate::audit::Actor;
@@ -58,7 +61,7 @@ where
     let result = match route {
         OidcRoute::Issuers => {
             let issuers = json!({"issuers": app.auth.login_issuers()});
-            Ok(answer_json(StatusCode::OK, &PLAIN_JSON, &issuers))
+            Ok(json_response(StatusCode::OK, &PLAIN_JSON, &issuers))
         }
         OidcRoute::Begin => begin(&app, peer, &parts, &buffered.bytes).await,
         OidcRoute::End => end(&app, peer, &parts, &buffered.bytes).await,
@@ -74,10 +77,10 @@ async fn begin(
     parts: &Parts,
     bytes: &[u8],
 ) -> Result<Response, EarlyResponse> {
-    let (console, requested): (_, BeginLoginRequest) = read(peer, parts, bytes)?;
-    let redirect = app.auth.begin_login(&requested.issuer, &console).await;
+    let requested: OidcRequest<BeginLoginRequest> = read(peer, parts, bytes)?;
+    let redirect = app.auth.begin_login(&requested.body.issuer, &requested.base_url).await;
     let redirect = redirect.map_err(|reason| login_error(reason, parts.uri.path()))?;
-    Ok(answer_json(StatusCode::OK, &PLAIN_JSON, &redirect))
+    Ok(json_response(StatusCode::OK, &PLAIN_JSON, &redirect))
 }
 
 async fn end(
@@ -86,13 +89,14 @@ async fn end(
     parts: &Parts,
     bytes: &[u8],
 ) -> Result<Response, EarlyResponse> {
-    let (console, authorization): (_, AuthorizationResponse) = read(peer, parts, bytes)?;
+    let OidcRequest::<AuthorizationResponse> { base_url, console, body: authorization } =
+        read(peer, parts, bytes)?;
     // The node has not replicated the providers and roles yet.
     if !app.node.has_started() || app.auth.auth_state() == AuthState::Pending {
         return Err(Box::new(unavailable(STARTING)));
     }
     let from = client_address::verified_address(app, &parts.headers, peer);
-    let login_result = match app.auth.complete_login(&authorization, &console, from).await {
+    let login_result = match app.auth.complete_login(&authorization, &base_url, from).await {
         Ok(login_result) => {
             // No actor is needed, because the login itself is recorded in the audit log.
             let no_actor = Actor::default();
@@ -103,8 +107,12 @@ async fn end(
         Err(reason) => Err(reason),
     };
     match login_result {
-        Ok((name, LoggedIn { token, ttl, is_admin })) => {
+        Ok((name, logged_in)) => {
             audit_login(app, peer, parts, &name, true);
+            if let Some(console) = console {
+                return start_session(app, &console, parts, &name, &logged_in);
+            }
+            let LoggedIn { token, ttl, is_admin } = logged_in;
             Ok(login_response(&name, &token, ttl, is_admin))
         }
         Err(reason) => {
@@ -123,9 +131,9 @@ async fn end(
 }
 
 /// Redirects a browser that has returned to the redirect URI of a specific provider.
-pub(crate) fn redirect_callback(app: &App, uri: &Uri) -> Option<Response> {
-    let query = uri.query().filter(|query| !query.is_empty())?;
-    let next = HeaderValue::try_from(app.auth.shared_redirect_uri(uri.path(), query)?).ok()?;
+pub(crate) fn redirect_callback(app: &App, path: &str, query: &str) -> Option<Response> {
+    let query = Some(query).filter(|query| !query.is_empty())?;
+    let next = HeaderValue::try_from(app.auth.shared_redirect_uri(path, query)?).ok()?;
     let mut response = respond(StatusCode::FOUND, &TEXT, "");
     let headers = response.headers_mut();
     headers.insert(LOCATION, next);
@@ -135,26 +143,38 @@ pub(crate) fn redirect_callback(app: &App, uri: &Uri) -> Option<Response> {
     Some(response)
 }
 
-/// Returns the origin of the requesting page and the parsed JSON body.
+/// A parsed login request.
+struct OidcRequest<T> {
+    /// The page's origin and path prefix, which precede `/console/login` in the redirect URI.
+    base_url: String,
+    /// `None` for the console of an older release, which expects a token instead of a cookie.
+    console: Option<ConsoleRequest>,
+    body: T,
+}
+
 fn read<T: DeserializeOwned>(
     peer: IpAddr,
     parts: &Parts,
     bytes: &[u8],
-) -> Result<(String, T), EarlyResponse> {
+) -> Result<OidcRequest<T>, EarlyResponse> {
     let path = parts.uri.path();
     let bad = |status, text: &str| Box::new(error_page(status, text, path));
     if client_address::is_cross_site(&parts.headers, peer) {
         let text = "cross-site request rejected: a page from another site cannot log in";
-        return Err(bad(StatusCode::FORBIDDEN, text));
+        return Err(Box::new(bad(StatusCode::FORBIDDEN, text).with_code(ApiErrorCode::CrossSite)));
     }
-    let console = page_origin(&parts.headers).ok_or_else(|| {
+    let origin = page_origin(&parts.headers).ok_or_else(|| {
         bad(
             StatusCode::BAD_REQUEST,
             "missing Origin header: OIDC login must be started from the console in a browser",
         )
     })?;
     let parsed = serde_json::from_slice(bytes);
-    Ok((console, parsed.map_err(|error| bad(StatusCode::BAD_REQUEST, &error.to_string()))?))
+    let body = parsed.map_err(|error| bad(StatusCode::BAD_REQUEST, &error.to_string()))?;
+    let console =
+        parts.headers.contains_key(&CONSOLE).then(|| require_console(parts)).transpose()?;
+    let base_url = origin + console.as_ref().map_or("", |console| &console.prefix);
+    Ok(OidcRequest { base_url, console, body })
 }
 
 /// Returns the page's origin. Browsers send `Origin` with every `POST`, and proxies do not rewrite
@@ -168,9 +188,12 @@ fn page_origin(headers: &HeaderMap) -> Option<String> {
 fn login_error(reason: OidcLoginError, path: &str) -> EarlyResponse {
     match reason {
         OidcLoginError::Busy => AuthUnavailable.into(),
-        OidcLoginError::Provider(text) => {
-            Box::new(error_page(StatusCode::BAD_GATEWAY, &text, path))
-        }
-        OidcLoginError::Denied(text) => Box::new(error_page(StatusCode::FORBIDDEN, &text, path)),
+        OidcLoginError::Provider(text) => Box::new(
+            error_page(StatusCode::BAD_GATEWAY, &text, path)
+                .with_code(ApiErrorCode::OidcProviderError),
+        ),
+        OidcLoginError::Denied(text) => Box::new(
+            error_page(StatusCode::FORBIDDEN, &text, path).with_code(ApiErrorCode::OidcDenied),
+        ),
     }
 }

@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 
 use crate::api::http::audit_subject::AuditSubject;
 use crate::api::http::body;
+use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
 use crate::api::http::request_context::Client;
 use crate::api::http::response::{
@@ -135,7 +136,7 @@ fn bad_request(text: &str) -> EarlyResponse {
 
 fn failed(failure: &OperationError) -> EarlyResponse {
     let text = failure.client_message().unwrap_or_else(|| failure.to_string());
-    error_response(failure.status(), &text)
+    Box::new(error_response(failure.status(), &text).with_code_of(failure))
 }
 
 /// Runs a long scan on a blocking thread.

@@ -17,6 +17,7 @@ use crate::api::http::native::cluster::ClusterRoute;
 use crate::api::http::native::locks::LockRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::queries::ViewRoute;
+use crate::api::http::native::session::SessionRoute;
 use crate::auth::Area;
 
 /// Returns the handler of a v1 user operation.
@@ -74,6 +75,9 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/login" Native Oidc(OidcRoute::Issuers), PUBLIC;
     POST Root "/quorate/v1/login/begin" Native Oidc(OidcRoute::Begin), PUBLIC;
     POST Root "/quorate/v1/login/end" Native Oidc(OidcRoute::End), PUBLIC;
+    GET Root "/quorate/v1/session" Native Session(SessionRoute::Show), PUBLIC;
+    POST Root "/quorate/v1/session" Native Session(SessionRoute::LogIn), PUBLIC;
+    DELETE Root "/quorate/v1/session" Native Session(SessionRoute::LogOut), PUBLIC;
     GET Root "/quorate/v1/me" Native View(ViewRoute::Me), AUTHENTICATED;
     GET Root "/quorate/v1/openapi.json" Native Changes(ChangesRoute::OpenApi), PUBLIC;
     GET Root "/quorate/v1/search" Native View(ViewRoute::Search), LIST;

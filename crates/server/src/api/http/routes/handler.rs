@@ -14,6 +14,7 @@ use crate::api::http::native::cluster::ClusterRoute;
 use crate::api::http::native::locks::LockRoute;
 use crate::api::http::native::oidc_login::OidcRoute;
 use crate::api::http::native::queries::ViewRoute;
+use crate::api::http::native::session::SessionRoute;
 
 /// The handler of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +56,8 @@ pub(crate) enum HandlerId {
     Login,
     /// OIDC login.
     Oidc(OidcRoute),
+    /// The console's session.
+    Session(SessionRoute),
     /// Nacos's user, role and permission routes.
     Users(UsersRoute),
     /// Quorate's access control routes.
@@ -110,6 +113,7 @@ impl HandlerId {
             | Self::Announcement { .. }
             | Self::Login
             | Self::Oidc(_)
+            | Self::Session(_)
             | Self::Users(_)
             | Self::Access(_)
             | Self::Audit(_)

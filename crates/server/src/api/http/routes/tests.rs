@@ -36,6 +36,9 @@ The Access column shows what the caller needs when [access control](security/rba
 A denied request receives 403. Its `Quorate-Denied` response header names the caller and the missing permission, in
 one percent-encoded sentence. Routes that make changes also reject cross-site browser requests.
 
+Error responses have a stable [error code](reference/error-codes.md). The console's pages, and its requests to
+`/quorate/v1` and `/v3`, are also served [below a path prefix](deployment/load-balancers.md#serve-the-console-under-a-path-prefix).
+
 If a route has a setting and that setting is `false`, the route returns 410. The last column is the value of the
 `operation` label of `quorate_requests_total`.
 

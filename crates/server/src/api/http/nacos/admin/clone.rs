@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, rest, result};
 use super::AdminRequest;
 use super::scan::{namespace_scope, scan};
+use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{self, PLAIN_JSON, Response};
 use crate::api::params;
 use crate::auth::{Allowed, Denied, Write};
@@ -62,19 +63,32 @@ impl CopyOutcome {
     pub(super) fn reject_with_reason(self, version: ApiVersion, reason: &str) -> ApiError {
         let (ResultCode(code, text), (v1_code, own)) = (self.v3, self.v1);
         let data = json!({"succCount": 0});
-        ApiError::Rendered(Box::new(match version {
+        let response = match version {
             ApiVersion::V1 => rest(v1_code, Some(&format!("{text}: {reason} ({own})")), data),
             ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {
                 let message = format!("{text}: {reason}");
                 let body = json!({"code": code, "message": message, "data": data});
                 response::json(StatusCode::OK, &PLAIN_JSON, &body)
             }
-        }))
+        };
+        ApiError::Rendered(Box::new(self.classify(response)))
     }
 
     /// Returns this outcome as an error. Nothing has been changed.
     pub(super) fn reject(self, version: ApiVersion) -> ApiError {
-        ApiError::Rendered(Box::new(self.respond(version, json!({"succCount": 0}))))
+        let response = self.respond(version, json!({"succCount": 0}));
+        ApiError::Rendered(Box::new(self.classify(response)))
+    }
+
+    /// Adds the error code, which the status 200 does not imply.
+    fn classify(self, response: Response) -> Response {
+        if self.v3 == ResultCode::NO_NAMESPACE {
+            response.with_code(ApiErrorCode::NotFound).with_detail("kind", "namespace")
+        } else if self.v3 == Self::NOTHING_SELECTED.v3 {
+            response.with_code(ApiErrorCode::InvalidRequest)
+        } else {
+            response.with_code(ApiErrorCode::InvalidArchive)
+        }
     }
 }
 

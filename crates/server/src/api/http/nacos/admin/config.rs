@@ -19,6 +19,7 @@ use super::super::envelope::{
 use super::clone::change_all;
 use super::scan::{namespace_scope, scan};
 use super::{AdminRequest, responses};
+use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::response::{JSON, Response, attach_permit, malformed};
 use crate::api::http::response_budget::with_content;
 use crate::api::http::{body, client_address};
@@ -228,6 +229,7 @@ pub(super) async fn remove_many(request: AdminRequest) -> Result<Response, ApiEr
             ApiVersion::V1 => rest(500, Some(&text), false),
             ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {
                 result(error.failure.status(), ResultCode::SERVER, text)
+                    .with_code_of(&error.failure)
             }
         });
     }

@@ -7,6 +7,7 @@ use super::super::envelope::{ApiError, ApiVersion, ResultCode, bare, rest, succe
 use super::scan::scan;
 use super::{AdminRequest, responses};
 use crate::api::http::audit_subject::FailedMarker;
+use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{Response, check_failed, malformed, set_reason_header};
 use crate::api::params::{NAMESPACE, NAMESPACE_NAME};
 use crate::codec::form::FormParams;
@@ -283,7 +284,9 @@ pub(super) async fn remove(request: AdminRequest) -> Result<Response, ApiError> 
             let text = format!(
                 "namespaceId [{id}] still contains configs; delete them first, or set force=true"
             );
-            Err(ApiError::Status(StatusCode::CONFLICT, ResultCode::CONFLICT, text))
+            let error = ApiError::Status(StatusCode::CONFLICT, ResultCode::CONFLICT, text);
+            let response = error.render(request.version).with_code(ApiErrorCode::InUse);
+            Err(Box::new(response.with_detail("kind", "namespace")).into())
         }
         Err(failure) => Err(failure.into()),
     }

@@ -4,6 +4,7 @@ use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use quorate_raft::admin::backup::{Backup, BackupError, MAX_CHUNK_BYTES};
 
+use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, error_page, json, malformed, missing, respond,
 };
@@ -19,7 +20,9 @@ fn failed(error: &BackupError, path: &str) -> Response {
         BackupError::Io(_) => StatusCode::INTERNAL_SERVER_ERROR,
         BackupError::NotFound(_) => StatusCode::NOT_FOUND,
     };
-    error_page(status, &error.to_string(), path)
+    let response = error_page(status, &error.to_string(), path);
+    let BackupError::Read(cause) = error else { return response };
+    response.with_code(ApiErrorCode::for_read(cause))
 }
 
 /// Handles `POST`: creates a backup.

@@ -1,0 +1,85 @@
+//! Recognizes the console's pages and API requests below a path prefix that a proxy has not removed.
+//!
+//! Operators restrict routes by path at their proxies, so a prefix is never accepted inside another API's paths.
+
+/// First segments of the server's other routes. Proxies commonly match them as string prefixes.
+const RESERVED: [&str; 7] = ["v1", "v2", "v3", "actuator", "metrics", "prometheus", "serverlist"];
+
+const NATIVE_API: &str = "/quorate/v1/";
+const V3_API: &str = "/v3/";
+
+/// Returns whether a path may precede the console's paths. It must be in normal form, so that a proxy
+/// matches it in the same way.
+fn is_prefix(prefix: &str) -> bool {
+    prefix.split('/').skip(1).all(|segment| {
+        let lowercase = segment.to_ascii_lowercase();
+        !matches!(segment, "" | "." | "..")
+            && segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte))
+            && !RESERVED.iter().any(|reserved| lowercase.starts_with(reserved))
+    })
+}
+
+/// Returns the part of a page's or file's path from `/console` on.
+pub(super) fn page_path(path: &str) -> Option<&str> {
+    path.match_indices("/console").find_map(|(at, name)| {
+        let (prefix, page) = path.split_at_checked(at)?;
+        let rest = page.strip_prefix(name)?;
+        ((rest.is_empty() || rest.starts_with('/')) && is_prefix(prefix)).then_some(page)
+    })
+}
+
+/// Returns the route table's path for an API request from the console, if the request has to be rewritten.
+pub(super) fn api_path(context: &str, path: &str) -> Option<String> {
+    let is_api = |rest: &&str| rest.starts_with(NATIVE_API) || rest.starts_with(V3_API);
+    let route = match path.strip_prefix(context).filter(is_api) {
+        Some(route) => route,
+        None => {
+            let at = [NATIVE_API, V3_API].into_iter().filter_map(|api| path.find(api)).min()?;
+            let (prefix, route) = path.split_at_checked(at)?;
+            let is_below_context = !context.is_empty()
+                && prefix.strip_prefix(context).is_some_and(|rest| rest.starts_with('/'));
+            (is_prefix(prefix) && !is_below_context).then_some(route)?
+        }
+    };
+    Some(if route.starts_with(V3_API) { format!("/nacos{route}") } else { route.to_owned() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn page_path_accepts_only_plain_prefixes() {
+        for (path, expected) in [
+            ("/console", Some("/console")),
+            ("/nacos/console/config", Some("/console/config")),
+            ("/consoles/console/", Some("/console/")),
+            ("/tools/quorate/console/-/a/app.js", Some("/console/-/a/app.js")),
+            ("/nacos/v3/console/unknown", None),
+            ("/a//console/", None),
+            ("/consoles", None),
+        ] {
+            assert_eq!(page_path(path), expected, "{path}");
+        }
+    }
+
+    #[test]
+    fn api_path_never_starts_inside_another_api() {
+        for (context, path, expected) in [
+            ("/nacos", "/nacos/quorate/v1/me", Some("/quorate/v1/me")),
+            ("/nacos", "/quorate/quorate/v1/me", Some("/quorate/v1/me")),
+            ("/nacos", "/v3/admin/ns/instance", Some("/nacos/v3/admin/ns/instance")),
+            ("/a", "/nacos/v3/admin/ns/instance", Some("/nacos/v3/admin/ns/instance")),
+            ("/api/v3", "/api/v3/quorate/v1/me", Some("/quorate/v1/me")),
+            ("", "/tools/v3/console/x", Some("/nacos/v3/console/x")),
+            ("/nacos", "/nacos/x/v3/admin/ns/instance", None),
+            ("/nacos", "/nacos/v1/cs/quorate/v1/me", None),
+            ("/nacos", "/metricsx/quorate/v1/me", None),
+            ("/nacos", "/%6detrics/quorate/v1/me", None),
+            ("/nacos", "/a/../quorate/v1/me", None),
+            ("/nacos", "/a/v1/auth/users", None),
+        ] {
+            assert_eq!(api_path(context, path).as_deref(), expected, "{context} {path}");
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! The cookie that carries a console session.
+
+use cookie::{Cookie, SameSite};
+use hyper::header::{COOKIE, HeaderMap, ORIGIN, SET_COOKIE};
+
+use super::client_address::header;
+use super::console_request::ConsoleRequest;
+use super::response::value;
+use crate::api::state::App;
+use crate::auth::ConsoleSession;
+use crate::auth::tokens::token_digest;
+
+/// Browsers accept a cookie with this name prefix only over HTTPS.
+const SECURE_PREFIX: &str = "__Secure-";
+/// Browsers limit a cookie to 4096 bytes, so a longer value is split. Only users with many mapped groups have one.
+const PART_BYTES: usize = 3800;
+/// Enough for the longest valid token.
+const MAX_PARTS: usize = 7;
+
+/// Returns a short hash that identifies the cluster without revealing its ID.
+pub(super) fn cluster_tag(app: &App) -> String {
+    // Without a cluster secret each node has its own sessions.
+    let node = if app.auth.has_shared_token_key() { 0 } else { app.node.id() };
+    short_hash(&format!("{:?} {node}", app.node.status().cluster_id))
+}
+
+fn short_hash(text: &str) -> String {
+    token_digest(text).chars().take(12).collect()
+}
+
+fn part_name(name: &str, index: usize) -> String {
+    if index == 0 { name.to_owned() } else { format!("{name}-{index}") }
+}
+
+/// Splits a value into the values of its cookies. The first starts with the number of parts.
+fn split(sealed: &str) -> Option<Vec<String>> {
+    let chunks = sealed.as_bytes().chunks(PART_BYTES);
+    let mut parts: Vec<String> = chunks.map(|it| String::from_utf8_lossy(it).into()).collect();
+    let count = parts.len();
+    parts.first_mut()?.insert_str(0, &format!("{count}."));
+    (count <= MAX_PARTS).then_some(parts)
+}
+
+/// Reverses [`split`].
+fn join(cookies: &[Cookie<'_>], name: &str) -> Option<String> {
+    let part = |index| {
+        let name = part_name(name, index);
+        cookies.iter().find(|cookie| cookie.name() == name).map(Cookie::value)
+    };
+    let (count, first) = part(0)?.split_once('.')?;
+    let count = count.parse().ok().filter(|count| *count <= MAX_PARTS)?;
+    std::iter::once(Some(first)).chain((1..count).map(part)).collect()
+}
+
+/// The session cookie of one cluster and path prefix.
+pub(super) struct SessionCookie<'a> {
+    app: &'a App,
+    request: &'a HeaderMap,
+    /// Browsers do not separate cookies by port, so the name depends on the cluster. It depends on the
+    /// prefix because a cookie for `/` is also sent to `/nacos/`.
+    name: String,
+    path: String,
+}
+
+impl<'a> SessionCookie<'a> {
+    pub(super) fn new(app: &'a App, console: &ConsoleRequest, request: &'a HeaderMap) -> Self {
+        let scope = short_hash(&format!("{} {}", cluster_tag(app), console.prefix));
+        let (name, path) = (format!("quorate-{scope}"), format!("{}/", console.prefix));
+        Self { app, request, name, path }
+    }
+
+    /// Returns the parts of this cookie that the request has.
+    fn received(&self) -> Vec<Cookie<'static>> {
+        // Another application on this host may have set a cookie that is not ASCII.
+        let lines = self.request.get_all(COOKIE).iter();
+        let lines = lines.map(|line| String::from_utf8_lossy(line.as_bytes()).into_owned());
+        let cookies = lines.flat_map(Cookie::split_parse).flatten();
+        cookies
+            .filter(|cookie| {
+                cookie.name().trim_start_matches(SECURE_PREFIX).starts_with(&self.name)
+            })
+            .collect()
+    }
+
+    /// Returns the request's session, unless it has expired or is logged out.
+    pub(super) fn session(&self) -> Option<ConsoleSession> {
+        let cookies = self.received();
+        let names = [format!("{SECURE_PREFIX}{}", self.name), self.name.clone()];
+        let mut values = names.iter().filter_map(|name| join(&cookies, name));
+        values.find_map(|sealed| self.app.auth.open_console_session(&sealed))
+    }
+
+    /// Adds the headers that store a session. Returns `None` if the value is too large.
+    pub(super) fn set(&self, sealed: &str, response: &mut HeaderMap) -> Option<()> {
+        // The page's origin shows whether the browser uses TLS, also if a proxy terminates it.
+        let is_secure = header(self.request, &ORIGIN).is_some_and(|it| it.starts_with("https://"));
+        let name = format!("{}{}", if is_secure { SECURE_PREFIX } else { "" }, self.name);
+        for (index, part) in split(sealed)?.into_iter().enumerate() {
+            let cookie = self.build(part_name(&name, index), part);
+            response.append(SET_COOKIE, value(cookie.to_string()));
+        }
+        Some(())
+    }
+
+    /// Adds the headers that delete the cookie.
+    pub(super) fn remove(&self, response: &mut HeaderMap) {
+        for received in self.received().iter().take(2 * MAX_PARTS) {
+            let mut cookie = self.build(received.name().to_owned(), String::new());
+            cookie.make_removal();
+            response.append(SET_COOKIE, value(cookie.to_string()));
+        }
+    }
+
+    fn build(&self, name: String, content: String) -> Cookie<'static> {
+        let is_secure = name.starts_with(SECURE_PREFIX);
+        let cookie = Cookie::build((name, content)).path(self.path.clone());
+        cookie.http_only(true).same_site(SameSite::Strict).secure(is_secure).build()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_value_is_split_and_joined() {
+        for length in [1, PART_BYTES, PART_BYTES + 1, MAX_PARTS * PART_BYTES] {
+            let sealed: String = ('a'..='w').cycle().take(length).collect();
+            let parts = split(&sealed).unwrap().into_iter().enumerate();
+            let mut cookies: Vec<_> =
+                parts.map(|(index, part)| Cookie::new(part_name("q", index), part)).collect();
+            assert!(cookies.iter().all(|cookie| cookie.to_string().len() < 4000));
+            assert_eq!(join(&cookies, "q"), Some(sealed), "{length}");
+            cookies.pop();
+            assert_eq!(join(&cookies, "q"), None, "{length}");
+        }
+        assert_eq!(split(&"a".repeat(MAX_PARTS * PART_BYTES + 1)), None);
+        let with_leftover = [Cookie::new("q", "1.new"), Cookie::new("q-1", "old")];
+        assert_eq!(join(&with_leftover, "q").as_deref(), Some("new"));
+    }
+}

@@ -1,0 +1,112 @@
+//! Creates the caller of a request from its credentials.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use subtle::ConstantTimeEq;
+
+use super::oidc::KEY_NOT_FOUND;
+use super::policy::PermissionSet;
+use super::{
+    ANONYMOUS_ROLE, Auth, AuthState, AuthUnavailable, Caller, Credentials, DNS_ROLE, RequestOrigin,
+    Session, SessionResult, USER_NOT_FOUND, request_signing,
+};
+
+impl Auth {
+    /// Authenticates a request from cached data. Returns `None` if that requires a password check
+    /// or a request to an identity provider.
+    pub(crate) fn authenticate_cached(
+        &self,
+        credentials: &Credentials<'_>,
+        origin: RequestOrigin<'_>,
+    ) -> Option<Caller> {
+        let result = match credentials {
+            Credentials::None => Ok(self.reserved_session(ANONYMOUS_ROLE)),
+            Credentials::Token(token) if origin.is_local && self.is_operator(token) => {
+                Ok(Arc::new(Session::operator()))
+            }
+            Credentials::Token(token) => match self.session_for_token(token) {
+                Err(KEY_NOT_FOUND) => return None,
+                result => result,
+            },
+            Credentials::Password { name, password } => {
+                self.session_for_password(name, password)?
+            }
+        };
+        Some(self.new_caller(result, origin))
+    }
+
+    /// Authenticates a request.
+    ///
+    /// # Errors
+    /// [`AuthUnavailable`].
+    pub(crate) async fn authenticate(
+        &self,
+        credentials: &Credentials<'_>,
+        origin: RequestOrigin<'_>,
+    ) -> Result<Caller, AuthUnavailable> {
+        let result = match credentials {
+            Credentials::Password { name, password } => {
+                self.check_password(name, password, origin.address).await
+            }
+            Credentials::Token(token) => self.fetch_missing_keys(token).await,
+            Credentials::None => Ok(()),
+        };
+        // Observe mode must not reject requests.
+        if self.auth_state() != AuthState::Observing {
+            result?;
+        }
+        // The result is now cached, unless the user has changed in the meantime.
+        let caller = self.authenticate_cached(credentials, origin);
+        Ok(caller.unwrap_or_else(|| self.new_caller(Err(USER_NOT_FOUND), origin)))
+    }
+
+    /// Returns the caller for a DNS query.
+    pub(crate) fn dns_caller(&self, address: IpAddr) -> Caller {
+        let origin = RequestOrigin { address, client: DNS_ROLE, is_local: false };
+        self.new_caller(Ok(self.reserved_session(DNS_ROLE)), origin)
+    }
+
+    /// Returns whether a request is signed with a cluster secret and is not a replay.
+    pub(crate) fn verify_signature(
+        &self,
+        request: &request_signing::SignedRequest<'_>,
+        signature: &str,
+    ) -> bool {
+        let mut secrets = self.settings.secrets.iter();
+        secrets.any(|secret| self.nonces.verify(secret.as_bytes(), request, signature))
+    }
+
+    /// Authenticates a request that is signed with a cluster secret.
+    pub(crate) fn authenticate_signed(
+        &self,
+        request: &request_signing::SignedRequest<'_>,
+        signature: &str,
+        origin: RequestOrigin<'_>,
+    ) -> Caller {
+        let is_valid = self.verify_signature(request, signature);
+        let session = is_valid.then(|| Arc::new(Session::cluster_secret()));
+        self.new_caller(session.ok_or("Invalid signature"), origin)
+    }
+
+    pub(super) fn new_caller(&self, result: SessionResult, origin: RequestOrigin<'_>) -> Caller {
+        let is_enforced = match self.auth_state() {
+            AuthState::Off => return Caller::unrestricted(),
+            AuthState::Observing => false,
+            AuthState::Pending | AuthState::Enforcing => true,
+        };
+        let session = result.unwrap_or_else(|error| {
+            Arc::new(Session::unauthenticated(PermissionSet::default(), "", error))
+        });
+        Caller::new(session, origin, Arc::clone(&self.denials), is_enforced)
+    }
+
+    /// Returns whether a token is the operator key from the data directory.
+    #[inline]
+    pub(crate) fn is_operator(&self, token: &str) -> bool {
+        let key = &self.settings.operator_key;
+        token.len() == key.len()
+            && !key.is_empty()
+            && bool::from(token.as_bytes().ct_eq(key.as_bytes()))
+    }
+}

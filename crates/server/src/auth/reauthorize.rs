@@ -1,0 +1,66 @@
+//! Updates the caller of a connection or long poll after permissions have changed.
+
+use std::sync::Arc;
+
+use super::cache::SessionKey;
+use super::{ANONYMOUS_ROLE, Auth, AuthState, Caller, RequestOrigin, Resource};
+use crate::platform::clock;
+
+/// The caller's credential is no longer valid.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct CredentialInvalid;
+
+impl Auth {
+    /// Reauthorizes the caller of a connection or long poll with the current permissions.
+    ///
+    /// # Errors
+    /// The caller's credential is revoked or has expired.
+    pub(crate) fn reauthorize(
+        &self,
+        caller: &Caller,
+        origin: RequestOrigin<'_>,
+    ) -> Result<Caller, CredentialInvalid> {
+        if self.auth_state() == AuthState::Off {
+            return Ok(Caller::unrestricted());
+        }
+        let Some((previous, origin)) = caller.session_and_origin() else {
+            return Ok(self.new_caller(Ok(self.reserved_session(ANONYMOUS_ROLE)), origin));
+        };
+        if self.is_revoked(&previous.credential) {
+            return Err(CredentialInvalid);
+        }
+        let result = match (&*previous.user, &*previous.credential) {
+            (_, "") => Ok(Arc::clone(previous)),
+            ("", _) => Ok(self.reserved_session(ANONYMOUS_ROLE)),
+            (user, id) => {
+                // Local credentials are checked against the replicated state. An LDAP or OIDC login is not
+                // stored there, so it ends with its token.
+                let expires_at = if id.starts_with('{') { previous.expires_at } else { u64::MAX };
+                self.cached_session(
+                    SessionKey::Internal(&format!("{user}\u{2}{id}\u{2}{expires_at}")),
+                    |snapshot| self.session_for_credential(snapshot, user, id, expires_at),
+                )
+            }
+        };
+        // A cached session may have expired.
+        let now = clock::unix_ms() / 1000;
+        let session =
+            result.ok().filter(|session| session.expires_at >= now).ok_or(CredentialInvalid)?;
+        Ok(self.new_caller(Ok(session), origin))
+    }
+
+    /// Reauthorizes a caller with the current permissions. Returns `None` if the caller must
+    /// authenticate again.
+    pub(crate) fn try_reauthorize(&self, caller: &Caller) -> Option<Caller> {
+        match caller.session_and_origin() {
+            Some((_, origin)) => self.reauthorize(caller, origin).ok(),
+            None => (self.auth_state() == AuthState::Off).then(Caller::unrestricted),
+        }
+    }
+
+    /// Returns whether a caller may still read a key.
+    pub(crate) fn can_still_read(&self, caller: &Caller, key: &impl Resource) -> bool {
+        let Some((_, origin)) = caller.session_and_origin() else { return true };
+        self.reauthorize(caller, origin).is_ok_and(|caller| caller.can_list(key))
+    }
+}

@@ -1,8 +1,11 @@
 // Browser setup. Pages record unexpected errors so that they fail the test.
 
 import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { join } from "node:path";
+
+import { emulateSessions } from "./older_server.mjs";
 
 const installed = createRequire(new URL("../../crates/server/console/package.json", import.meta.url));
 const { chromium } = installed("playwright-core");
@@ -16,16 +19,19 @@ export const launch = () =>
 
 /** Serves the console from a directory, so that a new bundle can be tested without rebuilding the server. */
 async function overlay(context, folder) {
-  const isOurs = (url) => url.pathname.startsWith("/console/");
-  await context.route(isOurs, async (route) => {
+  const isConsole = ({ pathname }) => /(?<!\/v\d)\/console(\/|$)/.test(pathname);
+  await context.route(isConsole, async (route) => {
     const { pathname } = new URL(route.request().url());
-    const file = pathname.startsWith("/console/-/") ? pathname.split("/").at(-1) : "index.html";
-    const response = await route.fetch({ url: new URL("/console/", route.request().url()).href });
-    const contentType = { html: "text/html", js: "text/javascript", css: "text/css", svg: "image/svg+xml" };
-    const headers = { ...response.headers(), "content-type": contentType[file.split(".").at(-1)] };
+    if (pathname.includes("/console/-/")) return route.fulfill({ path: join(folder, pathname.split("/").at(-1)) });
+    const response = await route.fetch({ maxRedirects: 0 });
+    if (response.status() !== 200) return route.fulfill({ response });
+    // Keep the path to the assets that the server has chosen.
+    const [, assets] = /src="([^"]*-\/)\w+\/app\.js"/.exec(await response.text());
+    const body = (await readFile(join(folder, "index.html"), "utf8")).replaceAll('"/console/-/', `"${assets}`);
+    const headers = response.headers();
     delete headers["content-encoding"];
     delete headers["content-length"];
-    await route.fulfill({ status: 200, headers, path: join(folder, file) });
+    return route.fulfill({ status: 200, headers, body });
   });
 }
 
@@ -33,25 +39,29 @@ async function overlay(context, folder) {
 export async function open(browser, address, { others = [], ...options } = {}) {
   const context = await browser.newContext({ baseURL: address, viewport: WIDE, locale: "en-US", ...options });
   if (process.env.CONSOLE_FILES) await overlay(context, process.env.CONSOLE_FILES);
+  if (process.env.CONSOLE_FILES) {
+    const probe = await context.request.get("/quorate/v1/session", { timeout: 60_000 });
+    if (probe.status() === 404 && !probe.headers()["server"]) await context.addInitScript(emulateSessions);
+  }
+  context.setDefaultTimeout(10_000);
   const page = await context.newPage();
-  page.setDefaultTimeout(10_000);
-  const wrong = [];
-  page.on("pageerror", (error) => wrong.push(String(error)));
+  const errors = [];
+  page.on("pageerror", (error) => errors.push(String(error)));
   page.on("console", (message) => {
     // The browser also logs HTTP errors that the console handles.
-    const isAnswer = message.text().startsWith("Failed to load resource");
-    if (!["error", "warning"].includes(message.type()) || isAnswer) return;
+    const isHttpError = message.text().startsWith("Failed to load resource");
+    if (!["error", "warning"].includes(message.type()) || isHttpError) return;
     const { url, lineNumber } = message.location();
-    wrong.push(`${message.text()} (${url}:${lineNumber})`);
+    errors.push(`${message.text()} (${url}:${lineNumber})`);
   });
   page.on("request", (request) => {
-    if (![address, ...others].some((known) => request.url().startsWith(known))) wrong.push(`asked another host: ${request.url()}`);
+    if (![address, ...others].some((known) => request.url().startsWith(known))) errors.push(`request to another host: ${request.url()}`);
   });
   const close = async () => {
     // Responses that are still in flight cannot be delivered once the page is closed.
     for (const routed of [page, context]) await routed.unrouteAll({ behavior: "ignoreErrors" });
     await context.close();
-    assert.deepEqual(wrong, []);
+    assert.deepEqual(errors, []);
   };
   return { page, close };
 }
@@ -66,8 +76,33 @@ export async function barriers(page) {
   });
 }
 
+export const loginForm = (page) => page.locator("form:has(input[autocomplete=current-password])");
+/** Returns the account menu, if it shows this user. */
+export const loggedInAs = (page, name) => page.locator(`summary[aria-label="${name}"]`);
+
+/** Logs in with the form. Does nothing if the browser already has a session of this user. */
 export async function logIn(page, name, password) {
-  await page.getByLabel("User").fill(name);
-  await page.getByLabel("Password").fill(password);
-  await page.getByRole("button", { name: "Log in", exact: true }).click();
+  const form = loginForm(page);
+  await form.or(page.locator(".account summary")).first().waitFor();
+  if (!(await form.isVisible()) && (await hasSession(page))) {
+    if (await loggedInAs(page, name).isVisible()) return;
+    await logOut(page);
+  }
+  await form.getByLabel("Username").fill(name);
+  await form.getByLabel("Password").fill(password);
+  await form.getByRole("button", { name: "Log in", exact: true }).click();
+}
+
+const hasSession = (page) =>
+  page.evaluate(async () => {
+    const prefix = location.pathname.slice(0, location.pathname.lastIndexOf("/console"));
+    const headers = { "Quorate-Console": `prefix=${prefix}` };
+    return (await (await fetch(`${prefix}/quorate/v1/session`, { headers })).json()).user !== null;
+  });
+
+/** Logs out with the account menu. The tab must have no drafts. */
+export async function logOut(page) {
+  await page.locator(".account summary").click();
+  await page.getByRole("button", { name: "Log out" }).click();
+  await loginForm(page).waitFor({ timeout: 20_000 });
 }

@@ -1,12 +1,13 @@
 // Test servers with an administrator account, on ephemeral ports.
 
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
+import { promisify } from "node:util";
 
 export const NAME = "nacos";
 export const PASSWORD = "S3cret!x";
@@ -52,11 +53,13 @@ export async function start(size = 1, flags = []) {
   const home = await mkdtemp(join(tmpdir(), "quorate-console-"));
   const secret = join(home, "password");
   await writeFile(secret, PASSWORD);
-  const rights = ["--auth", "enforce", "--first-password-file", secret];
-  const probes = ["--probe-networks", "127.0.0.0/8"];
+  const clusterSecret = join(home, "cluster-secret");
+  await writeFile(clusterSecret, "the secret of the test cluster", { mode: 0o600 });
+  const auth = ["--auth", "enforce", "--first-password-file", secret];
+  const shared = ["--probe-networks", "127.0.0.0/8", "--cluster-secret-file", clusterSecret];
   const instances = await Promise.all([instance(), instance()]);
-  const first = await node(join(home, "1"), [...rights, ...probes, ...flags]);
-  const joining = ["--join-only", "--peers", first.peer, ...probes];
+  const first = await node(join(home, "1"), [...auth, ...shared, ...flags]);
+  const joining = ["--join-only", "--peers", first.peer, ...shared];
   const others = Array.from({ length: size - 1 }, (_, at) => node(join(home, String(at + 2)), joining));
   const nodes = [first, ...(await Promise.all(others))];
   const { address } = first;
@@ -82,6 +85,12 @@ export async function start(size = 1, flags = []) {
   await until("a login", logIn);
   return {
     address,
+    addresses: nodes.map((it) => it.address),
+    /** Runs a CLI command as the administrator, and returns its output. */
+    async run(group, ...args) {
+      const env = { ...process.env, QUORATE_TOKEN: await logIn() };
+      return (await promisify(execFile)(BINARY, [group, "--server", address, ...args], { env })).stdout;
+    },
     /** Process IDs, in node order. */
     pids: nodes.map((it) => it.pid),
     ask,

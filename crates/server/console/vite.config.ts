@@ -1,5 +1,5 @@
 // Builds the console into files with fixed names. Their URL prefix contains a content hash, so browsers can cache them
-// indefinitely. The server reads the prefix from index.html.
+// indefinitely. The server reads the prefix from index.html, and makes it relative to the requested page.
 
 import { createHash } from "node:crypto";
 import { defineConfig, type Plugin } from "vite";
@@ -37,6 +37,8 @@ function page(): Plugin {
 
 export default defineConfig(({ command }) => ({
   base: command === "build" ? PLACEHOLDER_BASE : "/console/",
+  // Scripts and styles do not know the console's path prefix.
+  experimental: { renderBuiltUrl: (_file, { hostType }) => (hostType === "html" ? undefined : { relative: true }) },
   publicDir: false,
   plugins: [page()],
   build: {
@@ -55,6 +57,7 @@ export default defineConfig(({ command }) => ({
     },
   },
   server: {
-    proxy: { "/v3": SERVER, "/quorate": SERVER },
+    // The server compares `Origin` with `Host`, so the proxy must not change `Host`.
+    proxy: { "/v3": { target: SERVER }, "/nacos": { target: SERVER }, "/quorate": { target: SERVER } },
   },
 }));

@@ -5,7 +5,7 @@ import { useEffect, useState } from "preact/hooks";
 
 import { errorMessage } from "./api/client.ts";
 import { pollEvents, isEventFeedReady } from "./api/events.ts";
-import { loadAuthState } from "./api/server.ts";
+import { loadAuthState } from "./api/session.ts";
 import { Account } from "./pages/access/account.tsx";
 import { Login } from "./pages/access/login.tsx";
 import { PageGuard } from "./components/page_guard.tsx";

@@ -1,8 +1,10 @@
 // Handles the OIDC redirect. On load, removes the callback parameters from the URL before the router reads it, and
 // restores the URL that was open before login.
 
+import { BASE } from "./base_path.ts";
+
 const STORAGE_KEY = "quorate.login";
-const CALLBACK_PATH = "/console/login";
+const CALLBACK_PATH = `${BASE}login`;
 
 /** Returns the redirect URIs to register at the provider. The second is used when a cluster has several providers. */
 export function redirectUris(entry: string): string[] {
@@ -37,7 +39,7 @@ function readCallback(): OidcCallback | undefined {
   } catch {
     // Without the saved state, the login form rejects the callback.
   }
-  const { kept, view = "/console/" } = saved;
+  const { kept, view = BASE } = saved;
   history.replaceState(null, "", view);
   const param = (name: string) => params.get(name) ?? "";
   return {
@@ -50,6 +52,8 @@ function readCallback(): OidcCallback | undefined {
 }
 
 let pendingCallback = readCallback();
+
+export const hasCallback = (): boolean => pendingCallback !== undefined;
 
 /** Returns the OIDC callback on the first call, and `undefined` afterward. */
 export function takeCallback(): OidcCallback | undefined {

@@ -2,7 +2,9 @@
 
 import { computed, effect, signal } from "@preact/signals";
 
-// Must run before this module reads the URL, because it replaces the OIDC callback URL.
+import { BASE } from "./base_path.ts";
+// These must run before this module reads the URL, because they replace a Nacos bookmark or an OIDC callback URL.
+import "./bookmarks.ts";
 import "./oidc_callback.ts";
 
 export const PAGES = [
@@ -29,7 +31,6 @@ export const PAGES = [
 export type PageName = (typeof PAGES)[number];
 export type QueryParams = Record<string, string | undefined>;
 
-const BASE = "/console/";
 const currentUrl = signal(new URL(location.href));
 
 addEventListener("popstate", () => (currentUrl.value = new URL(location.href)));

@@ -1,6 +1,8 @@
-// The login session. The token is held only in memory, so a reload requires a new login.
+// This tab's view of the login session. The session itself is in a cookie that scripts cannot read.
 
 import { signal } from "@preact/signals";
+
+import { PREFIX } from "./base_path.ts";
 
 export type Stage =
   /** The server has not yet reported whether login is required. */
@@ -13,10 +15,9 @@ export type Stage =
 
 export const stage = signal<Stage>("unknown");
 export const user = signal("");
-let token = "";
 
 /** Storage key for the user who owns this tab's drafts. It survives a reload. */
-const OWNER_KEY = "quorate.owner";
+const OWNER_KEY = `quorate.owner${PREFIX}`;
 
 function draftOwner(): string {
   try {
@@ -50,33 +51,40 @@ function emit(event: SessionEvent): void {
 
 let waiting: (() => void)[] = [];
 
-export const bearerToken = (): string => token;
+const counts = { logins: 0, logouts: 0 };
 
-/** Discards the token, shows the login form, and resolves after the next login. */
+/** Returns how often a session has started and ended in this tab, so that a caller can detect a concurrent change. */
+export const sessionCounts = (): typeof counts => ({ ...counts });
+
+/** Shows the login form, and resolves after the next login. */
 export function waitForLogin(): Promise<void> {
-  token = "";
   stage.value = "closed";
   return new Promise((resolve) => waiting.push(resolve));
 }
 
-export function startSession(name: string, accessToken: string): void {
+export function startSession(name: string): void {
   // A user must not inherit the previous user's drafts or selection.
   if (draftOwner() !== "" && draftOwner() !== name) emit("draftsOrphaned");
   if (user.peek() !== name) emit("newUser");
   setDraftOwner(name);
   user.value = name;
-  token = accessToken;
+  counts.logins++;
   stage.value = "in";
   const resumed = waiting;
   waiting = [];
   for (const resume of resumed) resume();
 }
 
+/** Shows the login page after a logout in another tab. The drafts are kept for the same user. */
+export function hideSession(): void {
+  counts.logouts++;
+  user.value = "";
+  stage.value = "closed";
+}
+
+/** Discards the drafts and shows the login page. */
 export function endSession(): void {
   emit("draftsOrphaned");
   setDraftOwner("");
-  token = "";
-  waiting = [];
-  user.value = "";
-  stage.value = "closed";
+  hideSession();
 }

@@ -1,9 +1,10 @@
 // HTTP client: parameter encoding, authentication and error handling.
 
-import { bearerToken, stage, waitForLogin, user } from "../session.ts";
+import { apiPath, PREFIX } from "../base_path.ts";
+import { sessionCounts, startSession, waitForLogin, user } from "../session.ts";
 import { t } from "../i18n.ts";
-import type { ErrorCode } from "./error_codes.ts";
-import { forbiddenMessage } from "./forbidden.ts";
+import { type ErrorCode, translateError } from "./error_codes.ts";
+import { deniedMessage } from "./forbidden.ts";
 
 type Value = string | number | boolean | undefined;
 
@@ -50,11 +51,20 @@ interface Options {
   /** File uploaded with `params` as multipart form data. */
   file?: File;
   signal?: AbortSignal | undefined;
-  /** Omits the access token. */
+  /** Sends the request without naming a user, so that the server does not authenticate it. */
   isAnonymous?: boolean;
 }
 
 type Method = "GET" | "POST" | "PUT" | "DELETE";
+
+export const SESSION_PATH = "/quorate/v1/session";
+
+/** The response of the session and login routes. */
+export interface SessionInfo {
+  user: string | null;
+  /** Identifies the cluster. */
+  cluster: string;
+}
 
 function toSearchParams(params: Record<string, Value>): URLSearchParams {
   const sent = new URLSearchParams();
@@ -64,29 +74,32 @@ function toSearchParams(params: Record<string, Value>): URLSearchParams {
   return sent;
 }
 
-async function send(method: Method, path: string, options: Options): Promise<Response> {
+async function send(method: Method, route: string, options: Options): Promise<Response> {
   const headers = new Headers(options.headers);
-  if (bearerToken() !== "" && options.isAnonymous !== true) headers.set("Authorization", `Bearer ${bearerToken()}`);
-  let [url, body]: [string, BodyInit | null] = [path, null];
+  // The server accepts the session cookie only with this header, and only if it belongs to this user.
+  const name = options.isAnonymous === true ? undefined : user.peek();
+  headers.set("Quorate-Console", toSearchParams({ prefix: PREFIX, user: name }).toString());
+  let url = apiPath(route);
+  let body: BodyInit | null = null;
   const sent = toSearchParams(options.params ?? {});
   if (options.json !== undefined) {
     headers.set("Content-Type", "application/json");
     body = JSON.stringify(options.json);
   } else if (method === "GET" || method === "DELETE") {
-    if (sent.size > 0) url = `${path}?${sent.toString()}`;
+    if (sent.size > 0) url += `?${sent.toString()}`;
   } else if (options.file === undefined) {
     body = sent;
   } else {
     body = new FormData();
-    for (const [name, value] of sent) body.set(name, value);
+    for (const [field, value] of sent) body.set(field, value);
     body.set("file", options.file);
   }
   try {
     const signal = options.signal ?? null;
-    return await fetch(url, { method, headers, body, signal, credentials: "omit", cache: "no-store" });
+    return await fetch(url, { method, headers, body, signal, credentials: "same-origin", cache: "no-store" });
   } catch (error) {
     if (error instanceof DOMException && error.name === "AbortError") throw error;
-    throw new ApiError(0, 0, t("noResponse"), 0, "unreachable");
+    throw new ApiError(0, 0, t(method === "GET" ? "noResponse" : "errorNoResponseToWrite"), 0, "unreachable");
   }
 }
 
@@ -106,49 +119,75 @@ function parseJson(text: string): unknown {
   }
 }
 
-function toApiError(status: number, text: string, explainForbidden: () => string): ApiError {
-  const body = parseJson(text) as ResponseBody | undefined;
+/** Returns the server's own explanation of an error. */
+function serverText(status: number, text: string, body: ResponseBody | undefined): string {
   const candidates = [body?.data, body?.error, body?.message];
   // If `message` is present, `error` holds only the HTTP reason phrase.
   if (body?.message !== undefined && body.data === undefined) candidates.reverse();
-  if (status === 403 && /\bCode: 403\b/.test(text)) return new ApiError(status, 0, explainForbidden(), 0, "permission_denied");
-  // Without access control, admin operations are allowed only from the node's own host.
-  if (status === 403 && stage.peek() === "open" && !text.includes("another site")) {
-    return new ApiError(status, 0, t("localhostOnly"), 0, "local_only");
-  }
   const message = candidates.find((it): it is string => typeof it === "string" && it !== "");
-  const shown = message ?? (text.trim().slice(0, 500) || `HTTP ${status}`);
-  return new ApiError(status, body?.code ?? 0, shown, body?.change, codeFromText(shown));
+  const plain = text.trim().replace(/^caused: (.*);$/s, "$1");
+  // A proxy's error page is HTML.
+  return message ?? (plain === "" || plain.startsWith("<") ? `HTTP ${status}` : plain.slice(0, 500));
 }
 
-/** Derives the error code from the failure phrases of a server that sends no codes. */
-function codeFromText(message: string): ErrorCode | "" {
-  if (message.includes("no leader")) return "no_leader";
-  if (message.includes("failed to notify majority")) return "no_quorum";
-  if (message.includes("outcome unknown")) return "outcome_unknown";
-  return message.includes("already exist") ? "already_exists" : "";
+const GATEWAY_ERRORS = new Set([502, 503, 504]);
+
+async function toApiError(response: Response, method: Method, route: string, options: Options): Promise<ApiError> {
+  const { status, headers } = response;
+  const text = await response.text();
+  const body = parseJson(text) as ResponseBody | undefined;
+  const code = (headers.get("Quorate-Error") ?? "") as ErrorCode | "";
+  // The node always sends a code, so this response comes from a proxy that cannot reach it.
+  if (code === "" && GATEWAY_ERRORS.has(status)) {
+    return new ApiError(status, 0, t(method === "GET" ? "noResponse" : "errorNoResponseToWrite"), 0, "unreachable");
+  }
+  const details = Object.fromEntries(new URLSearchParams(headers.get("Quorate-Error-Details") ?? ""));
+  const message =
+    code === "permission_denied"
+      ? deniedMessage(details, { method, path: route, params: options.params ?? {}, json: options.json })
+      : translateError(code, details, serverText(status, text, body));
+  return new ApiError(status, body?.code ?? 0, message, body?.change, code, details);
 }
 
-/** Returns whether the token is missing or expired. Like Nacos, the server reports this with HTTP 403. */
-const isUnauthenticated = (error: ApiError): boolean => error.status === 403 && /\bCode: 401\b/.test(error.message);
+/** Sends a request once. Nacos's import and clone routes report errors with status 200. */
+async function sendChecked(method: Method, route: string, options: Options): Promise<Response> {
+  const response = await send(method, route, options);
+  if (response.ok && !response.headers.has("Quorate-Error")) return response;
+  throw await toApiError(response, method, route, options);
+}
+
+/** Returns the session of the browser's cookie, which all tabs share. */
+export const getSession = async (): Promise<SessionInfo> =>
+  (await (await sendChecked("GET", SESSION_PATH, { isAnonymous: true })).json()) as SessionInfo;
+
+/** Adopts the session of a login in another tab, if there is one and `mayAdopt` is set. Otherwise waits for a login. */
+async function renewSession(logins: number, mayAdopt: boolean): Promise<void> {
+  const name = mayAdopt ? (await getSession()).user : null;
+  // A login may have completed since the request was sent.
+  if (sessionCounts().logins !== logins) return;
+  if (name === null) await waitForLogin();
+  else startSession(name);
+}
 
 /**
- * Sends a request. If the session has expired, waits for a login and retries, but only for the same user.
+ * Sends a request. If the session has ended, waits for a login and retries, but only for the same user.
  *
  * @throws {ApiError} if the request fails
  */
-export async function request(method: Method, path: string, options: Options = {}): Promise<Response> {
+export async function request(method: Method, route: string, options: Options = {}): Promise<Response> {
   const originalUser = user.peek();
-  for (;;) {
-    const sentToken = bearerToken();
-    const response = await send(method, path, options);
-    if (response.ok) return response;
-    const explainForbidden = () => forbiddenMessage(method, path, options.params ?? {}, options.json);
-    const error = toApiError(response.status, await response.text(), explainForbidden);
-    if (!isUnauthenticated(error) || stage.value === "open") throw error;
-    // If the token has changed, a concurrent request has already triggered the login.
-    if (bearerToken() === sentToken) await waitForLogin();
+  const { logouts } = sessionCounts();
+  for (let attempt = 0; ; attempt++) {
+    const { logins } = sessionCounts();
+    try {
+      return await sendChecked(method, route, options);
+    } catch (error) {
+      if (!hasErrorCode(error, "unauthenticated")) throw error;
+    }
+    // Adopt only once: a node that keeps rejecting a valid session must not cause an endless loop.
+    await renewSession(logins, attempt === 0);
     if (originalUser !== "" && originalUser !== user.peek()) throw new ApiError(0, 0, t("otherUser"));
+    if (method !== "GET" && sessionCounts().logouts !== logouts) throw new ApiError(0, 0, t("canceledByLogout"));
   }
 }
 
@@ -177,6 +216,6 @@ export async function download(path: string, params: Options["params"] = {}): Pr
  */
 export async function requestData<T>(method: Method, path: string, options: Options = {}): Promise<T> {
   const body = (await requestJson(method, path, options)) as ResponseBody | undefined;
-  if (body?.code !== 0) throw new ApiError(200, body?.code ?? 0, String(body?.data ?? body?.message ?? ""));
+  if (body?.code !== 0) throw new ApiError(200, body?.code ?? 0, serverText(200, "", body));
   return body.data as T;
 }

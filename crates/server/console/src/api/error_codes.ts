@@ -1,4 +1,6 @@
-// The server's stable error codes. See docs/reference/error-codes.md.
+// The server's stable error codes and their translation. See docs/reference/error-codes.md.
+
+import { type MessageKey, t } from "../i18n.ts";
 
 export type ErrorCode =
   | "unauthenticated"
@@ -32,3 +34,65 @@ export type ErrorCode =
   | "internal"
   /** Set by the console: the node did not respond. */
   | "unreachable";
+
+/** The message of each code. */
+const MESSAGES: Record<ErrorCode, MessageKey> = {
+  unauthenticated: "errorUnauthenticated",
+  permission_denied: "forbidden",
+  local_only: "localhostOnly",
+  cross_site: "errorCrossSite",
+  invalid_credentials: "errorInvalidCredentials",
+  auth_unavailable: "errorAuthUnavailable",
+  oidc_denied: "errorOidcDenied",
+  oidc_provider_error: "errorOidcProvider",
+  starting: "errorStarting",
+  no_leader: "errorNoLeader",
+  no_quorum: "errorNoQuorum",
+  outcome_unknown: "errorOutcomeUnknown",
+  disk_full: "errorDiskFull",
+  overloaded: "errorOverloaded",
+  rate_limited: "errorRateLimited",
+  feature_level: "errorFeatureLevel",
+  unavailable: "errorUnavailable",
+  conflict: "errorConflict",
+  not_found: "errorNotFound",
+  already_exists: "errorExists",
+  in_use: "errorInUse",
+  invalid_content: "errorInvalidContent",
+  invalid_request: "errorInvalidRequest",
+  invalid_archive: "errorInvalidArchive",
+  too_large: "errorTooLarge",
+  quota_exceeded: "errorSizeQuota",
+  too_many_gray_releases: "errorTooManyGrayReleases",
+  history_unreadable: "errorHistoryUnreadable",
+  internal: "errorInternal",
+  unreachable: "noResponse",
+};
+
+/** More specific messages, by code and the detail `kind` or `limit`. */
+const VARIANTS: Record<string, MessageKey> = {
+  "not_found user": "errorUserNotFound",
+  "not_found namespace": "errorNamespaceNotFound",
+  "not_found service": "errorServiceNotFound",
+  "not_found instance": "errorInstanceNotFound",
+  "already_exists user": "errorUserExists",
+  "already_exists role_binding": "errorRoleBindingExists",
+  "already_exists issuer": "errorIssuerExists",
+  "already_exists namespace": "errorNamespaceExists",
+  "already_exists service": "errorServiceExists",
+  "in_use namespace": "errorNamespaceInUse",
+  "in_use service": "errorServiceInUse",
+  "quota_exceeded group": "errorGroupQuota",
+  "quota_exceeded namespace": "errorNamespaceQuota",
+};
+
+/** Returns the message for an error code, or the server's text if the code is unknown or a detail is missing. */
+export function translateError(code: ErrorCode | "", details: Record<string, string>, reason: string): string {
+  if (code === "" || !Object.hasOwn(MESSAGES, code)) return reason;
+  const isSyntax = code === "invalid_content" && "line" in details;
+  const variant = isSyntax ? "errorSyntax" : VARIANTS[`${code} ${details["kind"] ?? details["limit"] ?? ""}`];
+  const key = variant ?? MESSAGES[code];
+  const values = { ...details, reason: isSyntax ? reason.replace(/ at line \d+,? column \d+/, "") : reason };
+  const isComplete = [...t(key).matchAll(/\{(\w+)\}/g)].every(([, name = ""]) => name in values);
+  return isComplete ? t(key, values) : reason;
+}

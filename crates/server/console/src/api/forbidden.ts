@@ -35,9 +35,27 @@ function singleChangeFields(json: unknown): RequestFields {
   return (changes.length === 1 && Object.values(changes[0] ?? {})[0]) || fields;
 }
 
-/** Returns a message that names the permission required for the request. */
-export function forbiddenMessage(method: string, path: string, params: RequestFields, json: unknown): string {
-  if (path === ACCESS) return t("forbiddenAdmin");
+interface DeniedRequest {
+  method: string;
+  path: string;
+  params: RequestFields;
+  json: unknown;
+}
+
+const ACTIONS: Record<string, "r" | "w" | "a"> = { read: "r", write: "w", administer: "a" };
+
+/** Returns a message that names the permission required for the request, from the details of `permission_denied`. */
+export function deniedMessage(details: Record<string, string>, request: DeniedRequest): string {
+  const { action = "", resource } = details;
+  if (resource === "cluster/access" || request.path === ACCESS) return t("forbiddenAdmin");
+  const letter = ACTIONS[action];
+  return letter === undefined || resource === undefined
+    ? fromRequest(request)
+    : missingPermissionMessage(letter, resource);
+}
+
+/** Derives the permission from the request. The server names no resource if the user has the action on none. */
+function fromRequest({ method, path, params, json }: DeniedRequest): string {
   if (method === "GET" && LISTS.has(path)) return t("noPermissions");
   const fields = { ...singleChangeFields(json), ...params };
   const key = resourceKey(fields);

@@ -1,8 +1,8 @@
-// OIDC login with the authorization code flow. The server exchanges the code for a token.
+// OIDC login with the authorization code flow. The server exchanges the code and sets the session cookie.
 
-import { startSession } from "../session.ts";
 import { type OidcCallback, savePendingLogin } from "../oidc_callback.ts";
 import { requestJson } from "./client.ts";
+import { completeLogin } from "./session.ts";
 
 const PATH = "/quorate/v1/login";
 
@@ -23,7 +23,5 @@ export async function beginOidcLogin(issuer: string): Promise<void> {
 /** Sends the authorization code to the server and starts the session. */
 export async function completeOidcLogin({ kept, code, state, iss }: OidcCallback): Promise<void> {
   const json = { kept, code, state, iss };
-  const response = await requestJson("POST", `${PATH}/end`, { json, isAnonymous: true });
-  const { username, accessToken } = response as { username: string; accessToken: string };
-  startSession(username, accessToken);
+  completeLogin(await requestJson("POST", `${PATH}/end`, { json, isAnonymous: true }));
 }

@@ -1,31 +1,6 @@
-// API for password login, cluster status, namespaces and the caller's permissions.
+// API for cluster status, namespaces and the caller's permissions.
 
-import { startSession, stage } from "../session.ts";
 import { requestJson, requestData } from "./client.ts";
-
-/** Asks the server whether login is required, and sets `stage`. */
-export async function loadAuthState(): Promise<void> {
-  const state = (await requestJson("GET", "/v3/console/server/state")) as { login_page_enabled: string };
-  if (stage.value === "unknown") stage.value = state.login_page_enabled === "true" ? "closed" : "open";
-}
-
-interface LoginResponse {
-  accessToken: string;
-  username: string;
-}
-
-export async function logIn(username: string, password: string): Promise<void> {
-  const params = { username, password };
-  // Omit the token: the server checks it before the password and would reject an expired one.
-  const response = (await requestJson("POST", "/v3/auth/user/login", { params, isAnonymous: true })) as LoginResponse;
-  startSession(response.username, response.accessToken);
-}
-
-/** Changes the password and logs in again, because the change revokes existing tokens. */
-export async function changePassword(username: string, newPassword: string): Promise<void> {
-  await requestData("PUT", "/v3/auth/user", { params: { username, newPassword } });
-  await logIn(username, newPassword);
-}
 
 export interface Node {
   id: string;

@@ -1,9 +1,95 @@
-// API for login and logout.
+// API for login and logout. The session is in an HttpOnly cookie, so scripts never see a token.
 
-import { endSession } from "../session.ts";
+import { signal } from "@preact/signals";
 
-export { changePassword, loadAuthState, logIn } from "./server.ts";
+import { BASE, PREFIX } from "../base_path.ts";
+import { isFromContextRoot } from "../bookmarks.ts";
+import { hasCallback } from "../oidc_callback.ts";
+import { endSession, hideSession, sessionCounts, stage, startSession, user } from "../session.ts";
+import { getSession, requestData, requestJson, SESSION_PATH, type SessionInfo } from "./client.ts";
 
-export function logOut(): Promise<void> {
-  return Promise.resolve(endSession());
+const PROBE_TIMEOUT_MS = 2000;
+
+/** Tells the other tabs that the session has changed. Without it they find out with their next request. */
+const tabs = new BroadcastChannel(`quorate.session${PREFIX}`);
+// oxlint-disable-next-line require-post-message-target-origin -- a BroadcastChannel has no target origin
+const notifyTabs = (): void => tabs.postMessage(null);
+
+async function followOtherTab(): Promise<void> {
+  const { logins } = sessionCounts();
+  const { user: name } = await getSession();
+  if (sessionCounts().logins !== logins || stage.peek() === "unknown") return;
+  if (name === null) hideSession();
+  else startSession(name);
+}
+
+tabs.addEventListener("message", () => void followOtherTab().catch(() => undefined));
+
+/** Returns whether `/console/` on this origin leads to the given cluster. */
+async function isServedAtRoot(cluster: string): Promise<boolean> {
+  try {
+    const response = await fetch(SESSION_PATH, {
+      headers: { "Quorate-Console": "prefix=" },
+      credentials: "omit",
+      redirect: "error",
+      signal: AbortSignal.timeout(PROBE_TIMEOUT_MS),
+    });
+    return ((await response.json()) as SessionInfo).cluster === cluster;
+  } catch {
+    return false;
+  }
+}
+
+/** Asks the server whether login is required and who is logged in, and sets `stage`. */
+export async function loadAuthState(): Promise<void> {
+  const [state, session] = await Promise.all([requestJson("GET", "/v3/console/server/state"), getSession()]);
+  // Prefer `/console/`, because OIDC providers know its redirect URI and it has its own cookie.
+  if (isFromContextRoot && PREFIX !== "" && (await isServedAtRoot(session.cluster))) {
+    location.replace(`/console/${location.pathname.slice(BASE.length)}${location.search}`);
+    return;
+  }
+  if (stage.value !== "unknown") return;
+  if ((state as { login_page_enabled: string }).login_page_enabled !== "true") stage.value = "open";
+  // The login form completes an OIDC login, which replaces any existing session.
+  else if (session.user === null || hasCallback()) stage.value = "closed";
+  else startSession(session.user);
+}
+
+/** Set if the last logout could not be replicated, so that a copy of the cookie would still be valid. */
+export const isLogoutIncomplete = signal(false);
+
+/** Starts the session that a login response has set, in all tabs. */
+export function completeLogin(response: unknown): void {
+  isLogoutIncomplete.value = false;
+  startSession((response as SessionInfo).user ?? "");
+  notifyTabs();
+}
+
+export async function logIn(username: string, password: string): Promise<void> {
+  completeLogin(await requestJson("POST", SESSION_PATH, { json: { username, password }, isAnonymous: true }));
+}
+
+/** Changes the password and logs in again, because the change ends existing sessions. */
+export async function changePassword(username: string, newPassword: string): Promise<void> {
+  await requestData("PUT", "/v3/auth/user", { params: { username, newPassword } });
+  await logIn(username, newPassword);
+}
+
+/**
+ * Ends the session on the server and in all tabs.
+ *
+ * @throws {ApiError} if the browser is still logged in
+ */
+export async function logOut(): Promise<void> {
+  const name = user.peek();
+  try {
+    await requestJson("DELETE", SESSION_PATH);
+  } catch (error) {
+    // A node without quorum still deletes the cookie.
+    const remaining = await getSession().catch(() => ({ user: name }));
+    if (remaining.user === name) throw error;
+    isLogoutIncomplete.value = true;
+  }
+  endSession();
+  notifyTabs();
 }

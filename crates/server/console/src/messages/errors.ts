@@ -1,3 +1,91 @@
-// English and Chinese text of server errors, by error code.
+// English and Chinese text of server errors, by error code. `{reason}` is the server's own text.
 
-export const ERRORS = {} as const;
+export const ERRORS = {
+  errorNoResponseToWrite: [
+    "The server did not respond, so the request may or may not have been applied. Check the result before you retry.",
+    "服务器没有响应，无法确定请求是否已生效。请先确认结果再重试。",
+  ],
+  errorUnauthenticated: ["Your session has ended. Log in again.", "登录已失效，请重新登录。"],
+  errorCrossSite: [
+    "The request was rejected as cross-site. If you use a reverse proxy, make it forward the Host header.",
+    "请求被判定为跨站请求而遭拒绝。如果使用了反向代理，请让它转发 Host 请求头。",
+  ],
+  errorInvalidCredentials: ["Incorrect username or password.", "用户名或密码错误。"],
+  errorAuthUnavailable: [
+    "The server cannot verify credentials at the moment. Try again later.",
+    "服务器暂时无法验证身份，请稍后重试。",
+  ],
+  errorOidcDenied: ["Login denied: {reason}", "登录被拒绝：{reason}"],
+  errorOidcProvider: ["The request to the identity provider failed: {reason}", "请求身份提供方失败：{reason}"],
+  errorStarting: ["The node is starting. Try again in a moment.", "节点正在启动，请稍后重试。"],
+  errorNoLeader: [
+    "The cluster has no leader, so nothing was changed. Check that a majority of the nodes is running.",
+    "集群当前没有 Leader，未做任何变更。请确认多数节点正在运行。",
+  ],
+  errorNoQuorum: [
+    "Quorum lost: a majority of the nodes did not confirm the change. Check the result after the cluster recovers.",
+    "集群已失去多数派：变更未得到多数节点确认。请在集群恢复后确认结果。",
+  ],
+  errorOutcomeUnknown: [
+    "Outcome unknown: the change may have been applied. Check the result before you retry.",
+    "结果未知：变更可能已生效。请先确认结果再重试。",
+  ],
+  errorDiskFull: [
+    "The disk is full, so nothing was changed. Free disk space on the nodes.",
+    "磁盘已满，未做任何变更。请释放节点的磁盘空间。",
+  ],
+  errorOverloaded: ["The server is overloaded. Try again later.", "服务器负载过高，请稍后重试。"],
+  errorRateLimited: ["Too many requests. Try again in a moment.", "请求过于频繁，请稍后重试。"],
+  errorFeatureLevel: [
+    "This operation requires feature level {required}, but the cluster is at level {current}. Upgrade all nodes first.",
+    "此操作需要功能级别 {required}，而集群当前为 {current}。请先升级所有节点。",
+  ],
+  errorUnavailable: ["Temporarily unavailable: {reason}", "服务暂时不可用：{reason}"],
+  errorConflict: ["Conflict: {reason}", "操作冲突：{reason}"],
+  errorNotFound: ["Not found: {reason}", "资源不存在：{reason}"],
+  errorUserNotFound: ['User "{name}" does not exist.', "用户“{name}”不存在。"],
+  errorNamespaceNotFound: ["The namespace does not exist.", "命名空间不存在。"],
+  errorServiceNotFound: ["The service does not exist.", "服务不存在。"],
+  errorInstanceNotFound: ["The instance does not exist.", "实例不存在。"],
+  errorExists: ["The resource already exists.", "资源已存在。"],
+  errorUserExists: ['User "{name}" already exists.', "用户“{name}”已存在。"],
+  errorRoleBindingExists: ['The user already has the role "{name}".', "该用户已绑定角色“{name}”。"],
+  errorIssuerExists: ['Identity provider "{name}" already exists.', "身份提供方“{name}”已存在。"],
+  errorNamespaceExists: ["A namespace with this ID already exists.", "该命名空间 ID 已存在。"],
+  errorServiceExists: ["A service with this name already exists in the group.", "该分组中已存在同名服务。"],
+  errorInUse: [
+    "The resource is in use, or the limit for this kind of resource has been reached.",
+    "资源正在使用中，或此类资源的数量已达上限。",
+  ],
+  errorNamespaceInUse: [
+    "The namespace still contains configurations. Delete them first.",
+    "命名空间中仍有配置，请先删除这些配置。",
+  ],
+  errorServiceInUse: ["The service still has instances. Deregister them first.", "服务下仍有实例，请先注销这些实例。"],
+  errorInvalidContent: ["The content was rejected: {reason}", "配置内容校验失败：{reason}"],
+  errorSyntax: [
+    "Syntax error at line {line}, column {column}: {reason}",
+    "第 {line} 行第 {column} 列有语法错误：{reason}",
+  ],
+  errorInvalidRequest: ["Invalid request: {reason}", "请求无效：{reason}"],
+  errorInvalidArchive: ["Cannot import the archive: {reason}", "无法导入该压缩包：{reason}"],
+  errorTooLarge: ["A size limit was exceeded: {reason}", "超出大小限制：{reason}"],
+  errorGroupQuota: ['Group "{group}" has reached its configuration quota.', "分组“{group}”的配置数量已达配额上限。"],
+  errorNamespaceQuota: [
+    'Namespace "{namespace}" has reached its configuration quota.',
+    "命名空间“{namespace}”的配置数量已达配额上限。",
+  ],
+  errorSizeQuota: [
+    "The content exceeds the size limit of its namespace or group.",
+    "配置内容超出了所在命名空间或分组的大小限制。",
+  ],
+  errorTooManyGrayReleases: [
+    "A configuration can have at most {limit} gray releases. Stop one first.",
+    "每个配置最多只能有 {limit} 个灰度发布，请先停止其中一个。",
+  ],
+  errorHistoryUnreadable: [
+    "This node cannot read the history entry. Try another node.",
+    "本节点无法读取该历史版本，请尝试其他节点。",
+  ],
+  errorInternal: ["Internal server error: {reason}", "服务器内部错误：{reason}"],
+} as const;

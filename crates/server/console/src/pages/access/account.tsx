@@ -3,7 +3,8 @@
 import type { JSX, TargetedFocusEvent } from "preact";
 import { useState } from "preact/hooks";
 
-import { changePassword } from "../../api/server.ts";
+import { errorMessage } from "../../api/client.ts";
+import { changePassword, logOut } from "../../api/session.ts";
 import { drafts } from "../../drafts.ts";
 import { FormDialog } from "../../components/dialog.tsx";
 import { Field } from "../../components/field.tsx";
@@ -11,7 +12,7 @@ import { Icon } from "../../components/icon.tsx";
 import { showToast } from "../../components/toast.tsx";
 import { displayName, isExternalUser } from "../../display_name.ts";
 import { isDark, switchTheme } from "../../preferences.ts";
-import { endSession, stage, user } from "../../session.ts";
+import { stage, user } from "../../session.ts";
 import { language, t, setLanguage } from "../../i18n.ts";
 import { MyPermissions } from "./permissions.tsx";
 
@@ -60,6 +61,10 @@ function Password({ onClose }: { onClose: () => void }): JSX.Element {
   );
 }
 
+function logOutNow(): void {
+  logOut().catch((cause: unknown) => showToast(t("logoutFailed", { reason: errorMessage(cause) })));
+}
+
 export function Account(): JSX.Element {
   const [isChanging, setChanging] = useState(false);
   const [isLeaving, setLeaving] = useState(false);
@@ -85,7 +90,7 @@ export function Account(): JSX.Element {
                 {t("changePassword")}
               </button>
             )}
-            <button type="button" class="quiet" onClick={() => (count === 0 ? endSession() : setLeaving(true))}>
+            <button type="button" class="quiet" onClick={() => (count === 0 ? logOutNow() : setLeaving(true))}>
               {t("logOut")}
             </button>
           </div>
@@ -96,7 +101,7 @@ export function Account(): JSX.Element {
           title={t("logOut")}
           action={t("logOut")}
           isDangerous
-          onDone={() => Promise.resolve(endSession())}
+          onDone={logOut}
           onClose={() => setLeaving(false)}
         >
           <p>{t("leavesDrafts", { n: count })}</p>

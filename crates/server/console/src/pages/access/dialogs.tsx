@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { changeAccess, type Role, type User } from "../../api/access.ts";
-import { logIn } from "../../api/server.ts";
+import { logIn } from "../../api/session.ts";
 import { FormDialog } from "../../components/dialog.tsx";
 import { SelectField, Field } from "../../components/field.tsx";
 import { user as me } from "../../session.ts";

@@ -3,27 +3,29 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { ApiError, errorMessage } from "../../api/client.ts";
+import { errorMessage } from "../../api/client.ts";
 import { beginOidcLogin, listLoginIssuers, completeOidcLogin } from "../../api/issuers.ts";
-import { logIn } from "../../api/server.ts";
+import { isLogoutIncomplete, logIn } from "../../api/session.ts";
 import { useQuery } from "../../hooks/query.ts";
+import { Alert } from "../../components/alert.tsx";
 import { Dialog } from "../../components/dialog.tsx";
 import { Field } from "../../components/field.tsx";
+import { Logo } from "../../components/logo.tsx";
 import { isExternalUser } from "../../display_name.ts";
 import { takeCallback } from "../../oidc_callback.ts";
 import { user } from "../../session.ts";
 import { t } from "../../i18n.ts";
 import { DisplaySettings } from "./account.tsx";
 
-function Issuers({ isBusy, onGo }: { isBusy: boolean; onGo: (issuer: string) => void }): JSX.Element | null {
+function Issuers({ isBusy, onSelect }: { isBusy: boolean; onSelect: (issuer: string) => void }): JSX.Element | null {
   // Password login must work even if the issuer list fails to load.
   const all = useQuery(() => listLoginIssuers().catch(() => []), []).data ?? [];
   if (all.length === 0) return null;
   return (
     <div class="issuers">
-      <span class="soft">{t("orPassword")}</span>
+      <span class="muted">{t("orPassword")}</span>
       {all.map((name) => (
-        <button key={name} type="button" class="button" disabled={isBusy} onClick={() => onGo(name)}>
+        <button key={name} type="button" class="button" disabled={isBusy} onClick={() => onSelect(name)}>
           {t("logInAt", { name })}
         </button>
       ))}
@@ -38,10 +40,10 @@ function Form({ name: initialName }: { name: string }): JSX.Element {
   const [callback] = useState(takeCallback);
   const [isBusy, setBusy] = useState(callback !== undefined);
   const isExpired = user.value !== "";
-  const act = (what: Promise<void>) => {
+  const run = (login: Promise<void>) => {
     setBusy(true);
     setError("");
-    what.catch((cause: unknown) => {
+    login.catch((cause: unknown) => {
       setError(errorMessage(cause));
       setBusy(false);
     });
@@ -51,9 +53,9 @@ function Form({ name: initialName }: { name: string }): JSX.Element {
     const { kept, state, error: cause } = callback;
     const expectedState = (kept as { state?: string } | undefined)?.state;
     // Check `state` before showing the provider's error, because a forged link can contain any text.
-    if (expectedState !== state) act(Promise.reject(new Error(t("begunElsewhere"))));
-    else if (cause !== "") act(Promise.reject(new Error(t("loginDenied", { why: cause }))));
-    else act(completeOidcLogin(callback));
+    if (expectedState !== state) run(Promise.reject(new Error(t("loginFromOtherTab"))));
+    else if (cause !== "") run(Promise.reject(new Error(t("errorOidcDenied", { reason: cause }))));
+    else run(completeOidcLogin(callback));
   }, []);
   // Enable the form again if the browser restores the page from its back/forward cache.
   useEffect(() => {
@@ -65,17 +67,15 @@ function Form({ name: initialName }: { name: string }): JSX.Element {
   }, []);
   const submit = (event: Event) => {
     event.preventDefault();
-    const wrong = (cause: unknown) => {
-      throw cause instanceof ApiError && cause.status === 403 ? new Error(t("wrongLogin")) : cause;
-    };
-    act(logIn(name, password).catch(wrong));
+    run(logIn(name, password));
   };
   return (
     <form onSubmit={submit}>
       <div class="body">
-        {isExpired && <p>{t("loginEnded")}</p>}
+        {isExpired && <p>{t("sessionEnded")}</p>}
+        {isLogoutIncomplete.value && <Alert tone="warn">{t("logoutIncomplete")}</Alert>}
         <Field
-          label={t("user")}
+          label={t("loginUsername")}
           value={name}
           onInput={setName}
           autocomplete="username"
@@ -98,11 +98,11 @@ function Form({ name: initialName }: { name: string }): JSX.Element {
         )}
       </div>
       <footer>
-        <button type="submit" class="button main" disabled={isBusy}>
+        <button type="submit" class="button primary" disabled={isBusy}>
           {t(isBusy && callback !== undefined ? "loggingIn" : "logIn")}
         </button>
       </footer>
-      <Issuers isBusy={isBusy} onGo={(issuer) => act(beginOidcLogin(issuer))} />
+      <Issuers isBusy={isBusy} onSelect={(issuer) => run(beginOidcLogin(issuer))} />
     </form>
   );
 }
@@ -117,9 +117,12 @@ export function Login(): JSX.Element {
   }
   return (
     <main class="login">
-      <h1>Quorate</h1>
+      <h1>
+        <Logo />
+        Quorate
+      </h1>
       <Form name="" />
-      <div class="looks">
+      <div class="login-settings">
         <DisplaySettings />
       </div>
     </main>

@@ -66,7 +66,7 @@ impl Tab {
 
     async fn wait_for_status(&self, clients: &[Client], expected: u16) {
         for client in clients {
-            wait_until_eq("the status", READY_TIMEOUT, expected, || self.status(client)).await;
+            wait_until_eq(expected, || self.status(client)).await;
         }
     }
 
@@ -223,7 +223,10 @@ async fn session_expires_with_token_ttl() {
     let client = auth.cluster.client(0);
     let tab = Tab::log_in(client, "dev").await;
     assert_eq!(tab.status(client).await, 200);
-    wait_until_eq("the expiry", READY_TIMEOUT * 3, 403, || tab.status(client)).await;
+    wait_until("the expiry", READY_TIMEOUT * 3, async || {
+        (tab.status(client).await == 403).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -233,7 +236,7 @@ async fn session_and_login_work_without_quorum() {
     let tab = Tab::log_in(&client, "dev").await;
     auth.cluster.node(1).kill();
     auth.cluster.node(2).kill();
-    wait_until_eq("the loss of quorum", READY_TIMEOUT, false, || client.is_ready()).await;
+    wait_until_eq(false, || client.is_ready()).await;
     for tab in [&tab, &Tab::log_in(&client, "dev").await] {
         assert_eq!(tab.send(&client, "GET", &config_path("dev", "a")).await.text(), "x");
     }

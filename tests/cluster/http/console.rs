@@ -1,6 +1,6 @@
 //! Serving of the console's static files. Its features are tested in a browser by `tests/console`.
 
-use crate::harness::{Client, Cluster, Options};
+use crate::harness::{Client, Cluster, Options, READY_TIMEOUT, wait_until};
 
 const BROWSER: (&str, &str) = ("Accept", "text/html,application/xhtml+xml,*/*;q=0.8");
 
@@ -79,9 +79,14 @@ async fn context_root_redirects_only_browsers() {
 #[tokio::test]
 async fn console_and_its_api_are_served_below_any_prefix() {
     for context in ["/nacos", "/config/center", "/"] {
-        let cluster =
-            Cluster::start_standalone(&Options::default().with("--context-path", context)).await;
+        let options = Options::default().with("--context-path", context);
+        let mut cluster = Cluster::prepare_standalone(&options).await;
+        cluster.start_all();
         let client = cluster.client(0);
+        wait_until("readiness", READY_TIMEOUT, async || {
+            client.get_path("/v3/console/health/readiness").await.ok().filter(|it| it.status == 200)
+        })
+        .await;
         for prefix in ["", context.trim_end_matches('/'), "/tools/quorate"] {
             for view in ["", "/", "/config", "/config/", "/a/b/c"] {
                 let path = format!("{prefix}/console{view}");

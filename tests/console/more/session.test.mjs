@@ -75,13 +75,15 @@ test("a tab never writes as a user who logged in elsewhere", async () => {
   const headers = { "Quorate-Console": "prefix=", Origin: server.address };
   await page.route("**/v3/auth/user", async (route) => {
     await page.request.post("/quorate/v1/session", { headers, data: { username: NAME, password: PASSWORD } });
-    const response = await page.request.fetch(route.request(), { headers: route.request().headers() });
+    const { cookie: _replaced, ...sent } = route.request().headers();
+    const response = await page.request.fetch(route.request(), { headers: sent });
     await route.fulfill({ response });
   });
   const answered = page.waitForResponse("**/v3/auth/user");
   await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
   assert.equal((await answered).headers()["quorate-error"], "unauthenticated");
   await loggedInAs(page, NAME).waitFor();
+  assert.equal(await page.getByRole("dialog").count(), 0, "the previous user's dialog is closed");
   await server.ask("POST", "/v3/auth/user/login", { username: "ann", password: PASSWORD });
   await close();
 });
@@ -115,7 +117,7 @@ test("Nacos bookmarks open the matching page and namespace, also through the log
     [`/nacos#/configeditor?${key}`, config],
     [`/nacos/#/historyRollback?${key}`, `${config}&tab=history`],
     ["/nacos/#/historyRollback?dataId=&group=&namespace=prod", "changes?ns=prod"],
-    [`/nacos/#/listeningToQuery?${key}`, `${config}&tab=clients`],
+    [`/nacos/#/listeningToQuery?${key}`, `${config}&tab=listeners`],
     ["/nacos/#/listeningToQuery?namespace=prod", "listeners?ns=prod"],
     ["/nacos/#/serviceManagement?namespace=prod&serviceNameParam=ord", "services?ns=prod&q=ord"],
     ["/nacos/#/serviceDetail?name=a%26b&groupName=SHOP&namespace=prod", "service?ns=prod&group=SHOP&name=a%26b"],

@@ -71,7 +71,7 @@ export function App(): JSX.Element {
       <a class="skip" href="#content">
         {t("skip")}
       </a>
-      <Shell account={<Account />}>
+      <Shell account={<Account key={user.value} />}>
         {isReady ? (
           <PageGuard key={user.value}>
             <CurrentPage />

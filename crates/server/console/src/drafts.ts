@@ -3,6 +3,7 @@
 import { signal } from "@preact/signals";
 
 import type { ConfigKey, ConfigVersion } from "./api/configs.ts";
+import { PREFIX } from "./base_path.ts";
 import { onSessionEvent } from "./session.ts";
 
 const FIELDS = ["content", "type", "description", "tags", "application"] as const;
@@ -52,7 +53,8 @@ export function fastForward(draft: Draft, live: ConfigVersion | undefined): Draf
 /** Returns the draft, or `undefined` if it has no edits. */
 export const ifEdited = (draft: Draft): Draft | undefined => (isSameVersion(draft, draft.origin) ? undefined : draft);
 
-const PREFIX = "quorate.draft.";
+/** Clusters under different path prefixes of one origin share the storage. */
+const KEY_PREFIX = `quorate${PREFIX}.draft.`;
 /** Avoids saving a large content on every keystroke. */
 const SAVE_DEBOUNCE_MS = 300;
 
@@ -60,8 +62,8 @@ function loadDrafts(): Record<string, Draft> {
   const found: Record<string, Draft> = {};
   try {
     for (const name of Object.keys(sessionStorage)) {
-      const text = name.startsWith(PREFIX) ? sessionStorage.getItem(name) : null;
-      if (text !== null) found[name.slice(PREFIX.length)] = JSON.parse(text) as Draft;
+      const text = name.startsWith(KEY_PREFIX) ? sessionStorage.getItem(name) : null;
+      if (text !== null) found[name.slice(KEY_PREFIX.length)] = JSON.parse(text) as Draft;
     }
   } catch {
     // Storage is unavailable or a saved draft is malformed.
@@ -83,8 +85,8 @@ function saveDrafts(): void {
     try {
       unsavedKeys.delete(key);
       // Remove the old copy first, so that it is not restored if the new one exceeds the quota.
-      sessionStorage.removeItem(PREFIX + key);
-      if (draft !== undefined) sessionStorage.setItem(PREFIX + key, JSON.stringify(draft));
+      sessionStorage.removeItem(KEY_PREFIX + key);
+      if (draft !== undefined) sessionStorage.setItem(KEY_PREFIX + key, JSON.stringify(draft));
     } catch {
       // The quota is exceeded or storage is disabled. The draft remains in memory.
       if (draft !== undefined) unsavedKeys.add(key);

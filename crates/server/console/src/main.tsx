@@ -16,6 +16,10 @@ import "./styles/overview.css";
 import "./styles/configs.css";
 import "./styles/manage.css";
 
+// The browser resolves the icon's relative URL again after each navigation.
+const icon = document.querySelector<HTMLLinkElement>("link[rel=icon]");
+icon?.setAttribute("href", icon.href);
+
 document.addEventListener("click", handleLinkClick);
 const root = document.getElementById("app");
 if (root !== null) render(<App />, root);

@@ -5,6 +5,7 @@ import type { JSX } from "preact";
 
 import { errorMessage } from "../api/client.ts";
 import { t } from "../i18n.ts";
+import { onSessionEvent } from "../session.ts";
 import { Icon } from "./icon.tsx";
 
 interface Toast {
@@ -15,6 +16,9 @@ interface Toast {
 
 const toast = signal<Toast | undefined>(undefined);
 let timer = 0;
+
+// A user must not run the previous user's Undo.
+onSessionEvent("newUser", () => (toast.value = undefined));
 
 /** Shows a toast for 12 seconds. Returns a function that reports whether this toast is still shown. */
 export function showToast(text: string, action?: Toast["action"]): () => boolean {

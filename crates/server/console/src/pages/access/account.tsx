@@ -9,7 +9,7 @@ import { drafts } from "../../drafts.ts";
 import { FormDialog } from "../../components/dialog.tsx";
 import { Field } from "../../components/field.tsx";
 import { Icon } from "../../components/icon.tsx";
-import { showToast } from "../../components/toast.tsx";
+import { showError, showToast } from "../../components/toast.tsx";
 import { displayName, isExternalUser } from "../../display_name.ts";
 import { isDark, switchTheme } from "../../preferences.ts";
 import { stage, user } from "../../session.ts";
@@ -62,7 +62,7 @@ function Password({ onClose }: { onClose: () => void }): JSX.Element {
 }
 
 function logOutNow(): void {
-  logOut().catch((cause: unknown) => showToast(t("logoutFailed", { reason: errorMessage(cause) })));
+  logOut().catch((cause: unknown) => showError(new Error(t("logoutFailed", { reason: errorMessage(cause) }))));
 }
 
 export function Account(): JSX.Element {

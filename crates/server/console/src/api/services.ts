@@ -9,24 +9,39 @@ export interface ServiceKey {
   name: string;
 }
 
+/** In the order of `sort=health`. `down`: no healthy instance receives traffic. `degraded`: some instance does not. */
+export const SERVICE_STATUSES = ["down", "degraded", "ok", "empty"] as const;
+export type ServiceStatus = (typeof SERVICE_STATUSES)[number];
+
 export interface ServiceRow extends ServiceKey {
   clusters: number;
   instances: number;
   healthy: number;
-  /** Number of enabled instances. */
-  enabled: number;
+  /** Number of instances that are offline. */
+  disabled: number;
+  /** Number of instances that receive traffic. */
+  available: number;
+  status: ServiceStatus;
+  isEphemeral: boolean;
   /** Whether the protection threshold is reached, so that clients also receive unhealthy instances. */
   isProtected: boolean;
+  mayWrite: boolean;
 }
 
-export interface ServiceFilter {
-  /** If absent, all namespaces are searched. */
-  namespace?: string | undefined;
-  /** Substring of the service name or group. */
-  name?: string;
+export interface InstanceFilter {
   /** An instance address, or a prefix of one. */
   address?: string;
-  /** `health` lists services with unhealthy instances first. */
+  /** `key=value` or `key`. The value can contain `*`. */
+  metadata?: string;
+}
+
+export interface ServiceFilter extends InstanceFilter {
+  /** If absent, all namespaces are searched. */
+  namespace?: string | undefined;
+  /** A substring of the service name or group, or a pattern with `*`. */
+  name?: string;
+  /** Comma-separated statuses. */
+  status?: string;
   sort?: "name" | "health";
 }
 
@@ -34,15 +49,18 @@ const PATH = "/quorate/v1/services";
 
 const keyParams = ({ namespace, group, name }: ServiceKey) => ({ namespace, group, service: name });
 
+const withoutEmpty = (filter: ServiceFilter): Record<string, string> =>
+  Object.fromEntries(Object.entries(filter).filter(([, value]) => value));
+
 /** Returns one page of matching services. `page` is 0-based. */
 export async function findServices(
-  { namespace, name, address, sort }: ServiceFilter,
+  filter: ServiceFilter,
   page: number,
   size: number,
   signal?: AbortSignal,
 ): Promise<Page<ServiceRow>> {
-  const filter = { namespace, name: name || undefined, address: address || undefined, sort };
-  const found = await requestJson("GET", PATH, { params: { ...filter, skip: page * size, limit: size }, signal });
+  const params = { ...withoutEmpty(filter), skip: page * size, limit: size };
+  const found = await requestJson("GET", PATH, { params, signal });
   const { total, services } = found as { total: number; services: ServiceRow[] };
   return { total, items: services };
 }
@@ -53,22 +71,56 @@ export interface InstanceAddress {
   cluster: string;
 }
 
+export const UNHEALTHY_REASONS = [
+  "heartbeat_missed",
+  "registered_unhealthy",
+  "set_manually",
+  "connection_refused",
+  "connection_failed",
+  "timeout",
+  "dns_failed",
+  "http_status",
+  "no_response",
+  "mysql_failed",
+  "check_not_allowed",
+  "unknown",
+] as const;
+
+export interface UnhealthyCause {
+  /** One of `UNHEALTHY_REASONS`, unless the node runs a newer release. */
+  reason: string;
+  httpStatus: number | null;
+  /** Time of the last heartbeat or health check. */
+  time: number | null;
+}
+
 export interface Instance extends InstanceAddress {
   weight: number;
   isHealthy: boolean;
   isEnabled: boolean;
   isEphemeral: boolean;
   metadata: Record<string, string>;
+  unhealthy: UnhealthyCause | null;
 }
 
-/** Returns the instances of all clusters, unhealthy ones first. A non-empty `address` filters them. */
-export async function listInstances(key: ServiceKey, address: string, signal?: AbortSignal): Promise<Page<Instance>> {
-  const params = { ...keyParams(key), address: address || undefined, limit: MAX_PAGE_SIZE };
-  const { total, instances } = (await requestJson("GET", `${PATH}/instances`, { params, signal })) as {
+export interface InstanceList extends Page<Instance> {
+  /** The counts of the whole service, regardless of the filter. Absent if an older node responds during an upgrade. */
+  service: ServiceRow | undefined;
+}
+
+/** Returns the matching instances of all clusters, unhealthy ones first. */
+export async function listInstances(
+  key: ServiceKey,
+  filter: InstanceFilter,
+  signal?: AbortSignal,
+): Promise<InstanceList> {
+  const params = { ...keyParams(key), ...withoutEmpty(filter), limit: MAX_PAGE_SIZE };
+  const { total, instances, service } = (await requestJson("GET", `${PATH}/instances`, { params, signal })) as {
     total: number;
     instances: Instance[];
+    service?: ServiceRow;
   };
-  return { total, items: instances };
+  return { total, items: instances, service };
 }
 
 /** Operator overrides, which take precedence over later registrations. Absent fields are unchanged. */

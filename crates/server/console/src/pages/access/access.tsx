@@ -1,202 +1,67 @@
-// The access control page: users, roles and issuers.
+// The access control page, with tabs for users, roles, identity providers and the auth mode.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type Access, getAccess, changeAccess, type Issuer, type Permission, type User } from "../../api/access.ts";
-import { useQuery, useServerEvents, useSerialActions } from "../../hooks/query.ts";
-import { FormDialog } from "../../components/dialog.tsx";
-import { Icon } from "../../components/icon.tsx";
+import { getAccess } from "../../api/access.ts";
+import { Alert } from "../../components/alert.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { user as me } from "../../session.ts";
+import { Page, Tabs } from "../../components/page.tsx";
+import { WriteButton } from "../../components/write_controls.tsx";
+import { useQuery, useServerEvents } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
-import { Tags } from "../config/list.tsx";
-import { Grant, NewUser, Password, Roles } from "./dialogs.tsx";
-import { Issuers, NewIssuer } from "./issuers.tsx";
-import { PermissionLabel, UserPermissions } from "./permissions.tsx";
+import { queryParam } from "../../router.ts";
+import { AuthModeTab } from "./auth_mode.tsx";
+import { GrantDialog } from "./grant.tsx";
+import { AddProviderDialog, IdentityProviders } from "./issuers.tsx";
+import { Roles } from "./roles.tsx";
+import { CreateUserDialog } from "./user_dialogs.tsx";
+import { Users } from "./users.tsx";
 
-type OpenDialog =
-  | { kind: "user" }
-  | { kind: "password" | "roles" | "permissions" | "remove"; target: User }
-  | { kind: "grant"; role: string }
-  | { kind: "issuer" }
-  | { kind: "removeIssuer"; target: Issuer };
-
-interface SectionProps {
-  access: Access;
-  open: (dialog: OpenDialog) => void;
-  change: (event: MouseEvent, desired: Parameters<typeof changeAccess>[0]) => void;
-  isBusy: boolean;
-}
-
-function Users({ access, open, change, isBusy }: SectionProps): JSX.Element {
-  const row = (it: User) => (
-    <tr key={it.name} class={it.isDisabled ? "dimmed" : ""}>
-      <td>
-        <button type="button" class="link" onClick={() => open({ kind: "permissions", target: it })}>
-          {it.name}
-        </button>
-        {it.isAdmin && <span class="badge info">{t("administrator")}</span>}
-        {it.isDisabled && <span class="badge warn">{t("disabled")}</span>}
-      </td>
-      <td class="grow">
-        <Tags tags={it.roles.join(",")} />
-      </td>
-      <td class="actions">
-        <button type="button" class="quiet" onClick={() => open({ kind: "roles", target: it })}>
-          {t("roles")}
-        </button>
-        <button type="button" class="quiet" onClick={() => open({ kind: "password", target: it })}>
-          {t("password")}
-        </button>
-        {it.name !== me.value && (
-          <>
-            <button
-              type="button"
-              class="quiet"
-              aria-disabled={isBusy}
-              onClick={(event) => change(event, { setDisabled: { name: it.name, isDisabled: !it.isDisabled } })}
-            >
-              {t(it.isDisabled ? "enable" : "disable")}
-            </button>
-            <button type="button" class="quiet" onClick={() => open({ kind: "remove", target: it })}>
-              {t("remove")}
-            </button>
-          </>
-        )}
-      </td>
-    </tr>
-  );
-  return (
-    <table>
-      <thead>
-        <tr>
-          <th>{t("user")}</th>
-          <th>{t("roles")}</th>
-          <th>{t("actions")}</th>
-        </tr>
-      </thead>
-      <tbody>{access.users.map(row)}</tbody>
-    </table>
-  );
-}
-
-function Permissions({ access, open, change, isBusy }: SectionProps): JSX.Element {
-  const row = (role: string, { resource, action }: Permission) => (
-    <li key={`${resource} ${action}`}>
-      <PermissionLabel permission={{ resource, action }} />
-      <button
-        type="button"
-        class="quiet square"
-        aria-label={`${t("revoke")} ${resource} ${action}`}
-        aria-disabled={isBusy}
-        onClick={(event) => change(event, { revoke: { role, resource, action } })}
-      >
-        <Icon name="close" />
-      </button>
-    </li>
-  );
-  return (
-    <table>
-      <thead>
-        <tr>
-          <th>{t("role")}</th>
-          <th>{t("permissions")}</th>
-          <th>{t("actions")}</th>
-        </tr>
-      </thead>
-      <tbody>
-        {access.roles.map(({ name, permissions }) => (
-          <tr key={name}>
-            <td>{name}</td>
-            <td class="grow">
-              <ul class="permissions">{permissions.map((it) => row(name, it))}</ul>
-            </td>
-            <td class="actions">
-              <button type="button" class="quiet" onClick={() => open({ kind: "grant", role: name })}>
-                {t("grant")}
-              </button>
-            </td>
-          </tr>
-        ))}
-      </tbody>
-    </table>
-  );
-}
+const TABS = ["users", "roles", "providers", "mode"] as const;
+const CREATE_LABELS = { users: "createUser", roles: "createRole", providers: "addProvider" } as const;
 
 export function AccessPage(): JSX.Element {
   const query = useQuery(getAccess, []);
   useServerEvents(query.refetch, ({ again }) => again.includes("access"));
-  const [dialog, open] = useState<OpenDialog | undefined>(undefined);
-  const { isBusy, act } = useSerialActions(query);
-  const change: SectionProps["change"] = (event, desired) =>
-    act(event, () => changeAccess(desired).then(query.refetch));
-  const parts = { open, change, isBusy };
-  const callbacks = { onDone: query.refetch, onClose: () => open(undefined) };
+  const tab = TABS.find((it) => it === queryParam("tab")) ?? "users";
+  const [creating, setCreating] = useState<keyof typeof CREATE_LABELS | undefined>(undefined);
+  const tabs = [
+    { id: "users", label: t("users"), count: query.data?.users.length },
+    { id: "roles", label: t("roles"), count: query.data?.roles.length },
+    { id: "providers", label: t("identityProviders"), count: query.data?.issuers.length },
+    { id: "mode", label: t("authModeAndDenials") },
+  ];
+  const close = () => setCreating(undefined);
   return (
-    <section class="sheet">
+    <Page
+      title={t("navAccess")}
+      description={t("accessIntro")}
+      actions={
+        tab !== "mode" &&
+        query.data && (
+          <WriteButton label={t(CREATE_LABELS[tab])} icon="plus" variant="primary" onClick={() => setCreating(tab)} />
+        )
+      }
+      tabs={<Tabs tabs={tabs} current={tab} />}
+    >
       <LoadState query={query}>
-        {(access) => (
-          <>
-            {access.mode !== "enforce" && <p class="alert warn">{t("authNotEnforced")}</p>}
-            <header>
-              <h1>{t("users")}</h1>
-              <button type="button" class="button primary" onClick={() => open({ kind: "user" })}>
-                <Icon name="plus" />
-                {t("newUser")}
-              </button>
-            </header>
-            {access.users.length === 0 ? <p class="muted">{t("noUsers")}</p> : <Users access={access} {...parts} />}
-            <header>
-              <h1>{t("roles")}</h1>
-              <button type="button" class="button" onClick={() => open({ kind: "grant", role: "" })}>
-                <Icon name="plus" />
-                {t("newRole")}
-              </button>
-            </header>
-            {access.roles.length === 0 ? (
-              <p class="muted">{t("noRoles")}</p>
-            ) : (
-              <Permissions access={access} {...parts} />
-            )}
-            <header>
-              <h1>{t("issuers")}</h1>
-              <button type="button" class="button" onClick={() => open({ kind: "issuer" })}>
-                <Icon name="plus" />
-                {t("newIssuer")}
-              </button>
-            </header>
-            {access.issuers.length === 0 ? (
-              <p class="muted">{t("noIssuers")}</p>
-            ) : (
-              <Issuers issuers={access.issuers} onRemove={(issuer) => open({ kind: "removeIssuer", target: issuer })} />
-            )}
-            {dialog?.kind === "issuer" && <NewIssuer access={access} {...callbacks} />}
-            {dialog?.kind === "roles" && <Roles user={dialog.target} all={access.roles} {...callbacks} />}
-            {dialog?.kind === "permissions" && (
-              <UserPermissions user={dialog.target} roles={access.roles} onClose={callbacks.onClose} />
-            )}
-          </>
-        )}
+        {(access) => {
+          const props = { access, onChange: query.refetch };
+          return (
+            <>
+              {access.mode !== "enforce" && <Alert tone="warn">{t("accessNotEnforced")}</Alert>}
+              {tab === "users" && <Users {...props} />}
+              {tab === "roles" && <Roles {...props} />}
+              {tab === "providers" && <IdentityProviders {...props} />}
+              {tab === "mode" && <AuthModeTab {...props} />}
+              {creating === "users" && <CreateUserDialog {...props} onClose={close} />}
+              {creating === "roles" && <GrantDialog {...props} target={{ kind: "newRole" }} onClose={close} />}
+              {creating === "providers" && <AddProviderDialog {...props} onClose={close} />}
+            </>
+          );
+        }}
       </LoadState>
-      {dialog?.kind === "user" && <NewUser {...callbacks} />}
-      {dialog?.kind === "password" && <Password user={dialog.target} {...callbacks} />}
-      {dialog?.kind === "grant" && <Grant role={dialog.role} {...callbacks} />}
-      {(dialog?.kind === "remove" || dialog?.kind === "removeIssuer") && (
-        <FormDialog
-          title={t("removeQuestion", { name: dialog.target.name })}
-          action={t("remove")}
-          isDangerous
-          onDone={async () => {
-            const { name } = dialog.target;
-            await changeAccess(dialog.kind === "remove" ? { removeUser: { name } } : { removeIssuer: { name } });
-            query.refetch();
-          }}
-          onClose={callbacks.onClose}
-        >
-          <p>{t(dialog.kind === "remove" ? "removeUserDetail" : "removeIssuerDetail")}</p>
-        </FormDialog>
-      )}
-    </section>
+    </Page>
   );
 }

@@ -1,136 +1,168 @@
-// The table of OIDC and LDAP role mappings, and the dialog that adds an issuer.
+// The table of identity providers, and the dialog that adds one.
 
 import type { JSX } from "preact";
 import { useId, useState } from "preact/hooks";
 
-import { type Access, changeAccess, type Issuer } from "../../api/access.ts";
+import type { Issuer } from "../../api/access.ts";
+import { Badge } from "../../components/badge.tsx";
+import { Checkbox, CheckboxGroup } from "../../components/checkbox.tsx";
 import { FormDialog } from "../../components/dialog.tsx";
 import { Field } from "../../components/field.tsx";
-import { parseKeyValues } from "../../key_values.ts";
-import { redirectUris } from "../../oidc_callback.ts";
+import { KeyValueEditor, KeyValueTags } from "../../components/key_value_editor.tsx";
+import { RowActions } from "../../components/row_actions.tsx";
+import { EmptyState } from "../../components/states.tsx";
+import { writeAction } from "../../components/write_controls.tsx";
 import { t } from "../../i18n.ts";
-import { Tags } from "../config/list.tsx";
-import { RolePicker } from "./dialogs.tsx";
+import { findInvalidRow, fromRows } from "../../key_values.ts";
+import { redirectUris } from "../../oidc_callback.ts";
+import { type AccessDialogProps, type AccessProps, applyChanges, ConfirmChange } from "./changes.tsx";
+import { RoleTags } from "./permissions.tsx";
+import { assignableRoles } from "./user_dialogs.tsx";
 
-interface IssuersProps {
-  issuers: Issuer[];
-  onRemove: (issuer: Issuer) => void;
-}
-
-export function Issuers({ issuers, onRemove }: IssuersProps): JSX.Element {
-  const row = (it: Issuer) => (
-    <tr key={it.name}>
+export function IdentityProviders({ access, onChange }: AccessProps): JSX.Element {
+  const [deleting, setDeleting] = useState<string | undefined>(undefined);
+  const renderRow = ({ name, url, claims, roles, isForLogin }: Issuer) => (
+    <tr key={name}>
       <td>
-        {it.name}
-        {it.isForLogin === true && <span class="badge info">{t("login")}</span>}
+        <span class="inline">
+          <span class="row-name">{name}</span>
+          {isForLogin === true && <Badge tone="info">{t("providerSso")}</Badge>}
+        </span>
       </td>
-      <td class="grow">
-        <span class="mono wraps">{it.url}</span>
-        <ul class="permissions">
-          {Object.entries(it.claims).map(([claim, pattern]) => (
-            <li key={claim}>
-              <code>
-                {claim}={pattern}
-              </code>
-            </li>
-          ))}
-        </ul>
+      <td class="grow mono">{url}</td>
+      <td data-label={t("providerClaims")}>
+        <KeyValueTags entries={claims} />
       </td>
-      <td>
-        <Tags tags={it.roles.join(",")} />
+      <td data-label={t("roles")}>
+        <RoleTags roles={roles} />
       </td>
       <td class="actions">
-        <button type="button" class="quiet" onClick={() => onRemove(it)}>
-          {t("remove")}
-        </button>
+        <RowActions
+          name={name}
+          actions={[writeAction({ label: t("remove"), isDanger: true, onSelect: () => setDeleting(name) })]}
+        />
       </td>
     </tr>
   );
+  if (access.issuers.length === 0)
+    return <EmptyState icon="key" title={t("noProviders")} text={t("noProvidersHint")} />;
   return (
-    <table>
-      <thead>
-        <tr>
-          <th>{t("issuer")}</th>
-          <th>{t("appliesTo")}</th>
-          <th>{t("roles")}</th>
-          <th>{t("actions")}</th>
-        </tr>
-      </thead>
-      <tbody>{issuers.map(row)}</tbody>
-    </table>
+    <>
+      <table>
+        <thead>
+          <tr>
+            <th>{t("name")}</th>
+            <th>{t("providerUrl")}</th>
+            <th>{t("providerClaims")}</th>
+            <th>{t("roles")}</th>
+            <th>{t("actions")}</th>
+          </tr>
+        </thead>
+        <tbody>{access.issuers.map(renderRow)}</tbody>
+      </table>
+      {deleting !== undefined && (
+        <ConfirmChange
+          title={t("deleteProviderTitle", { name: deleting })}
+          action={t("deleteProvider")}
+          change={{ removeIssuer: { name: deleting } }}
+          message={t("providerDeleted", { name: deleting })}
+          onChange={onChange}
+          onClose={() => setDeleting(undefined)}
+        >
+          <p>{t("deleteProviderDetail")}</p>
+        </ConfirmChange>
+      )}
+    </>
   );
 }
 
 /** The redirect URIs that must be registered at the provider. */
-function RedirectUris({ issuerName }: { issuerName: string }): JSX.Element {
+function RedirectUris({ providerName }: { providerName: string }): JSX.Element {
   const heading = useId();
   return (
     <div class="field" role="group" aria-labelledby={heading}>
-      <span id={heading}>{t("returnAddresses")}</span>
-      {redirectUris(issuerName).map((it) => (
+      <span id={heading}>{t("providerRedirectUris")}</span>
+      {redirectUris(providerName).map((it) => (
         <code key={it}>{it}</code>
       ))}
-      <small>{t("returnAddressesHint")}</small>
+      <small>{t("providerRedirectUrisHint")}</small>
     </div>
   );
 }
 
-export function NewIssuer({
-  access,
-  onDone,
-  onClose,
-}: {
-  access: Access;
-  onDone: () => void;
-  onClose: () => void;
-}): JSX.Element {
-  const [name, setName] = useState("");
+export function AddProviderDialog({ access, onChange, onClose }: AccessDialogProps): JSX.Element {
+  const [typedName, setTypedName] = useState("");
   const [url, setUrl] = useState("");
   const [audience, setAudience] = useState("");
-  const [claims, setClaims] = useState("");
+  const [claimRows, setClaimRows] = useState([{ key: "", value: "" }]);
   const [roles, setRoles] = useState<string[]>([]);
   const [isForLogin, setForLogin] = useState(true);
   const [scopes, setScopes] = useState("");
-  const text = useId();
-  const parsedClaims = parseKeyValues(claims);
-  const areClaimsValid = typeof parsedClaims !== "number";
-  const create = async () => {
-    const issuer = {
-      name: name.trim(),
-      url: url.trim(),
-      audience: audience.trim(),
-      claims: Object.entries(parsedClaims),
-      roles,
-    };
-    const forLogin = { isForLogin, scopes: scopes.split(/\s+/).filter((it) => it !== "") };
-    await changeAccess({ addIssuer: isForLogin ? { ...issuer, ...forLogin } : issuer });
-    onDone();
+  const name = typedName.trim();
+  const claims = Object.entries(fromRows(claimRows)).map(([claim, pattern]): [string, string] => [
+    claim,
+    pattern.trim(),
+  ]);
+  const add = () => {
+    const issuer = { name, url: url.trim(), audience: audience.trim(), claims, roles };
+    const login = { isForLogin, scopes: scopes.split(/\s+/).filter((it) => it !== "") };
+    return applyChanges(
+      [{ addIssuer: isForLogin ? { ...issuer, ...login } : issuer }],
+      t("providerAdded", { name }),
+      onChange,
+    );
   };
+  const exists = access.issuers.some((it) => it.name === name);
+  const areClaimsValid = claims.length > 0 && findInvalidRow(claimRows) < 0;
   const isReady =
-    [name, url, audience].every((it) => it.trim() !== "") && areClaimsValid && claims.trim() !== "" && roles.length > 0;
+    [name, url, audience].every((it) => it.trim() !== "") && !exists && areClaimsValid && roles.length > 0;
+  const allRoles = assignableRoles(access);
   return (
-    <FormDialog title={t("newIssuer")} action={t("create")} isReady={isReady} onDone={create} onClose={onClose}>
-      <Field label={t("name")} value={name} onInput={setName} isRequired isFirst />
-      <Field label="URL" value={url} onInput={setUrl} hint={t("issuerHint")} isRequired />
-      <label class="check">
-        <input type="checkbox" checked={isForLogin} onChange={(event) => setForLogin(event.currentTarget.checked)} />
-        {t("forLogin")}
-      </label>
-      <Field label={t(isForLogin ? "clientId" : "audience")} value={audience} onInput={setAudience} isRequired />
+    <FormDialog
+      title={t("addProvider")}
+      action={t("create")}
+      size="medium"
+      isReady={isReady}
+      onDone={add}
+      onClose={onClose}
+    >
+      <div class="field-row">
+        <Field
+          label={t("name")}
+          value={typedName}
+          onInput={setTypedName}
+          error={exists ? t("providerExists", { name }) : undefined}
+          isRequired
+          isFirst
+        />
+        <Field
+          label={t(isForLogin ? "providerClientId" : "providerAudience")}
+          value={audience}
+          onInput={setAudience}
+          isRequired
+        />
+      </div>
+      <Field label={t("providerUrl")} value={url} onInput={setUrl} hint={t("providerUrlHint")} isRequired />
+      <Checkbox label={t("providerForLogin")} isChecked={isForLogin} onChange={setForLogin} />
       {isForLogin && (
         <>
-          <RedirectUris issuerName={name.trim()} />
-          <Field label={t("scopes")} value={scopes} onInput={setScopes} hint={t("scopesHint")} />
+          <RedirectUris providerName={name} />
+          <Field label={t("providerScopes")} value={scopes} onInput={setScopes} hint={t("providerScopesHint")} />
         </>
       )}
-      <div class="field">
-        <label for={text}>{t("claims")}</label>
-        <textarea id={text} rows={2} value={claims} onInput={(event) => setClaims(event.currentTarget.value)} />
-        <small class={areClaimsValid ? "" : "error"}>
-          {areClaimsValid ? t("claimsHint") : t("badMetadata", { n: parsedClaims })}
-        </small>
-      </div>
-      <RolePicker all={access.roles.map((role) => role.name)} chosen={roles} onChange={setRoles} />
+      <KeyValueEditor
+        label={t("providerClaims")}
+        rows={claimRows}
+        hint={t("providerClaimsHint")}
+        onChange={setClaimRows}
+      />
+      <CheckboxGroup
+        label={t("roles")}
+        values={allRoles}
+        selected={roles}
+        hint={allRoles.length === 0 ? t("createRoleFirst") : undefined}
+        onChange={setRoles}
+      />
     </FormDialog>
   );
 }

@@ -3,21 +3,15 @@
 import type { JSX } from "preact";
 
 import type { Permission, Role, User } from "../../api/access.ts";
-import { type Me, getMe, type ResourceKey } from "../../api/server.ts";
-import { type Query, useQuery, useServerEvents } from "../../hooks/query.ts";
+import { type Me, getMe } from "../../api/server.ts";
+import { useQuery } from "../../hooks/query.ts";
+import { Badge } from "../../components/badge.tsx";
 import { Dialog } from "../../components/dialog.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { displayName } from "../../display_name.ts";
 import { formatList, t } from "../../i18n.ts";
 
-/** Fetches the current user's permissions, and refetches them when access control changes. */
-export function usePermissions(resource?: ResourceKey): Query<Me> {
-  const query = useQuery((signal) => getMe(resource, signal), []);
-  useServerEvents(query.refetch, ({ again }) => again.includes("access"));
-  return query;
-}
-
-const ACTIONS = ["r", "w", "a"] as const;
+export const ACTIONS = ["r", "w", "a"] as const;
 
 /** Formats action letters such as "rw" as localized words. */
 export const actionLabel = (letters: string): string =>
@@ -26,7 +20,7 @@ export const actionLabel = (letters: string): string =>
 export function PermissionLabel({ permission: { resource, action } }: { permission: Permission }): JSX.Element {
   return (
     <>
-      <code>{resource}</code> <span class="tag">{actionLabel(action)}</span>
+      <code>{resource}</code> <Badge tone={action === "r" ? "neutral" : "info"}>{actionLabel(action)}</Badge>
     </>
   );
 }
@@ -37,8 +31,8 @@ interface GrantedPermission extends Permission {
 }
 
 function List({ isAdmin, all }: { isAdmin: boolean; all: GrantedPermission[] }): JSX.Element {
-  if (isAdmin) return <p>{t("mayAnything")}</p>;
-  if (all.length === 0) return <p>{t("mayNothing")}</p>;
+  if (isAdmin) return <p>{t("administratorDetail")}</p>;
+  if (all.length === 0) return <p>{t("permissionsEmpty")}</p>;
   return (
     <ul class="permissions">
       {all.map((it) => (
@@ -61,7 +55,7 @@ export function UserPermissions({ user, roles, onClose }: UserPermissionsProps):
   const held = roles.filter((role) => user.roles.includes(role.name));
   const all = held.flatMap(({ name, permissions }) => permissions.map((it) => ({ ...it, role: name })));
   return (
-    <Dialog title={t("mayDoWhat", { name: user.name })} onClose={onClose}>
+    <Dialog title={t("permissionsOf", { name: user.name })} onClose={onClose}>
       <div class="body last">
         <List isAdmin={user.isAdmin} all={all} />
       </div>
@@ -78,21 +72,33 @@ function toPermissions({ namespaces, areas }: Me): GrantedPermission[] {
 }
 
 export function MyPermissions({ name, onClose }: { name: string; onClose: () => void }): JSX.Element {
-  const query = usePermissions();
+  const query = useQuery((signal) => getMe(undefined, signal), []);
   return (
-    <Dialog title={t("mayDoWhat", { name: displayName(name) })} onClose={onClose}>
+    <Dialog title={t("permissionsOf", { name: displayName(name) })} onClose={onClose}>
       <div class="body last">
         <LoadState query={query}>
           {(response) => (
             <>
               <List isAdmin={response.isAdmin} all={toPermissions(response)} />
               {!response.isAdmin && Object.keys(response.namespaces).length > 0 && (
-                <p class="muted">{t("mayInPart")}</p>
+                <p class="muted">{t("permissionsPartial")}</p>
               )}
             </>
           )}
         </LoadState>
       </div>
     </Dialog>
+  );
+}
+
+export function RoleTags({ roles }: { roles: string[] }): JSX.Element {
+  return (
+    <>
+      {roles.map((role) => (
+        <span key={role} class="tag">
+          {role}
+        </span>
+      ))}
+    </>
   );
 }

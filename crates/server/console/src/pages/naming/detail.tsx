@@ -1,94 +1,121 @@
-// The service detail page, with instances and subscribers tabs.
+// The service detail page, with tabs for instances, subscribers and settings.
 
 import type { JSX } from "preact";
+import { useRef, useState } from "preact/hooks";
 
-import { listInstances, type ServiceKey, listSubscribers } from "../../api/services.ts";
-import { useQuery, usePolling, useServerEvents } from "../../hooks/query.ts";
-import { EmptyState } from "../../components/states.tsx";
-import { Heading } from "../../components/heading.tsx";
+import { isNotFound } from "../../api/client.ts";
+import { getServiceSettings } from "../../api/service_settings.ts";
+import { listInstances, type ServiceKey, type ServiceRow } from "../../api/services.ts";
+import { Alert } from "../../components/alert.tsx";
+import { Badge } from "../../components/badge.tsx";
+import { Facts, namespaceFact } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { queryParam } from "../../router.ts";
-import { t } from "../../i18n.ts";
+import { namespaceTitle } from "../../components/namespace.tsx";
+import { Page, Tabs } from "../../components/page.tsx";
+import { EmptyState } from "../../components/states.tsx";
+import { WriteButton } from "../../components/write_controls.tsx";
+import { usePolling, useQuery, useServerEvents } from "../../hooks/query.ts";
+import { formatNumber, t } from "../../i18n.ts";
+import { listHref, navigate, queryParam } from "../../router.ts";
 import { Instances } from "./instances.tsx";
-import { usePermissions } from "../access/permissions.tsx";
+import { DeleteServiceDialog, EditServiceDialog } from "./service_dialogs.tsx";
+import { Settings } from "./settings.tsx";
+import { STATUS_TONES } from "./status.tsx";
+import { Subscribers } from "./subscribers.tsx";
 
-const POLL_INTERVAL_MS = 5000;
+const TABS = ["instances", "subscribers", "settings"] as const;
+/** The cause of a failing health check can change without a server event. */
+const CAUSE_POLL_INTERVAL_MS = 5000;
 
-function Subscribers({ serviceKey }: { serviceKey: ServiceKey }): JSX.Element {
-  const query = useQuery((signal) => listSubscribers(serviceKey, signal), []);
-  usePolling(POLL_INTERVAL_MS, query);
-  return (
-    <LoadState query={query}>
-      {({ total, silentNodes, items }) =>
-        items.length === 0 && silentNodes === 0 ? (
-          <EmptyState text={t("noSubscribers")} />
-        ) : (
-          <div class="sheet">
-            {silentNodes > 0 && <p class="alert warn">{t("silentNodes", { n: silentNodes })}</p>}
-            <p class="muted">
-              {total === 0 ? t("noSubscribers") : t("count", { n: total })}
-              {total > items.length && ` · ${t("firstOnes", { n: items.length })}`}
-            </p>
-            <table hidden={total === 0}>
-              <thead>
-                <tr>
-                  {(["address", "clientProgram", "application"] as const).map((it) => (
-                    <th key={it}>{t(it)}</th>
-                  ))}
-                </tr>
-              </thead>
-              <tbody>
-                {items.map(({ ip, port, agent, app }) => (
-                  <tr key={`${ip} ${port} ${agent} ${app}`}>
-                    <td class="mono">{port === 0 ? ip : `${ip}:${port}`}</td>
-                    <td>{agent}</td>
-                    <td>{app}</td>
-                  </tr>
-                ))}
-              </tbody>
-            </table>
-          </div>
-        )
-      }
-    </LoadState>
-  );
+function Summary({ serviceKey, service }: { serviceKey: ServiceKey; service: ServiceRow | undefined }): JSX.Element {
+  const facts = [namespaceFact(serviceKey.namespace), { label: t("group"), value: serviceKey.group }];
+  if (service !== undefined) {
+    facts.push(
+      { label: t("instanceType"), value: t(service.isEphemeral ? "ephemeral" : "persistent") },
+      {
+        label: t("availableInstances"),
+        value: `${formatNumber(service.available)} / ${formatNumber(service.instances)}`,
+      },
+    );
+  }
+  return <Facts facts={facts} isInline />;
 }
 
-const TABS = ["instances", "subscribers"] as const;
-
 export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Element {
+  const { namespace, group, name } = serviceKey;
   const tab = TABS.find((it) => it === queryParam("tab")) ?? "instances";
-  const address = queryParam("address");
-  const instances = useQuery((signal) => listInstances(serviceKey, address, signal), [address]);
-  const permissions = usePermissions(serviceKey);
-  const mayWrite = permissions.data?.key?.includes("w") !== false;
-  useServerEvents(instances.refetch, ({ services, again }) => {
-    const isThis = (it: ServiceKey) =>
-      it.name === serviceKey.name && it.group === serviceKey.group && it.namespace === serviceKey.namespace;
-    return again.includes("services") || services.some(isThis);
+  const filter = { address: queryParam("address"), metadata: queryParam("metadata") };
+  const instances = useQuery((signal) => listInstances(serviceKey, filter, signal), [filter.address, filter.metadata]);
+  const settings = useQuery((signal) => getServiceSettings(serviceKey, signal), []);
+  const [dialog, setDialog] = useState<"edit" | "delete" | undefined>(undefined);
+  // Keep the header stable while a changed filter loads.
+  const lastService = useRef<ServiceRow | undefined>(undefined);
+  const service = (lastService.current = instances.data?.service ?? lastService.current);
+  const refetch = () => {
+    instances.refetch();
+    settings.refetch();
+  };
+  useServerEvents(refetch, ({ services, again }) => {
+    const isThis = (it: ServiceKey) => it.name === name && it.group === group && it.namespace === namespace;
+    return again.includes("services") || again.includes("access") || services.some(isThis);
   });
+  usePolling(CAUSE_POLL_INTERVAL_MS, instances, service !== undefined && service.healthy < service.instances);
+
+  const breadcrumb = [{ label: t("navServices"), to: listHref("services") }];
+  if (isNotFound(instances.error)) {
+    const text = t("serviceNotFoundHint", { namespace: namespaceTitle(namespace), group, name });
+    return (
+      <Page title={name} breadcrumb={breadcrumb}>
+        <EmptyState icon="service" title={t("serviceNotFound")} text={text} />
+      </Page>
+    );
+  }
+  const mayWrite = service?.mayWrite === true;
+  const tabs = [
+    { id: "instances", label: t("instances"), count: service?.instances },
+    { id: "subscribers", label: t("subscribers") },
+    { id: "settings", label: t("serviceSettings") },
+  ];
+  const close = () => setDialog(undefined);
   return (
-    <section class="detail">
-      <Heading
-        list="services"
-        title={serviceKey.name}
-        about={
+    <Page
+      title={name}
+      breadcrumb={breadcrumb}
+      badges={service && <Badge tone={STATUS_TONES[service.status]}>{t(`serviceStatus_${service.status}`)}</Badge>}
+      description={<Summary serviceKey={serviceKey} service={service} />}
+      actions={
+        mayWrite && (
           <>
-            <span>{serviceKey.group}</span>
-            {instances.data !== undefined && address === "" && (
-              <span>{t("instancesOf", { n: instances.data.total })}</span>
-            )}
+            <WriteButton label={t("editService")} icon="edit" onClick={() => setDialog("edit")} />
+            <WriteButton
+              label={t("deleteService")}
+              variant="danger-outline"
+              deniedReason={service.instances > 0 ? t("deleteServiceBlocked") : undefined}
+              onClick={() => setDialog("delete")}
+            />
           </>
-        }
-        tabs={TABS}
-        tab={tab}
-      />
-      {!mayWrite && <p class="alert warn">{t("mayOnlyRead")}</p>}
-      {tab === "instances" ? (
-        <Instances serviceKey={serviceKey} query={instances} mayWrite={mayWrite} />
-      ) : (
-        <Subscribers serviceKey={serviceKey} />
+        )
+      }
+      tabs={<Tabs tabs={tabs} current={tab} keep={{ group, name }} />}
+    >
+      {service?.status === "down" && <Alert tone="bad">{t("serviceDownDetail")}</Alert>}
+      {service?.isProtected && <Alert tone="warn">{t("protectionActiveDetail")}</Alert>}
+      {service?.mayWrite === false && <Alert tone="neutral">{t("serviceReadOnly")}</Alert>}
+      {tab === "instances" && <Instances serviceKey={serviceKey} query={instances} />}
+      {tab === "subscribers" && <Subscribers serviceKey={serviceKey} />}
+      {tab === "settings" && (
+        <LoadState query={settings}>
+          {(data) => <Settings serviceKey={serviceKey} settings={data} mayWrite={mayWrite} onChange={refetch} />}
+        </LoadState>
       )}
-    </section>
+      {dialog === "edit" && (
+        <LoadState query={settings}>
+          {(data) => <EditServiceDialog serviceKey={serviceKey} settings={data} onDone={refetch} onClose={close} />}
+        </LoadState>
+      )}
+      {dialog === "delete" && (
+        <DeleteServiceDialog serviceKey={serviceKey} onDone={() => navigate(listHref("services"))} onClose={close} />
+      )}
+    </Page>
   );
 }

@@ -1,20 +1,17 @@
 // Dialog that overrides the weight and metadata of instances.
 
 import type { JSX } from "preact";
-import { useId, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 
 import type { Instance, InstanceOverride } from "../../api/services.ts";
 import { FormDialog } from "../../components/dialog.tsx";
+import type { Fact } from "../../components/facts.tsx";
 import { Field } from "../../components/field.tsx";
-import { parseKeyValues } from "../../key_values.ts";
+import { KeyValueEditor } from "../../components/key_value_editor.tsx";
 import { t } from "../../i18n.ts";
+import { createPatch, findInvalidRow, fromRows, toRows } from "../../key_values.ts";
 
 const MAX_WEIGHT = 10_000;
-
-const formatMetadata = (metadata: Record<string, string>): string =>
-  Object.entries(metadata)
-    .map(([name, value]) => `${name}=${value}`)
-    .join("\n");
 
 /** Returns the metadata entries that all the instances share. */
 function commonMetadata([first, ...others]: Instance[]): Record<string, string> {
@@ -22,68 +19,46 @@ function commonMetadata([first, ...others]: Instance[]): Record<string, string> 
   return Object.fromEntries(Object.entries(first?.metadata ?? {}).filter(isShared));
 }
 
-/** Returns the changed entries, with `null` for removed keys. */
-function metadataPatch(before: Record<string, string>, after: Record<string, string>): Record<string, string | null> {
-  const removed = Object.keys(before).filter((name) => !(name in after));
-  const fields = Object.entries(after).filter(([name, value]) => before[name] !== value);
-  return { ...Object.fromEntries(removed.map((name) => [name, null])), ...Object.fromEntries(fields) };
-}
-
-interface EditProps {
+interface EditInstancesProps {
   instances: Instance[];
   title: string;
-  onSave: (fields: InstanceOverride) => Promise<void>;
+  facts: Fact[];
+  /** Receives only the fields that the user changed. */
+  onSave: (override: InstanceOverride) => Promise<void>;
   onClose: () => void;
 }
 
-export function EditInstancesDialog({ instances, title, onSave, onClose }: EditProps): JSX.Element {
-  const weights = new Set(instances.map((it) => it.weight));
-  const [weight, setWeight] = useState(weights.size === 1 ? String(instances[0]?.weight) : "");
-  const [before] = useState(() => commonMetadata(instances));
-  const [text, setText] = useState(() => formatMetadata(before));
-  const id = useId();
-  const metadata = parseKeyValues(text);
-  // If the weights differ, an empty field leaves them unchanged.
-  const isWeightValid = weight.trim() === "" ? weights.size > 1 : Number(weight) >= 0 && Number(weight) <= MAX_WEIGHT;
-  const isMetadataValid = typeof metadata !== "number";
-  const save = async () => {
-    if (!isMetadataValid) return;
-    const fields = metadataPatch(before, metadata);
-    await onSave({
-      weight: weight.trim() === "" ? undefined : Number(weight),
-      metadata: Object.keys(fields).length === 0 ? undefined : fields,
+export function EditInstancesDialog({ instances, title, facts, onSave, onClose }: EditInstancesProps): JSX.Element {
+  const doWeightsDiffer = new Set(instances.map((it) => it.weight)).size > 1;
+  const originalWeight = doWeightsDiffer ? "" : String(instances[0]?.weight);
+  const originalMetadata = commonMetadata(instances);
+  const [weightText, setWeightText] = useState(originalWeight);
+  const [metadata, setMetadata] = useState(() => toRows(originalMetadata));
+  const weight = weightText.trim();
+  const isWeightValid = weight === "" ? doWeightsDiffer : Number(weight) >= 0 && Number(weight) <= MAX_WEIGHT;
+  const save = () =>
+    onSave({
+      weight: weight === originalWeight ? undefined : Number(weight),
+      metadata: createPatch(originalMetadata, fromRows(metadata)),
     });
-  };
   return (
     <FormDialog
       title={title}
       action={t("save")}
-      isReady={isMetadataValid && isWeightValid}
+      facts={facts}
+      isReady={isWeightValid && findInvalidRow(metadata) < 0}
       onDone={save}
       onClose={onClose}
     >
       <Field
         label={t("weight")}
-        value={weight}
-        onInput={setWeight}
-        error={isWeightValid ? undefined : t("badWeight")}
-        hint={weights.size > 1 ? t("differentWeights") : undefined}
+        value={weightText}
+        onInput={setWeightText}
+        error={isWeightValid ? undefined : t("invalidWeight")}
+        hint={t(doWeightsDiffer ? "weightsDiffer" : "weightHint")}
         isFirst
       />
-      <div class="field">
-        <label for={id}>{t("metadata")}</label>
-        <textarea
-          id={id}
-          rows={6}
-          spellcheck={false}
-          value={text}
-          aria-invalid={!isMetadataValid}
-          onInput={(event) => setText(event.currentTarget.value)}
-        />
-        <small class={isMetadataValid ? "" : "error"}>
-          {isMetadataValid ? t("metadataHint") : t("badMetadata", { n: metadata })}
-        </small>
-      </div>
+      <KeyValueEditor label={t("metadata")} rows={metadata} hint={t("instanceMetadataHint")} onChange={setMetadata} />
     </FormDialog>
   );
 }

@@ -1,204 +1,129 @@
-// A service's instance table, with actions for one or several instances.
+// A service's instance table, with filters and actions for one or several instances.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import {
-  type Instance,
-  listInstances,
-  type InstanceOverride,
-  type ServiceKey,
-  updateInstances,
-} from "../../api/services.ts";
-import type { Page } from "../../api/configs.ts";
-import { type Query, useSerialActions } from "../../hooks/query.ts";
-import { FormDialog } from "../../components/dialog.tsx";
-import { EmptyState } from "../../components/states.tsx";
+import type { Instance, InstanceList, ServiceKey } from "../../api/services.ts";
+import { Alert } from "../../components/alert.tsx";
 import { Filters } from "../../components/filters.tsx";
-import { RowCheckbox } from "../../components/virtual_table.tsx";
+import { KeyValueTags } from "../../components/key_value_editor.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { showToast } from "../../components/toast.tsx";
+import { RowActions } from "../../components/row_actions.tsx";
+import { NoRows, RowCheckbox } from "../../components/virtual_table.tsx";
+import { writeAction, WriteButton } from "../../components/write_controls.tsx";
+import type { Query } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
-import { EditInstancesDialog } from "./edit_instances.tsx";
+import { updateQuery } from "../../router.ts";
+import { instanceAddress, instanceId, useInstanceActions } from "./instance_actions.tsx";
+import { InstanceStatus } from "./status.tsx";
 
-const addressOf = ({ ip, port }: Instance): string => (ip.includes(":") ? `[${ip}]:${port}` : `${ip}:${port}`);
-const idOf = (it: Instance): string => `${it.cluster} ${addressOf(it)}`;
+const COLUMNS = ["address", "state", "weight", "instanceCluster", "metadata"] as const;
 
-const receivesTraffic = ({ isEnabled, isHealthy, weight }: Instance): boolean => isEnabled && isHealthy && weight > 0;
-
-/** Returns whether these instances include all that currently receive traffic, based on a fresh read. */
-async function areLastHealthy(serviceKey: ServiceKey, instances: Instance[]): Promise<boolean> {
-  const { total, items } = await listInstances(serviceKey, "");
-  const taken = new Set(instances.map(idOf));
-  const serving = items.filter(receivesTraffic);
-  // Unhealthy instances are listed first, so a truncated list may omit healthy ones.
-  return total === items.length && serving.length > 0 && serving.every((it) => taken.has(idOf(it)));
-}
-
-function Metadata({ metadata }: { metadata: Record<string, string> }): JSX.Element {
-  return (
-    <>
-      {Object.entries(metadata).map(([name, value]) => (
-        <span key={name} class="tag">
-          {name}={value}
-        </span>
-      ))}
-    </>
-  );
-}
-
-interface ListProps {
-  serviceKey: ServiceKey;
-  all: Instance[];
-  query: Query<Page<Instance>>;
-  mayWrite: boolean;
-}
-
-function List({ serviceKey, all, query, mayWrite }: ListProps): JSX.Element {
-  const [edited, setEdited] = useState<Instance[]>([]);
-  const [pending, setPending] = useState<{ instances: Instance[]; said: InstanceOverride } | undefined>(undefined);
-  const [picked, setPicked] = useState<ReadonlySet<string>>(new Set());
-  const { isBusy, act } = useSerialActions(query);
-  const chosen = all.filter((it) => picked.has(idOf(it)));
-  const set = async (instances: Instance[], override: InstanceOverride) => {
-    await updateInstances(serviceKey, instances, override);
-    query.refetch();
-    showToast(t("saved"));
-  };
-  /** Applies the override, but asks for confirmation if no instance would receive traffic afterward. */
-  const setSafely = async (instances: Instance[], override: InstanceOverride) => {
-    const isTaken = override.isEnabled === false || override.weight === 0;
-    if (!isTaken || !(await areLastHealthy(serviceKey, instances))) return set(instances, override);
-    setPending({ instances, said: override });
-    query.refetch();
-  };
-  const enable = (event: MouseEvent, instances: Instance[], isEnabled: boolean) =>
-    act(event, () => setSafely(instances, { isEnabled }));
+export function Instances({ serviceKey, query }: { serviceKey: ServiceKey; query: Query<InstanceList> }): JSX.Element {
+  const [selectedIds, setSelectedIds] = useState<ReadonlySet<string>>(new Set());
+  const { setOnline, edit, deregister, markHealthy, dialogs } = useInstanceActions(serviceKey, query);
+  const mayWrite = query.data?.service?.mayWrite !== false;
+  // Bulk actions never apply to instances that the filter hides.
+  const selected = query.data?.items.filter((it) => selectedIds.has(instanceId(it))) ?? [];
   const toggle = (id: string) => {
-    const next = new Set(picked);
+    const next = new Set(selectedIds);
     if (!next.delete(id)) next.add(id);
-    setPicked(next);
+    setSelectedIds(next);
   };
-  const hasAll = chosen.length === all.length;
-  const row = (it: Instance) => (
-    <tr key={idOf(it)} class={it.isEnabled ? "" : "dimmed"}>
-      {mayWrite && (
-        <td class="select-cell">
-          <RowCheckbox name={addressOf(it)} isPicked={picked.has(idOf(it))} onToggle={() => toggle(idOf(it))} />
+  const rowActions = (it: Instance) => [
+    {
+      label: t(it.isEnabled ? "takeOffline" : "bringOnline"),
+      onSelect: (event: MouseEvent) => setOnline(event, [it], !it.isEnabled),
+    },
+    { label: t("edit"), onSelect: () => edit([it]) },
+    {
+      label: t("markHealthy"),
+      isHidden: it.unhealthy?.reason !== "set_manually",
+      onSelect: (event: MouseEvent) => markHealthy(event, it),
+    },
+    // A running client would register its ephemeral instance again.
+    {
+      label: t("deregister"),
+      isDanger: true,
+      isHidden: it.isEphemeral,
+      onSelect: (event: MouseEvent) => deregister(event, it),
+    },
+  ];
+  const renderRow = (it: Instance) => {
+    const [id, address] = [instanceId(it), instanceAddress(it)];
+    return (
+      <tr key={id} class={it.isEnabled ? "" : "dimmed"}>
+        {mayWrite && (
+          <td class="select-cell">
+            <RowCheckbox name={address} isPicked={selectedIds.has(id)} onToggle={() => toggle(id)} />
+          </td>
+        )}
+        <td class="mono">{address}</td>
+        <td>
+          <InstanceStatus instance={it} />
         </td>
-      )}
-      <td class="mono">{addressOf(it)}</td>
-      <td>
-        <span class={it.isHealthy ? "dot good" : "dot bad"}>{t(it.isHealthy ? "healthy" : "unhealthy")}</span>
-        {!it.isEnabled && <span class="badge warn">{t("disabled")}</span>}
-      </td>
-      <td data-label={t("weight")}>{it.weight}</td>
-      <td data-label={t("inCluster")}>{it.cluster}</td>
-      <td data-label={t("kind")} class="muted">
-        {t(it.isEphemeral ? "ephemeral" : "persistent")}
-      </td>
-      <td class="grow">
-        <Metadata metadata={it.metadata} />
-      </td>
-      {mayWrite && (
-        <td class="actions">
-          <button
-            type="button"
-            class="quiet"
-            aria-disabled={isBusy}
-            onClick={(event) => enable(event, [it], !it.isEnabled)}
-          >
-            {t(it.isEnabled ? "disable" : "enable")}
-          </button>
-          <button type="button" class="quiet" onClick={() => setEdited([it])}>
-            {t("edit")}
-          </button>
+        <td data-label={t("weight")}>{it.weight}</td>
+        <td data-label={t("instanceCluster")}>{it.cluster}</td>
+        <td class="grow">
+          <KeyValueTags entries={it.metadata} />
         </td>
-      )}
-    </tr>
-  );
+        {mayWrite && (
+          <td class="actions">
+            <RowActions name={address} actions={rowActions(it).map(writeAction)} inline={2} />
+          </td>
+        )}
+      </tr>
+    );
+  };
+  const renderTable = ({ total, items, service }: InstanceList) => {
+    if (items.length === 0) {
+      const clear = service?.instances !== 0 ? () => updateQuery({ address: "", metadata: "" }) : undefined;
+      return <NoRows icon="service" title={t("noInstances")} text={t("noInstancesHint")} onClear={clear} />;
+    }
+    const hasAll = selected.length === items.length;
+    const toggleAll = () => setSelectedIds(new Set(hasAll ? [] : items.map(instanceId)));
+    return (
+      <>
+        {total > items.length && <Alert>{t("firstOfTotal", { n: items.length, total })}</Alert>}
+        <table class="instances">
+          <thead>
+            <tr>
+              {mayWrite && (
+                <th class="select-cell">
+                  <RowCheckbox name={t("pickAll")} isPicked={hasAll} onToggle={toggleAll} />
+                </th>
+              )}
+              {COLUMNS.map((it) => (
+                <th key={it}>{t(it)}</th>
+              ))}
+              {mayWrite && <th>{t("actions")}</th>}
+            </tr>
+          </thead>
+          <tbody>{items.map(renderRow)}</tbody>
+        </table>
+      </>
+    );
+  };
   return (
     <>
-      {chosen.length > 0 && (
-        <div class="selection-bar">
-          <b role="status">{t("picked", { n: chosen.length })}</b>
-          {([true, false] as const).map((isEnabled) => (
-            <button
-              key={String(isEnabled)}
-              type="button"
-              class="button"
-              aria-disabled={isBusy}
-              onClick={(event) => enable(event, chosen, isEnabled)}
-            >
-              {t(isEnabled ? "enable" : "disable")}
-            </button>
-          ))}
-          <button type="button" class="button" onClick={() => setEdited(chosen)}>
-            {t("edit")}
-          </button>
-        </div>
-      )}
-      <table class="instances">
-        <thead>
-          <tr>
-            {mayWrite && (
-              <th class="select-cell">
-                <RowCheckbox
-                  name={t("pickAll")}
-                  isPicked={hasAll}
-                  onToggle={() => setPicked(new Set(hasAll ? [] : all.map(idOf)))}
-                />
-              </th>
-            )}
-            {(["address", "state", "weight", "inCluster", "kind", "metadata"] as const).map((it) => (
-              <th key={it}>{t(it)}</th>
-            ))}
-            {mayWrite && <th>{t("actions")}</th>}
-          </tr>
-        </thead>
-        <tbody>{all.map(row)}</tbody>
-      </table>
-      {edited.length > 0 && (
-        <EditInstancesDialog
-          instances={edited}
-          title={edited.map(addressOf).join(", ")}
-          onSave={(override) => setSafely(edited, override)}
-          onClose={() => setEdited([])}
+      <div class="toolbar">
+        <Filters
+          fields={[
+            { name: "address", label: t("instanceAddress") },
+            { name: "metadata", label: t("metadataFilter") },
+          ]}
         />
-      )}
-      {pending !== undefined && (
-        <FormDialog
-          title={t(pending.said.isEnabled === false ? "disable" : "edit")}
-          action={t(pending.said.isEnabled === false ? "disable" : "save")}
-          isDangerous
-          onDone={() => set(pending.instances, pending.said)}
-          onClose={() => setPending(undefined)}
-        >
-          <p>{t("lastHealthy", { name: pending.instances.filter(receivesTraffic).map(addressOf).join(", ") })}</p>
-        </FormDialog>
-      )}
+        {mayWrite && selected.length > 0 && (
+          <div class="inline bulk-instance-actions">
+            <span role="status">{t("picked", { n: selected.length })}</span>
+            <WriteButton label={t("bringOnline")} onClick={(event) => setOnline(event, selected, true)} />
+            <WriteButton label={t("takeOffline")} onClick={(event) => setOnline(event, selected, false)} />
+            <WriteButton label={t("edit")} onClick={() => edit(selected)} />
+          </div>
+        )}
+      </div>
+      <LoadState query={query}>{renderTable}</LoadState>
+      {dialogs}
     </>
-  );
-}
-
-export function Instances({ serviceKey, query, mayWrite }: Omit<ListProps, "all">): JSX.Element {
-  return (
-    <LoadState query={query}>
-      {({ total, items }) => (
-        <div class="sheet">
-          {total > items.length && (
-            <p class="alert warn">
-              {t("count", { n: total })} · {t("firstOnes", { n: items.length })}
-            </p>
-          )}
-          <Filters fields={[{ name: "address", label: t("address") }]} />
-          {items.length === 0 ? (
-            <EmptyState text={t("noInstances")} />
-          ) : (
-            <List serviceKey={serviceKey} all={items} query={query} mayWrite={mayWrite} />
-          )}
-        </div>
-      )}
-    </LoadState>
   );
 }

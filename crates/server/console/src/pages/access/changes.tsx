@@ -1,0 +1,50 @@
+// Applies access control changes and reports their results. Shared by the tabs and dialogs of the access pages.
+
+import type { ComponentChildren, JSX } from "preact";
+
+import { type Access, type AccessChange, changeAccess } from "../../api/access.ts";
+import { FormDialog } from "../../components/dialog.tsx";
+import { showToast } from "../../components/toast.tsx";
+import { t } from "../../i18n.ts";
+
+export interface AccessProps {
+  access: Access;
+  /** Refetches `access`. */
+  onChange: () => void;
+}
+
+export interface AccessDialogProps extends AccessProps {
+  onClose: () => void;
+}
+
+const MAX_NAME_LENGTH = 64;
+
+/** Returns why the server would reject a user or role name. */
+export const nameError = (name: string): string | undefined =>
+  /\s/.test(name) || Array.from(name).length > MAX_NAME_LENGTH ? t("invalidAccessName") : undefined;
+
+/** Applies the changes in order, and shows `message` with the server's warnings. Stops at the first failure. */
+export async function applyChanges(changes: AccessChange[], message: string, onChange: () => void): Promise<void> {
+  const warnings: string[] = [];
+  try {
+    for (const change of changes) warnings.push(...((await changeAccess(change)).warnings ?? []));
+  } finally {
+    // Earlier changes stay applied if a later one fails.
+    onChange();
+  }
+  showToast([message, ...warnings].join(" "));
+}
+
+interface ConfirmChangeProps extends Omit<AccessDialogProps, "access"> {
+  title: string;
+  action: string;
+  change: AccessChange;
+  /** Shown after the change succeeds. */
+  message: string;
+  children: ComponentChildren;
+}
+
+/** Confirms a change that removes access. The children describe its consequences. */
+export function ConfirmChange({ change, message, onChange, ...dialog }: ConfirmChangeProps): JSX.Element {
+  return <FormDialog {...dialog} isDangerous onDone={() => applyChanges([change], message, onChange)} />;
+}

@@ -1,0 +1,143 @@
+// Dialogs that create a user, reset a password and assign roles.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { type Access, ANONYMOUS_ROLE, changeAccess, DNS_ROLE, type User } from "../../api/access.ts";
+import { logIn } from "../../api/session.ts";
+import { Checkbox, CheckboxGroup } from "../../components/checkbox.tsx";
+import { FormDialog } from "../../components/dialog.tsx";
+import { Field } from "../../components/field.tsx";
+import { showToast } from "../../components/toast.tsx";
+import { t } from "../../i18n.ts";
+import { MIN_PASSWORD_LENGTH, passwordError } from "../../password_policy.ts";
+import { user as currentUser } from "../../session.ts";
+import { type AccessDialogProps, applyChanges, nameError } from "./changes.tsx";
+import { useSecretFlow } from "./secret.tsx";
+
+/** Returns the roles that can be assigned. Built-in roles apply to requests instead of users. */
+export const assignableRoles = ({ roles }: Access): string[] =>
+  roles.map((it) => it.name).filter((it) => it !== ANONYMOUS_ROLE && it !== DNS_ROLE);
+
+/** `null` makes the server generate the password. */
+type NewPassword = string | null;
+
+const isAcceptable = (password: NewPassword, username: string): boolean =>
+  password === null || passwordError(password, username) === undefined;
+
+interface PasswordFieldsProps {
+  username: string;
+  password: NewPassword;
+  onChange: (password: NewPassword) => void;
+}
+
+function PasswordFields({ username, password, onChange }: PasswordFieldsProps): JSX.Element {
+  return (
+    <>
+      {password !== null && (
+        <Field
+          label={t("accountPassword")}
+          type="password"
+          value={password}
+          onInput={onChange}
+          hint={t("passwordRule", { n: MIN_PASSWORD_LENGTH })}
+          error={password === "" ? undefined : passwordError(password, username)}
+          autocomplete="new-password"
+          isRequired
+        />
+      )}
+      {username !== currentUser.value && (
+        <Checkbox
+          label={t("generatePassword")}
+          isChecked={password === null}
+          onChange={(isGenerated) => onChange(isGenerated ? null : "")}
+        />
+      )}
+    </>
+  );
+}
+
+export function CreateUserDialog({ access, onChange, onClose }: AccessDialogProps): JSX.Element {
+  const [typedName, setTypedName] = useState("");
+  const [password, setPassword] = useState<NewPassword>("");
+  const [isAdmin, setAdmin] = useState(false);
+  const { secretDialog, showSecret, closeForm } = useSecretFlow(onClose);
+  const name = typedName.trim();
+  const error = access.users.some((it) => it.name === name) ? t("userExists", { name }) : nameError(name);
+  const create = async () => {
+    const { secret } = await changeAccess({ addUser: { name, password, isAdmin } });
+    if (secret !== null) showSecret({ title: t("generatedPasswordTitle", { name }), username: name, secret });
+    showToast(t("userCreated", { name }));
+    onChange();
+  };
+  const isReady = name !== "" && error === undefined && isAcceptable(password, name);
+  return (
+    secretDialog ?? (
+      <FormDialog title={t("createUser")} action={t("create")} isReady={isReady} onDone={create} onClose={closeForm}>
+        <Field label={t("accountName")} value={typedName} onInput={setTypedName} error={error} isRequired isFirst />
+        <PasswordFields username={name} password={password} onChange={setPassword} />
+        <Checkbox label={t("administratorDetail")} isChecked={isAdmin} onChange={setAdmin} />
+      </FormDialog>
+    )
+  );
+}
+
+export function ResetPasswordDialog({
+  user: { name },
+  onChange,
+  onClose,
+}: AccessDialogProps & { user: User }): JSX.Element {
+  const [password, setPassword] = useState<NewPassword>("");
+  const { secretDialog, showSecret, closeForm } = useSecretFlow(onClose);
+  const reset = async () => {
+    const { secret } = await changeAccess({ setPassword: { name, password } });
+    // The change ends the user's sessions, including this one.
+    if (name === currentUser.value && password !== null) await logIn(name, password);
+    if (secret !== null) showSecret({ title: t("generatedPasswordTitle", { name }), username: name, secret });
+    showToast(t("passwordReset", { name }));
+    onChange();
+  };
+  return (
+    secretDialog ?? (
+      <FormDialog
+        title={t("resetPasswordTitle", { name })}
+        action={t("resetPassword")}
+        isDangerous
+        isReady={isAcceptable(password, name)}
+        onDone={reset}
+        onClose={closeForm}
+      >
+        <p>{t("resetPasswordDetail")}</p>
+        <PasswordFields username={name} password={password} onChange={setPassword} />
+      </FormDialog>
+    )
+  );
+}
+
+export function EditRolesDialog({ user, access, onChange, onClose }: AccessDialogProps & { user: User }): JSX.Element {
+  const { name } = user;
+  const [selected, setSelected] = useState(user.roles);
+  const all = [...new Set([...assignableRoles(access), ...user.roles])];
+  const removed = user.roles.filter((role) => !selected.includes(role));
+  const save = () => {
+    // Binding a role twice fails, so skip those that an earlier attempt or another administrator has bound.
+    const current = access.users.find((it) => it.name === name)?.roles ?? [];
+    const added = selected.filter((role) => !user.roles.includes(role) && !current.includes(role));
+    const changes = [
+      ...added.map((role) => ({ bind: { role, name } })),
+      ...removed.map((role) => ({ unbind: { role, name } })),
+    ];
+    return applyChanges(changes, t("rolesSaved", { name }), onChange);
+  };
+  return (
+    <FormDialog title={t("editRolesTitle", { name })} action={t("save")} onDone={save} onClose={onClose}>
+      <CheckboxGroup
+        label={t("roles")}
+        values={all}
+        selected={selected}
+        hint={all.length === 0 ? t("createRoleFirst") : undefined}
+        onChange={setSelected}
+      />
+    </FormDialog>
+  );
+}

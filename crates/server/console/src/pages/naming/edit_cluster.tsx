@@ -1,0 +1,121 @@
+// Dialog that edits the health check and metadata of a service's cluster.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { missingPermissionMessage } from "../../api/forbidden.ts";
+import { CHECK_TYPES, type CheckType, type ClusterSettings, updateCluster } from "../../api/service_settings.ts";
+import type { ServiceKey } from "../../api/services.ts";
+import { Alert } from "../../components/alert.tsx";
+import { Checkbox } from "../../components/checkbox.tsx";
+import { FormDialog } from "../../components/dialog.tsx";
+import { Field, SelectField } from "../../components/field.tsx";
+import { KeyValueEditor } from "../../components/key_value_editor.tsx";
+import { showToast } from "../../components/toast.tsx";
+import { t } from "../../i18n.ts";
+import { createPatch, findInvalidRow, fromRows, toRows } from "../../key_values.ts";
+import { me } from "../../permissions.ts";
+import { serviceFacts } from "./service_dialogs.tsx";
+
+const MAX_PORT = 65_535;
+/** The health checker skips any header that does not have exactly one colon. */
+const HEADER = /^[\w!#$%&'*+.^`~-]+:[^:]*$/;
+
+const toCheckType = (value: string): CheckType => CHECK_TYPES.find((it) => it === value) ?? "NONE";
+
+interface EditClusterProps {
+  serviceKey: ServiceKey;
+  cluster: ClusterSettings;
+  hasHealthCheck: boolean;
+  onDone: () => void;
+  onClose: () => void;
+}
+
+export function EditClusterDialog({
+  serviceKey,
+  cluster,
+  hasHealthCheck,
+  onDone,
+  onClose,
+}: EditClusterProps): JSX.Element {
+  const { clusterName: name, healthChecker: original } = cluster;
+  const [type, setType] = useState(original.type);
+  const [path, setPath] = useState(original.path ?? "");
+  const [headers, setHeaders] = useState(original.headers ?? "");
+  const [usesInstancePort, setUsesInstancePort] = useState(cluster.useInstancePortForCheck);
+  const [port, setPort] = useState(String(cluster.healthyCheckPort));
+  const [metadata, setMetadata] = useState(() => toRows(cluster.metadata));
+
+  const isHttp = type === "HTTP";
+  const hasPort = hasHealthCheck && type !== "NONE" && !usesInstancePort;
+  const isPortValid = !hasPort || (/^\d+$/.test(port) && Number(port) >= 1 && Number(port) <= MAX_PORT);
+  const areHeadersEdited = isHttp && headers !== (original.headers ?? "");
+  const areHeadersValid = !areHeadersEdited || headers === "" || headers.split("|").every((it) => HEADER.test(it));
+  // The server requires the administer permission to store an HTTP check, even an unchanged one.
+  const isDenied = isHttp && me.value?.permissions?.[serviceKey.namespace]?.isAdministered === false;
+  const save = async () => {
+    await updateCluster(serviceKey, cluster, {
+      checker: {
+        ...(type !== original.type && { type }),
+        ...(isHttp && path !== (original.path ?? "") && { path: path.trim() }),
+        ...(areHeadersEdited && { headers }),
+      },
+      checkPort: hasPort && Number(port) !== cluster.healthyCheckPort ? Number(port) : undefined,
+      usesInstancePort: usesInstancePort === cluster.useInstancePortForCheck ? undefined : usesInstancePort,
+      metadata: createPatch(cluster.metadata, fromRows(metadata)),
+    });
+    showToast(t("clusterSaved", { name }));
+    onDone();
+  };
+  return (
+    <FormDialog
+      title={t("editClusterTitle", { name })}
+      action={t("save")}
+      facts={serviceFacts(serviceKey)}
+      isReady={isPortValid && areHeadersValid && !isDenied && findInvalidRow(metadata) < 0}
+      onDone={save}
+      onClose={onClose}
+    >
+      {hasHealthCheck && (
+        <SelectField
+          label={t("healthCheck")}
+          value={type}
+          values={CHECK_TYPES}
+          named={(value) => t(`checkType_${toCheckType(value)}`)}
+          onChange={(value) => setType(toCheckType(value))}
+        />
+      )}
+      {isDenied && <Alert tone="warn">{missingPermissionMessage("a", `${serviceKey.namespace}:*:*`)}</Alert>}
+      {hasHealthCheck && isHttp && (
+        <>
+          <Field
+            label={t("checkPath")}
+            value={path}
+            onInput={setPath}
+            placeholder="/health"
+            hint={t("checkPathHint")}
+          />
+          <Field
+            label={t("checkHeaders")}
+            value={headers}
+            onInput={setHeaders}
+            hint={t("checkHeadersHint")}
+            error={areHeadersValid ? undefined : t("invalidCheckHeaders")}
+          />
+        </>
+      )}
+      {hasHealthCheck && type !== "NONE" && (
+        <Checkbox label={t("checkInstancePort")} isChecked={usesInstancePort} onChange={setUsesInstancePort} />
+      )}
+      {hasPort && (
+        <Field
+          label={t("checkPort")}
+          value={port}
+          onInput={setPort}
+          error={isPortValid ? undefined : t("invalidCheckPort")}
+        />
+      )}
+      <KeyValueEditor label={t("metadata")} rows={metadata} onChange={setMetadata} />
+    </FormDialog>
+  );
+}

@@ -1,0 +1,146 @@
+// Dialogs that create, edit and delete a service.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { ApiError } from "../../api/client.ts";
+import { createService, deleteService, type ServiceSettings, updateService } from "../../api/service_settings.ts";
+import type { ServiceKey } from "../../api/services.ts";
+import { ConfirmDialog, FormDialog } from "../../components/dialog.tsx";
+import { type Fact, namespaceFact } from "../../components/facts.tsx";
+import { Field, SelectField } from "../../components/field.tsx";
+import { KeyValueEditor } from "../../components/key_value_editor.tsx";
+import { showToast } from "../../components/toast.tsx";
+import { t } from "../../i18n.ts";
+import { createPatch, findInvalidRow, fromRows, type KeyValueRow, toRows } from "../../key_values.ts";
+import { DEFAULT_GROUP, href, navigate } from "../../router.ts";
+
+/** Nacos's error code `SERVICE_ALREADY_EXIST`. */
+const SERVICE_EXISTS = 21007;
+const INVALID_NAME = /[\s\u4e00-\u9fa5]|^@|@@/;
+
+export const serviceFacts = ({ namespace, group, name }: ServiceKey): Fact[] => [
+  namespaceFact(namespace),
+  { label: t("group"), value: group, isCode: true },
+  { label: t("service"), value: name, isCode: true },
+];
+
+const isValidThreshold = (text: string): boolean => text.trim() !== "" && Number(text) >= 0 && Number(text) <= 1;
+
+function ThresholdField({ value, onInput }: { value: string; onInput: (value: string) => void }): JSX.Element {
+  return (
+    <Field
+      label={t("protectionThreshold")}
+      value={value}
+      onInput={onInput}
+      hint={t("protectionThresholdHint")}
+      error={isValidThreshold(value) ? undefined : t("invalidThreshold")}
+    />
+  );
+}
+
+export function CreateServiceDialog({ namespace, onClose }: { namespace: string; onClose: () => void }): JSX.Element {
+  const [name, setName] = useState("");
+  const [group, setGroup] = useState(DEFAULT_GROUP);
+  const [ephemeral, setEphemeral] = useState(true);
+  const [threshold, setThreshold] = useState("0");
+  const [metadata, setMetadata] = useState<KeyValueRow[]>([]);
+  const key = { namespace, group: group.trim(), name: name.trim() };
+  const isNameInvalid = INVALID_NAME.test(key.name);
+  const create = async () => {
+    const settings = { ephemeral, protectThreshold: Number(threshold), metadata: fromRows(metadata) };
+    await createService(key, settings).catch((error: unknown) => {
+      throw error instanceof ApiError && error.code === SERVICE_EXISTS ? new Error(t("serviceExists", key)) : error;
+    });
+    navigate(href("service", { ns: namespace, group: key.group, name: key.name }));
+    showToast(t("serviceCreated", key));
+  };
+  const isKeyValid = key.name !== "" && key.group !== "" && !isNameInvalid;
+  return (
+    <FormDialog
+      title={t("createService")}
+      action={t("create")}
+      facts={[namespaceFact(namespace)]}
+      isReady={isKeyValid && isValidThreshold(threshold) && findInvalidRow(metadata) < 0}
+      onDone={create}
+      onClose={onClose}
+    >
+      <Field
+        label={t("serviceName")}
+        value={name}
+        onInput={setName}
+        error={isNameInvalid ? t("invalidServiceName") : undefined}
+        isRequired
+        isFirst
+      />
+      <div class="field-row">
+        <Field label={t("group")} value={group} onInput={setGroup} isRequired />
+        <SelectField
+          label={t("instanceType")}
+          value={ephemeral ? "ephemeral" : "persistent"}
+          values={["ephemeral", "persistent"]}
+          named={(type) => t(type === "ephemeral" ? "ephemeral" : "persistent")}
+          onChange={(type) => setEphemeral(type === "ephemeral")}
+        />
+      </div>
+      <ThresholdField value={threshold} onInput={setThreshold} />
+      <KeyValueEditor label={t("metadata")} rows={metadata} onChange={setMetadata} />
+    </FormDialog>
+  );
+}
+
+interface ServiceDialogProps {
+  serviceKey: ServiceKey;
+  onDone: () => void;
+  onClose: () => void;
+}
+
+export function EditServiceDialog(props: ServiceDialogProps & { settings: ServiceSettings }): JSX.Element {
+  const { serviceKey, onDone, onClose } = props;
+  // Edits are compared with the settings at the time of opening, so concurrent changes to other fields are kept.
+  const [original] = useState(props.settings);
+  const [threshold, setThreshold] = useState(String(original.protectThreshold));
+  const [metadata, setMetadata] = useState(() => toRows(original.metadata));
+  const save = async () => {
+    await updateService(serviceKey, {
+      protectThreshold: Number(threshold) === original.protectThreshold ? undefined : Number(threshold),
+      metadata: createPatch(original.metadata, fromRows(metadata)),
+    });
+    showToast(t("serviceSaved", { name: serviceKey.name }));
+    onDone();
+  };
+  return (
+    <FormDialog
+      title={t("editServiceTitle", { name: serviceKey.name })}
+      action={t("save")}
+      facts={serviceFacts(serviceKey)}
+      isReady={isValidThreshold(threshold) && findInvalidRow(metadata) < 0}
+      onDone={save}
+      onClose={onClose}
+    >
+      <ThresholdField value={threshold} onInput={setThreshold} />
+      <KeyValueEditor label={t("metadata")} rows={metadata} onChange={setMetadata} />
+    </FormDialog>
+  );
+}
+
+export function DeleteServiceDialog({ serviceKey, onDone, onClose }: ServiceDialogProps): JSX.Element {
+  const { name } = serviceKey;
+  const remove = async () => {
+    await deleteService(serviceKey);
+    onDone();
+    showToast(t("serviceDeleted", { name }));
+  };
+  return (
+    <ConfirmDialog
+      title={t("deleteServiceTitle", { name })}
+      action={t("deleteService")}
+      facts={serviceFacts(serviceKey)}
+      isDangerous
+      onDone={remove}
+      onClose={onClose}
+    >
+      <p>{t("deleteServiceDetail")}</p>
+    </ConfirmDialog>
+  );
+}

@@ -183,18 +183,18 @@ test("the Changes page shows authors and undoes a change in three clicks", async
   await close();
 });
 
-test("unhealthy services are listed first, and disabling the last healthy instance needs confirmation", async () => {
+test("unhealthy services are listed first, and taking the last healthy instance offline needs confirmation", async () => {
   const service = { groupName: "DEFAULT_GROUP", ephemeral: "false" };
   const register = (serviceName, ip, port, more = {}) =>
     server.ask("POST", "/nacos/v3/admin/ns/instance", { ...service, serviceName, ip, port, ...more });
   const [first, second] = server.ports;
-  await register("a-well", "127.0.0.1", first);
+  await register("a-healthy", "127.0.0.1", first);
   for (const port of server.ports) await register("shop", "127.0.0.1", port, { metadata: JSON.stringify({ zone: "a" }) });
   await register("shop", "127.0.0.9", first, { healthy: "false" });
   const { page, close } = await world.enter("/console/services");
   await page.getByRole("row").nth(1).getByText("shop").waitFor();
-  await page.getByRole("searchbox", { name: "Address of an instance" }).fill("127.0.0.9");
-  await page.getByText("1 in all").waitFor();
+  await page.getByRole("searchbox", { name: "Instance address" }).fill("127.0.0.9");
+  await page.getByText("1 service", { exact: true }).waitFor();
   await page.getByRole("link", { name: "shop" }).click();
   const row = (port) => page.getByRole("row", { name: `127.0.0.1:${port}` });
   // The service opens filtered to the searched address.
@@ -203,20 +203,20 @@ test("unhealthy services are listed first, and disabling the last healthy instan
   await page.getByRole("searchbox", { name: "Address" }).fill("");
   await row(second).getByText("zone=a").waitFor();
   for (const port of server.ports) await row(port).getByRole("checkbox").check();
-  await page.getByRole("button", { name: "Disable" }).first().click();
-  await page.getByRole("dialog").getByText("clients are given no healthy instance").waitFor();
+  await page.getByRole("button", { name: "Take offline" }).first().click();
+  await page.getByRole("dialog", { name: "Take 2 instances offline?" }).getByText("no healthy instance of shop").waitFor();
   await page.getByRole("dialog").getByRole("button", { name: "Cancel" }).click();
-  await row(second).getByRole("button", { name: "Disable" }).click();
-  await row(second).getByRole("button", { name: "Enable" }).waitFor();
+  await row(second).getByRole("button", { name: "Take offline" }).click();
+  await row(second).getByRole("button", { name: "Bring online" }).waitFor();
   // Setting the weight to 0 needs the same confirmation.
   await row(first).getByRole("button", { name: "Edit" }).click();
   await page.getByRole("dialog").getByLabel("Weight").fill("0");
   await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
-  await page.getByRole("dialog").getByText("clients are given no healthy instance").waitFor();
+  await page.getByRole("dialog").getByText("no healthy instance of shop").waitFor();
   await page.getByRole("dialog").getByRole("button", { name: "Cancel" }).click();
   const list = await server.ask("GET", "/nacos/v3/client/ns/instance/list", { ...service, serviceName: "shop" });
-  const given = JSON.parse(list).data.filter((it) => it.healthy);
-  assert.deepEqual(given.map((it) => it.port), [first]);
+  const received = JSON.parse(list).data.filter((it) => it.healthy);
+  assert.deepEqual(received.map((it) => it.port), [first]);
   await close();
 });
 

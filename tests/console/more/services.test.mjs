@@ -8,7 +8,7 @@ import { after, before, test } from "node:test";
 import { begin, editor } from "../person.mjs";
 
 let world;
-before(async () => (world = await begin()));
+before(async () => (world = await begin(3)));
 after(() => world?.end());
 
 const service = { groupName: "DEFAULT_GROUP", ephemeral: "false" };
@@ -49,11 +49,16 @@ test("search links to further matches when many lines match", async () => {
 test("weight and metadata can be set on several instances at once", async () => {
   await register("cart");
   const { page, close } = await world.enter("/console/service?group=DEFAULT_GROUP&name=cart");
-  await page.getByRole("checkbox", { name: "All" }).check();
+  await page.getByRole("checkbox", { name: "Select all" }).check();
   await page.getByRole("button", { name: "Edit" }).first().click();
   const dialog = page.getByRole("dialog");
   await dialog.getByLabel("Weight").fill("7");
-  await dialog.getByLabel("Metadata").fill("zone=b\ncanary=yes");
+  await dialog.getByLabel("Value 1").fill("b");
+  await dialog.getByRole("button", { name: "Add entry" }).click();
+  await dialog.getByLabel("Key 2").fill("zone");
+  await dialog.getByText("Entry 2 needs a unique key.").waitFor();
+  await dialog.getByLabel("Key 2").fill("canary");
+  await dialog.getByLabel("Value 2").fill("yes");
   await dialog.getByRole("button", { name: "Save" }).click();
   await dialog.waitFor({ state: "detached" });
   for (const port of world.server.ports) {
@@ -72,8 +77,8 @@ test("a service's subscribers are listed", async (context) => {
   context.after(() => socket.close());
   await once(socket, "listening");
   const { port } = socket.address();
-  const asked = { serviceName: "prices", udpPort: port, clientIP: "127.0.0.1", app: "till" };
-  await world.server.ask("GET", "/nacos/v1/ns/instance/list", asked, { "User-Agent": "Nacos-Java-Client:v1.4.2" });
+  const params = { serviceName: "prices", udpPort: port, clientIP: "127.0.0.1", app: "till" };
+  await world.server.ask("GET", "/nacos/v1/ns/instance/list", params, { "User-Agent": "Nacos-Java-Client:v1.4.2" });
   const { page, close } = await world.enter("/console/service?group=DEFAULT_GROUP&name=prices");
   await page.getByRole("link", { name: "Subscribers" }).click();
   await page.getByRole("row", { name: `127.0.0.1:${port}` }).getByText("till").waitFor();

@@ -264,8 +264,8 @@ export const ACCESS = {
     "任何能访问集群的客户端都将无需登录即可读取和修改全部配置和服务。",
   ],
   authModeLocalWarning: [
-    "Afterward, you can manage access only from a node's own host. To switch back, run quorate auth enforce there.",
-    "切换后只能在节点本机管理权限。如需切换回来，请在节点上运行 quorate auth enforce。",
+    "Afterward, you can manage access only from a node's own host. To switch back, run quorate auth enforce there. With several nodes, this requires a cluster secret.",
+    "切换后只能在节点本机管理权限。如需切换回来，请在节点上运行 quorate auth enforce；多节点集群还需配置集群密钥。",
   ],
   authModeConfirm: ["Type {mode} to confirm", "输入 {mode} 以确认"],
   authModeLoginRequired: [

@@ -14,6 +14,7 @@ import { displayName, isExternalUser } from "../../display_name.ts";
 import { isDark, switchTheme } from "../../preferences.ts";
 import { stage, user } from "../../session.ts";
 import { language, t, setLanguage } from "../../i18n.ts";
+import { passwordError } from "../../password_policy.ts";
 import { MyPermissions } from "./permissions.tsx";
 
 export function DisplaySettings(): JSX.Element {
@@ -38,7 +39,8 @@ function Password({ onClose }: { onClose: () => void }): JSX.Element {
     await changePassword(user.value, first);
     showToast(t("passwordChanged"));
   };
-  const isReady = first !== "" && first === confirmation;
+  const error = passwordError(first, user.value);
+  const isReady = error === undefined && first === confirmation;
   return (
     <FormDialog title={t("changePassword")} action={t("save")} isReady={isReady} onDone={change} onClose={onClose}>
       <Field
@@ -47,6 +49,7 @@ function Password({ onClose }: { onClose: () => void }): JSX.Element {
         value={first}
         onInput={setFirst}
         autocomplete="new-password"
+        error={first === "" ? undefined : error}
         isFirst
       />
       <Field

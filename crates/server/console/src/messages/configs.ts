@@ -121,6 +121,7 @@ export const CONFIGS = {
   ],
   cloneTo: ["Clone to…", "克隆到…"],
   cloneSelected: ["Clone {n} to {namespace}", "克隆 {n} 项到 {namespace}"],
+  cloneToNamespace: ["Clone to {namespace}", "克隆到 {namespace}"],
   cloneOneTitle: ["Clone {name} to {namespace}?", "克隆 {name} 到 {namespace}？"],
   cloneManyTitle: ["Clone {n} configurations to {namespace}?", "克隆 {n} 个配置到 {namespace}？"],
   cloneConfigs: ["Clone", "克隆"],

@@ -43,6 +43,7 @@ export const PUBLISHING = {
 
   publish: ["Publish", "发布"],
   publishAnyway: ["Publish anyway", "仍然发布"],
+  actAnyway: ["{action} anyway", "仍然{action}"],
   publishAll: ["Publish all {n}", "全部发布（{n}）"],
   publishTitle: ["Publish {name} to {namespace}", "发布 {name} 到 {namespace}"],
   publishManyTitle: ["Publish {n} configurations to {namespace}", "发布 {n} 个配置到 {namespace}"],
@@ -116,6 +117,11 @@ export const PUBLISHING = {
   grayStartTitle: ["Start gray release of {name} in {namespace}", "在 {namespace} 灰度发布 {name}"],
   grayStarted: ["Started the gray release of {name} in {namespace}.", "已在 {namespace} 灰度发布 {name}。"],
   grayEditTitle: ["Edit gray release of {name} in {namespace}", "编辑 {namespace} 中 {name} 的灰度发布"],
+  grayOverwrite: ["Overwrite for these clients", "覆盖并灰度发布"],
+  grayClientsUnaffected: [
+    "Clients of an active gray release keep their gray version.",
+    "灰度中的客户端将继续使用灰度版本。",
+  ],
   grayUpdate: ["Update gray release", "更新灰度发布"],
   grayUpdated: ["Updated the gray release of {name} in {namespace}.", "已更新 {namespace} 中 {name} 的灰度发布。"],
   grayPromote: ["Promote", "全量发布"],

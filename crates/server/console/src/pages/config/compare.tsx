@@ -204,7 +204,10 @@ function List({ all, to, isPreselected, onChanged }: ListProps): JSX.Element {
             disabled={configs.length === 0 || isTooMany || !hasQuorum.value}
             onClick={() => setConfirming(true)}
           >
-            {t("cloneSelected", { n: configs.length, namespace: namespaceName(to) })}
+            {t(configs.length === 0 ? "cloneToNamespace" : "cloneSelected", {
+              n: configs.length,
+              namespace: namespaceName(to),
+            })}
           </button>
         ) : (
           <span class="muted">{t("cloneDenied", { namespace: namespaceName(to) })}</span>

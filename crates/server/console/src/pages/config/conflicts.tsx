@@ -8,6 +8,7 @@ import { Alert } from "../../components/alert.tsx";
 import { author } from "../../display_name.ts";
 import { type Draft, isSameVersion } from "../../drafts.ts";
 import { formatRelativeTime, t } from "../../i18n.ts";
+import { settingName } from "../../merge/line_edits.ts";
 import type { Choice } from "../../merge/text.ts";
 import { choiceFor, type Choices, type Conflict, type VersionMerge } from "../../merge/version.ts";
 import { fieldLabel } from "./metadata_diff.tsx";
@@ -32,6 +33,11 @@ interface ConflictRowProps {
 
 function ConflictRow({ conflict, who, choice, onChoose }: ConflictRowProps): JSX.Element {
   const { id, field, line, mine, theirs } = conflict;
+  // Two values of the same setting cannot both be kept.
+  const isSameSetting =
+    mine.length === 1 && theirs.length === 1 && settingName(mine.join("")) === settingName(theirs.join(""));
+  const canKeepBoth =
+    line !== undefined && mine.length > 0 && theirs.length > 0 && (!isSameSetting || conflict.suggested === "both");
   const option = (value: Choice, label: string) => (
     <label class="check">
       <input type="radio" name={id} checked={choice === value} onChange={() => onChoose?.(value)} />
@@ -49,7 +55,7 @@ function ConflictRow({ conflict, who, choice, onChoose }: ConflictRowProps): JSX
         {option("mine", t("keepMine"))}
         <Excerpt lines={mine} />
       </div>
-      {line !== undefined && mine.length > 0 && theirs.length > 0 && option("both", t("keepBoth"))}
+      {canKeepBoth && option("both", t("keepBoth"))}
     </fieldset>
   );
 }

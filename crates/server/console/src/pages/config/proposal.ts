@@ -12,7 +12,6 @@ import {
   publishGrayRelease,
   stopGrayRelease,
 } from "../../api/gray.ts";
-import { showError } from "../../components/toast.tsx";
 import { configDraftKey, type Draft, draftOf, drafts, fastForward, ifEdited, setDraft } from "../../drafts.ts";
 import { t } from "../../i18n.ts";
 import { navigate } from "../../router.ts";
@@ -62,9 +61,7 @@ export async function publish({ key, proposal, live, version, target, note }: Pu
   await applyChanges([{ key, live, desired: version }], note);
   if (release === undefined) return;
   await stopGrayRelease(release, note).catch((cause: unknown) => {
-    const error = new Error(t("grayPromotedNotStopped", { reason: errorMessage(cause) }), { cause });
-    showError(error);
-    throw error;
+    throw new Error(t("grayPromotedNotStopped", { reason: errorMessage(cause) }), { cause });
   });
 }
 

@@ -134,12 +134,17 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined }): JSX.
   const overwrites = result.overwrites && live !== undefined;
   const isRecreating = live === undefined && result.draft.origin !== undefined && !isGray;
   const usual = t(isRecreating ? "recreate" : TEXT[kind].action);
-  const action = overwrites ? t("overwrite") : problem === undefined ? usual : t("publishAnyway");
+  const action = overwrites
+    ? t(isGray ? "grayOverwrite" : "overwrite")
+    : problem === undefined
+      ? usual
+      : t("actAnyway", { action: usual });
   return (
     <>
       <div class="body review">
         <Facts facts={configFacts(key)} isInline />
         {kind === "promote" && <p>{t("grayPromoteDetail")}</p>}
+        {!isGray && audience?.releases.some((it) => it.name !== release?.name) && <p>{t("grayClientsUnaffected")}</p>}
         {isGray && (
           <GrayTargets
             input={targetInput}

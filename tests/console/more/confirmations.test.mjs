@@ -70,15 +70,15 @@ test("a rejected create is never published over the existing config", async () =
 test("history shows the revision, author, source address and note of each change", async () => {
   const { page, close } = await world.enter("/console/new");
   const withNote = async (dialog, note, action) => {
-    await dialog.getByLabel("Note").fill(note);
+    await dialog.getByLabel("Note (optional)").fill(note);
     await confirm(dialog, action);
   };
   await page.getByLabel("Data ID").fill("noted.txt");
-  await page.getByLabel("Note").fill("note on create");
+  await page.getByLabel("Note (optional)").fill("note on create");
   await write(page, page.getByRole("textbox", { name: "Content", exact: true }), "first");
   await button(page, "Publish").click();
   const dialog = await reviewEdit(page, "noted.txt", "second");
-  await dialog.getByLabel("Note").fill("x".repeat(257));
+  await dialog.getByLabel("Note (optional)").fill("x".repeat(257));
   assert.ok(await button(dialog, "Publish").isDisabled());
   await withNote(dialog, "<b>note</b> on publish 备注", "Publish");
   await editor(page, "noted.txt").getByText("second").waitFor();

@@ -56,7 +56,7 @@ test("stopping a gray release reports the result and offers no Undo", async () =
   const { page, clients, close } = await releaseToOne("stopped.txt");
   await button(page, "Stop gray release").click();
   const dialog = page.getByRole("dialog", { name: "Stop gray release of stopped.txt in public?" });
-  await dialog.getByLabel("Note").fill("error rate rose");
+  await dialog.getByLabel("Note (optional)").fill("error rate rose");
   await confirm(dialog, "Stop gray release");
   await page.getByText("Stopped the gray release of stopped.txt in public.").waitFor();
   assert.equal(await button(page, "Undo").count(), 0);
@@ -81,7 +81,7 @@ test("typed addresses are validated, need no connected client, and can be widene
     assert.ok(await button(dialog, "Start gray release").isDisabled());
   }
   await addresses.fill(' 10.0.0.1 ，10.0.0.2:8080;\n["10.0.0.3", "10.0.0.1"]\t[2001:DB8::1]:80,');
-  await dialog.getByLabel("Note").fill("first wave");
+  await dialog.getByLabel("Note (optional)").fill("first wave");
   assert.deepEqual(await barriers(page), []);
   await confirm(dialog, "Start gray release");
   await banner(page).getByText("10.0.0.1, 10.0.0.2, 10.0.0.3, 2001:db8::1", { exact: true }).waitFor();

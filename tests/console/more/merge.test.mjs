@@ -66,12 +66,12 @@ test("overlapping edits show each author's change and can be resolved separately
   for (const line of [1, 3]) await conflict(line).getByLabel("Keep the change by nacos").check();
   await button(dialog, "Publish").waitFor();
   await conflict(3).getByLabel("Keep your change").check();
-  await dialog.getByLabel("Note").fill("resolved");
+  await dialog.getByLabel("Note (optional)").fill("resolved");
   // Another change arrives while the dialog is open. The choices and the note are kept.
   await server.publish("overlap", "a=theirs\nb=3\nc=theirs\n", { type: "text" });
   await button(dialog, "Overwrite").click();
   await dialog.getByText("Nothing was published").waitFor();
-  assert.equal(await dialog.getByLabel("Note").inputValue(), "resolved");
+  assert.equal(await dialog.getByLabel("Note (optional)").inputValue(), "resolved");
   await confirm(dialog, "Overwrite");
   assert.equal(await contentOf("overlap"), "a=theirs\nb=3\nc=mine\n");
   await close();

@@ -13,6 +13,8 @@ use crate::time::Timestamp;
 
 /// Minimum feature level at which a publish can keep the stored content type.
 pub const KEEP_TYPE_LEVEL: u32 = 7;
+/// Minimum feature level at which a write can have a note.
+pub const NOTE_LEVEL: u32 = 8;
 
 /// A replicated write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,7 +70,19 @@ impl Command {
             ChangeItem::Publish(publish) => publish.metadata.keeps_type,
             ChangeItem::Remove(_) => false,
         };
+        let has_note = |source: &WriteSource| !source.note.is_empty();
         match self {
+            Self::Publish(Publish { source, .. })
+            | Self::Remove(Remove { source, .. })
+            | Self::PublishGray(PublishGray { source, .. })
+            | Self::RemoveGray(RemoveGray { source, .. })
+                if has_note(source) =>
+            {
+                NOTE_LEVEL
+            }
+            Self::Changes(items) if items.iter().map(ChangeItem::source).any(has_note) => {
+                NOTE_LEVEL
+            }
             Self::Publish(publish) if publish.metadata.keeps_type => KEEP_TYPE_LEVEL,
             Self::Changes(items) if items.iter().any(keeps_type) => KEEP_TYPE_LEVEL,
             Self::Publish(publish) => level_for(publish.presence, publish.cause),

@@ -6,13 +6,23 @@ use crate::content::Md5;
 use crate::proto::{self, RecordError, md5_from_wire};
 use crate::time::Revision;
 
-/// The author of a write. Both fields may be empty.
+/// The author of a write, and the author's note. All fields may be empty.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WriteSource {
     /// `src_user`, or the authenticated identity.
     pub user: String,
     /// The client's IP address, as seen by the API layer.
     pub ip: String,
+    /// The reason for the write. Only its history entry stores the note. Requires level 8.
+    pub note: String,
+}
+
+impl WriteSource {
+    /// Creates a source without a note.
+    #[must_use]
+    pub const fn new(user: String, ip: String) -> Self {
+        Self { user, ip, note: String::new() }
+    }
 }
 
 /// The MD5 that a compare-and-set write expects.

@@ -129,8 +129,8 @@ impl AllWaiters<'_> {
         self.subscribers.with(waiter, |subscriber| read(subscriber.labels()))
     }
 
-    /// Returns whether a waiter's client is up to date: either its MD5 `client_md5` matches `server`, or
-    /// it has acknowledged the change notification.
+    /// Returns whether a waiter's client is up to date: either it has the version `server`, or it
+    /// has acknowledged the change notification.
     #[must_use]
     pub fn is_current(
         &self,
@@ -140,7 +140,7 @@ impl AllWaiters<'_> {
         server: Option<Md5>,
     ) -> bool {
         let has_acknowledged = |subscriber: &dyn Subscriber| subscriber.has_acknowledged(key);
-        client_md5.matches(server)
+        client_md5.has_version(server)
             || (client_md5 == ClientMd5::Other
                 && waiter.number() & SUBSCRIBER_BIT != 0
                 && self.subscribers.with(waiter, has_acknowledged) == Some(true))

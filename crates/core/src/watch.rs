@@ -58,6 +58,10 @@ pub enum ClientMd5 {
     /// The server responded that the client's MD5 is outdated, and the client has not sent a new
     /// one.
     Outdated,
+    /// The client was told of a change and then read this version, or found no config, but has not
+    /// sent a new MD5. It matches nothing, because the read may not have updated the client's
+    /// listener.
+    Fetched(Option<Md5>),
 }
 
 impl ClientMd5 {
@@ -78,7 +82,24 @@ impl ClientMd5 {
         match self {
             Self::Empty => server.is_none(),
             Self::Digest(md5) => server == Some(md5),
-            Self::Other | Self::Outdated => false,
+            Self::Other | Self::Outdated | Self::Fetched(_) => false,
+        }
+    }
+
+    /// Returns whether the client is known to have the server's version, because it sent that MD5 or
+    /// read that version.
+    #[must_use]
+    pub fn has_version(self, server: Option<Md5>) -> bool {
+        self.matches(server) || self == Self::Fetched(server)
+    }
+
+    /// Returns the MD5 of the content that the client last sent or read, if it is known.
+    #[must_use]
+    pub const fn digest(self) -> Option<Md5> {
+        match self {
+            Self::Digest(md5) => Some(md5),
+            Self::Fetched(md5) => md5,
+            Self::Empty | Self::Other | Self::Outdated => None,
         }
     }
 }
@@ -159,6 +180,13 @@ impl WatchIndex {
     pub fn update_md5(&self, id: &ListenerId, md5: ClientMd5, tag: u8) {
         let mut shard = self.shard(id.0 >> LISTENER_BITS).lock();
         shard.update_md5(id.0 & ((1 << LISTENER_BITS) - 1), md5, tag);
+    }
+
+    /// Records the version that a listener's client has read, unless the client has sent its MD5
+    /// since it was last told of a change.
+    pub fn record_fetch(&self, id: &ListenerId, md5: Option<Md5>) {
+        let mut shard = self.shard(id.0 >> LISTENER_BITS).lock();
+        shard.record_fetch(id.0 & ((1 << LISTENER_BITS) - 1), md5);
     }
 
     /// Removes a registration.

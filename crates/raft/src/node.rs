@@ -22,7 +22,7 @@ pub mod status;
 pub(crate) mod timing;
 pub(crate) mod version;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -156,6 +156,12 @@ impl Node {
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
         self.inner.alarms.active()
+    }
+
+    /// Returns this node's active alarms by subject.
+    #[must_use]
+    pub fn alarms_by_kind(&self) -> BTreeMap<AlarmKind, Alarm> {
+        self.inner.alarms.active_by_kind()
     }
 
     /// Updates the connection limit alarm. `in_use` is the number of client connections if the limit

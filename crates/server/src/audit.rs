@@ -6,6 +6,7 @@
 //! [`writer`] appends to the node's files, and [`reader`] reads them.
 
 pub(crate) mod chain;
+pub(crate) mod paging;
 pub(crate) mod reader;
 pub(crate) mod replicated;
 mod writer;
@@ -18,6 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use self::chain::ChainHead;
 use self::writer::{AuditWriter, WriterTask};
+use crate::codec::name_filter;
 use crate::platform::clock;
 
 /// Capacity of the event queue. Further events are dropped and counted.
@@ -95,20 +97,38 @@ pub(crate) struct AuditRecord {
 }
 
 /// The criteria of an audit log query.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct AuditFilter {
     pub(crate) since_ms: u64,
     pub(crate) user: Option<String>,
     /// Whether to return only requests that were or would be denied.
     pub(crate) is_refused: bool,
+    /// The latest time, inclusive. Older releases ignore this field and the following ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) until_ms: Option<u64>,
+    /// A lowercase [`name_filter`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) action: String,
+    /// A lowercase [`name_filter`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) resource: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) outcome: Option<Outcome>,
 }
 
 impl AuditFilter {
     pub(crate) fn matches(&self, record: &AuditRecord) -> bool {
-        let is_refused = matches!(record.event.outcome, Outcome::Refused | Outcome::Observed);
-        record.time_ms >= self.since_ms
-            && self.user.as_ref().is_none_or(|user| *user == record.event.actor.user)
-            && (is_refused || !self.is_refused)
+        self.user.as_ref().is_none_or(|user| *user == record.event.actor.user)
+            && self.matches_ignoring_user(record)
+    }
+
+    pub(crate) fn matches_ignoring_user(&self, record: &AuditRecord) -> bool {
+        let AuditEvent { action, resource, outcome, .. } = &record.event;
+        (self.since_ms..=self.until_ms.unwrap_or(u64::MAX)).contains(&record.time_ms)
+            && (!self.is_refused || matches!(outcome, Outcome::Refused | Outcome::Observed))
+            && self.outcome.is_none_or(|requested| requested == *outcome)
+            && name_filter::matches(&self.action, action)
+            && name_filter::matches(&self.resource, resource)
     }
 }
 

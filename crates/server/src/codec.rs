@@ -16,4 +16,5 @@ pub(crate) mod glob;
 #[cfg(test)]
 pub(crate) mod golden;
 pub(crate) mod lenient_json;
+pub(crate) mod name_filter;
 pub(crate) mod position;

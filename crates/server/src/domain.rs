@@ -3,12 +3,14 @@
 //!
 //! - [`config`], [`naming`], [`namespace`], [`lock`]: the data that clients read and write.
 //! - [`access`]: changes to users, roles, tokens and the auth mode.
-//! - [`events`], [`overview`]: recent changes and totals.
+//! - [`events`], [`overview`], [`traffic`], [`cluster_health`]: recent changes, totals, the last
+//!   hour's traffic, and the quorum.
 //! - [`error`], [`propose`], [`kv`], [`cancel`], [`peer_query`]: the error type, replicated writes,
 //!   KV records, cancellation of scans, and queries to other nodes.
 
 pub(crate) mod access;
 pub(crate) mod cancel;
+pub(crate) mod cluster_health;
 pub(crate) mod config;
 pub(crate) mod error;
 pub(crate) mod events;
@@ -21,6 +23,7 @@ pub(crate) mod peer_query;
 pub(crate) mod propose;
 #[cfg(test)]
 mod released_records;
+pub(crate) mod traffic;
 
 /// A slice of a list, selected by offset.
 #[derive(Debug, Clone, PartialEq, Eq)]

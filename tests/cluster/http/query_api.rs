@@ -1,6 +1,12 @@
 //! The `/quorate/v1` query APIs, as seen by an administrator, a user with one namespace, and a user
 //! with one config.
 
+mod access;
+mod gray_and_listeners;
+mod notes;
+mod services;
+mod status;
+
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -24,6 +30,13 @@ impl AuthCluster {
         let response = self.cluster.client(0).post_json(&path, &body.to_string()).await;
         let response = response.expect("an answer");
         (response.status, serde_json::from_str(response.text()).expect("JSON"))
+    }
+
+    /// Sends a request as the administrator, and expects it to succeed.
+    async fn expect_ok(&self, method: &str, path: &str) {
+        let (status, text) = self.request_as("nacos", method, path).await;
+        let code = serde_json::from_str::<Value>(&text).ok().and_then(|it| it["code"].as_u64());
+        assert!(status == 200 && matches!(code, None | Some(0 | 200)), "{method} {path}: {text}");
     }
 
     /// Publishes a config, and returns the revision.
@@ -115,6 +128,10 @@ async fn check_list(auth_cluster: &AuthCluster) {
     assert_eq!((&dev["total"], &dev["next"]), (&Value::Null, &Value::Null));
     let named = auth_cluster.get_json("nacos", 0, "configs?namespace=prod&name=JDBC&tags=eu").await;
     assert_eq!(column(&named, "configs", "dataId"), ["jdbc.yaml"]);
+    let wildcard = auth_cluster.get_json("nacos", 0, "configs?name=*.YAML").await;
+    assert_eq!(column(&wildcard, "configs", "dataId"), ["b.yaml", "jdbc.yaml"]);
+    let wildcard = auth_cluster.get_json("nacos", 0, "history?name=jd*").await;
+    assert_eq!(column(&wildcard, "records", "dataId"), ["jdbc.yaml"]);
 }
 
 async fn check_events(auth_cluster: &AuthCluster) {

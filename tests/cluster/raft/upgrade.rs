@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use quorate_core::command::NOTE_LEVEL;
 use quorate_raft::membership::FEATURE_LEVEL;
 use serde_json::Value;
 
@@ -222,6 +223,8 @@ async fn assert_anonymous_access(cluster: &Cluster) {
     }
 }
 
+const PUBLISH_WITH_NOTE: &str = "/nacos/v1/cs/configs?group=kinds&dataId=noted&content=x&note=n";
+
 /// Check 50. The upgrade runs under load.
 #[tokio::test]
 async fn rolling_upgrade_works_under_load() {
@@ -263,6 +266,10 @@ async fn rolling_upgrade_works_under_load() {
         }
         if !old.is_empty() {
             assert_eq!(feature_level(&cluster, at).await, old_level);
+            // An old node would store the history without the note, and diverge.
+            let response = cluster.client(at).call("POST", PUBLISH_WITH_NOTE).await.unwrap();
+            let expected = if old_level < u64::from(NOTE_LEVEL) { 503 } else { 200 };
+            assert_eq!(response.status, expected, "{response:?}");
         }
         if old_level == 1 && old.contains(&cluster.leader().await) {
             let error =
@@ -278,6 +285,7 @@ async fn rolling_upgrade_works_under_load() {
     })
     .await;
     assert_anonymous_access(&cluster).await;
+    assert_eq!(cluster.client(0).call("POST", PUBLISH_WITH_NOTE).await.unwrap().text(), "true");
     let history = writers.stop().await;
     cluster.wait_converged().await;
     for at in 0..3 {

@@ -167,7 +167,7 @@ impl ConfigEntry {
             effect,
             schema,
             encrypted_data_key,
-            source: WriteSource { user: writer_user, ip: writer_ip },
+            source: WriteSource::new(writer_user, writer_ip),
         }
     }
 

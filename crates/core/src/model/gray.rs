@@ -184,7 +184,7 @@ impl GrayRelease {
             modified: time,
             app: publish.app.as_ref().map_or_else(previous_app, |app| app.as_str().into()),
             encrypted_data_key: publish.encrypted_data_key.as_str().into(),
-            source: publish.source.clone(),
+            source: WriteSource::new(publish.source.user.clone(), publish.source.ip.clone()),
             withdrawn_by: None,
         }
     }
@@ -233,7 +233,7 @@ impl GrayRelease {
             modified: LogTime(gray.modified_ms),
             app: gray.app.into_boxed_str(),
             encrypted_data_key: gray.encrypted_data_key.into_boxed_str(),
-            source: WriteSource { user: gray.writer_user, ip: gray.writer_ip },
+            source: WriteSource::new(gray.writer_user, gray.writer_ip),
             withdrawn_by: gray.withdrawn_by,
         })
     }

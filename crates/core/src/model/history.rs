@@ -31,6 +31,8 @@ pub const MAX_BYTES: u64 = 1024 * 1024 * 1024;
 pub const OVERHEAD_BYTES: u64 = 2048;
 /// Minimum feature level at which history is recorded.
 pub const LEVEL: u32 = 3;
+/// Maximum length of a note, in characters. At most 1 KiB, which [`OVERHEAD_BYTES`] covers.
+pub const MAX_NOTE_CHARS: usize = 256;
 
 /// The type of write that a history entry records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -121,7 +123,7 @@ pub struct HistoryRecord {
     pub operation: Operation,
     /// The recorded content and metadata.
     pub payload: HistoryPayload,
-    /// The author's user name and IP address.
+    /// The author's user name, IP address and note.
     pub source: WriteSource,
     /// The reason for the write.
     pub cause: Cause,
@@ -153,6 +155,7 @@ impl HistoryRecord {
             revision: self.revision.0,
             time_ms: self.time.0,
             parts: self.parts,
+            note: self.source.note.clone(),
         }
     }
 
@@ -199,6 +202,8 @@ impl HistoryRecord {
         for number in [*id, cause_of, revision.0, time.0, written.0, version] {
             buffer.extend_from_slice(&number.to_be_bytes());
         }
+        // An empty note adds nothing, so entries below level 8 keep their digest.
+        buffer.extend_from_slice(source.note.as_bytes());
         u128::from_be_bytes(Md5::compute(&buffer).0)
     }
 }
@@ -251,7 +256,7 @@ pub(crate) fn from_row(row: proto::HistoryRow) -> Result<HistoryRecord, RecordEr
         key: GroupKey::from_record(&row.key)?,
         operation: Operation::from_code(row.operation).ok_or(RecordError::Field("operation"))?,
         payload,
-        source: WriteSource { user: row.writer_user, ip: row.writer_ip },
+        source: WriteSource { user: row.writer_user, ip: row.writer_ip, note: row.note },
         cause: Cause::from_code(row.cause, row.cause_of)?,
         revision: Revision(row.revision),
         time: LogTime(row.time_ms),

@@ -79,7 +79,7 @@ struct Listener {
     /// Links in the key's listener list, [`NIL`] at the ends.
     prev: u32,
     next: u32,
-    /// Entry ID (20 bits), tag (8 bits) and [`ClientMd5`] variant (2 bits).
+    /// Entry ID (20 bits), tag (8 bits) and [`ClientMd5`] variant (3 bits).
     packed: u32,
 }
 
@@ -87,6 +87,8 @@ const KIND_EMPTY: u32 = 0;
 const KIND_DIGEST: u32 = 1;
 const KIND_OTHER: u32 = 2;
 const KIND_OUTDATED: u32 = 3;
+const KIND_FETCHED: u32 = 4;
+const KIND_FETCHED_ABSENT: u32 = 5;
 
 impl Listener {
     fn new(entry: u32, next: u32, md5: ClientMd5, tag: u8, waiter: WaiterId) -> Self {
@@ -101,6 +103,8 @@ impl Listener {
             ClientMd5::Digest(Md5(digest)) => (KIND_DIGEST, digest),
             ClientMd5::Other => (KIND_OTHER, [0; 16]),
             ClientMd5::Outdated => (KIND_OUTDATED, [0; 16]),
+            ClientMd5::Fetched(Some(Md5(digest))) => (KIND_FETCHED, digest),
+            ClientMd5::Fetched(None) => (KIND_FETCHED_ABSENT, [0; 16]),
         };
         self.digest = digest;
         self.packed = self.entry() | (u32::from(tag) << ENTRY_BITS) | (kind << (ENTRY_BITS + 8));
@@ -119,6 +123,8 @@ impl Listener {
             KIND_EMPTY => ClientMd5::Empty,
             KIND_DIGEST => ClientMd5::Digest(Md5(self.digest)),
             KIND_OUTDATED => ClientMd5::Outdated,
+            KIND_FETCHED => ClientMd5::Fetched(Some(Md5(self.digest))),
+            KIND_FETCHED_ABSENT => ClientMd5::Fetched(None),
             _ => ClientMd5::Other,
         }
     }
@@ -194,6 +200,15 @@ impl Shard {
     pub(super) fn update_md5(&mut self, id: u32, md5: ClientMd5, tag: u8) {
         if let Some(listener) = self.listeners.get_mut(id) {
             listener.update_md5(md5, tag);
+        }
+    }
+
+    /// See [`super::WatchIndex::record_fetch`].
+    pub(super) fn record_fetch(&mut self, id: u32, md5: Option<Md5>) {
+        if let Some(listener) = self.listeners.get_mut(id)
+            && !matches!(listener.md5(), ClientMd5::Empty | ClientMd5::Digest(_))
+        {
+            listener.update_md5(ClientMd5::Fetched(md5), listener.tag());
         }
     }
 

@@ -35,7 +35,7 @@ impl fmt::Display for Alarm {
 
 /// The subject of an alarm. Each subject has at most one alarm at a time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum AlarmKind {
+pub enum AlarmKind {
     /// The log's disk is full or stalled, or file descriptors are exhausted.
     Disk,
     /// The on-disk store cannot be written.
@@ -115,10 +115,16 @@ impl Alarms {
         self.0.lock().retain(|kind, _| !predicate(kind));
     }
 
+    /// Returns the active alarms by subject.
+    pub(crate) fn active_by_kind(&self) -> BTreeMap<AlarmKind, Alarm> {
+        let states = self.0.lock();
+        let active = states.iter().filter(|(_, state)| state.raised_as.is_some());
+        active.map(|(kind, state)| (kind.clone(), state.alarm.clone())).collect()
+    }
+
     /// Returns the active alarms.
     pub(crate) fn active(&self) -> Vec<Alarm> {
-        let states = self.0.lock();
-        states.values().filter(|it| it.raised_as.is_some()).map(|it| it.alarm.clone()).collect()
+        self.active_by_kind().into_values().collect()
     }
 }
 

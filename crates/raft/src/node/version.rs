@@ -9,7 +9,8 @@
 /// - 5: gray releases that are withdrawn when their config is removed
 /// - 6: monotonic cluster time stored separately from the date
 /// - 7: access control
-pub const FEATURE_LEVEL: u32 = 7;
+/// - 8: notes on config changes
+pub const FEATURE_LEVEL: u32 = 8;
 
 /// The version that this node reports to peers and operators.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");

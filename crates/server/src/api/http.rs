@@ -32,5 +32,6 @@ mod response_budget;
 mod response_future;
 mod routes;
 mod session_cookie;
+mod stale;
 
 pub(crate) use self::connection::serve;

@@ -20,6 +20,7 @@ use crate::domain::cancel::{CancelGuard, Cancellation};
 use crate::domain::config::poll_switches::SwitchCache;
 use crate::domain::config::read_tracker::ReadTracker;
 use crate::domain::naming::state::{Naming, NamingSettings};
+use crate::domain::traffic::TrafficSeries;
 use crate::platform::memory_budget::Budget;
 use crate::platform::tls::Tls;
 use crate::settings::ProxyHeader;
@@ -120,6 +121,8 @@ pub(crate) struct AppState {
     pub(crate) service_lists: Arc<Semaphore>,
     /// Tracks reads of the configs whose publishers are waiting for listeners.
     pub(crate) read_tracker: ReadTracker,
+    /// The last hour's traffic.
+    pub(crate) traffic: Arc<TrafficSeries>,
     /// Writes that continue after their client disconnects.
     pub(crate) detached_writes: TaskTracker,
 }
@@ -201,6 +204,7 @@ impl App {
                 searches: Arc::new(Semaphore::new(MAX_SEARCHES)),
                 service_lists: Arc::new(Semaphore::new(MAX_SEARCHES)),
                 read_tracker: ReadTracker::new(),
+                traffic: Arc::default(),
                 detached_writes: TaskTracker::new(),
             }),
         }

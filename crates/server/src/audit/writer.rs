@@ -228,15 +228,13 @@ mod tests {
     use super::super::{AuditFilter, reader};
     use super::*;
 
-    const ALL: AuditFilter = AuditFilter { since_ms: 0, user: None, is_refused: false };
-
     fn log(directory: &Path, files: usize, bytes: u64) -> RotatingLog {
         let (directory, retention) = (directory.to_owned(), AuditRetention { files, bytes });
         RotatingLog { directory, retention, head: ChainHead::default(), file: None }
     }
 
     fn users(directory: &Path) -> Vec<String> {
-        let (found, _) = reader::newest(directory, &ALL, 99).unwrap();
+        let (found, _) = reader::newest(directory, &AuditFilter::default(), 99).unwrap();
         found.into_iter().map(|record| record.event.actor.user).collect()
     }
 
@@ -270,7 +268,8 @@ mod tests {
         drop(first.create_file(10).unwrap());
         log(temp_dir.path(), 3, 500).append(&record(9, "9")).unwrap();
         assert_eq!(reader::check(temp_dir.path(), None).unwrap().fault, None);
-        let (found, is_truncated) = reader::newest(temp_dir.path(), &ALL, 1).unwrap();
+        let (found, is_truncated) =
+            reader::newest(temp_dir.path(), &AuditFilter::default(), 1).unwrap();
         assert!(is_truncated && found.len() == 1 && found[0].event.actor.user == "9");
     }
 
@@ -326,14 +325,15 @@ mod tests {
         writer.record_event(7, record(0, "b").event);
         writer.write_repeats();
         writer.write_repeats();
-        let (found, _) = reader::newest(temp_dir.path(), &ALL, 99).unwrap();
+        let (found, _) = reader::newest(temp_dir.path(), &AuditFilter::default(), 99).unwrap();
         let seen: Vec<_> = found.iter().map(|it| (&*it.event.actor.user, it.count)).collect();
         assert_eq!(seen, [("a", 1), ("b", 1), ("a", 4)]);
         for number in 0..MAX_DISTINCT_EVENTS {
             writer.record_event(7, record(0, &number.to_string()).event);
         }
         writer.write_repeats();
-        let (found, _) = reader::newest(temp_dir.path(), &ALL, usize::MAX).unwrap();
+        let (found, _) =
+            reader::newest(temp_dir.path(), &AuditFilter::default(), usize::MAX).unwrap();
         let others = found.iter().filter(|it| it.event.resource == "(others)");
         assert_eq!(others.map(|it| it.count).sum::<u64>(), 2);
         // Denials cannot crowd out other events.
@@ -343,7 +343,8 @@ mod tests {
             let event = record(0, &number.to_string()).event;
             writer.record_event(7, AuditEvent { outcome: Outcome::Refused, ..event });
         }
-        let (found, _) = reader::newest(temp_dir.path(), &ALL, usize::MAX).unwrap();
+        let (found, _) =
+            reader::newest(temp_dir.path(), &AuditFilter::default(), usize::MAX).unwrap();
         assert_eq!(found.len() - before, MAX_DISTINCT_DENIALS + 1);
     }
 }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::authorized::{ActionMarker, Allowed, Resource};
 use super::denial::{DenialReason, MissingPermission, RequiredGrant};
 use super::denials::{Denials, DeniedRequest};
-use super::policy::{Action, Area, PermissionSet, ResourcePath};
+use super::policy::{Action, Area, PermissionSet, ResourceKind, ResourcePath};
 use super::session::Session;
 
 /// Maximum number of groups for which one list request records a denial.
@@ -371,6 +371,16 @@ impl Caller {
     /// Returns whether an action is allowed on some key of a namespace. Records no denial.
     pub(crate) fn can_in_namespace(&self, namespace: &str, action: Action) -> bool {
         self.permissions().is_none_or(|permissions| permissions.allows_any_in(action, namespace))
+    }
+
+    /// Like [`Self::can_in_namespace`], for the keys of one type.
+    pub(crate) fn can_on_kind(&self, namespace: &str, kind: ResourceKind, action: Action) -> bool {
+        self.permissions().is_none_or(|it| it.allows_kind_in(action, kind, namespace))
+    }
+
+    /// Returns whether the caller may administer a whole namespace. Records no denial.
+    pub(crate) fn administers(&self, namespace: &str) -> bool {
+        self.permissions().is_none_or(|permissions| permissions.administers(namespace))
     }
 
     /// Returns whether an action is allowed on a key. Records no denial.

@@ -124,7 +124,7 @@ impl Denials {
         if since_ms >= self.started_ms {
             return Ok(rows);
         }
-        let filter = AuditFilter { since_ms, user: None, is_refused: true };
+        let filter = AuditFilter { since_ms, is_refused: true, ..AuditFilter::default() };
         let (found, _) = reader::newest(&self.audit.directory, &filter, MAX_SUMMARIES)?;
         for record in found.into_iter().filter(|record| record.time_ms < self.started_ms) {
             let AuditEvent { actor, action, resource, .. } = record.event;

@@ -402,13 +402,27 @@ impl PermissionSet {
 
     /// Returns whether an action is granted on at least one key of a namespace.
     pub(crate) fn allows_any_in(&self, action: Action, namespace: &str) -> bool {
-        let has = |grants: &[Grant]| grants.iter().any(|(_, actions)| actions.has(action));
+        let kinds = [ResourceKind::Config, ResourceKind::Naming, ResourceKind::Lock];
+        kinds.into_iter().any(|kind| self.allows_kind_in(action, kind, namespace))
+    }
+
+    /// Returns whether an action is granted on at least one key of this type in a namespace.
+    pub(crate) fn allows_kind_in(
+        &self,
+        action: Action,
+        kind: ResourceKind,
+        namespace: &str,
+    ) -> bool {
+        let applies = |(pattern, actions): &Grant| {
+            actions.has(action) && pattern.kind.is_none_or(|granted| granted == kind)
+        };
+        let has = |grants: &[Grant]| grants.iter().any(applies);
         let in_namespace = |namespace_grants: &NamespaceGrants| {
             namespace_grants.all.has(action)
                 || has(&namespace_grants.others)
                 || namespace_grants.groups.values().any(|it| has(it))
         };
-        let mut others = self.others.iter().filter(|(_, actions)| actions.has(action));
+        let mut others = self.others.iter().filter(|grant| applies(grant));
         self.is_admin
             || self.namespaces.get(namespace).is_some_and(in_namespace)
             || others.any(|(pattern, _)| pattern.namespace.matches(namespace))

@@ -25,6 +25,9 @@ use self::entries::{ArchiveEntry, Entries};
 
 const OLD_METADATA: &str = ".meta.yml";
 const METADATA: &str = ".metadata.yml";
+/// The prefix of an entry comment that holds tags. Nacos rejects tags in the metadata of some
+/// formats, and never reads comments.
+const TAGS_COMMENT: &str = "quorate-tags:";
 /// The line separators of `.meta.yml`.
 const OLD_LINE_ENDS: [char; 3] = ['\r', '\n', '|'];
 
@@ -45,7 +48,7 @@ pub(crate) enum Format {
     Old,
     /// `.metadata.yml`.
     New {
-        /// Whether to include tags.
+        /// Whether the metadata includes tags. Entry comments always do.
         with_tags: bool,
     },
 }
@@ -150,7 +153,7 @@ pub(crate) fn read(
     reserve: &mut dyn FnMut(usize) -> bool,
 ) -> Result<Archive, ArchiveError> {
     let Ok(mut zip) = ZipArchive::new(Cursor::new(bytes)) else { return Ok(Archive::default()) };
-    let Entries { mut files, system_files, root } = entries::read(&mut zip, reserve)?;
+    let Entries { mut files, system_files, root, mut tags } = entries::read(&mut zip, reserve)?;
     let position = |name: &&str| files.iter().position(|entry| entry.name == *name);
     let metadata = [METADATA, OLD_METADATA].iter().find_map(position).map(|at| files.remove(at));
     if files.len() > MAX_ENTRIES {
@@ -166,6 +169,9 @@ pub(crate) fn read(
         }
         Some(ArchiveEntry { content: Some(text), .. }) => read_old(files, &text)?,
     };
+    for item in archive.items.iter_mut().filter(|item| item.tags.is_none()) {
+        item.tags = tags.remove(&format!("{}/{}", item.group, item.data_id));
+    }
     archive.unrecognized.extend(system_files.into_iter().map(Unrecognized::SystemFile));
     Ok(Archive { root, ..archive })
 }
@@ -308,7 +314,11 @@ pub(crate) fn write(
     let options = SimpleFileOptions::default()
         .compression_method(CompressionMethod::Deflated)
         .last_modified_time(modified);
-    let mut put = |name: &str, content: &[u8]| -> Result<(), ArchiveError> {
+    let mut put = |name: &str, content: &[u8], tags: Option<&str>| -> Result<(), ArchiveError> {
+        let mut options = options.into_full_options();
+        if let Some(tags) = tags.filter(|tags| !tags.trim().is_empty()) {
+            options = options.with_file_comment(format!("{TAGS_COMMENT}{tags}"));
+        }
         zip.start_file(name, options)?;
         zip.write_all(content).map_err(zip::result::ZipError::from)?;
         Ok(())
@@ -322,7 +332,7 @@ pub(crate) fn write(
         if let Some(twice) = names.replace(name.clone()) {
             return Err(ArchiveError::Twice(twice));
         }
-        put(&name, &item.content)?;
+        put(&name, &item.content, item.tags.as_deref())?;
         // The group `a.b` with the data ID `c.d` has the same key as `a` with `b.c.d`.
         let is_unique = old_keys.insert(old_key(&item.group, &item.data_id));
         lines = lines.filter(|_| is_unique).and_then(|lines| Some(lines + &old_line(&item)?));
@@ -331,9 +341,9 @@ pub(crate) fn write(
     }
     match lines {
         Some(lines) if lines.is_empty() => {}
-        Some(lines) => put(OLD_METADATA, lines.as_bytes())?,
-        None if metadata.is_empty() => put(METADATA, b"metadata: []\n")?,
-        None => put(METADATA, format!("metadata:\n{metadata}").as_bytes())?,
+        Some(lines) => put(OLD_METADATA, lines.as_bytes(), None)?,
+        None if metadata.is_empty() => put(METADATA, b"metadata: []\n", None)?,
+        None => put(METADATA, format!("metadata:\n{metadata}").as_bytes(), None)?,
     }
     Ok(zip.finish()?.into_inner())
 }

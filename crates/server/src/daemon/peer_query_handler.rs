@@ -13,7 +13,9 @@ use quorate_raft::peer::query::{PeerQueryHandler, QueryFuture};
 
 use crate::api::grpc::Server;
 use crate::domain::access::audit;
+use crate::domain::cluster_health;
 use crate::domain::config::{listener_clients, listeners};
+use crate::domain::naming::unhealthy;
 use crate::domain::peer_query::{Load, PeerQuery};
 use crate::platform::cpu_stats;
 
@@ -70,6 +72,17 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         PeerQuery::ClientsOfKey { key: config_key, most: max } => {
             serde_json::to_vec(&listener_clients::list_local(node, &key(config_key)?, max))
         }
+        PeerQuery::ClientsAtAddress { address, namespace } => {
+            let app = server.app();
+            let found = app.scan_blocking(&app.searches, move |app, _| {
+                listener_clients::local_at_address(&app.node, &address, namespace.as_deref())
+            });
+            serde_json::to_vec(&found.await?)
+        }
+        PeerQuery::UnhealthyCauses { service, instances } => {
+            serde_json::to_vec(&unhealthy::local_causes(&server.app().naming, &service, &instances))
+        }
+        PeerQuery::Progress => serde_json::to_vec(&cluster_health::local_progress(node)),
         PeerQuery::ClientMetrics { ip, key } => {
             serde_json::to_vec(&server.client_metrics(&ip, key.as_deref()).await)
         }

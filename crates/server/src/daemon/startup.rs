@@ -33,7 +33,7 @@ use crate::auth::tokens::random_string;
 use crate::domain::access::{audit, maintenance, oidc_refresh};
 use crate::domain::naming::health_check::allowlist::HealthCheckPolicy;
 use crate::domain::naming::{health_check, metadata_gc, notify, state as naming_state, udp_push};
-use crate::domain::{events, lock};
+use crate::domain::{events, lock, traffic};
 use crate::platform::tls::expiry::ExpiryMonitor;
 use crate::platform::{clock, fd_limit};
 use crate::settings::schema::unknown_variables;
@@ -201,6 +201,9 @@ fn spawn_background_tasks(app: &App, tasks: &TaskTracker, stop: &CancellationTok
         app.node.clone(),
         Arc::clone(&app.audit),
     )));
+    let (metrics, series) = (Arc::clone(&app.metrics), Arc::clone(&app.traffic));
+    let sampling = traffic::run_sampling(app.node.clone(), metrics, series);
+    tasks.spawn(stop.clone().run_until_cancelled_owned(sampling));
     tasks.spawn(stop.clone().run_until_cancelled_owned(run_auth_tasks(app.clone())));
 }
 

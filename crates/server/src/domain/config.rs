@@ -5,6 +5,7 @@ pub(crate) mod capacity;
 pub(crate) mod changes;
 pub(crate) mod content_search;
 pub(crate) mod dry_run;
+pub(crate) mod gray_list;
 pub(crate) mod history;
 pub(crate) mod list;
 pub(crate) mod listener_clients;
@@ -24,6 +25,7 @@ use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::gray::{ClientLabels, GrayRule, PublishedVersions};
+use quorate_core::model::history::MAX_NOTE_CHARS;
 use quorate_core::store::{ResolvedConfig, State};
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
@@ -372,11 +374,22 @@ pub(crate) fn check_fields(
     if fits { check_author(write_source) } else { Err(OperationError::FieldDoesNotFit) }
 }
 
-/// Checks the length of the author's name, which every history entry stores.
+/// Converts a request's optional note to its stored form.
+pub(crate) fn read_note(note: Option<&str>) -> String {
+    note.unwrap_or_default().trim().to_owned()
+}
+
+/// Checks the author's name and note, which every history entry stores.
 ///
 /// # Errors
-/// [`OperationError::FieldDoesNotFit`].
+/// [`OperationError::FieldTooLong`] for the note, [`OperationError::FieldDoesNotFit`] for the name.
 pub(crate) fn check_author(write_source: &WriteSource) -> Result<(), OperationError> {
+    let note = &write_source.note;
+    if note.chars().nth(MAX_NOTE_CHARS).is_some() || note.contains(char::is_control) {
+        return Err(OperationError::FieldTooLong(format!(
+            "invalid note: expected one line of at most {MAX_NOTE_CHARS} characters"
+        )));
+    }
     if exceeds(&write_source.user, MAX_AUTHOR_UNITS) {
         Err(OperationError::FieldDoesNotFit)
     } else {

@@ -2,6 +2,7 @@
 //! the lease expires. Setting the system clock does not shorten a lease. The entry's creation
 //! revision is the fencing token, so a later holder always has a larger one.
 
+pub(crate) mod list;
 pub(crate) mod owned;
 
 use std::time::Duration;

@@ -3,6 +3,7 @@
 //!
 //! - [`instances`], [`services`], [`batch_update`], [`health`], [`switches`]: the operations.
 //! - [`search`], [`publishers`], [`service_info`], [`instance_list`]: queries and cached instance lists.
+//! - [`unhealthy`]: the reason that an instance is unhealthy.
 //! - [`records`]: the replicated records.
 //! - [`subscribe`]: the subscribers of each service.
 //! - [`state`]: the state of the background tasks, which are [`notify`], [`udp_push`],
@@ -24,6 +25,7 @@ pub(crate) mod state;
 pub(crate) mod subscribe;
 pub(crate) mod switches;
 pub(crate) mod udp_push;
+pub(crate) mod unhealthy;
 
 use hyper::StatusCode;
 use quorate_core::command::{Command, Reply};

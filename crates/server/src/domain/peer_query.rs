@@ -5,7 +5,7 @@
 mod tests;
 
 use bytes::Bytes;
-use quorate_core::naming::ServiceKey;
+use quorate_core::naming::{InstanceAddress, ServiceKey};
 use quorate_raft::node::Node;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,8 @@ pub(crate) enum PeerQuery {
         /// Maximum number of clients to list.
         most: usize,
     },
+    /// Returns [`crate::domain::config::listener_clients::NodeListeners`].
+    ClientsAtAddress { address: String, namespace: Option<String> },
     /// Returns a map of the metrics that the clients at an address report.
     ClientMetrics {
         ip: String,
@@ -52,6 +54,11 @@ pub(crate) enum PeerQuery {
     },
     /// Returns the node's subscribers of a service.
     Subscribers(ServiceKey),
+    /// Returns the [`crate::domain::naming::unhealthy::UnhealthyCause`] of each instance, or null if
+    /// the node neither checks nor owns it.
+    UnhealthyCauses { service: ServiceKey, instances: Vec<InstanceAddress> },
+    /// Returns [`crate::domain::cluster_health::NodeProgress`].
+    Progress,
     /// Tells the node that an empty service was deleted.
     RemoveService(ServiceKey),
     /// Returns the requests that the node denied or would have denied.

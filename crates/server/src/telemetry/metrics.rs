@@ -336,6 +336,15 @@ impl Metrics {
         usize::try_from(open).unwrap_or(usize::MAX)
     }
 
+    /// Returns the number of completed HTTP requests.
+    pub(crate) fn completed_requests(&self) -> u64 {
+        let Self { publish, get, remove, listen, naming_requests, other, .. } = self;
+        let counters = [publish, get, remove, listen, naming_requests, other]
+            .into_iter()
+            .flat_map(|it| [&it.done, &it.not_found, &it.rejected, &it.failed, &it.unavailable]);
+        counters.map(Counter::get).sum()
+    }
+
     /// Updates the sampled gRPC gauges.
     pub(crate) fn sample_grpc(&self, connections: usize, watches: usize, waiting: usize) {
         set(&self.grpc_connections, connections);

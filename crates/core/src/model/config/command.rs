@@ -89,6 +89,7 @@ impl Publish {
             cause,
             cause_of,
             keeps_type,
+            note: source.note.clone(),
         }
     }
 
@@ -108,7 +109,11 @@ impl Publish {
                 encrypted_data_key: publish.encrypted_data_key,
                 keeps_type: publish.keeps_type,
             },
-            source: WriteSource { user: publish.writer_user, ip: publish.writer_ip },
+            source: WriteSource {
+                user: publish.writer_user,
+                ip: publish.writer_ip,
+                note: publish.note,
+            },
             expected: expected_from_wire(publish.expected_md5),
             presence: Presence::from_wire(publish.only_new, publish.only_old),
             cause: Cause::from_code(publish.cause, publish.cause_of)?,
@@ -149,13 +154,18 @@ impl Remove {
             only_old: *presence == Presence::MustExist,
             cause,
             cause_of,
+            note: source.note.clone(),
         }
     }
 
     pub(crate) fn from_wire(remove: proto::RemoveConfig) -> Result<Self, RecordError> {
         Ok(Self {
             key: GroupKey::from_record(&remove.key)?,
-            source: WriteSource { user: remove.writer_user, ip: remove.writer_ip },
+            source: WriteSource {
+                user: remove.writer_user,
+                ip: remove.writer_ip,
+                note: remove.note,
+            },
             expected: expected_from_wire(remove.expected_md5),
             presence: Presence::from_wire(false, remove.only_old),
             cause: Cause::from_code(remove.cause, remove.cause_of)?,
@@ -180,6 +190,15 @@ impl ChangeItem {
         match self {
             Self::Publish(publish) => &publish.key,
             Self::Remove(remove) => &remove.key,
+        }
+    }
+
+    /// Returns the author of the change.
+    #[must_use]
+    pub const fn source(&self) -> &WriteSource {
+        match self {
+            Self::Publish(publish) => &publish.source,
+            Self::Remove(remove) => &remove.source,
         }
     }
 

@@ -46,6 +46,7 @@ impl PublishGray {
             writer_user: source.user.clone(),
             writer_ip: source.ip.clone(),
             expected_md5: expected_to_wire(*expected),
+            note: source.note.clone(),
         }
     }
 
@@ -58,7 +59,11 @@ impl PublishGray {
             md5: md5_from_wire(&publish.md5)?,
             app: publish.app,
             encrypted_data_key: publish.encrypted_data_key,
-            source: WriteSource { user: publish.writer_user, ip: publish.writer_ip },
+            source: WriteSource {
+                user: publish.writer_user,
+                ip: publish.writer_ip,
+                note: publish.note,
+            },
             expected: expected_from_wire(publish.expected_md5),
         })
     }
@@ -83,6 +88,7 @@ impl RemoveGray {
             name: name.clone(),
             writer_user: source.user.clone(),
             writer_ip: source.ip.clone(),
+            note: source.note.clone(),
         }
     }
 
@@ -90,7 +96,11 @@ impl RemoveGray {
         Ok(Self {
             key: GroupKey::from_record(&remove.key)?,
             name: remove.name,
-            source: WriteSource { user: remove.writer_user, ip: remove.writer_ip },
+            source: WriteSource {
+                user: remove.writer_user,
+                ip: remove.writer_ip,
+                note: remove.note,
+            },
         })
     }
 }

@@ -231,6 +231,18 @@ impl Registry {
         HeartbeatResult::Accepted(interval)
     }
 
+    /// Returns the time of a client's last heartbeat, if this node owns its registration.
+    #[must_use]
+    pub fn last_heartbeat(&self, service: &ServiceKey, client: &ClientId) -> Option<Instant> {
+        let contents = self.read();
+        let (set, record) = contents.newest(service, client)?;
+        if set != contents.local_set || !matches!(record.data, RecordData::Live(_)) {
+            return None;
+        }
+        let state = contents.services.get(service)?.records.get(&(client.clone(), set))?;
+        Some(state.last_heartbeat)
+    }
+
     /// Reschedules a heartbeat instance's expiry check after its metadata override changed, since
     /// its timeouts may now be shorter.
     pub fn reschedule_expiry(&self, service: &ServiceKey, ip: &str, port: u16) {

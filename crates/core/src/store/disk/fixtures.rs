@@ -29,7 +29,7 @@ pub(in crate::store) fn publish(number: u32, content: Bytes) -> Command {
         content,
         content_type: ContentType::Text,
         metadata: ConfigMetadata { tags: Some("a,b".to_owned()), ..ConfigMetadata::default() },
-        source: WriteSource { user: "nacos".to_owned(), ip: "10.0.0.1".to_owned() },
+        source: WriteSource::new("nacos".to_owned(), "10.0.0.1".to_owned()),
         expected: None,
         presence: Presence::Any,
         cause: Cause::Publish,

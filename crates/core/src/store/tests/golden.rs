@@ -44,7 +44,7 @@ fn key(number: u64) -> GroupKey {
 }
 
 fn writer(number: u64) -> WriteSource {
-    WriteSource { user: format!("user-{}", number % 4), ip: format!("10.0.0.{}", number % 7) }
+    WriteSource::new(format!("user-{}", number % 4), format!("10.0.0.{}", number % 7))
 }
 
 fn sample_publish(number: u64, content: &str) -> Publish {

@@ -22,7 +22,7 @@ pub(super) fn gray(number: u8, rule: GrayRule, content: &str) -> Command {
         md5: Md5::compute(content.as_bytes()),
         app: None,
         encrypted_data_key: String::new(),
-        source: WriteSource { user: "u".to_owned(), ip: "10.0.0.9".to_owned() },
+        source: WriteSource::new("u".to_owned(), "10.0.0.9".to_owned()),
         expected: None,
     })
 }
@@ -92,6 +92,38 @@ impl HistoryFixture {
 
 fn event_count(applied: &crate::store::Applied) -> usize {
     applied.events.len()
+}
+
+#[test]
+fn note_requires_level_8_and_is_hashed() {
+    let with_note = |mut command: Command| {
+        if let Command::Publish(Publish { source, .. })
+        | Command::Remove(Remove { source, .. })
+        | Command::PublishGray(PublishGray { source, .. })
+        | Command::RemoveGray(RemoveGray { source, .. }) = &mut command
+        {
+            source.note = "why".to_owned();
+        }
+        command
+    };
+    let mut noted = HistoryFixture::new();
+    for command in [publish(1, "a", None), gray(1, rule(0), "b"), remove_gray(1, "beta"), remove(1)]
+    {
+        let mut plain = HistoryFixture { state: noted.state.clone(), last: noted.last };
+        assert!(command.level() < 8);
+        plain.apply(command.clone());
+        let command = with_note(command);
+        assert_eq!(command.level(), 8);
+        let encoded =
+            encode_proposal(ProposalId::default(), Timestamp::at(1), &encode_command(&command));
+        noted.apply(decode_proposal(encoded).unwrap().command);
+        assert_ne!(noted.state.hash(), plain.state.hash());
+        let entry = noted.state.all_history().next_back().unwrap();
+        let stored = crate::model::history::decode(entry.row().unwrap()).unwrap();
+        assert_eq!((&*stored.source.note, &stored), ("why", &*entry.read().unwrap()));
+    }
+    let Command::Remove(part) = with_note(remove(1)) else { unreachable!() };
+    assert_eq!(Command::Changes(vec![ChangeItem::Remove(part)]).level(), 8);
 }
 
 #[test]

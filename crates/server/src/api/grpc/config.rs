@@ -123,6 +123,10 @@ impl ConfigQuery {
         let was_notified = self.key.as_ref().is_ok_and(|key| connection.outbox.lock().acted(key));
         // The notification may be for a change made after the first read, so read again.
         let found = if was_notified { self.find(node, connection) } else { found };
+        // A read with an explicit tag can return a version that the listener does not receive.
+        if let (Ok(key), None) = (&self.key, &self.tag) {
+            connection.record_fetch(key, found.as_ref().ok().map(ResolvedConfig::md5));
+        }
         let with_tag = |body: JsonObject, tag: Option<&str>| match tag {
             Some(tag) if !connection.is_client(&TAG_IS_FLAG) => body.text("tag", tag),
             Some(_) | None => body,
@@ -208,7 +212,8 @@ fn read_publish(
         |it: &ContentType| *it != ContentType::Text || !connection.is_client(&ALWAYS_TEXT);
     let content_type = content_type.filter(is_explicit);
     let metadata = ConfigMetadata { keeps_type: can_keep && content_type.is_none(), ..metadata };
-    let write_source = write_source(connection, caller, text("src_user")?);
+    let write_source =
+        write_source(connection, caller, text("src_user")?, text("note")?.as_deref());
     let checked = || {
         let key = sent_key.key()?;
         params::content(&content).map_err(|reason| GrpcError::new(INVALID, reason))?;
@@ -234,13 +239,18 @@ fn read_publish(
 
 /// Returns the author of a change. The audit log shows it, so the reported address is used only with access
 /// control off.
-fn write_source(connection: &Connection, caller: &Caller, user: Option<String>) -> WriteSource {
+fn write_source(
+    connection: &Connection,
+    caller: &Caller,
+    user: Option<String>,
+    note: Option<&str>,
+) -> WriteSource {
     let ip = if caller.is_unrestricted() {
         connection.setup().map(|setup| setup.client_ip.clone()).unwrap_or_default()
     } else {
         connection.peer.ip().to_canonical().to_string()
     };
-    WriteSource { user: caller.author_name(user), ip }
+    WriteSource { user: caller.author_name(user), ip, note: config::read_note(note) }
 }
 
 /// `ConfigRemoveRequest`
@@ -255,7 +265,8 @@ pub(super) async fn remove(
         Ok(key) => key,
         Err(rejection) => return Ok(empty_output(Err(rejection))),
     };
-    let write_source = write_source(connection, caller, None);
+    let note = fields.object("additionMap")?.unwrap_or_default().text("note")?;
+    let write_source = write_source(connection, caller, None, note.as_deref());
     let (node, deadline) = (&server.app.node, server.app.deadline());
     let outcome = match tag {
         None => config::remove(node, key, write_source, deadline).await,

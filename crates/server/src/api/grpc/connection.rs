@@ -12,6 +12,7 @@ use std::task::{Context, Waker};
 
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
+use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
 use quorate_core::model::gray::ClientLabels;
 use quorate_core::naming::ClientId;
@@ -350,6 +351,13 @@ impl Connection {
         let Some(listener) = index.listen(key.clone(), md5, tag, *waiter) else { return false };
         watches.insert(key.clone(), listener);
         true
+    }
+
+    /// Records the version of a config that the client has read, if it listens to that config.
+    pub(super) fn record_fetch(&self, key: &GroupKey, md5: Option<Md5>) {
+        if let Some(listener) = self.watches.lock().as_ref().and_then(|watches| watches.get(key)) {
+            self.node.watch_index().record_fetch(listener, md5);
+        }
     }
 
     /// Removes the listener for a key.

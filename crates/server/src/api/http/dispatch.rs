@@ -163,9 +163,7 @@ fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) 
                 .unwrap_or_else(|| console::handle(&parts.headers, path))
         }
         HandlerId::Announcement { is_v1: is_old } => health::announcement(query, is_old),
-        HandlerId::Members(route) => {
-            cluster_nodes::handle(app, route, &parts.method, path, query)
-        }
+        HandlerId::Members(route) => cluster_nodes::handle(app, route, &parts.method, path, query),
         HandlerId::RaftState => legacy_raft::state(app),
         HandlerId::RaftLeader => legacy_raft::leader(app),
         HandlerId::RaftPeer => legacy_raft::peer(app),

@@ -193,4 +193,18 @@ pub(crate) struct CallerInfo {
     pub(crate) namespaces: Map<String, Value>,
     /// The permitted actions on the config or service that the request names.
     pub(crate) key: Option<String>,
+    /// The permissions in each visible namespace, by resource type.
+    pub(crate) permissions: BTreeMap<String, NamespacePermissions>,
+    /// The actions permitted on at least one lock.
+    pub(crate) locks: String,
+}
+
+/// The actions permitted on at least one config, and on at least one service, of a namespace.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct NamespacePermissions {
+    pub(crate) configs: String,
+    pub(crate) services: String,
+    /// Whether the caller may administer the whole namespace.
+    pub(crate) is_administered: bool,
 }

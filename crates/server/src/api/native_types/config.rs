@@ -88,6 +88,8 @@ pub(crate) struct HistoryRow {
     pub(crate) address: Option<String>,
     pub(crate) cause: Option<String>,
     pub(crate) rollback_of: Option<u64>,
+    /// Empty if the change has no note. Older servers omit it.
+    pub(crate) note: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,6 +149,45 @@ pub(crate) struct ConfigClient {
     pub(crate) node: String,
     pub(crate) md5: Option<String>,
     pub(crate) is_current: bool,
+}
+
+/// The response of `GET /quorate/v1/gray`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct GrayPage<R = GrayRow> {
+    pub(crate) total: usize,
+    pub(crate) releases: Vec<R>,
+    pub(crate) next: Option<String>,
+}
+
+/// An active gray release. It has either `addresses` or `tag`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct GrayRow {
+    #[serde(flatten)]
+    pub(crate) config: ConfigName,
+    /// `beta` or `tag_…`.
+    pub(crate) name: String,
+    pub(crate) addresses: Option<Vec<String>>,
+    pub(crate) tag: Option<String>,
+    pub(crate) md5: String,
+    pub(crate) bytes: usize,
+    pub(crate) revision: u64,
+    /// The time of the last change, in Unix milliseconds.
+    pub(crate) time: u64,
+    pub(crate) user: String,
+    pub(crate) address: String,
+    pub(crate) may_write: bool,
+}
+
+/// The response of `GET /quorate/v1/gray/release`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct GrayWithContent {
+    #[serde(flatten)]
+    pub(crate) release: GrayRow,
+    pub(crate) content: String,
+    pub(crate) encrypted_data_key: String,
 }
 
 /// The response of `POST /quorate/v1/configs/check`.

@@ -4,6 +4,9 @@ use quorate_core::naming::ServiceKey;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::domain::naming::search::ServiceStatus;
+use crate::domain::naming::unhealthy::UnhealthyCause;
+
 /// The fields that identify a service.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -42,6 +45,11 @@ pub(crate) struct ServiceRow {
     pub(crate) instances: usize,
     pub(crate) healthy: usize,
     pub(crate) enabled: usize,
+    pub(crate) disabled: usize,
+    /// The instances that receive traffic.
+    pub(crate) available: usize,
+    /// Older servers omit this field and the previous two.
+    pub(crate) status: Option<ServiceStatus>,
     pub(crate) is_ephemeral: bool,
     pub(crate) is_protected: bool,
     pub(crate) may_write: bool,
@@ -54,6 +62,8 @@ pub(crate) struct InstanceList<R = InstanceRow> {
     pub(crate) total: usize,
     pub(crate) instances: Vec<R>,
     pub(crate) next: Option<String>,
+    /// The counts of the whole service, regardless of the filter.
+    pub(crate) service: Option<ServiceRow>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -67,6 +77,7 @@ pub(crate) struct InstanceRow {
     pub(crate) is_enabled: bool,
     pub(crate) is_ephemeral: bool,
     pub(crate) metadata: Map<String, Value>,
+    pub(crate) unhealthy: Option<UnhealthyCause>,
 }
 
 /// The response of `POST /quorate/v1/services/instances`.

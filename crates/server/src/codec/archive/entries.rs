@@ -6,7 +6,7 @@ use std::io::{Cursor, Read};
 use encoding_rs::{GBK, UTF_8};
 use zip::ZipArchive;
 
-use super::{ArchiveError, MAX_ENTRIES, MAX_ENTRY_BYTES, METADATA, OLD_METADATA};
+use super::{ArchiveError, MAX_ENTRIES, MAX_ENTRY_BYTES, METADATA, OLD_METADATA, TAGS_COMMENT};
 
 /// Maximum number of ZIP entries, including directories and the files that macOS adds for each file.
 const MAX_ZIP_ENTRIES: usize = 5 * MAX_ENTRIES;
@@ -27,6 +27,8 @@ pub(super) struct Entries {
     pub(super) system_files: Vec<String>,
     /// The directory around all files, if there is one. It is removed from their names.
     pub(super) root: Option<String>,
+    /// The tags in entry comments, by the entry's name in the archive.
+    pub(super) tags: BTreeMap<String, String>,
 }
 
 pub(super) fn read(
@@ -53,6 +55,9 @@ pub(super) fn read(
         if file.is_symlink() {
             let reason = format!("{name} is a symbolic link; add the file that it points to");
             return Err(ArchiveError::Unreadable(reason));
+        }
+        if let Some(tags) = file.comment().strip_prefix(TAGS_COMMENT) {
+            entries.tags.insert(name.clone(), tags.to_owned());
         }
         let bytes = inflate(&mut file, &name, reserve)?;
         let content = decode(&name, bytes);

@@ -310,3 +310,19 @@ proptest! {
         drop(read(&bytes, &mut |_| true));
     }
 }
+
+#[test]
+fn tags_survive_formats_without_tags_in_metadata() {
+    let item = ArchiveItem {
+        group: "G".to_owned(),
+        data_id: "a".to_owned(),
+        content: "1".into(),
+        kind: "text".to_owned(),
+        tags: Some("db,生产".to_owned()),
+        ..ArchiveItem::default()
+    };
+    for format in [Format::Old, Format::New { with_tags: false }] {
+        let written = write([item.clone()], format, DateTime::default()).unwrap();
+        assert_eq!(read(&written, &mut |_| true).unwrap().items[0].tags, item.tags, "{format:?}");
+    }
+}

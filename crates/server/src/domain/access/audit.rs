@@ -15,6 +15,7 @@ use tokio::task::JoinError;
 use tokio::time::{Instant, interval};
 
 use crate::audit::chain::ChainCheck;
+use crate::audit::paging::AuditPaging;
 use crate::audit::{
     Actor, AuditEvent, AuditFilter, AuditLog, AuditRecord, Outcome, reader, replicated,
 };
@@ -25,7 +26,7 @@ use crate::domain::propose::propose;
 use crate::platform::clock;
 
 /// Maximum number of records in a response.
-const MAX_RECORDS: usize = 10_000;
+pub(crate) const MAX_RECORDS: usize = 10_000;
 /// Maximum number and total size of the history entries read for one response. Each includes
 /// content.
 const HISTORY_LIMITS: (usize, usize) = (2000, 64 << 20);
@@ -47,6 +48,9 @@ pub(crate) struct AuditPage {
     pub(crate) is_cut: bool,
     /// Number of nodes that did not respond.
     pub(crate) silent_nodes: usize,
+    /// The cursor of the next, older page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) next: Option<String>,
 }
 
 /// Returns the matching records in this node's files, and whether there are more.
@@ -60,32 +64,53 @@ pub(crate) fn list_local(
 }
 
 /// Merges the events of all nodes, the access control changes and the config history.
-pub(crate) async fn list(node: &Node, filter: AuditFilter) -> AuditPage {
+pub(crate) async fn list(
+    node: &Node,
+    mut filter: AuditFilter,
+    paging: Option<AuditPaging>,
+) -> AuditPage {
+    let cursor_time = paging.and_then(|paging| paging.after).map(|cursor| cursor.time_ms);
+    filter.until_ms = filter.until_ms.into_iter().chain(cursor_time).min();
     let until = Some(Instant::now() + PEER_TIMEOUT);
     let query = query_all_counting_failures(node, PeerQuery::Audit(filter.clone()), until);
-    let state = node.store().snapshot();
+    let (state, local_filter) = (node.store().snapshot(), filter.clone());
     let replicated = tokio::task::spawn_blocking(move || {
-        let changes = replicated::records(&state).filter(|record| filter.matches(record));
-        let mut all: Vec<AuditRecord> = changes.collect();
-        let is_truncated = add_history(&state, &filter, &mut all);
-        (all, is_truncated)
+        let changes = replicated::records(&state).filter(|record| local_filter.matches(record));
+        let mut found = FoundRecords { records: changes.collect(), ..FoundRecords::default() };
+        add_history(&state, &local_filter, &mut found);
+        found
     });
     let ((responses, unreachable_nodes), replicated) = tokio::join!(query, replicated);
     let responses: Vec<(Vec<AuditRecord>, bool)> = responses;
-    let (mut records, mut is_truncated) = replicated.unwrap_or_else(|error| {
-        tracing::error!(%error, "cannot read replicated audit records; the response is incomplete");
-        (Vec::new(), true)
-    });
+    let FoundRecords { mut records, mut horizons, mut is_cut } =
+        replicated.unwrap_or_else(|error| {
+            tracing::error!(%error, "cannot read replicated audit records; the response is incomplete");
+            FoundRecords { is_cut: true, ..FoundRecords::default() }
+        });
     for (node_records, is_node_cut) in responses {
-        records.extend(node_records);
-        is_truncated |= is_node_cut;
+        horizons.extend(node_records.first().filter(|_| is_node_cut).map(|it| it.time_ms));
+        // A node with an older release applies only part of the filter.
+        records.extend(node_records.into_iter().filter(|record| filter.matches(record)));
+        is_cut |= is_node_cut;
     }
+    let next = paging.and_then(|paging| paging.select(&mut records, &horizons));
     records.sort_by_key(|record| record.time_ms);
-    if let Some(more) = records.len().checked_sub(MAX_RECORDS).filter(|more| *more > 0) {
-        records.drain(..more);
-        is_truncated = true;
+    let excess = records.drain(..records.len().saturating_sub(MAX_RECORDS)).count();
+    AuditPage {
+        records,
+        is_cut: is_cut || excess > 0 || next.is_some(),
+        silent_nodes: unreachable_nodes,
+        next: next.map(|cursor| cursor.to_string()),
     }
-    AuditPage { records, is_cut: is_truncated, silent_nodes: unreachable_nodes }
+}
+
+/// The records that a query has collected.
+#[derive(Default)]
+struct FoundRecords {
+    records: Vec<AuditRecord>,
+    /// The time at which each truncated source stopped.
+    horizons: Vec<u64>,
+    is_cut: bool,
 }
 
 /// Appends an event to the replicated audit log. Returns false if it may not have been written.
@@ -112,43 +137,46 @@ pub(crate) async fn replicate(node: &Node, audit: &AuditLog, event: &AuditEvent)
     }
 }
 
-/// Adds config changes from the history. Returns true if the result is incomplete.
-fn add_history(state: &State, filter: &AuditFilter, into: &mut Vec<AuditRecord>) -> bool {
+/// Adds config changes from the history.
+fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
     if filter.is_refused {
-        return false;
+        return;
     }
     let (mut left, mut bytes_left) = HISTORY_LIMITS;
-    let mut is_truncated = false;
     for entry in state.all_history().rev().take_while(|entry| entry.time.0 >= filter.since_ms) {
+        let action = match entry.operation {
+            Operation::Insert | Operation::Update => "publish",
+            Operation::Delete => "remove",
+        };
+        let (action, resource) = (action.to_owned(), entry.key.resource_path().to_string());
+        let event =
+            AuditEvent { actor: Actor::default(), action, resource, outcome: Outcome::Done };
+        let mut record =
+            AuditRecord { time_ms: entry.time.0, node: String::new(), event, count: 1 };
+        // Only the author has to be read from disk.
+        if !filter.matches_ignoring_user(&record) {
+            continue;
+        }
         if left == 0 || entry.bytes() > bytes_left {
-            return true;
+            found.horizons.push(record.time_ms);
+            found.is_cut = true;
+            return;
         }
         (left, bytes_left) = (left - 1, bytes_left - entry.bytes());
         let history = match entry.read() {
             Ok(history) => history,
             Err(error) => {
                 tracing::error!(%error, key = %entry.key.resource_path(), "cannot read a history entry for the audit log");
-                is_truncated = true;
+                found.is_cut = true;
                 continue;
             }
         };
-        let action = match history.operation {
-            Operation::Insert | Operation::Update => "publish",
-            Operation::Delete => "remove",
-        };
-        let actor = Actor {
-            user: history.source.user.clone(),
-            address: history.source.ip.clone(),
-            ..Actor::default()
-        };
-        let (action, resource) = (action.to_owned(), entry.key.resource_path().to_string());
-        let event = AuditEvent { actor, action, resource, outcome: Outcome::Done };
-        let record = AuditRecord { time_ms: entry.time.0, node: String::new(), event, count: 1 };
+        record.event.actor.user.clone_from(&history.source.user);
+        record.event.actor.address.clone_from(&history.source.ip);
         if filter.matches(&record) {
-            into.push(record);
+            found.records.push(record);
         }
     }
-    is_truncated
 }
 
 /// The verification result for one node's files.

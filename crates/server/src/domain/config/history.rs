@@ -9,7 +9,7 @@ use quorate_core::model::history::{HistoryPayload, HistoryRecord, Operation};
 use quorate_core::store::{HistoryEntry, State};
 use quorate_raft::node::Node;
 
-use super::search::TextMatcher;
+use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::Page;
 use crate::domain::cancel::Cancellation;
@@ -33,6 +33,8 @@ pub(crate) struct HistoryFilter {
     pub(crate) namespace: Option<NamespaceId>,
     pub(crate) group: TextMatcher,
     pub(crate) data_id: TextMatcher,
+    /// A filter for [`matches_name`].
+    pub(crate) name: String,
     /// Only the latest deletion of each configuration that no longer exists.
     pub(crate) is_removed: bool,
     /// Only the entries that this revision wrote.
@@ -55,12 +57,14 @@ pub(crate) fn scan_page(
     /// Maximum entries scanned and bytes read per page. Each record holds a configuration's
     /// content.
     const MAX_SCAN_ENTRIES_AND_BYTES: (usize, usize) = (50_000, 32 << 20);
-    let HistoryFilter { namespace, group, data_id, is_removed, revision, before, limit } = filter;
+    let HistoryFilter { namespace, group, data_id, name, is_removed, revision, before, limit } =
+        filter;
     let state = node.store().snapshot();
     let is_match = |entry: &HistoryEntry| {
         namespace.as_ref().is_none_or(|it| it.as_str() == entry.key.namespace())
             && group.matches(entry.key.group())
             && data_id.matches(entry.key.data_id())
+            && matches_name(name, &entry.key)
             && (!is_removed || is_last_removal(&state, entry))
             && revision.is_none_or(|revision| entry.revision.0 == revision)
             && caller.can_list(&entry.key)

@@ -10,7 +10,7 @@ use quorate_core::model::config::ConfigEntry;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-use super::search::{ConfigFilter, NamespaceScope};
+use super::search::{ConfigFilter, NamespaceScope, matches_name};
 use crate::auth::Caller;
 use crate::domain::cancel::Cancellation;
 
@@ -47,7 +47,7 @@ pub(crate) struct CatalogCursor {
 #[derive(Debug, Clone)]
 pub(crate) struct CatalogFilter {
     pub(crate) filter: ConfigFilter,
-    /// A lowercase substring of the group or data ID. Empty matches anything.
+    /// A filter for [`matches_name`].
     pub(crate) name: String,
     pub(crate) sort: Sort,
     pub(crate) is_descending: bool,
@@ -89,9 +89,7 @@ impl CatalogFilter {
     }
 
     fn matches(&self, (key, entry): StoredConfig<'_>) -> bool {
-        let has_name = |text: &str| text.to_lowercase().contains(&self.name);
-        let is_named = self.name.is_empty() || has_name(key.data_id()) || has_name(key.group());
-        is_named && self.filter.matches(key, entry)
+        matches_name(&self.name, key) && self.filter.matches(key, entry)
     }
 
     fn value(&self, (key, entry): StoredConfig<'_>) -> SortValue {
@@ -228,7 +226,7 @@ mod tests {
             ("c/G/Ax", ""),
         ]) {
             let key = GroupKey::from_record(&key.replace('/', "\u{2}")).unwrap();
-            let write_source = WriteSource { user: user.to_owned(), ip: String::new() };
+            let write_source = WriteSource::new(user.to_owned(), String::new());
             let command = Command::Publish(Publish {
                 key,
                 content: "content".into(),

@@ -1,18 +1,20 @@
-//! Lists the individual clients that listen to a config, across all nodes.
+//! Lists the individual listeners of a config or at a client address, across all nodes.
 
-use quorate_core::key::GroupKey;
+use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::gray::ClientLabels;
 use quorate_core::subscribe::AllWaiters;
-use quorate_core::watch::ClientMd5;
+use quorate_core::watch::{ClientMd5, WaiterId};
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Duration, Instant};
 
-use crate::auth::{Allowed, Read};
+use crate::auth::{Allowed, Caller, Read};
 use crate::domain::peer_query::{PeerQuery, query_all_counting_failures};
 
 /// Timeout for the responses of peers.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum number of listeners that one node reports for an address.
+const MAX_PER_ADDRESS: usize = 10_000;
 
 /// A client that listens to a config.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,8 +27,22 @@ pub(crate) struct ListeningClient {
     pub(crate) polls: bool,
     /// MD5 of the client's content. `None` if it has no content or the MD5 is unknown.
     pub(crate) md5: Option<String>,
-    /// Whether the client has the content that it should receive.
+    /// Whether the client has read the content that it should receive, or listens with its MD5. An
+    /// acknowledged notification is not enough.
     pub(crate) is_current: bool,
+}
+
+impl ListeningClient {
+    fn new(waiter: WaiterId, labels: &ClientLabels, md5: ClientMd5, is_current: bool) -> Self {
+        Self {
+            address: labels.ip().to_owned(),
+            app: labels.app().unwrap_or_default().to_owned(),
+            tag: labels.tag().unwrap_or_default().to_owned(),
+            polls: AllWaiters::is_poll(waiter),
+            md5: md5.digest().map(|md5| md5.to_string()),
+            is_current,
+        }
+    }
 }
 
 /// The listeners on one node or on all nodes, outdated ones first.
@@ -49,7 +65,7 @@ pub(crate) fn list_local(node: &Node, key: &GroupKey, max: usize) -> ListenerLis
     node.watch_index().listeners_of(key, &mut |waiter, client_md5| {
         let expected = waiters.with_labels(waiter, |labels| versions.md5_for(labels));
         let Some(expected) = expected else { return };
-        let is_current = waiters.is_current(waiter, key, client_md5, expected);
+        let is_current = client_md5.has_version(expected);
         list.total += 1;
         list.current += usize::from(is_current);
         let listed = if is_current { &mut current } else { &mut list.clients };
@@ -58,19 +74,7 @@ pub(crate) fn list_local(node: &Node, key: &GroupKey, max: usize) -> ListenerLis
         }
         // Clone labels only for listed clients, because publishes wait for this lock.
         let Some(labels) = waiters.with_labels(waiter, ClientLabels::clone) else { return };
-        let reported = match client_md5 {
-            ClientMd5::Digest(md5) => Some(md5),
-            ClientMd5::Empty | ClientMd5::Other | ClientMd5::Outdated => None,
-        };
-        let listener = ListeningClient {
-            address: labels.ip().to_owned(),
-            app: labels.app().unwrap_or_default().to_owned(),
-            tag: labels.tag().unwrap_or_default().to_owned(),
-            polls: AllWaiters::is_poll(waiter),
-            md5: if is_current { expected } else { reported }.map(|md5| md5.to_string()),
-            is_current,
-        };
-        listed.push((at.clone(), listener));
+        listed.push((at.clone(), ListeningClient::new(waiter, &labels, client_md5, is_current)));
     });
     list.clients.append(&mut current);
     list.clients.truncate(max);
@@ -104,6 +108,87 @@ fn merge(responses: Vec<ListenerList>, max: usize) -> ListenerList {
         order(at, one).cmp(&order(other_at, other))
     });
     all.clients.truncate(max);
+    all
+}
+
+/// One node's listeners at a client address.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct NodeListeners {
+    /// The node's HTTP address.
+    node: String,
+    /// The listeners, each with the stored form of its config's key.
+    listeners: Vec<(String, ListeningClient)>,
+    is_cut: bool,
+}
+
+/// Returns this node's listeners at a client address, optionally in one namespace. Blocking, because
+/// it scans all listeners.
+pub(crate) fn local_at_address(
+    node: &Node,
+    address: &str,
+    namespace: Option<&str>,
+) -> NodeListeners {
+    let waiters = AllWaiters { polls: node.polls(), subscribers: node.subscribers() };
+    let (mut found, mut is_cut) = (Vec::new(), false);
+    node.watch_index().all_listeners(&mut |key, waiter, md5| {
+        if namespace.is_some_and(|namespace| namespace != key.namespace()) {
+            return;
+        }
+        let if_at_address =
+            |labels: &ClientLabels| (labels.ip() == address).then(|| labels.clone());
+        let Some(labels) = waiters.with_labels(waiter, if_at_address).flatten() else { return };
+        if found.len() < MAX_PER_ADDRESS {
+            found.push((key.clone(), waiter, labels, md5));
+        } else {
+            is_cut = true;
+        }
+    });
+    // The store must not be read under a lock of the watch index.
+    let listeners = found.into_iter().map(|(key, waiter, labels, md5)| {
+        let is_current = md5.has_version(node.store().md5_for(&key, &labels));
+        (key.as_str().to_owned(), ListeningClient::new(waiter, &labels, md5, is_current))
+    });
+    NodeListeners { node: node.status().local_member.http, listeners: listeners.collect(), is_cut }
+}
+
+/// A listener with its config and its node's HTTP address.
+#[derive(Debug)]
+pub(crate) struct ConfigListener {
+    pub(crate) key: GroupKey,
+    pub(crate) node: String,
+    pub(crate) client: ListeningClient,
+}
+
+/// The listeners at a client address, ordered by config.
+#[derive(Debug)]
+pub(crate) struct AddressListeners {
+    pub(crate) listeners: Vec<ConfigListener>,
+    /// Whether a node had more listeners than it reports.
+    pub(crate) is_cut: bool,
+    pub(crate) unreachable_nodes: usize,
+}
+
+/// Returns the listeners at a client address on all nodes, for the configs that the caller may read.
+pub(crate) async fn at_address(
+    node: &Node,
+    caller: &Caller,
+    address: &str,
+    namespace: Option<&NamespaceId>,
+) -> AddressListeners {
+    let namespace = namespace.map(|namespace| namespace.as_str().to_owned());
+    let query = PeerQuery::ClientsAtAddress { address: address.to_owned(), namespace };
+    let until = Some(Instant::now() + PEER_TIMEOUT);
+    let (responses, unreachable_nodes): (Vec<NodeListeners>, _) =
+        query_all_counting_failures(node, query, until).await;
+    let mut all = AddressListeners { listeners: Vec::new(), is_cut: false, unreachable_nodes };
+    for NodeListeners { node, listeners, is_cut } in responses {
+        all.is_cut |= is_cut;
+        all.listeners.extend(listeners.into_iter().filter_map(|(key, client)| {
+            let key = GroupKey::from_record(&key).ok().filter(|key| caller.can_list(key))?;
+            Some(ConfigListener { key, node: node.clone(), client })
+        }));
+    }
+    all.listeners.sort_by(|one, other| (&one.key, &one.node).cmp(&(&other.key, &other.node)));
     all
 }
 

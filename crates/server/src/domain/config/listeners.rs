@@ -54,10 +54,7 @@ fn waiters(node: &Node) -> AllWaiters<'_> {
 
 /// Formats a client MD5 for responses. It is empty if the client has no valid one.
 fn format_md5(client_md5: ClientMd5) -> String {
-    match client_md5 {
-        ClientMd5::Digest(md5) => md5.to_string(),
-        ClientMd5::Empty | ClientMd5::Other | ClientMd5::Outdated => String::new(),
-    }
+    client_md5.digest().map(|md5| md5.to_string()).unwrap_or_default()
 }
 
 /// Returns this node's listeners of a key, by address.

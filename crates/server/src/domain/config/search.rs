@@ -10,6 +10,7 @@ use quorate_raft::node::Node;
 
 use crate::auth::Caller;
 use crate::codec::glob::matches;
+use crate::codec::name_filter;
 use crate::domain::Page;
 use crate::domain::cancel::Cancellation;
 
@@ -43,6 +44,11 @@ impl TextMatcher {
             Self::Like(pattern) => matches(pattern, text),
         }
     }
+}
+
+/// Returns whether the data ID or the group matches a lowercase [`name_filter`].
+pub(super) fn matches_name(filter: &str, key: &GroupKey) -> bool {
+    name_filter::matches(filter, key.data_id()) || name_filter::matches(filter, key.group())
 }
 
 /// The namespaces to search.

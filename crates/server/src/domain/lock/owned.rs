@@ -53,9 +53,9 @@ impl LockKind {
 
 /// The owner of a lock and its hold count.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Ownership {
-    owner: Box<str>,
-    count: u32,
+pub(super) struct Ownership {
+    pub(super) owner: Box<str>,
+    pub(super) count: u32,
 }
 
 impl Ownership {

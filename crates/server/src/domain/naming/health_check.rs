@@ -2,8 +2,9 @@
 //! the result only when it changes.
 
 pub(crate) mod allowlist;
+pub(crate) mod failure;
 mod mysql;
-mod schedule;
+pub(crate) mod schedule;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,7 +14,6 @@ use http_body_util::Empty;
 use hyper::Request;
 use hyper::header::{HOST, HeaderName, HeaderValue, USER_AGENT};
 use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
 use quorate_core::naming::instance::authority;
 use quorate_core::naming::{Instance, ServiceKey};
 use rustix::io::Errno;
@@ -23,12 +23,13 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_util::task::TaskTracker;
 
-use self::schedule::{CheckResult, Schedule};
+use self::failure::{CheckFailure, FailedCheck};
 use super::health::write_health;
 use super::records::{self as naming_records, Checker};
 use super::state::Naming;
 use super::switches::Switches;
 use crate::auth::records::{self, AuthMode, ModeRecord};
+use crate::platform::clock;
 
 /// Maximum number of concurrent checks, each of which uses a file descriptor.
 const MAX_CONCURRENT_CHECKS: usize = 256;
@@ -44,33 +45,29 @@ const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 /// Runs health checks until the server stops. `clients` is the client connection limit.
 pub(crate) async fn run(naming: Arc<Naming>, clients: usize, tasks: TaskTracker) {
     let concurrency = (clients / CLIENTS_PER_CHECK).clamp(1, MAX_CONCURRENT_CHECKS);
-    let (schedule, permits) =
-        (Arc::<Mutex<Schedule>>::default(), Arc::new(Semaphore::new(concurrency)));
+    let permits = Arc::new(Semaphore::new(concurrency));
     let mut ticks = interval(TICK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let switches = naming.switches();
         if !switches.health_check_enabled {
-            schedule.lock().pause();
+            naming.health_checks.lock().pause();
             continue;
         }
-        let (all, free) =
-            ((Arc::clone(&naming), Arc::clone(&schedule)), permits.available_permits());
+        let (shared, free) = (Arc::clone(&naming), permits.available_permits());
         // After a change, this scans all persistent instances.
         let found = spawn_blocking(move || {
-            let (naming, schedule) = all;
             let (state, assignment) =
-                (naming.node.store().snapshot(), naming.node.work_assignment());
-            schedule.lock().take_due(&state, assignment, Instant::now(), free)
+                (shared.node.store().snapshot(), shared.node.work_assignment());
+            shared.health_checks.lock().take_due(&state, assignment, Instant::now(), free)
         });
         for (name, service, instance) in found.await.unwrap_or_default() {
             // A permit is available, because only this loop acquires them.
             let permit = Arc::clone(&permits).try_acquire_owned();
-            let (naming, schedule, switches) =
-                (Arc::clone(&naming), Arc::clone(&schedule), Arc::clone(&switches));
+            let (naming, switches) = (Arc::clone(&naming), Arc::clone(&switches));
             tasks.spawn(async move {
-                check(&naming, &schedule, &switches, &name, &service, &instance).await;
+                check(&naming, &switches, &name, &service, &instance).await;
                 drop(permit);
             });
         }
@@ -79,13 +76,12 @@ pub(crate) async fn run(naming: Arc<Naming>, clients: usize, tasks: TaskTracker)
 
 async fn check(
     naming: &Naming,
-    schedule: &Mutex<Schedule>,
     switches: &Switches,
     name: &Arc<str>,
     service: &ServiceKey,
     instance: &Instance,
 ) {
-    let state = naming.node.store().snapshot();
+    let (state, schedule) = (naming.node.store().snapshot(), &naming.health_checks);
     let settings = naming_records::settings(&state, service).map(|settings| settings.value);
     let cluster = settings.and_then(|mut settings| settings.clusters.remove(instance.cluster()));
     let cluster = cluster.unwrap_or_default();
@@ -112,18 +108,18 @@ async fn check(
         .map_err(std::io::Error::from)
         .flatten()
     {
-        Ok(addresses) if addresses.is_empty() => Err(CheckResult::Skipped),
+        Ok(addresses) if addresses.is_empty() => Err(CheckFailure::NotAllowed),
         Ok(addresses) => Ok(CheckTarget { host: &instance.ip, port, addresses }),
-        Err(error) if is_local_resource_error(&error) => Err(CheckResult::Skipped),
+        Err(error) if is_local_resource_error(&error) => Err(CheckFailure::LocalResources),
         Err(error) => {
             tracing::debug!(%service, ip = %instance.ip, %error, "cannot resolve the address to health-check");
-            Err(CheckResult::SoftFailure)
+            Err(CheckFailure::Dns)
         }
     };
-    let is_disallowed = matches!(target, Err(CheckResult::Skipped));
-    let (result, intervals) = match &cluster.checker {
-        Checker::None => (CheckResult::Skipped, &switches.tcp_health_params),
-        Checker::Tcp => (tcp(target).await, &switches.tcp_health_params),
+    let is_disallowed = matches!(target, Err(CheckFailure::NotAllowed));
+    let (outcome, intervals) = match &cluster.checker {
+        // An instance without a checker was handled above.
+        Checker::None | Checker::Tcp => (tcp(target).await, &switches.tcp_health_params),
         Checker::Http { path, headers, .. } => {
             (http(target, path, headers).await, &switches.http_health_params)
         }
@@ -135,7 +131,16 @@ async fn check(
             tracing::warn!(%service, %ip, port, "health check skipped: the address is not allowed by probe_networks or belongs \
                  to a cluster node");
         }
-        probe.record(result, started.elapsed(), intervals, switches.check_times)
+        let verdict =
+            probe.record(outcome.into(), started.elapsed(), intervals, switches.check_times);
+        match outcome {
+            Ok(()) if verdict == Some(true) => probe.last_failure = None,
+            Ok(()) | Err(CheckFailure::LocalResources) => {}
+            Err(failure) => {
+                probe.last_failure = Some(FailedCheck { failure, time_ms: clock::unix_ms() });
+            }
+        }
+        verdict
     });
     let Some(is_healthy) = verdict.flatten().filter(|is_healthy| *is_healthy != instance.healthy)
     else {
@@ -166,16 +171,17 @@ struct CheckTarget<'a> {
     addresses: Vec<SocketAddr>,
 }
 
-type TargetOrResult<'a> = Result<CheckTarget<'a>, CheckResult>;
+type TargetOrFailure<'a> = Result<CheckTarget<'a>, CheckFailure>;
 
-async fn connect(target: &CheckTarget<'_>) -> Result<TcpStream, CheckResult> {
+async fn connect(target: &CheckTarget<'_>) -> Result<TcpStream, CheckFailure> {
     match timeout(CHECK_TIMEOUT, TcpStream::connect(&*target.addresses)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-            Err(CheckResult::HardFailure)
+            Err(CheckFailure::ConnectionRefused)
         }
-        Ok(Err(error)) if is_local_resource_error(&error) => Err(CheckResult::Skipped),
-        Ok(Err(_)) | Err(_) => Err(CheckResult::SoftFailure),
+        Ok(Err(error)) if is_local_resource_error(&error) => Err(CheckFailure::LocalResources),
+        Ok(Err(_)) => Err(CheckFailure::ConnectionFailed),
+        Err(_) => Err(CheckFailure::Timeout),
     }
 }
 
@@ -187,28 +193,14 @@ fn is_local_resource_error(error: &std::io::Error) -> bool {
     )
 }
 
-async fn tcp(target: TargetOrResult<'_>) -> CheckResult {
-    match target {
-        Ok(target) => connect(&target).await.map_or_else(|result| result, |_| CheckResult::Healthy),
-        Err(result) => result,
-    }
+async fn tcp(target: TargetOrFailure<'_>) -> Result<(), CheckFailure> {
+    connect(&target?).await.map(drop)
 }
 
-async fn connected(
-    target: TargetOrResult<'_>,
-) -> Result<(CheckTarget<'_>, TcpStream), CheckResult> {
+/// Runs an HTTP check. Only the status 200 is healthy.
+async fn http(target: TargetOrFailure<'_>, path: &str, headers: &str) -> Result<(), CheckFailure> {
     let target = target?;
     let stream = connect(&target).await?;
-    Ok((target, stream))
-}
-
-/// Runs an HTTP check. 200 is healthy. 302, 503 and no response are soft failures, and any other
-/// status is a hard failure.
-async fn http(target: TargetOrResult<'_>, path: &str, headers: &str) -> CheckResult {
-    let (target, stream) = match connected(target).await {
-        Ok(connected) => connected,
-        Err(response) => return response,
-    };
     let exchange = async {
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.ok()?;
@@ -222,9 +214,9 @@ async fn http(target: TargetOrResult<'_>, path: &str, headers: &str) -> CheckRes
         response.ok().map(|response| response.status().as_u16())
     };
     match timeout(CHECK_TIMEOUT, exchange).await.ok().flatten() {
-        Some(200) => CheckResult::Healthy,
-        Some(302 | 503) | None => CheckResult::SoftFailure,
-        Some(_) => CheckResult::HardFailure,
+        Some(200) => Ok(()),
+        Some(status) => Err(CheckFailure::HttpStatus(status)),
+        None => Err(CheckFailure::NoResponse),
     }
 }
 
@@ -251,17 +243,15 @@ fn request(
     Some(request)
 }
 
-async fn mysql(target: TargetOrResult<'_>) -> CheckResult {
-    match connected(target).await {
-        Ok((_, mut stream)) => mysql::check(&mut stream).await,
-        Err(result) => result,
-    }
+async fn mysql(target: TargetOrFailure<'_>) -> Result<(), CheckFailure> {
+    mysql::check(&mut connect(&target?).await?).await
 }
 
 #[cfg(test)]
 mod tests {
     use tokio::io::AsyncReadExt;
 
+    use super::schedule::CheckResult;
     use super::*;
 
     #[test]
@@ -277,7 +267,7 @@ mod tests {
         }
     }
 
-    fn local_target(port: u16) -> TargetOrResult<'static> {
+    fn local_target(port: u16) -> TargetOrFailure<'static> {
         let addresses = vec![SocketAddr::from(([127, 0, 0, 1], port))];
         Ok(CheckTarget { host: "127.0.0.1", port, addresses })
     }
@@ -312,9 +302,11 @@ mod tests {
         };
         let ((), actual) = tokio::join!(server, client);
         use CheckResult::{HardFailure, Healthy, SoftFailure};
+        assert_eq!(actual[2], Err(CheckFailure::HttpStatus(404)));
+        let actual: Vec<_> = actual.into_iter().map(CheckResult::from).collect();
         assert_eq!(actual, [Healthy, SoftFailure, HardFailure, Healthy, Healthy]);
         drop(listener);
-        assert_eq!(tcp(local_target(port)).await, HardFailure);
+        assert_eq!(tcp(local_target(port)).await, Err(CheckFailure::ConnectionRefused));
     }
 
     #[tokio::test]
@@ -329,6 +321,6 @@ mod tests {
             stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await.unwrap();
         };
         let ((), actual) = tokio::join!(server, http(local_target(port), "/ok", ""));
-        assert_eq!(actual, CheckResult::Healthy);
+        assert_eq!(actual, Ok(()));
     }
 }

@@ -1,13 +1,15 @@
-//! Searches services by name, instance address and health, and lists a service's instances.
-//! Blocking, because it reads every candidate service.
+//! Searches services by name, instance address, metadata and status, and lists a service's
+//! instances. Blocking, because it reads every candidate service.
 
 use quorate_core::naming::filter::InstanceFilter;
-use quorate_core::naming::{Instance, ServiceKey};
+use quorate_core::naming::{Instance, Metadata, ServiceKey};
 use quorate_raft::node::Node;
+use serde::{Deserialize, Serialize};
 
 use super::records::{self, Service};
 use super::services;
 use crate::auth::{Allowed, Caller, Read};
+use crate::codec::{glob, name_filter};
 use crate::domain::ListSlice;
 use crate::domain::cancel::Cancellation;
 
@@ -16,14 +18,50 @@ use crate::domain::cancel::Cancellation;
 pub(crate) struct ServiceFilter {
     /// The namespace, or `None` for all.
     pub(crate) namespace: Option<String>,
-    /// A lowercase substring of the name or group. Empty matches anything.
+    /// A lowercase [`name_filter`] for the name or group.
     pub(crate) name: String,
     /// A prefix of an instance's `ip:port`. Empty matches any service, even one without instances.
     pub(crate) address: String,
-    /// Whether services with unhealthy instances sort first. Otherwise the order is by name.
+    /// Must match the metadata of the service or of one of its instances.
+    pub(crate) metadata: MetadataFilter,
+    /// The allowed statuses. An empty list allows all.
+    pub(crate) statuses: Vec<ServiceStatus>,
+    /// Whether to sort by status, worst first. Otherwise the order is by name.
     pub(crate) is_by_health: bool,
     pub(crate) skip: usize,
     pub(crate) limit: usize,
+}
+
+/// Conditions that must all hold: `key`, or `key=value` with a glob as the value.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct MetadataFilter(pub(crate) Vec<String>);
+
+impl MetadataFilter {
+    fn matches(&self, metadata: &Metadata) -> bool {
+        self.0.iter().all(|condition| {
+            let (key, pattern) = condition.split_once('=').unwrap_or((condition, "*"));
+            metadata.get(key.trim()).is_some_and(|value| glob::matches(pattern.trim(), value))
+        })
+    }
+
+    fn matches_service(&self, service: &Service) -> bool {
+        self.0.is_empty()
+            || service.settings.as_ref().is_some_and(|settings| self.matches(&settings.metadata))
+            || service.instances.iter().any(|instance| self.matches(&instance.metadata))
+    }
+}
+
+/// The state of a service as its clients see it, worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum ServiceStatus {
+    /// No healthy instance receives traffic.
+    Down,
+    /// Some instance is unhealthy, is disabled or has the weight 0.
+    Degraded,
+    Ok,
+    /// The service has no instances.
+    Empty,
 }
 
 /// A service with its instance counts.
@@ -34,23 +72,36 @@ pub(crate) struct ServiceSummary {
     pub(crate) instances: usize,
     pub(crate) healthy: usize,
     pub(crate) enabled: usize,
+    /// The instances that receive traffic, including unhealthy ones while the service is protected.
+    pub(crate) available: usize,
+    pub(crate) status: ServiceStatus,
     pub(crate) is_ephemeral: bool,
     /// Whether the protection threshold is reached, so that clients receive all instances.
     pub(crate) is_protected: bool,
     pub(crate) may_write: bool,
 }
 
-fn row(caller: &Caller, service: &Service) -> ServiceSummary {
+/// Counts a service's instances.
+pub(crate) fn summarize(caller: &Caller, service: &Service) -> ServiceSummary {
     let all = &service.instances;
     let count = |is: fn(&&Instance) -> bool| all.iter().filter(is).count();
+    let listed = InstanceFilter::default().apply(all, service.threshold());
+    let status = match count(|it| it.healthy && it.enabled && it.weight > 0.0) {
+        _ if all.is_empty() => ServiceStatus::Empty,
+        0 => ServiceStatus::Down,
+        serving if serving < all.len() => ServiceStatus::Degraded,
+        _ => ServiceStatus::Ok,
+    };
     ServiceSummary {
         key: service.key.clone(),
         clusters: service.clusters().len(),
         instances: all.len(),
         healthy: count(|it| it.healthy),
         enabled: count(|it| it.enabled),
+        available: listed.instances.iter().filter(|it| it.healthy && it.weight > 0.0).count(),
+        status,
         is_ephemeral: service.is_ephemeral,
-        is_protected: InstanceFilter::default().apply(all, service.threshold()).is_protected,
+        is_protected: listed.is_protected,
         may_write: caller.can_write(&service.key),
     }
 }
@@ -68,38 +119,55 @@ pub(crate) fn find(
     filter: &ServiceFilter,
     cancellation: &Cancellation,
 ) -> ListSlice<ServiceSummary> {
-    let ServiceFilter { namespace, name, address, is_by_health, skip, limit } = filter;
+    let ServiceFilter { namespace, name, address, metadata, statuses, is_by_health, skip, limit } =
+        filter;
     let mut keys = services::all(node, caller, namespace.as_deref(), cancellation);
-    let has = |text: &str| text.to_lowercase().contains(name);
-    keys.retain(|key| name.is_empty() || has(key.name()) || has(key.group()));
+    keys.retain(|key| [key.name(), key.group()].iter().any(|it| name_filter::matches(name, it)));
     let snapshot = |key: &ServiceKey| records::snapshot(node, key);
-    if address.is_empty() && !is_by_health {
-        return ListSlice::select(keys, *skip, *limit).map(|key| row(caller, &snapshot(&key)));
+    if address.is_empty() && metadata.0.is_empty() && statuses.is_empty() && !is_by_health {
+        return ListSlice::select(keys, *skip, *limit)
+            .map(|key| summarize(caller, &snapshot(&key)));
     }
     let found = cancellation.until_canceled(&keys).map(|key| snapshot(key));
     let found = found.filter(|it| {
-        address.is_empty() || it.instances.iter().any(|it| has_address_prefix(it, address))
+        (address.is_empty() || it.instances.iter().any(|it| has_address_prefix(it, address)))
+            && metadata.matches_service(it)
     });
-    let mut rows: Vec<ServiceSummary> = found.map(|service| row(caller, &service)).collect();
+    let mut rows: Vec<ServiceSummary> = found.map(|service| summarize(caller, &service)).collect();
+    rows.retain(|row| statuses.is_empty() || statuses.contains(&row.status));
     if *is_by_health {
-        rows.sort_by_key(|row| row.healthy == row.instances);
+        rows.sort_by_key(|row| row.status);
     }
     ListSlice::select(rows, *skip, *limit)
 }
 
-/// Returns a slice of a service's instances, unhealthy ones first, filtered by cluster and address
-/// prefix. Also returns whether they are ephemeral. Returns `None` for an unknown service.
+/// Selects one page of a service's instances.
+#[derive(Debug)]
+pub(crate) struct InstanceSearch<'a> {
+    pub(crate) cluster: Option<&'a str>,
+    /// A prefix of `ip:port`.
+    pub(crate) address: &'a str,
+    pub(crate) metadata: MetadataFilter,
+    pub(crate) skip: usize,
+    pub(crate) limit: usize,
+}
+
+/// Returns a service and a slice of its matching instances, unhealthy ones first. Returns `None` for
+/// an unknown service.
 pub(crate) fn instances(
     node: &Node,
     key: &Allowed<Read, ServiceKey>,
-    (cluster, address): (Option<&str>, &str),
-    (skip, limit): (usize, usize),
-) -> Option<(ListSlice<Instance>, bool)> {
+    search: &InstanceSearch<'_>,
+) -> Option<(Service, ListSlice<Instance>)> {
+    let InstanceSearch { cluster, address, metadata, skip, limit } = search;
     let service = Some(records::snapshot(node, key)).filter(|service| service.exists)?;
-    let mut all = service.instances;
-    all.retain(|it| {
-        cluster.is_none_or(|name| name == it.cluster()) && has_address_prefix(it, address)
+    let mut found: Vec<&Instance> = service.instances.iter().collect();
+    found.retain(|it| {
+        cluster.is_none_or(|name| name == it.cluster())
+            && has_address_prefix(it, address)
+            && metadata.matches(&it.metadata)
     });
-    all.sort_by_cached_key(|it| (it.healthy, it.instance_address()));
-    Some((ListSlice::select(all, skip, limit), service.is_ephemeral))
+    found.sort_by_cached_key(|it| (it.healthy, it.instance_address()));
+    let page = ListSlice::select(found, *skip, *limit).map(Instance::clone);
+    Some((service, page))
 }

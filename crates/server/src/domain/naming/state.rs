@@ -14,6 +14,7 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::health_check::allowlist::HealthCheckPolicy;
+use super::health_check::schedule::Schedule;
 use super::service_info::InstanceListCache;
 use super::subscribe::Subscriptions;
 use super::switches::{self, Switches};
@@ -49,6 +50,8 @@ pub(crate) struct Naming {
     /// Change events for the console.
     pub(crate) events: Arc<EventFeed>,
     pub(super) switches: Mutex<(Option<Revision>, Arc<Switches>)>,
+    /// The health checks that this node runs.
+    pub(super) health_checks: Mutex<Schedule>,
     is_stopping: AtomicBool,
 }
 
@@ -71,6 +74,7 @@ impl Naming {
             feed: KeyFeed::default(),
             events,
             switches: Mutex::default(),
+            health_checks: Mutex::default(),
             is_stopping: AtomicBool::new(false),
         }
     }

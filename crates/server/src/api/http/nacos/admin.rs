@@ -34,12 +34,13 @@ use crate::api::http::client_address;
 use crate::api::http::denial::with_reason;
 use crate::api::http::request_context::{Client, LOCAL_ONLY};
 use crate::api::http::response::{Response, malformed, set_revision};
+use crate::api::http::stale::mark_if_stale;
 use crate::api::params;
 use crate::api::state::App;
 use crate::auth::{ActionMarker, Allowed};
 use crate::codec::boolean;
 use crate::codec::form::FormParams;
-use crate::domain::config::await_consistency;
+use crate::domain::config::{await_consistency, read_note};
 use crate::domain::error::OperationError;
 
 /// A config administration request with its buffered body.
@@ -131,6 +132,10 @@ async fn handle_buffered(
         Err(error) => error.render(version),
     };
     AuditSubject::attach(subject, &mut response);
+    // `Get` is a client route, and must not pay for the cluster status.
+    if !writes && operation != ConfigOperation::Get {
+        mark_if_stale(&app.node, response.headers_mut());
+    }
     set_revision(response.headers_mut(), app.node.store().revision());
     response
 }
@@ -346,6 +351,7 @@ impl AdminRequest {
         let username = self.non_blank(params, "username")?;
         let user = user.or(username.filter(|_| self.client.is_username_author()));
         let ip = client_address::author_address(&self.client, &self.parts.headers);
-        Ok(WriteSource { user: self.client.caller.author_name(user), ip })
+        let note = read_note(self.non_blank(params, "note")?.as_deref());
+        Ok(WriteSource { user: self.client.caller.author_name(user), ip, note })
     }
 }

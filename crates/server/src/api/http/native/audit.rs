@@ -13,6 +13,7 @@ use crate::api::http::response::{
 };
 use crate::api::state::App;
 use crate::audit::AuditFilter;
+use crate::audit::paging::{AuditCursor, AuditPaging};
 use crate::codec::form::{Form, FormParams};
 use crate::domain::access::audit;
 use crate::platform::clock;
@@ -37,33 +38,59 @@ pub(crate) async fn handle(app: App, client: Client, route: AuditRoute, parts: P
     }
     match route {
         AuditRoute::Check => json(StatusCode::OK, &PLAIN_JSON, &audit::check(&app.node).await),
-        AuditRoute::List => match parse_filter(parts.uri.query().unwrap_or_default(), path) {
-            Ok(filter) => json(StatusCode::OK, &PLAIN_JSON, &audit::list(&app.node, filter).await),
+        AuditRoute::List => match parse_query(parts.uri.query().unwrap_or_default(), path) {
+            Ok(AuditQuery { filter, paging }) => {
+                json(StatusCode::OK, &PLAIN_JSON, &audit::list(&app.node, filter, paging).await)
+            }
             Err(rejection) => *rejection,
         },
     }
 }
 
-fn parse_filter(query: &str, path: &str) -> Result<AuditFilter, EarlyResponse> {
+/// The parameters of a list request.
+struct AuditQuery {
+    filter: AuditFilter,
+    paging: Option<AuditPaging>,
+}
+
+fn parse_query(query: &str, path: &str) -> Result<AuditQuery, EarlyResponse> {
     let params = FormParams::parse(query, Form::None).map_err(malformed)?;
     let text = |name| {
         let text = params.first(name).map_err(malformed)?;
         Ok::<_, EarlyResponse>(text.filter(|text| !text.trim().is_empty()))
     };
+    let invalid = |name: &str, reason: &str| {
+        let message = format!("invalid {name} parameter: {reason}");
+        Box::new(error_page(StatusCode::BAD_REQUEST, &message, path))
+    };
     let since = match text("since")? {
-        Some(text) => duration(&text).map_err(|reason| {
-            Box::new(error_page(
-                StatusCode::BAD_REQUEST,
-                &format!("invalid since parameter: {reason}"),
-                path,
-            ))
-        })?,
+        Some(text) => duration(&text).map_err(|reason| invalid("since", &format!("{reason:#}")))?,
         None => DAY,
     };
     let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-    Ok(AuditFilter {
+    let until_ms = text("until")?.map(|text| text.parse()).transpose();
+    let outcome = text("outcome")?.map(|text| serde_json::from_value(text.into())).transpose();
+    let filter = AuditFilter {
         since_ms: clock::unix_ms().saturating_sub(since_ms),
         user: text("user")?.map(|user| user.into_owned()),
         is_refused: params.is("refused", "true"),
-    })
+        until_ms: until_ms.map_err(|_| invalid("until", "expected Unix time in milliseconds"))?,
+        action: text("action")?.unwrap_or_default().trim().to_lowercase(),
+        resource: text("resource")?.unwrap_or_default().trim().to_lowercase(),
+        outcome: outcome.map_err(|_| {
+            invalid("outcome", "expected done, refused, observed, failed or unfinished")
+        })?,
+    };
+    let limit = text("limit")?.map(|text| {
+        let limit = text.parse().ok().filter(|limit| (1..=audit::MAX_RECORDS).contains(limit));
+        limit.ok_or_else(|| invalid("limit", &format!("expected 1 to {}", audit::MAX_RECORDS)))
+    });
+    let after = text("after")?.map(|text| {
+        AuditCursor::parse(&text)
+            .ok_or_else(|| invalid("after", "use the value of next from a previous response"))
+    });
+    let (limit, after) = (limit.transpose()?, after.transpose()?);
+    let paging = (limit.is_some() || after.is_some())
+        .then(|| AuditPaging { limit: limit.unwrap_or(audit::MAX_RECORDS), after });
+    Ok(AuditQuery { filter, paging })
 }

@@ -30,7 +30,7 @@ use crate::auth::{Caller, Denied};
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::changes::{self, MAX_PARTS, RollbackTarget};
 use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
-use crate::domain::config::{check_author, check_fields};
+use crate::domain::config::{check_author, check_fields, read_note};
 use crate::domain::error::OperationError;
 
 /// The routes of this module.
@@ -52,6 +52,7 @@ struct ChangesRequest {
     wait_timeout_ms: Option<u64>,
     #[serde(default)]
     user: String,
+    note: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -118,6 +119,7 @@ struct RollbackRequest {
     force: bool,
     #[serde(default)]
     user: String,
+    note: Option<String>,
 }
 
 /// A validation error found before the change is proposed.
@@ -235,7 +237,8 @@ fn parse_changes(
     }
     let wait = read_wait(request.wait_for_listeners.as_deref(), request.wait_timeout_ms)
         .map_err(invalid_request)?;
-    let write_source = WriteSource { user: caller.author_name(Some(request.user)), ip };
+    let (user, note) = (caller.author_name(Some(request.user)), read_note(request.note.as_deref()));
+    let write_source = WriteSource { user, ip, note };
     check_author(&write_source).map_err(|failure| invalid_request(failure.to_string()))?;
     let mut items = Vec::with_capacity(request.changes.len());
     let mut keys = BTreeSet::new();
@@ -335,7 +338,8 @@ async fn rollback(
         (None, Some(id)) => RollbackTarget::Record(id),
         _ => return Err(bad("specify exactly one of revision and history")),
     };
-    let write_source = WriteSource { user: caller.author_name(Some(request.user)), ip };
+    let (user, note) = (caller.author_name(Some(request.user)), read_note(request.note.as_deref()));
+    let write_source = WriteSource { user, ip, note };
     let target = match undo {
         RollbackTarget::Revision(revision) => format!("revision {revision}"),
         RollbackTarget::Record(id) => format!("history entry {id}"),

@@ -4,10 +4,13 @@
 mod clients;
 mod configs;
 pub(crate) mod events;
+mod gray;
 mod history;
+mod locks;
 mod me;
 mod search;
 mod services;
+mod status;
 mod validate;
 
 use std::borrow::Cow;
@@ -28,6 +31,7 @@ use crate::api::http::request_context::Client;
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, attach_permit, json as answer_json, set_revision,
 };
+use crate::api::http::stale::mark_if_stale;
 use crate::api::params;
 use crate::api::state::{App, ScanError};
 use crate::codec::form::{Form, FormError, FormParams};
@@ -61,6 +65,20 @@ pub(crate) enum ViewRoute {
     ChangeInstances,
     /// `GET /quorate/v1/services/subscribers`
     Subscribers,
+    /// `GET /quorate/v1/gray`
+    GrayList,
+    /// `GET /quorate/v1/gray/release`
+    GrayContent,
+    /// `GET /quorate/v1/listeners`
+    Listeners,
+    /// `GET /quorate/v1/locks`
+    Locks,
+    /// `GET /quorate/v1/status`
+    Status,
+    /// `GET /quorate/v1/cluster/replication`
+    Replication,
+    /// `GET /quorate/v1/series`
+    Series,
 }
 
 /// Handles a request to one of these routes.
@@ -87,7 +105,7 @@ where
             ViewRoute::Counts => me::counts(&app, client.caller).await,
             ViewRoute::Me => me::handle(&app, &client, &parts, &parameters),
             ViewRoute::Services => services::handle(&app, client.caller, &parameters).await,
-            ViewRoute::Instances => services::instances(&app, &client.caller, &parameters),
+            ViewRoute::Instances => services::instances(&app, &client.caller, &parameters).await,
             ViewRoute::ChangeInstances => {
                 services::change(&app, &client.caller, &buffered.bytes).await
             }
@@ -97,6 +115,13 @@ where
             ViewRoute::Configs => configs::handle(&app, client.caller, &parameters).await,
             ViewRoute::Clients => clients::handle(&app, &client.caller, &parameters).await,
             ViewRoute::History => history::handle(&app, client.caller, &parameters).await,
+            ViewRoute::GrayList => gray::list(&app, client.caller, &parameters).await,
+            ViewRoute::GrayContent => gray::get(&app, &client.caller, &parameters),
+            ViewRoute::Listeners => clients::at_address(&app, &client.caller, &parameters).await,
+            ViewRoute::Locks => locks::handle(&app, client.caller, &parameters).await,
+            ViewRoute::Status => Ok(status::handle(&app, &client, &parts)),
+            ViewRoute::Replication => Ok(status::replication(&app).await),
+            ViewRoute::Series => Ok(status::series(&app)),
             ViewRoute::Search => search::handle(&app, client.caller, &parameters).await,
         }
     };
@@ -104,6 +129,7 @@ where
     let mut response = answered.unwrap_or_else(|rejection| *rejection);
     AuditSubject::attach(subject, &mut response);
     set_revision(response.headers_mut(), app.node.store().revision());
+    mark_if_stale(&app.node, response.headers_mut());
     response
 }
 
@@ -178,6 +204,11 @@ impl<'a> ViewParameters<'a> {
     fn text(&self, name: &str) -> Result<Option<Cow<'a, str>>, EarlyResponse> {
         let text = self.0.first(name).map_err(malformed)?;
         Ok(text.filter(|text| !text.trim().is_empty()))
+    }
+
+    /// Returns the `name` parameter as a lowercase [`crate::codec::name_filter`].
+    fn name_filter(&self) -> Result<String, EarlyResponse> {
+        Ok(self.text("name")?.unwrap_or_default().trim().to_lowercase())
     }
 
     /// Parses an integer from 1 to `max`.

@@ -100,11 +100,12 @@ impl HandlerId {
             | Self::Naming(_)
             | Self::ConfigAdmin(_)
             | Self::Changes(_)
-            | Self::View(_)
             | Self::Events
             | Self::Locks(_)
             | Self::Targets
             | Self::RaftDatum => true,
+            // The status must explain why a node cannot serve data.
+            Self::View(route) => !matches!(route, ViewRoute::Status),
             Self::Readiness(_)
             | Self::Liveness(_)
             | Self::ServerState(_)

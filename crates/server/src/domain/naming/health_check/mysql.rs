@@ -5,7 +5,8 @@
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::{CHECK_TIMEOUT, CheckResult};
+use super::CHECK_TIMEOUT;
+use super::failure::CheckFailure;
 
 /// The login name. A rejected login also completes the handshake.
 const USER: &[u8] = b"quorate";
@@ -32,20 +33,22 @@ const UTF8: u8 = 33;
 const QUIT: &[u8] = &[1];
 
 /// Checks a server on a new connection.
-pub(super) async fn check(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> CheckResult {
+pub(super) async fn check(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+) -> Result<(), CheckFailure> {
     let mut header = [0; 5];
     match timeout(CHECK_TIMEOUT, stream.read_exact(&mut header)).await {
         Ok(Ok(_)) => {}
-        Ok(Err(_)) | Err(_) => return CheckResult::SoftFailure,
+        Ok(Err(_)) | Err(_) => return Err(CheckFailure::NoResponse),
     }
     let [low, middle, high, _, first] = header;
     if first == ERROR {
-        return CheckResult::HardFailure;
+        return Err(CheckFailure::MysqlError);
     }
     let length = u32::from_le_bytes([low, middle, high, 0]) as usize;
     // The greeting proves that the server is healthy, whatever the login's outcome.
     drop(timeout(CHECK_TIMEOUT, log_in(stream, length.saturating_sub(1))).await);
-    CheckResult::Healthy
+    Ok(())
 }
 
 /// Reads the rest of the greeting and logs in. Returns `None` on an unexpected response.
@@ -148,7 +151,7 @@ mod tests {
                 result
             };
             let (rest, result) = tokio::join!(serve, run_check);
-            assert_eq!((result, rest), (CheckResult::Healthy, end));
+            assert_eq!((result, rest), (Ok(()), end));
         }
     }
 }

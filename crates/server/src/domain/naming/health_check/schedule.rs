@@ -10,6 +10,7 @@ use quorate_core::store::{KvSnapshot, State};
 use quorate_raft::ephemeral::sync::WorkAssignment;
 use tokio::time::Instant;
 
+use super::failure::{CheckFailure, FailedCheck};
 use crate::domain::naming::switches::CheckIntervals;
 
 /// The result of one health check.
@@ -24,6 +25,27 @@ pub(super) enum CheckResult {
     Skipped,
 }
 
+impl From<Result<(), CheckFailure>> for CheckResult {
+    fn from(outcome: Result<(), CheckFailure>) -> Self {
+        match outcome {
+            Ok(()) => Self::Healthy,
+            Err(
+                CheckFailure::Dns
+                | CheckFailure::ConnectionFailed
+                | CheckFailure::Timeout
+                | CheckFailure::NoResponse
+                | CheckFailure::HttpStatus(302 | 503),
+            ) => Self::SoftFailure,
+            Err(
+                CheckFailure::ConnectionRefused
+                | CheckFailure::HttpStatus(_)
+                | CheckFailure::MysqlError,
+            ) => Self::HardFailure,
+            Err(CheckFailure::NotAllowed | CheckFailure::LocalResources) => Self::Skipped,
+        }
+    }
+}
+
 /// The health check state of one instance.
 #[derive(Debug)]
 pub(super) struct CheckState {
@@ -35,11 +57,20 @@ pub(super) struct CheckState {
     pub(super) delay_ms: u64,
     /// Whether the warning about a disallowed address has been logged.
     pub(super) has_warned: bool,
+    /// The last failure since the instance was found healthy.
+    pub(super) last_failure: Option<FailedCheck>,
 }
 
 impl CheckState {
     const fn new(due: Instant) -> Self {
-        Self { due, is_running: false, streak: 0, delay_ms: 2000, has_warned: false }
+        Self {
+            due,
+            is_running: false,
+            streak: 0,
+            delay_ms: 2000,
+            has_warned: false,
+            last_failure: None,
+        }
     }
 
     /// Records a result. Returns the instance's health once the results are conclusive.
@@ -80,7 +111,7 @@ impl CheckState {
 
 /// The health checks of this node, by the instance's KV key.
 #[derive(Debug, Default)]
-pub(super) struct Schedule {
+pub(crate) struct Schedule {
     checks: HashMap<Arc<str>, CheckState>,
     /// Instances with no check in flight, ordered by due time.
     waiting: BTreeSet<(Instant, Arc<str>)>,
@@ -122,6 +153,11 @@ impl Schedule {
             }
         }
         taken
+    }
+
+    /// Returns an instance's last failed check, if this node checks it.
+    pub(crate) fn last_failure(&self, key: &KvKey) -> Option<FailedCheck> {
+        self.checks.get(&key.name)?.last_failure
     }
 
     /// Releases the KV snapshot while health checks are disabled.

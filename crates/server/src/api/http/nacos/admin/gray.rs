@@ -43,6 +43,7 @@ pub(super) async fn stop_beta(request: AdminRequest) -> Result<Response, ApiErro
         let params = request.checked_params()?;
         (request.authorized_key(&params)?, request.write_source(&params)?)
     };
+    let has_note = !write_source.note.is_empty();
     let (node, deadline) = (&request.app.node, request.app.deadline());
     let ended = config::stop_gray(node, key, vec![BETA.to_owned()], write_source, deadline).await;
     Ok(match (request.version, ended) {
@@ -51,6 +52,8 @@ pub(super) async fn stop_beta(request: AdminRequest) -> Result<Response, ApiErro
         }
         (ApiVersion::V1, Ok(_)) => rest(200, Some("stop beta ok"), true),
         (_, Ok(_)) => success(true),
+        // Nacos's error text would not say that the note was the problem.
+        (_, Err(failure)) if has_note => return Err(failure.into()),
         (ApiVersion::V1, Err(failure)) => {
             tracing::warn!(%failure, "failed to stop beta release");
             rest(500, Some("remove beta data error"), false)

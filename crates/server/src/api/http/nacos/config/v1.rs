@@ -297,7 +297,8 @@ fn write_source(
         None => optional(params, "username")?.filter(|_| client.is_username_author()),
     };
     let user = client.caller.author_name(reported.map(Cow::into_owned));
-    Ok(WriteSource { user, ip: client_address::author_address(client, headers) })
+    let note = config::read_note(optional(params, "note")?.as_deref());
+    Ok(WriteSource { user, ip: client_address::author_address(client, headers), note })
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, EarlyResponse>
         after.map(|text| decode_list_cursor(&text, sort).ok_or_else(invalid_cursor)).transpose()?;
     Ok(CatalogFilter {
         filter,
-        name: parameters.text("name")?.unwrap_or_default().to_lowercase(),
+        name: parameters.name_filter()?,
         sort,
         is_descending,
         after,

@@ -31,6 +31,7 @@ pub(super) async fn handle(
         namespace: parameters.namespace()?,
         group: like("group")?,
         data_id: like("dataId")?,
+        name: parameters.name_filter()?,
         is_removed: parameters.choice("removed", [("false", false), ("true", true)])?,
         before: before.map(|text| text.parse().map_err(|_| invalid_cursor())).transpose()?,
         limit: parameters.number("limit", DEFAULT_AND_MAX_LIMIT.0, DEFAULT_AND_MAX_LIMIT.1)?,
@@ -85,5 +86,6 @@ fn to_row((entry, full_record): &LoadedEntry) -> HistoryRow {
         address: source.map(|source| source.ip.clone()),
         cause: cause.map(str::to_owned),
         rollback_of,
+        note: source.map(|source| source.note.clone()),
     }
 }

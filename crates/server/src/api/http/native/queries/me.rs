@@ -1,14 +1,15 @@
 //! The caller's identity and permissions, and counts of the resources that the caller can read.
 
 use hyper::http::request::Parts;
+use quorate_core::key::PUBLIC_NAMESPACE;
 use serde_json::{Map, Value, json};
 
 use super::{Client, ViewParameters, scan};
 use crate::api::http::client_address;
 use crate::api::http::response::EarlyResponse;
-use crate::api::native_types::access::CallerInfo;
+use crate::api::native_types::access::{CallerInfo, NamespacePermissions};
 use crate::api::state::App;
-use crate::auth::{Action, Area, AuthState, Caller, Resource};
+use crate::auth::{Action, Area, AuthState, Caller, Resource, ResourceKind};
 use crate::domain::namespace;
 use crate::domain::overview::{self, Counts, NamespaceCounts};
 
@@ -52,6 +53,13 @@ pub(super) fn handle(
     };
     let namespaces: Map<String, Value> =
         namespace::names(&app.node, principal).into_iter().map(namespace_entry).collect();
+    let on_kind = |id: &str, kind| action_letters(|action| principal.can_on_kind(id, kind, action));
+    let by_type = |id: &String| NamespacePermissions {
+        configs: on_kind(id, ResourceKind::Config),
+        services: on_kind(id, ResourceKind::Naming),
+        is_administered: principal.administers(id),
+    };
+    let permissions = namespaces.keys().map(|id| (id.clone(), by_type(id))).collect();
     Ok(json!(CallerInfo {
         user: principal.user().unwrap_or_default().to_owned(),
         is_admin: principal.is_admin() || !principal.is_enforced() && is_here,
@@ -59,6 +67,8 @@ pub(super) fn handle(
         areas,
         namespaces,
         key: key_permissions(principal, parameters)?,
+        permissions,
+        locks: on_kind(PUBLIC_NAMESPACE, ResourceKind::Lock),
     }))
 }
 

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use quorate_core::naming::{DEFAULT_CLUSTER, Instance, InstanceAddress, Metadata, ServiceKey};
+use quorate_core::naming::{DEFAULT_CLUSTER, InstanceAddress, Metadata, ServiceKey};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::configs::ROW_LIMITS;
-use super::{ViewParameters, bad_request, error_response, failed, scan};
+use super::{ViewParameters, bad_request, error_response, failed, malformed, scan};
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::service::{
     InstanceList, InstanceRow, InstancesUpdated, ServiceList, ServiceRow,
@@ -21,8 +21,11 @@ use crate::auth::{Allowed, Caller, Read};
 use crate::domain::ListSlice;
 use crate::domain::naming::NamingError;
 use crate::domain::naming::batch_update::{self, InstanceUpdate};
-use crate::domain::naming::search::{self, ServiceFilter, ServiceSummary};
+use crate::domain::naming::search::{
+    self, InstanceSearch, MetadataFilter, ServiceFilter, ServiceStatus, ServiceSummary,
+};
 use crate::domain::naming::subscribe::{self, Subscriber};
+use crate::domain::naming::unhealthy;
 
 /// Timeout for other nodes to report their subscribers.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -48,8 +51,10 @@ pub(super) async fn handle(
     let (skip, max) = slice_bounds(parameters)?;
     let filter = ServiceFilter {
         namespace: parameters.namespace()?.map(|namespace| namespace.as_str().to_owned()),
-        name: parameters.text("name")?.unwrap_or_default().to_lowercase(),
+        name: parameters.name_filter()?,
         address: parameters.text("address")?.unwrap_or_default().into_owned(),
+        metadata: metadata_filter(parameters)?,
+        statuses: statuses(parameters)?,
         is_by_health: parameters.choice("sort", [("name", false), ("health", true)])?,
         skip,
         limit: max,
@@ -57,29 +62,51 @@ pub(super) async fn handle(
     let found =
         scan(app, move |app, cancellation| search::find(&app.node, &caller, &filter, cancellation))
             .await?;
-    let ListSlice { total, items, next } = found.map(|row| {
-        let ServiceSummary {
-            key,
-            clusters,
-            instances,
-            healthy,
-            enabled,
-            is_ephemeral,
-            is_protected,
-            may_write,
-        } = row;
-        ServiceRow {
-            name: (&key).into(),
-            clusters,
-            instances,
-            healthy,
-            enabled,
-            is_ephemeral,
-            is_protected,
-            may_write,
-        }
-    });
+    let ListSlice { total, items, next } = found.map(service_row);
     Ok(json!(ServiceList { total, services: items, next: next.map(|next| next.to_string()) }))
+}
+
+fn service_row(summary: ServiceSummary) -> ServiceRow {
+    let ServiceSummary {
+        key,
+        clusters,
+        instances,
+        healthy,
+        enabled,
+        available,
+        status,
+        is_ephemeral,
+        is_protected,
+        may_write,
+    } = summary;
+    ServiceRow {
+        name: (&key).into(),
+        clusters,
+        instances,
+        healthy,
+        enabled,
+        disabled: instances - enabled,
+        available,
+        status: Some(status),
+        is_ephemeral,
+        is_protected,
+        may_write,
+    }
+}
+
+fn metadata_filter(parameters: &ViewParameters<'_>) -> Result<MetadataFilter, EarlyResponse> {
+    let conditions = parameters.0.all("metadata").map(|text| Ok(text?.trim().to_owned()));
+    let mut conditions = conditions.collect::<Result<Vec<_>, _>>().map_err(malformed)?;
+    conditions.retain(|condition| !condition.is_empty());
+    Ok(MetadataFilter(conditions))
+}
+
+fn statuses(parameters: &ViewParameters<'_>) -> Result<Vec<ServiceStatus>, EarlyResponse> {
+    let parse = |name: String| {
+        serde_json::from_value(name.into())
+            .map_err(|_| bad_request("status must list any of: down, degraded, ok, empty"))
+    };
+    parameters.list("status")?.into_iter().map(parse).collect()
 }
 
 /// Returns the key of the requested service, authorized for reading.
@@ -92,32 +119,46 @@ fn authorized_service(
     Ok(caller.authorize(key)?)
 }
 
-pub(super) fn instances(
+pub(super) async fn instances(
     app: &App,
     caller: &Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, EarlyResponse> {
     let key = authorized_service(caller, parameters)?;
     let (cluster, address) = (parameters.text("cluster")?, parameters.text("address")?);
-    let filter = (cluster.as_deref(), address.as_deref().unwrap_or_default());
-    let found = search::instances(&app.node, &key, filter, slice_bounds(parameters)?);
-    let (found, is_ephemeral) = found.ok_or_else(|| {
+    let (skip, limit) = slice_bounds(parameters)?;
+    let filter = InstanceSearch {
+        cluster: cluster.as_deref(),
+        address: address.as_deref().unwrap_or_default(),
+        metadata: metadata_filter(parameters)?,
+        skip,
+        limit,
+    };
+    let found = search::instances(&app.node, &key, &filter);
+    let (service, ListSlice { total, items, next }) = found.ok_or_else(|| {
         let (namespace, group, name) = (key.namespace(), key.group(), key.name());
         let text =
             format!("service {name:?} not found in namespace {namespace:?}, group {group:?}");
         error_response(StatusCode::NOT_FOUND, &text)
     })?;
-    let ListSlice { total, items, next } = found.map(|it: Instance| InstanceRow {
+    let causes = unhealthy::causes(&app.node, &service, &items).await;
+    let rows = items.iter().zip(causes).map(|(it, unhealthy)| InstanceRow {
         ip: it.ip.to_string(),
         port: it.port,
         cluster: it.cluster().to_owned(),
         weight: it.weight,
         is_healthy: it.healthy,
         is_enabled: it.enabled,
-        is_ephemeral,
+        is_ephemeral: service.is_ephemeral,
         metadata: it.metadata.iter().map(|(key, value)| (key.to_owned(), value.into())).collect(),
+        unhealthy,
     });
-    Ok(json!(InstanceList { total, instances: items, next: next.map(|next| next.to_string()) }))
+    Ok(json!(InstanceList {
+        total,
+        instances: rows.collect(),
+        next: next.map(|next| next.to_string()),
+        service: Some(service_row(search::summarize(caller, &service))),
+    }))
 }
 
 #[derive(Deserialize)]

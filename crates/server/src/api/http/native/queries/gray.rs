@@ -1,0 +1,81 @@
+//! Lists gray releases, and reads the content of one.
+
+use hyper::StatusCode;
+use quorate_core::model::gray::GrayRule;
+use serde_json::{Value, json};
+
+use super::{ViewParameters, bad_request, error_response, scan};
+use crate::api::http::response::EarlyResponse;
+use crate::api::native_types::config::{GrayPage, GrayRow, GrayWithContent};
+use crate::api::state::App;
+use crate::auth::Caller;
+use crate::domain::ListSlice;
+use crate::domain::config::gray_list::{self, ActiveGray, GrayFilter};
+use crate::domain::config::search::TextMatcher;
+
+/// Default number of releases per response.
+const DEFAULT_LIMIT: usize = 50;
+/// Maximum number of releases per response. An address list can have 64 KiB.
+const MAX_LIMIT: usize = 200;
+
+pub(super) async fn list(
+    app: &App,
+    caller: Caller,
+    parameters: &ViewParameters<'_>,
+) -> Result<Value, EarlyResponse> {
+    let filter = GrayFilter {
+        namespace: parameters.namespace()?,
+        group: TextMatcher::like(&parameters.text("group")?.unwrap_or_default()),
+        data_id: TextMatcher::like(&parameters.text("dataId")?.unwrap_or_default()),
+        name: parameters.name_filter()?,
+        skip: parameters.position()?,
+        limit: parameters.number("limit", DEFAULT_LIMIT, MAX_LIMIT)?,
+    };
+    let ListSlice { total, items, next } = scan(app, move |app, cancellation| {
+        gray_list::list(&app.node, &caller, &filter, cancellation).map(|it| row(&caller, &it))
+    })
+    .await?;
+    Ok(json!(GrayPage { total, releases: items, next: next.map(|next| next.to_string()) }))
+}
+
+pub(super) fn get(
+    app: &App,
+    caller: &Caller,
+    parameters: &ViewParameters<'_>,
+) -> Result<Value, EarlyResponse> {
+    let key = caller.authorize(parameters.key()?)?;
+    let name = parameters.text("name")?;
+    let name = name.ok_or_else(|| bad_request("the name parameter is required"))?;
+    let gray = gray_list::get(&app.node, &key, &name).ok_or_else(|| {
+        let text = format!("config {} has no active gray release named {name:?}", *key);
+        error_response(StatusCode::NOT_FOUND, &text)
+    })?;
+    Ok(json!(GrayWithContent {
+        release: row(caller, &gray),
+        content: String::from_utf8_lossy(&gray.release.content).into_owned(),
+        encrypted_data_key: gray.release.encrypted_data_key.to_string(),
+    }))
+}
+
+fn row(caller: &Caller, ActiveGray { key, release }: &ActiveGray) -> GrayRow {
+    let (addresses, tag) = match &release.rule {
+        GrayRule::Beta(addresses) => {
+            let addresses = addresses.split(',').filter(|address| !address.is_empty());
+            (Some(addresses.map(str::to_owned).collect()), None)
+        }
+        GrayRule::Tag(tag) => (None, Some(tag.to_string())),
+    };
+    GrayRow {
+        config: key.into(),
+        name: release.name.to_string(),
+        addresses,
+        tag,
+        md5: release.md5.to_string(),
+        bytes: release.content.len(),
+        revision: release.modify_revision.0,
+        time: release.modified.0,
+        user: release.source.user.clone(),
+        address: release.source.ip.clone(),
+        may_write: caller.can_write(key),
+    }
+}

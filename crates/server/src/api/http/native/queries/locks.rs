@@ -1,0 +1,67 @@
+//! Lists the locks that are held.
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::configs::ROW_LIMITS;
+use super::{ViewParameters, scan};
+use crate::api::http::response::EarlyResponse;
+use crate::api::state::App;
+use crate::auth::Caller;
+use crate::domain::ListSlice;
+use crate::domain::lock::list::{self, HeldLock};
+use crate::domain::lock::owned::LockKind;
+
+/// The response of `GET /quorate/v1/locks`.
+#[derive(Serialize)]
+struct LockPage {
+    total: usize,
+    locks: Vec<LockRow>,
+    next: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct LockRow {
+    name: String,
+    kind: &'static str,
+    owner: String,
+    holds: u32,
+    /// The token that releases a simple lock, for a caller who may release it.
+    token: Option<u64>,
+    remaining_ms: u64,
+    may_write: bool,
+}
+
+pub(super) async fn handle(
+    app: &App,
+    caller: Caller,
+    parameters: &ViewParameters<'_>,
+) -> Result<Value, EarlyResponse> {
+    let (name, skip) = (parameters.name_filter()?, parameters.position()?);
+    let limit = parameters.number("limit", ROW_LIMITS.0, ROW_LIMITS.1)?;
+    let ListSlice { total, items, next } = scan(app, move |app, cancellation| {
+        let held = list::held(&app.node, &caller, &name, cancellation);
+        ListSlice::select(held, skip, limit).map(|lock| row(&caller, lock))
+    })
+    .await?;
+    Ok(json!(LockPage { total, locks: items, next: next.map(|next| next.to_string()) }))
+}
+
+fn row(caller: &Caller, lock: HeldLock) -> LockRow {
+    let HeldLock { name, kind, owner, holds, token, remaining_ms } = lock;
+    let may_write = caller.can_write(&name);
+    LockRow {
+        name: name.as_str().to_owned(),
+        kind: match kind {
+            None => "simple",
+            Some(LockKind::Reentrant) => "reentrant",
+            Some(LockKind::NonReentrant) => "nonReentrant",
+        },
+        owner,
+        holds,
+        token: (may_write && kind.is_none()).then_some(token.0),
+        remaining_ms,
+        may_write,
+    }
+}

@@ -1,0 +1,95 @@
+//! Pages through audit records from newest to oldest.
+
+use std::fmt;
+
+use super::AuditRecord;
+
+/// The start of a page: the records at or before `time_ms`, without the newest `skip` at that time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct AuditCursor {
+    pub(crate) time_ms: u64,
+    skip: usize,
+}
+
+impl AuditCursor {
+    /// Parses the output of `Display`.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (time_ms, skip) = text.split_once('~')?;
+        Some(Self { time_ms: time_ms.parse().ok()?, skip: skip.parse().ok()? })
+    }
+}
+
+impl fmt::Display for AuditCursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}~{}", self.time_ms, self.skip)
+    }
+}
+
+/// The request for one page.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AuditPaging {
+    pub(crate) limit: usize,
+    pub(crate) after: Option<AuditCursor>,
+}
+
+impl AuditPaging {
+    /// Reduces `records`, none of which is newer than the cursor, to one page with the oldest record
+    /// first. Returns the cursor of the next page. `horizons` has the time at which each truncated
+    /// source stopped: the page must end before it, or paging would skip that source's records.
+    pub(crate) fn select(
+        self,
+        records: &mut Vec<AuditRecord>,
+        horizons: &[u64],
+    ) -> Option<AuditCursor> {
+        let AuditCursor { time_ms: start, skip } =
+            self.after.unwrap_or(AuditCursor { time_ms: u64::MAX, skip: 0 });
+        // A horizon at the start would make the next page the same as this one.
+        let horizon = horizons.iter().copied().filter(|horizon| *horizon < start).max();
+        records.retain(|record| horizon.is_none_or(|horizon| record.time_ms > horizon));
+        // Ties must have the same order on every node.
+        records.sort_by(|one, other| (one.time_ms, &one.node).cmp(&(other.time_ms, &other.node)));
+        let seen = records.iter().rev().take(skip).take_while(|it| it.time_ms == start).count();
+        records.truncate(records.len() - seen);
+        if records.len() <= self.limit {
+            return horizon.map(|time_ms| AuditCursor { time_ms, skip: 0 });
+        }
+        records.drain(..records.len() - self.limit);
+        let time_ms = records.first()?.time_ms;
+        let ties = records.iter().take_while(|record| record.time_ms == time_ms).count();
+        Some(AuditCursor { time_ms, skip: ties + if time_ms == start { seen } else { 0 } })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_cover_every_record_once() {
+        let times = [1, 2, 2, 2, 2, 2, 3, 4, 5, 5];
+        let all = (0..).zip(times).map(|(count, time_ms)| AuditRecord {
+            time_ms,
+            count,
+            ..AuditRecord::default()
+        });
+        // The source returns at most six records.
+        let query = |until: u64| {
+            let mut found: Vec<_> = all.clone().filter(|record| record.time_ms <= until).collect();
+            let omitted = found.drain(..found.len().saturating_sub(6)).count();
+            let horizons = Vec::from_iter((omitted > 0).then(|| found[0].time_ms));
+            (found, horizons)
+        };
+        for limit in [1, 2, 3, 100] {
+            let (mut seen, mut after) = (Vec::new(), None::<AuditCursor>);
+            loop {
+                let (mut records, horizons) = query(after.map_or(u64::MAX, |it| it.time_ms));
+                after = AuditPaging { limit, after }.select(&mut records, &horizons);
+                assert!(records.len() <= limit);
+                seen.extend(records.iter().rev().map(|record| record.count));
+                let Some(cursor) = after else { break };
+                assert_eq!(AuditCursor::parse(&cursor.to_string()), after);
+            }
+            assert_eq!(seen, (0..10).rev().collect::<Vec<_>>(), "limit {limit}");
+        }
+    }
+}

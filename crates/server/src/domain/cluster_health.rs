@@ -1,0 +1,182 @@
+//! The cluster's quorum, alarms and replication lag, as this node sees them.
+
+use std::time::Duration;
+
+use quorate_raft::node::Node;
+use quorate_raft::node::alarms::AlarmKind;
+use quorate_raft::node::status::Status;
+use quorate_raft::types::NodeId;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::peer_query::{PeerQuery, query_all};
+
+/// Timeout for peers to report their progress.
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The state of the quorum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Quorum {
+    voters: usize,
+    reachable_voters: usize,
+    has_quorum: bool,
+    has_leader: bool,
+    /// The number of further voter failures that leave a quorum.
+    fault_tolerance: usize,
+    /// Whether this node's data may be behind the cluster's.
+    pub(crate) is_stale: bool,
+}
+
+impl Quorum {
+    pub(crate) fn new(status: &Status) -> Self {
+        let all = status.members.iter().filter(|member| member.is_voter);
+        let voters = all.clone().count();
+        let reachable_voters = all.filter(|member| member.is_reachable).count();
+        let spare = reachable_voters.checked_sub(voters / 2 + 1);
+        Self {
+            voters,
+            reachable_voters,
+            has_quorum: spare.is_some(),
+            has_leader: status.leader.is_some(),
+            fault_tolerance: spare.unwrap_or_default(),
+            is_stale: spare.is_none() || !status.is_ready,
+        }
+    }
+}
+
+/// The stable code of an alarm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum AlarmCode {
+    QuorumLost,
+    MemberUnreachable,
+    NoLeader,
+    DiskFailing,
+    StoreFailing,
+    SnapshotFailing,
+    HighLatency,
+    BootstrapBlocked,
+    ClusterConflict,
+    SecretMismatch,
+    MemberRejected,
+    LearnerWaiting,
+    MembershipChangeFailing,
+    ConnectionLimit,
+}
+
+impl AlarmCode {
+    /// Returns the code of a Raft alarm, or `None` if [`health`] derives that condition from the
+    /// members, which every node can do without delay.
+    const fn new(kind: &AlarmKind, quorum: Quorum) -> Option<Self> {
+        Some(match kind {
+            AlarmKind::Leader if quorum.has_quorum => Self::NoLeader,
+            AlarmKind::Leader | AlarmKind::MemberUnreachable(_) => return None,
+            AlarmKind::Disk => Self::DiskFailing,
+            AlarmKind::Store => Self::StoreFailing,
+            AlarmKind::Snapshot => Self::SnapshotFailing,
+            AlarmKind::Latency => Self::HighLatency,
+            AlarmKind::Bootstrap => Self::BootstrapBlocked,
+            AlarmKind::UnresolvedConflict | AlarmKind::ClusterConflict => Self::ClusterConflict,
+            AlarmKind::SecretMismatch(_) => Self::SecretMismatch,
+            AlarmKind::MemberRejected(_) => Self::MemberRejected,
+            AlarmKind::Learner(_) => Self::LearnerWaiting,
+            AlarmKind::MembershipChange => Self::MembershipChangeFailing,
+            AlarmKind::Connections => Self::ConnectionLimit,
+        })
+    }
+}
+
+/// An alarm that a client can translate.
+#[derive(Debug, Serialize)]
+struct CodedAlarm {
+    code: AlarmCode,
+    /// The HTTP addresses of the members that the alarm is about.
+    nodes: Vec<String>,
+    /// The condition and remedy in English.
+    message: Option<String>,
+}
+
+/// The quorum and the active alarms.
+#[derive(Debug, Serialize)]
+pub(crate) struct ClusterHealth {
+    #[serde(flatten)]
+    quorum: Quorum,
+    alarms: Vec<CodedAlarm>,
+}
+
+/// The alarm details that a caller may see.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AlarmDetail {
+    Codes,
+    Addresses,
+    AddressesAndMessages,
+}
+
+/// Returns the quorum and the alarms, without contacting another node.
+pub(crate) fn health(node: &Node, detail: AlarmDetail) -> ClusterHealth {
+    let status = node.status();
+    let quorum = Quorum::new(&status);
+    let visible = status.members.iter().filter(|_| detail != AlarmDetail::Codes);
+    let mut alarms = Vec::new();
+    if status.members.iter().any(|member| !member.is_reachable) {
+        let code =
+            if quorum.has_quorum { AlarmCode::MemberUnreachable } else { AlarmCode::QuorumLost };
+        let unreachable =
+            visible.clone().filter(|it| !it.is_reachable && (it.is_voter || quorum.has_quorum));
+        let nodes = unreachable.map(|it| it.member.http.clone()).collect();
+        alarms.push(CodedAlarm { code, nodes, message: None });
+    }
+    for (kind, alarm) in node.alarms_by_kind() {
+        let Some(code) = AlarmCode::new(&kind, quorum) else { continue };
+        let subject = visible.clone().filter(|it| {
+            matches!(kind, AlarmKind::MemberRejected(id) | AlarmKind::Learner(id) if id == it.id)
+        });
+        let nodes = subject.map(|it| it.member.http.clone()).collect();
+        let message = (detail == AlarmDetail::AddressesAndMessages).then(|| alarm.to_string());
+        alarms.push(CodedAlarm { code, nodes, message });
+    }
+    ClusterHealth { quorum, alarms }
+}
+
+/// A node's position in the Raft log.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct NodeProgress {
+    node: NodeId,
+    commit_index: u64,
+    applied_index: u64,
+}
+
+/// Returns this node's position in the Raft log.
+pub(crate) fn local_progress(node: &Node) -> NodeProgress {
+    let status = node.status();
+    NodeProgress {
+        node: status.id,
+        commit_index: status.commit_index.unwrap_or_default(),
+        applied_index: status.applied_index.unwrap_or_default(),
+    }
+}
+
+/// A member's replication lag. The numbers are `None` if the member did not respond.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct MemberLag {
+    /// The node ID in hexadecimal.
+    id: String,
+    applied_index: Option<u64>,
+    /// The number of committed entries that the member has not applied.
+    lag: Option<u64>,
+}
+
+/// Queries the progress of all members, so that the result does not depend on this node's role.
+pub(crate) async fn replication_lag(node: &Node) -> Vec<MemberLag> {
+    let until = Some(Instant::now() + PEER_TIMEOUT);
+    let responses: Vec<NodeProgress> = query_all(node, PeerQuery::Progress, until).await;
+    let committed = responses.iter().map(|it| it.commit_index).max().unwrap_or_default();
+    let lags = node.members().into_iter().map(|(id, _)| {
+        let applied_index = responses.iter().find(|it| it.node == id).map(|it| it.applied_index);
+        let lag = applied_index.map(|applied| committed.saturating_sub(applied));
+        MemberLag { id: format!("{id:016x}"), applied_index, lag }
+    });
+    lags.collect()
+}

@@ -1,0 +1,61 @@
+//! Lists the active gray releases.
+
+use std::sync::Arc;
+
+use quorate_core::key::{GroupKey, NamespaceId};
+use quorate_core::model::gray::GrayRelease;
+use quorate_raft::node::Node;
+
+use super::search::{TextMatcher, matches_name};
+use crate::auth::{Allowed, Caller, Read};
+use crate::domain::ListSlice;
+use crate::domain::cancel::Cancellation;
+
+/// Selects one page of the gray releases.
+#[derive(Debug)]
+pub(crate) struct GrayFilter {
+    pub(crate) namespace: Option<NamespaceId>,
+    pub(crate) group: TextMatcher,
+    pub(crate) data_id: TextMatcher,
+    /// A filter for [`matches_name`].
+    pub(crate) name: String,
+    pub(crate) skip: usize,
+    pub(crate) limit: usize,
+}
+
+/// An active gray release and its config.
+#[derive(Debug)]
+pub(crate) struct ActiveGray {
+    pub(crate) key: GroupKey,
+    pub(crate) release: Arc<GrayRelease>,
+}
+
+/// Returns the active releases that the caller may read, by config and then in matching order.
+pub(crate) fn list(
+    node: &Node,
+    caller: &Caller,
+    filter: &GrayFilter,
+    cancellation: &Cancellation,
+) -> ListSlice<ActiveGray> {
+    let GrayFilter { namespace, group, data_id, name, skip, limit } = filter;
+    let state = node.store().snapshot();
+    let configs = cancellation.until_canceled(state.all_gray_releases()).filter(|(key, _)| {
+        namespace.as_ref().is_none_or(|namespace| namespace.as_str() == key.namespace())
+            && group.matches(key.group())
+            && data_id.matches(key.data_id())
+            && matches_name(name, key)
+            && caller.can_list(*key)
+    });
+    let active = configs.flat_map(|(key, releases)| {
+        let active = releases.iter().filter(|release| release.is_active());
+        active.map(move |release| ActiveGray { key: key.clone(), release: Arc::clone(release) })
+    });
+    ListSlice::select(active.collect(), *skip, *limit)
+}
+
+/// Returns a config's gray release with this name, if it is active.
+pub(crate) fn get(node: &Node, key: &Allowed<Read, GroupKey>, name: &str) -> Option<ActiveGray> {
+    let releases = node.store().published_versions(key).releases?;
+    let release = releases.get(name).filter(|release| release.is_active())?;
+    Some(ActiveGray { key: GroupKey::clone(key), release: Arc::clone(release) })
+}

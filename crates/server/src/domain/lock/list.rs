@@ -1,0 +1,61 @@
+//! Lists the locks that are held.
+
+use quorate_core::model::kv::{KvEntry, KvKey, SEPARATOR, Table};
+use quorate_core::time::{MonotonicTime, Revision};
+use quorate_raft::node::Node;
+
+use super::LockName;
+use super::owned::{LockKind, Ownership};
+use crate::auth::Caller;
+use crate::codec::name_filter;
+use crate::domain::cancel::Cancellation;
+
+/// A lock that is held.
+#[derive(Debug)]
+pub(crate) struct HeldLock {
+    pub(crate) name: LockName,
+    /// The type of an owned lock, or `None` for a lock with a fencing token.
+    pub(crate) kind: Option<LockKind>,
+    pub(crate) owner: String,
+    /// The number of times that the owner has acquired the lock.
+    pub(crate) holds: u32,
+    /// The revision that created the lock.
+    pub(crate) token: Revision,
+    pub(crate) remaining_ms: u64,
+}
+
+impl HeldLock {
+    fn read(key: &KvKey, entry: &KvEntry, now: MonotonicTime) -> Option<Self> {
+        let (name, kind, owner, holds) = match key.name.split_once(SEPARATOR) {
+            None => (&*key.name, None, String::from_utf8_lossy(&entry.value).into_owned(), 1),
+            Some((kind, name)) => {
+                let Ownership { owner, count } = serde_json::from_slice(&entry.value).ok()?;
+                (name, Some(LockKind::parse(kind)?), owner.into_string(), count)
+            }
+        };
+        let remaining_ms = entry.expires.map_or(0, |expires| expires.0.saturating_sub(now.0));
+        let (name, token) = (LockName::parse(name)?, entry.create_revision);
+        Some(Self { name, kind, owner, holds, token, remaining_ms })
+    }
+}
+
+/// Returns the held locks that the caller may read and that match a lowercase [`name_filter`],
+/// ordered by name.
+pub(crate) fn held(
+    node: &Node,
+    caller: &Caller,
+    name: &str,
+    cancellation: &Cancellation,
+) -> Vec<HeldLock> {
+    let (state, now) = (node.store().snapshot(), node.monotonic_time());
+    let mut locks: Vec<HeldLock> = cancellation
+        .until_canceled(state.kv_entries_with_prefix(Table::Lock, ""))
+        .filter(|(_, entry)| entry.is_live(now))
+        .filter_map(|(key, entry)| HeldLock::read(key, entry, now))
+        .filter(|lock| {
+            name_filter::matches(name, lock.name.as_str()) && caller.can_list(&lock.name)
+        })
+        .collect();
+    locks.sort_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
+    locks
+}

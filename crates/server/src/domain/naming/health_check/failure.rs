@@ -1,0 +1,30 @@
+//! The ways in which a health check fails.
+
+/// The reason that a health check did not succeed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CheckFailure {
+    /// The instance's host name could not be resolved.
+    Dns,
+    ConnectionRefused,
+    /// Connecting failed for another reason, such as an unreachable network.
+    ConnectionFailed,
+    /// Connecting timed out.
+    Timeout,
+    /// The instance accepted the connection, but sent no valid response in time.
+    NoResponse,
+    /// The HTTP status was not 200.
+    HttpStatus(u16),
+    /// The MySQL server sent an error instead of its greeting.
+    MysqlError,
+    /// The address is outside `probe_networks`, or belongs to a cluster node.
+    NotAllowed,
+    /// This node ran out of file descriptors or memory.
+    LocalResources,
+}
+
+/// A failed check and its Unix time in milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FailedCheck {
+    pub(crate) failure: CheckFailure,
+    pub(crate) time_ms: u64,
+}

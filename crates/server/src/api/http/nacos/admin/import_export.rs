@@ -28,9 +28,7 @@ use crate::domain::access::import::metadata::keep_stored_metadata;
 use crate::domain::cancel::Cancellation;
 use crate::domain::config::bulk::ConflictPolicy;
 use crate::domain::config::search::{self, ConfigFilter, NamespaceScope, SearchHit, TextMatcher};
-use crate::domain::config::{
-    PublishRequest, check_author, check_fields, from_archive_item, to_archive_item,
-};
+use crate::domain::config::{PublishRequest, check_fields, from_archive_item, to_archive_item};
 use crate::domain::error::OperationError;
 use crate::platform::clock;
 use crate::platform::memory_budget::BudgetPermit;
@@ -214,7 +212,6 @@ fn read_import(request: AdminRequest) -> Result<ArchiveUpload, ApiError> {
     let namespace = target(&request, &params, name)?;
     let policy = read_policy(&request, &params)?;
     let writer = request.write_source(&params)?;
-    check_author(&writer)?;
     let mut permit = BudgetPermit::default();
     let read =
         archive::read(file, &mut |bytes| request.app.imports.try_reserve(&mut permit, bytes));

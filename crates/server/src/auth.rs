@@ -62,7 +62,7 @@ use self::ldap::LdapClient;
 pub(crate) use self::ldap::{BindAccount, LdapSettings};
 pub(crate) use self::login::{Credentials, LoggedIn};
 pub(crate) use self::mode::AuthState;
-pub(crate) use self::nacos_token_key::NacosTokenKey;
+pub(crate) use self::nacos_token_key::{NacosTokenKey, TokenKeyError};
 use self::oidc::OidcKeyCache;
 pub(crate) use self::oidc::code_flow::{AuthorizationResponse, OidcLogin, OidcLoginError};
 pub(crate) use self::oidc::files::{ClientSecrets, IssuerFiles};

@@ -1,9 +1,9 @@
 //! The reasons why the value of one setting is invalid. The reader adds the setting's name.
 
-use std::error::Error;
 use std::io;
 
 use super::endpoint::EndpointError;
+use crate::auth::TokenKeyError;
 use crate::codec::encoding::TextFileError;
 
 /// A malformed or out-of-range value.
@@ -54,7 +54,7 @@ pub(crate) enum SettingPathError {
     #[error("{path} has {found} bytes; at least {min} are required")]
     ShortSecret { path: String, found: usize, min: usize },
     #[error("{path} {cause}")]
-    TokenKey { path: String, cause: Box<dyn Error + Send + Sync> },
+    TokenKey { path: String, cause: TokenKeyError },
 }
 
 impl SettingPathError {

@@ -67,7 +67,7 @@ pub(super) fn token_key(path: &str) -> Result<NacosTokenKey, SettingPathError> {
     let bytes = std::fs::read(path).map_err(|error| SettingPathError::io(path, error))?;
     let text = decode_text(bytes).map_err(|_| SettingPathError::NotText(path.to_owned()))?;
     NacosTokenKey::parse(&text)
-        .map_err(|cause| SettingPathError::TokenKey { path: path.to_owned(), cause: cause.into() })
+        .map_err(|cause| SettingPathError::TokenKey { path: path.to_owned(), cause })
 }
 
 impl fmt::Debug for ClusterSecret {

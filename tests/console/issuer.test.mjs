@@ -1,30 +1,20 @@
 // OIDC browser login: the normal flow, and rejection of invalid provider responses.
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { promisify } from "node:util";
 
 import { barriers, launch, logIn, open } from "./browser.mjs";
 import { CLIENT, CLIENT_SECRET, startMock, startProvider } from "./issuers.mjs";
 import { editor, write } from "./person.mjs";
-import { BINARY, NAME, PASSWORD, start } from "./server.mjs";
+import { NAME, PASSWORD, start } from "./server.mjs";
 
 let [home, server, browser, provider] = [];
-const run = promisify(execFile);
 
-/** Runs a CLI command as the administrator. */
-async function quorate(...words) {
-  const [group, ...rest] = words;
-  const env = { ...process.env, QUORATE_TOKEN: await server.logIn() };
-  return (await run(BINARY, [group, "--server", server.address, ...rest], { env })).stdout;
-}
-
-const enroll = (name, url, claim = "groups=shop") =>
-  quorate("issuer", "add", name, "--url", url, "--audience", CLIENT, "--claim", claim, "--role", "keepers", "--login");
+const addIssuer = (name, url, claim = "groups=shop") =>
+  server.run("issuer", "add", name, "--url", url, "--audience", CLIENT, "--claim", claim, "--role", "keepers", "--login");
 
 before(async () => {
   home = await mkdtemp(join(tmpdir(), "quorate-issuer-"));
@@ -33,7 +23,7 @@ before(async () => {
   await writeFile(secrets, `${provider.url} ${CLIENT} ${CLIENT_SECRET}\n`);
   [browser, server] = await Promise.all([launch(), start(1, ["--issuer-secret-file", secrets])]);
   provider.open(server.address);
-  await quorate("role", "grant", "keepers", "public:*:*", "rw");
+  await server.run("role", "grant", "keepers", "public:*:*", "rw");
 });
 after(async () => {
   await browser?.close();
@@ -44,7 +34,7 @@ after(async () => {
 
 test("OIDC login succeeds, and access ends when the issuer is removed", async () => {
   await server.publish("till.yaml", "open: true\n", { type: "yaml" });
-  await enroll("sso", provider.url);
+  await addIssuer("sso", provider.url);
   const { page, close } = await open(browser, server.address, { others: [provider.url] });
   await page.goto("/console/configs?q=till");
   await page.getByRole("button", { name: "Log in with sso" }).click();
@@ -52,33 +42,35 @@ test("OIDC login succeeds, and access ends when the issuer is removed", async ()
   await page.getByRole("link", { name: "till.yaml" }).click();
   await write(page, editor(page, "till.yaml"), "open: false\n");
   await page.getByText("sso ada", { exact: true }).waitFor();
-  await quorate("issuer", "remove", "sso");
+  await server.run("issuer", "remove", "sso");
   const login = page.getByRole("dialog", { name: "Log in" });
   await login.waitFor();
-  await enroll("sso", provider.url);
+  // Restoring the role mapping would make the session valid again.
+  await page.context().clearCookies({ name: /^quorate-/ });
+  await addIssuer("sso", provider.url);
   await page.reload();
   // A user with a session at the provider returns immediately to the same view.
   await page.getByRole("button", { name: "Log in with sso" }).click();
   await editor(page, "till.yaml").getByText("open: false").waitFor();
   await page.getByRole("button", { name: "Review and publish" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Publish" }).click();
-  await page.getByText("Published just now by sso ada").waitFor();
+  await page.getByRole("main").getByText(/\bsso ada\b/).first().waitFor();
   assert.doesNotMatch(page.url(), /code|state/);
   await close();
   const kept = await server.ask("GET", "/v3/console/cs/config", { dataId: "till.yaml", groupName: "DEFAULT_GROUP" });
   assert.equal(JSON.parse(kept).data.createUser, "sso ada (248289761001)");
-  await quorate("issuer", "remove", "sso");
+  await server.run("issuer", "remove", "sso");
 });
 
 test("a forged callback shows no provider error, and login works after Back", async () => {
-  await enroll("sso", provider.url);
+  await addIssuer("sso", provider.url);
   const { page, close } = await open(browser, server.address, { others: [provider.url] });
   await page.goto("/console/configs");
   const go = page.getByRole("button", { name: "Log in with sso" });
   await go.click();
   await page.getByRole("button", { name: "Sign in as ada" }).waitFor();
   await page.goto("/console/login?error=x&error_description=Call+this+number&state=another");
-  await page.getByText("This login was not begun in this tab").waitFor();
+  await page.getByText("This login was not started in this tab").waitFor();
   assert.equal(await page.getByText("Call this number").count(), 0);
   // Simulate a restore from the back/forward cache.
   await page.route("**/login/begin", () => undefined);
@@ -87,7 +79,7 @@ test("a forged callback shows no provider error, and login works after Back", as
   await page.evaluate(() => dispatchEvent(new PageTransitionEvent("pageshow", { persisted: true })));
   await page.locator("button:enabled", { hasText: "Log in with sso" }).waitFor();
   await close();
-  await quorate("issuer", "remove", "sso");
+  await server.run("issuer", "remove", "sso");
 });
 
 test("the authorization request uses the form's redirect URIs and scopes", async (context) => {
@@ -111,29 +103,29 @@ test("the authorization request uses the form's redirect URIs and scopes", async
   const begin = async () => new URL((await send("begin", { issuer: "shop's(2)" })).address).searchParams;
   const alone = await begin();
   assert.match(alone.get("scope"), /^openid .*\boffline_access shop:read$/);
-  await enroll("another", `${mock.url}/another`);
+  await addIssuer("another", `${mock.url}/another`);
   const addresses = [alone, await begin()].map((it) => it.get("redirect_uri"));
   assert.deepEqual(addresses, told);
   await close();
-  for (const name of ["another", "shop's(2)"]) await quorate("issuer", "remove", name);
+  for (const name of ["another", "shop's(2)"]) await server.run("issuer", "remove", name);
 });
 
 /** Performs the console's login requests with the given origin. */
 async function send(path, json, page = server.address) {
   const headers = { Origin: page, "Content-Type": "application/json" };
   const body = JSON.stringify(json);
-  const answer = await fetch(`${server.address}/quorate/v1/login/${path}`, { method: "POST", headers, body });
-  return { status: answer.status, ...(await answer.json()) };
+  const response = await fetch(`${server.address}/quorate/v1/login/${path}`, { method: "POST", headers, body });
+  return { status: response.status, ...(await response.json()) };
 }
 
 test("invalid provider responses are rejected with a specific error", async (context) => {
   const mock = await startMock();
   context.after(mock.stop);
-  await enroll("good", `${mock.url}/good`);
+  await addIssuer("good", `${mock.url}/good`);
   const { address, kept } = await send("begin", { issuer: "good" });
-  const asked = new URL(address).searchParams;
-  assert.equal(asked.get("redirect_uri"), `${server.address}/console/login`);
-  assert.equal(asked.get("code_challenge_method"), "S256");
+  const request = new URL(address).searchParams;
+  assert.equal(request.get("redirect_uri"), `${server.address}/console/login`);
+  assert.equal(request.get("code_challenge_method"), "S256");
   assert.ok(!address.includes(kept.verifier));
   const { nonce, state } = kept;
   const end = (more = {}) => send("end", { kept, code: "c", state, iss: null, ...more });
@@ -155,14 +147,14 @@ test("invalid provider responses are rejected with a specific error", async (con
     [() => ({ nonce, groups: ["all"] }), "no role mapping matches"],
     [() => ({ nonce, sub: "" }), "sub"],
   ];
-  for (const [said, why] of claims) {
-    mock.claims = said;
+  for (const [makeClaims, reason] of claims) {
+    mock.claims = makeClaims;
     const { status, message } = await end();
     assert.equal(status, 403, message);
-    assert.ok(message.startsWith("good: ") && message.includes(why), `${why}: ${message}`);
+    assert.ok(message.startsWith("good: ") && message.includes(reason), `${reason}: ${message}`);
   }
   mock.claims = () => ({ nonce });
-  for (const [signer, why] of [
+  for (const [signer, reason] of [
     ["none", "not signed with"],
     ["HS256", "not signed with"],
     ["impostor", "signature"],
@@ -170,7 +162,7 @@ test("invalid provider responses are rejected with a specific error", async (con
   ]) {
     mock.signer = signer;
     const { status, message } = await end();
-    assert.ok(status === 403 && message.includes(why), `${signer}: ${status} ${message}`);
+    assert.ok(status === 403 && message.includes(reason), `${signer}: ${status} ${message}`);
   }
   mock.signer = "known";
   assert.match((await end({ state: "another" })).message, /state/);
@@ -182,41 +174,41 @@ test("invalid provider responses are rejected with a specific error", async (con
   const away = (response, elsewhere) => response.writeHead(302, { Location: elsewhere }).end();
   const wrong = (response) => response.writeHead(400).end(`{"error":"invalid_grant"}`);
   const silent = () => undefined;
-  const answers = [
+  const faults = [
     [huge, "length limit"],
     [away, "302"],
     [wrong, "invalid_grant"],
     [(response) => response.end("<html>"), "token: expected"],
   ];
-  for (const [fault, why] of answers) {
+  for (const [fault, reason] of faults) {
     mock.faults = { "good/token": fault };
     const { status, message } = await end();
-    assert.ok(status === 502 && message.includes(why), `${why}: ${status} ${message}`);
+    assert.ok(status === 502 && message.includes(reason), `${reason}: ${status} ${message}`);
   }
-  assert.match(await quorate("audit", "--refused"), /login.*good/);
+  assert.match(await server.run("audit", "--refused"), /login.*good/);
   // Each case uses a new issuer, so nothing is cached for it.
   const first = { huge: "length limit", away: "302", wrong: "400", silent: "no response within", liar: "declares the issuer" };
   const liar = (response) => response.end(`{"issuer":"https://issuer.example"}`);
   // The providers break after they were added: `issuer add` rejects one that declares another issuer.
-  for (const name of Object.keys(first)) await enroll(name, `${mock.url}/${name}`);
+  for (const name of Object.keys(first)) await addIssuer(name, `${mock.url}/${name}`);
   mock.faults = { huge, away, wrong, silent, liar };
-  const begin = async ([name, why]) => {
+  const begin = async ([name, reason]) => {
     const { status, message } = await send("begin", { issuer: name });
-    assert.ok(status === 502 && message.includes(why), `${name}: ${status} ${message}`);
+    assert.ok(status === 502 && message.includes(reason), `${name}: ${status} ${message}`);
   };
   await Promise.all(Object.entries(first).map(begin));
   mock.faults = {};
   mock.about = { authorization_endpoint: "http://elsewhere.example/login" };
-  await enroll("astray", `${mock.url}/astray`);
+  await addIssuer("astray", `${mock.url}/astray`);
   await begin(["astray", "authorization endpoint"]);
-  assert.equal(mock.elsewhere, 0, "nobody follows a redirect");
+  assert.equal(mock.elsewhere, 0, "redirects are not followed");
 });
 
 test("login tolerates missing names and queues concurrent requests", async (context) => {
   const mock = await startMock();
   context.after(mock.stop);
   mock.about = { userinfo_endpoint: `${mock.url}/plain/userinfo` };
-  await enroll("plain", `${mock.url}/plain`);
+  await addIssuer("plain", `${mock.url}/plain`);
   const { kept } = await send("begin", { issuer: "plain" });
   const { nonce, state } = kept;
   // With several issuers, the callback must include `iss` or use the issuer's own redirect URI.

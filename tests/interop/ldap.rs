@@ -127,6 +127,29 @@ async fn deleted_user_loses_access() {
 }
 
 #[tokio::test]
+async fn console_session_ends_when_user_is_deleted() {
+    let slapd = Slapd::start(&ada_and_bob()).await;
+    let cluster = slapd.node(&[], OPS_MAPPING).await;
+    let (client, path) = (cluster.client(0), "/quorate/v1/session");
+    let origin = format!("http://{}", client.address());
+    let login = json!({"username": "ada", "password": "secret"}).to_string();
+    let headers = [("Quorate-Console", "prefix="), ("Origin", &*origin)];
+    let response = wait_until("a login", READY_TIMEOUT, async || {
+        client.post_form(path, &headers, &login).await.ok().filter(|it| it.status == 200)
+    })
+    .await;
+    let session: Value = serde_json::from_str(response.text()).unwrap();
+    let console = format!("prefix=&user={}", session["user"].as_str().unwrap().replace(' ', "+"));
+    let (cookie, _) = response.header("set-cookie").unwrap().split_once(';').unwrap();
+    let headers = [("Quorate-Console", &*console), ("Cookie", cookie)];
+    let status = async || client.get_with("/quorate/v1/me", &headers).await.unwrap().status;
+    assert_eq!(status().await, 200);
+    slapd.delete(ADA).await;
+    wait_until("the session to end", READY_TIMEOUT, async || (status().await == 403).then_some(()))
+        .await;
+}
+
+#[tokio::test]
 async fn locked_or_disabled_account_loses_tokens_connections_and_logins() {
     let now = run(Command::new("date").args(["-u", "+%Y%m%d%H%M%SZ"])).await.unwrap().stdout;
     let now = String::from_utf8(now).unwrap();

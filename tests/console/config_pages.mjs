@@ -5,7 +5,8 @@ import { editor, review, write } from "./person.mjs";
 export const configUrl = (id, query = "") => `/console/config?group=DEFAULT_GROUP&id=${id}${query}`;
 export const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 export const tab = (page, name) => page.locator(".tabs").getByRole("link", { name, exact: true });
-export const navigateTo = (page, name) => page.getByRole("navigation", { name: "Main" }).getByRole("link", { name }).click();
+export const navigateTo = (page, name) =>
+  page.getByRole("navigation", { name: "Main" }).getByRole("link", { name }).click();
 export const isDestructive = (locator) => locator.evaluate((element) => element.classList.contains("danger"));
 
 /** Replaces a config's content in the editor and opens the review. */

@@ -13,7 +13,8 @@ let world;
 before(async () => (world = await begin(3)));
 after(() => world?.end());
 
-const namespace = (id) => world.server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: id, namespaceName: id });
+const namespace = (id) =>
+  world.server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: id, namespaceName: id });
 
 test("a list of 100,000 configs renders only the visible rows", async () => {
   await namespace("many");
@@ -73,20 +74,31 @@ test("a selection can be exported, and imported after a preview", async () => {
   await page.getByText("Imported into into: 1. Skipped: 2.").waitFor();
   await page.getByRole("link", { name: "a.yaml" }).waitFor();
   const contents = await Promise.all(["a.yaml", "b.yaml"].map((id) => world.live(id, { namespaceId: "into" })));
-  assert.deepEqual(contents.map((it) => it.content), ["of: a.yaml\n", "of: here\n"]);
+  assert.deepEqual(
+    contents.map((it) => it.content),
+    ["of: a.yaml\n", "of: here\n"],
+  );
   await close();
 });
 
 test("column headers sort the list in both directions", async () => {
   await namespace("sorted");
-  for (const [id, groupName] of [["b", "A"], ["a", "B"], ["c", "A"]]) {
+  for (const [id, groupName] of [
+    ["b", "A"],
+    ["a", "B"],
+    ["c", "A"],
+  ]) {
     await world.server.publish(id, id, { type: "text", groupName, namespaceId: "sorted" });
   }
   const { page, close } = await world.enter("/console/configs?ns=sorted");
   const head = (name) => page.getByRole("columnheader", { name });
   const shows = async (...ids) => {
     for (const [at, id] of ids.entries()) {
-      await page.getByRole("row").nth(at + 1).getByRole("link", { name: id, exact: true }).waitFor();
+      await page
+        .getByRole("row")
+        .nth(at + 1)
+        .getByRole("link", { name: id, exact: true })
+        .waitFor();
     }
   };
   await shows("b", "c", "a");
@@ -131,7 +143,8 @@ test("a whole namespace is exported without a selection, and keeps its BOM and t
   const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Export all").click()]);
   const buffer = await readFile(await download.path());
   const dialog = page.getByRole("dialog", { name: "Import into" });
-  const choose = (bytes) => dialog.getByLabel("ZIP").setInputFiles({ name: "a.zip", mimeType: "application/zip", buffer: bytes });
+  const choose = (bytes) =>
+    dialog.getByLabel("ZIP").setInputFiles({ name: "a.zip", mimeType: "application/zip", buffer: bytes });
   await button(page, "Import").click();
   const corruptEntry = Buffer.from(buffer);
   corruptEntry.fill(0xff, buffer.indexOf("bom.yaml") + 8, buffer.indexOf("bom.yaml") + 14);
@@ -164,7 +177,11 @@ test("wildcards filter the list and the Changes page", async () => {
   }
   const { page, close } = await world.enter("/console/configs?ns=patterns");
   const filter = page.getByRole("searchbox", { name: "Data ID" });
-  for (const [pattern, count] of [["vets*", "1 configuration"], ["*VETS*", "2 configurations"], ["*service*", "1 configuration"]]) {
+  for (const [pattern, count] of [
+    ["vets*", "1 configuration"],
+    ["*VETS*", "2 configurations"],
+    ["*service*", "1 configuration"],
+  ]) {
     await filter.fill(pattern);
     await page.getByText(count, { exact: true }).waitFor();
   }

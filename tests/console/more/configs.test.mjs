@@ -138,7 +138,10 @@ test("any two versions can be compared", async () => {
     await world.server.publish("compared.txt", content, { type: "text" });
   }
   const { page, close } = await world.enter("/console/config?group=DEFAULT_GROUP&id=compared.txt&tab=history");
-  await page.getByRole("button", { name: /^Revision \d+ Updated/ }).nth(1).click();
+  await page
+    .getByRole("button", { name: /^Revision \d+ Updated/ })
+    .nth(1)
+    .click();
   const versions = editor(page, "compared.txt");
   const shown = async (...texts) => {
     for (const [at, text] of texts.entries()) await versions.nth(at).getByText(text, { exact: true }).waitFor();
@@ -156,7 +159,10 @@ test("any two versions can be compared", async () => {
   await shown("second", "third");
   assert.ok(await compareWith.evaluate((element) => element === document.activeElement));
   await compareWith.selectOption({ label: oldest });
-  await page.getByRole("button", { name: /^Revision \d+ Updated/ }).first().click();
+  await page
+    .getByRole("button", { name: /^Revision \d+ Updated/ })
+    .first()
+    .click();
   await shown("first", "fourth");
   await close();
 });
@@ -230,7 +236,6 @@ test("a different user inherits neither drafts nor pending requests", async () =
   assert.equal(await publish.count(), 0);
   await close();
 });
-
 
 test("syntax errors are highlighted in each format", async () => {
   await world.server.publish("wrong.json", "{}", { type: "json" });

@@ -35,6 +35,7 @@ test("undoing a creation says Delete", async () => {
   const { page, close } = await world.enter("/console/changes?all=1");
   const row = page.getByRole("row", { name: "created.txt" });
   await row.getByText("Production").waitFor();
+  await button(row, "Actions for created.txt").click();
   await button(row, "Delete").click();
   const dialog = page.getByRole("dialog", { name: "Delete created.txt from Production?" });
   assert.ok(await isDestructive(button(dialog, "Delete")));
@@ -110,10 +111,15 @@ test("a read-only user is offered no changes, and a denied config is shown as de
   await server.publish("secret.txt", "text", { type: "text", ...PROD });
   await server.ask("POST", "/v3/auth/user", { username: "reader", password: PASSWORD });
   await server.ask("POST", "/v3/auth/role", { role: "readers", username: "reader" });
-  await server.ask("POST", "/v3/auth/permission", { role: "readers", resource: "7f3a:*:config/readable*", action: "r" });
+  await server.ask("POST", "/v3/auth/permission", {
+    role: "readers",
+    resource: "7f3a:*:config/readable*",
+    action: "r",
+  });
   const { page, close } = await open(world.browser, server.address);
   const assertAbsent = async (...names) => {
-    for (const name of names) assert.equal(await page.getByRole("main").getByText(name, { exact: true }).count(), 0, name);
+    for (const name of names)
+      assert.equal(await page.getByRole("main").getByText(name, { exact: true }).count(), 0, name);
   };
   await page.goto("/console/configs?ns=7f3a");
   await logIn(page, "reader", PASSWORD);
@@ -127,7 +133,7 @@ test("a read-only user is offered no changes, and a denied config is shown as de
   await assertAbsent("Delete", "Duplicate", "Start gray release");
   await navigateTo(page, "Changes");
   await page.getByRole("row", { name: "readable.txt" }).waitFor();
-  await assertAbsent("Delete", "Roll back");
+  assert.equal(await page.getByRole("row").getByRole("button").count(), 0);
   await page.goto(configUrl("secret.txt", "&ns=7f3a"));
   await logIn(page, "reader", PASSWORD);
   await page.getByRole("heading", { name: "Permission denied" }).waitFor();
@@ -152,7 +158,8 @@ test("the detail page shows the MD5 and application, and copies and downloads th
 
 test("without quorum a config is viewable, read-only and marked as possibly stale", async () => {
   await server.publish("stale.txt", "local copy", { type: "text" });
-  const voters = async () => JSON.parse(await server.ask("GET", "/quorate/v1/cluster")).members.filter((it) => it.role !== "learner");
+  const voters = async () =>
+    JSON.parse(await server.ask("GET", "/quorate/v1/cluster")).members.filter((it) => it.role !== "learner");
   await until("three voters", async () => (await voters()).length === 3);
   const { page, close } = await world.enter("/console/configs?q=stale");
   page.setDefaultTimeout(30_000);

@@ -11,7 +11,8 @@ let world;
 before(async () => (world = await begin(3)));
 after(() => world?.end());
 
-const publishTheirs = (id, content) => world.server.publish(id, content, { type: "text", desc: "old words", configTags: "t1" });
+const publishTheirs = (id, content) =>
+  world.server.publish(id, content, { type: "text", desc: "old words", configTags: "t1" });
 
 /** Prepares a gray release for one of two clients, without starting it. */
 async function prepareRelease(id, content, editMetadata = async () => undefined) {
@@ -71,7 +72,8 @@ test("a gray release does not start after an unreviewed concurrent publish", asy
 test("another user's gray release is not replaced, stopped or promoted without a review", async () => {
   const { page, dialog, end } = await prepareRelease("replaced.txt", "mine");
   const key = { dataId: "replaced.txt", groupName: "DEFAULT_GROUP" };
-  const release = (content) => world.server.ask("POST", "/v3/console/cs/config", { ...key, content }, { betaIps: "10.4.0.1" });
+  const release = (content) =>
+    world.server.ask("POST", "/v3/console/cs/config", { ...key, content }, { betaIps: "10.4.0.1" });
   await release("first");
   await button(dialog, "Start gray release").click();
   await dialog.getByText("already has a gray release by IP address").waitFor();

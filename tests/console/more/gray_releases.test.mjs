@@ -19,7 +19,8 @@ after(() => world?.end());
 const banner = (page) => page.getByRole("note").filter({ hasText: "Gray release active" });
 
 /** Returns the content that a client with these headers receives. */
-const receivedBy = (dataId, headers) => server.ask("GET", "/nacos/v1/cs/configs", { dataId, group: "DEFAULT_GROUP" }, headers);
+const receivedBy = (dataId, headers) =>
+  server.ask("GET", "/nacos/v1/cs/configs", { dataId, group: "DEFAULT_GROUP" }, headers);
 const receivedAt = (dataId, address) => receivedBy(dataId, { "X-Forwarded-For": address });
 
 async function releaseToOne(id) {
@@ -159,7 +160,8 @@ test("the Listeners page finds the configs of a client address", async () => {
   await address.fill("10.6.0");
   await page.getByText("10.6.0 is not a complete IP address.").waitFor();
   await address.fill("10.6.0.1:51234");
-  for (const id of ["first.txt", "second.txt"]) await page.getByRole("row", { name: id }).getByText("Up to date").waitFor();
+  for (const id of ["first.txt", "second.txt"])
+    await page.getByRole("row", { name: id }).getByText("Up to date").waitFor();
   assert.equal(await page.getByRole("row", { name: "third.txt" }).count(), 0);
   assert.deepEqual(await barriers(page), []);
   await close();

@@ -93,6 +93,7 @@ test("undo and namespace comparison show metadata differences", async () => {
   const compared = await world.enter("/console/compare?ns=compared&with=public");
   await compared.page.getByRole("row", { name: "compared.txt" }).getByText("Different").waitFor();
   await compared.page.getByRole("button", { name: "compared.txt" }).click();
-  for (const text of ["two", "three"]) await compared.page.getByRole("dialog").getByText(text, { exact: true }).waitFor();
+  for (const text of ["two", "three"])
+    await compared.page.getByRole("dialog").getByText(text, { exact: true }).waitFor();
   await compared.close();
 });

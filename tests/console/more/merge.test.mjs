@@ -39,8 +39,20 @@ const MERGES = {
   "no-final-newline": ["a=1\nb=1", "a=1\nb=2", "a=1\nb=1\nc=1", "Publish", "a=1\nb=2\nc=1"],
   "both-append": ["a=1\n", "a=1\nb=1\n", "a=1\nc=1\n", "Publish", "a=1\nc=1\nb=1\n"],
   "same-edit": ["a=1\nb=1\n", "a=2\nb=2\n", "a=2\nb=1\n", "Publish", "a=2\nb=2\n"],
-  "overlap-in-block": ["a=1\nb=1\nc=1\n", "a=1\nb=mine\nc=1\n", "a=2\nb=2\nx=0\nc=2\n", "Overwrite", "a=2\nb=mine\nx=0\nc=2\n"],
-  "deleted-parent": ["a:\n  b: 1\nc:\n  d: 1\n", "a:\n  b: 1\nc:\n  d: 1\n  e: 1\n", "a:\n  b: 2\n", "Overwrite", "a:\n  b: 2\nc:\n  d: 1\n  e: 1\n"],
+  "overlap-in-block": [
+    "a=1\nb=1\nc=1\n",
+    "a=1\nb=mine\nc=1\n",
+    "a=2\nb=2\nx=0\nc=2\n",
+    "Overwrite",
+    "a=2\nb=mine\nx=0\nc=2\n",
+  ],
+  "deleted-parent": [
+    "a:\n  b: 1\nc:\n  d: 1\n",
+    "a:\n  b: 1\nc:\n  d: 1\n  e: 1\n",
+    "a:\n  b: 2\n",
+    "Overwrite",
+    "a:\n  b: 2\nc:\n  d: 1\n  e: 1\n",
+  ],
 };
 
 test("publishing keeps the other user's changes, line endings and BOM", async () => {
@@ -79,7 +91,11 @@ test("overlapping edits show each author's change and can be resolved separately
 
 test("editing a merged result keeps the Overwrite label and merges later changes", async () => {
   const { page, close } = await world.enter("/console/configs");
-  const dialog = await reviewAgainst(page, "edited", { base: "a=1\nb=1\n", mine: "a=mine\nb=1\n", theirs: "a=2\nb=2\n" });
+  const dialog = await reviewAgainst(page, "edited", {
+    base: "a=1\nb=1\n",
+    mine: "a=mine\nb=1\n",
+    theirs: "a=2\nb=2\n",
+  });
   await editor(dialog, "edited").last().getByText("a=mine").click();
   await page.keyboard.press("End");
   await page.keyboard.type(" too");
@@ -97,7 +113,12 @@ test("metadata is merged by field, and tags as a set", async () => {
   await page.getByLabel("Description").fill("mine");
   await page.getByLabel("Tags").fill("x,y,mine");
   await page.getByLabel("Application").fill("my-app");
-  await server.publish("metadata", "b=1", { type: "properties", desc: "theirs", configTags: "y,theirs", appName: "old" });
+  await server.publish("metadata", "b=1", {
+    type: "properties",
+    desc: "theirs",
+    configTags: "y,theirs",
+    appName: "old",
+  });
   await button(page, "Review and publish").click();
   await review(page).getByRole("group", { name: "Description" }).getByText("theirs").waitFor();
   await confirm(review(page), "Overwrite");
@@ -156,12 +177,16 @@ test("merging 40,000 lines does not freeze the page", async () => {
   const { page, close } = await world.enter("/console/configs");
   await page.evaluate(() => {
     globalThis.longestTask = 0;
-    const record = (list) => list.getEntries().forEach((it) => (globalThis.longestTask = Math.max(globalThis.longestTask, it.duration)));
+    const record = (list) =>
+      list.getEntries().forEach((it) => (globalThis.longestTask = Math.max(globalThis.longestTask, it.duration)));
     new PerformanceObserver(record).observe({ type: "longtask" });
   });
   const base = lines((at) => `key${at}=1`);
   const theirs = lines((at) => `key${at}=2`);
-  await confirm(await reviewAgainst(page, "all-values", { base, mine: base.replace("key7=1", "key7=mine"), theirs }), "Overwrite");
+  await confirm(
+    await reviewAgainst(page, "all-values", { base, mine: base.replace("key7=1", "key7=mine"), theirs }),
+    "Overwrite",
+  );
   assert.ok((await contentOf("all-values")) === theirs.replace("key7=2", "key7=mine"));
   // Unrelated, repetitive contents are the worst case for a diff. They become one conflict.
   const noise = (factor) => lines((at) => Math.floor(Math.abs(Math.sin(at * factor)) * 1e6) % 3);

@@ -97,6 +97,7 @@ export const CONFIGS = {
     "{name} 中没有配置。文件路径应为“分组/Data ID”。",
   ],
   plan_new: ["New", "新增"],
+  plan_sourceOnly: ["Only in source", "仅源空间存在"],
   plan_different: ["Different", "有差异"],
   plan_identical: ["Identical", "相同"],
   plan_targetOnly: ["Only in target", "仅目标空间存在"],
@@ -164,9 +165,4 @@ export const CONFIGS = {
   notifiesNone: ["No listeners will be notified.", "没有需要通知的监听者。"],
   notifiesOne: ["1 listener will be notified: {list}", "将通知 1 个监听者：{list}"],
   notifiesMany: ["{n} listeners will be notified: {list}", "将通知 {n} 个监听者：{list}"],
-
-  removeQuestion: ["Delete {name}?", "删除 {name}？"],
-  silentNodes: ["Nodes that did not respond: {n}", "未响应的节点：{n}"],
-  count: ["{n} in total", "共 {n} 项"],
-  mayOnlyRead: ["Read-only: no write permission.", "只读：没有写权限。"],
 } as const;

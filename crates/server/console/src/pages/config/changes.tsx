@@ -57,7 +57,7 @@ function Row({ change, onUndo }: { change: Change; onUndo: () => void }): JSX.El
         {displayName(change.user)} <span class="mono muted">{change.address}</span>
       </td>
       <td class="actions">
-        <RowActions name={change.id} actions={[undo]} />
+        <RowActions name={change.id} actions={[undo]} inline={undo.isDanger ? 0 : 1} />
       </td>
     </tr>
   );

@@ -62,7 +62,7 @@ async function findDifferences(
       ]);
       return { before: before?.live, after: after?.live };
     };
-    const status = source === undefined ? "targetOnly" : target === undefined ? "new" : "different";
+    const status = source === undefined ? "targetOnly" : target === undefined ? "sourceOnly" : "different";
     found.push({ namespace: to, group: row.group, id: row.id, status, load: loadVersions, source, target });
   }
   return found.toSorted((a, b) => qualifiedName(a).localeCompare(qualifiedName(b)));

@@ -12,7 +12,13 @@ import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { VersionDiff } from "./metadata_diff.tsx";
 
-const TONES = { new: "good", different: "warn", identical: "neutral", targetOnly: "neutral" } as const;
+const TONES = {
+  new: "good",
+  sourceOnly: "info",
+  different: "warn",
+  identical: "neutral",
+  targetOnly: "neutral",
+} as const;
 
 export interface PlannedChange {
   group: string;
@@ -58,6 +64,18 @@ export function PlannedChanges<T extends PlannedChange>({
   return (
     <>
       <table>
+        <thead>
+          <tr>
+            {selection !== undefined && (
+              <th class="select-cell">
+                <span class="sr-only">{t("actions")}</span>
+              </th>
+            )}
+            <th>{t("dataId")}</th>
+            <th>{t("group")}</th>
+            <th>{t("state")}</th>
+          </tr>
+        </thead>
         <tbody>
           {all.slice(0, MAX_RENDERED_ROWS).map((it) => (
             <tr key={`${it.group}/${it.id}`}>

@@ -28,6 +28,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "bytes",
             "crc32c",
+            "data-encoding",
             "imbl",
             "md-5",
             "parking_lot",

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use data_encoding::HEXLOWER;
 use md5::{Digest, Md5 as Hasher};
 
 /// Maximum content length, in UTF-16 code units as Nacos counts it (`maxContent`).
@@ -22,37 +23,18 @@ impl Md5 {
     /// Parses 32 lowercase hexadecimal digits, as clients send them.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        let text = text.as_bytes();
-        if text.len() != 32 {
-            return None;
-        }
+        // `decode_mut` panics if the lengths do not match.
+        let text: &[u8; 32] = text.as_bytes().try_into().ok()?;
         let mut digest = [0; 16];
-        for (byte, pair) in digest.iter_mut().zip(text.chunks_exact(2)) {
-            let [high, low] = pair else { return None };
-            *byte = hex_value(*high)? << 4 | hex_value(*low)?;
-        }
+        HEXLOWER.decode_mut(text, &mut digest).ok()?;
         Some(Self(digest))
     }
-}
 
-const fn hex_value(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
-    }
-}
-
-impl Md5 {
     /// Returns the digest as 32 lowercase hexadecimal digits.
     #[must_use]
     pub fn to_hex(&self) -> [u8; 32] {
-        const DIGITS: &[u8; 16] = b"0123456789abcdef";
-        let digit = |nibble: u8| DIGITS.get(usize::from(nibble)).copied().unwrap_or_default();
         let mut text = [0; 32];
-        for (pair, byte) in text.as_chunks_mut::<2>().0.iter_mut().zip(self.0) {
-            *pair = [digit(byte >> 4), digit(byte & 15)];
-        }
+        HEXLOWER.encode_mut(&self.0, &mut text);
         text
     }
 }

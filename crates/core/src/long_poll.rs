@@ -31,7 +31,9 @@ use self::slots::{NEVER, SlotState, Slots};
 use crate::content::Md5;
 use crate::key::GroupKey;
 use crate::model::gray::ClientLabels;
-use crate::watch::{ClientMd5, ListenerId, Notification, WaiterId, Waiters, WatchIndex, yield_now};
+use crate::watch::{
+    ClientMd5, ListenerId, Notification, WaiterId, Waiters, WatchIndex, WatchedVersion, yield_now,
+};
 
 /// Deadline resolution. A deadline never fires early, and fires at most this late.
 const TICK: Duration = Duration::from_millis(100);
@@ -284,7 +286,7 @@ impl Waiters for PollService {
         &self,
         waiter: WaiterId,
         change: &Arc<Notification>,
-        (tag, client_md5): (u8, ClientMd5),
+        WatchedVersion { tag, client_md5 }: WatchedVersion,
         wakers: &mut Vec<Waker>,
     ) -> bool {
         let number = waiter.number();

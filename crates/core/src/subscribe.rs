@@ -13,7 +13,7 @@ use crate::content::Md5;
 use crate::key::GroupKey;
 use crate::long_poll::PollService;
 use crate::model::gray::ClientLabels;
-use crate::watch::{ClientMd5, Notification, WaiterId, Waiters};
+use crate::watch::{ClientMd5, Notification, WaiterId, Waiters, WatchedVersion};
 
 const SUBSCRIBER_BIT: u32 = 1 << 31;
 
@@ -152,13 +152,13 @@ impl Waiters for AllWaiters<'_> {
         &self,
         waiter: WaiterId,
         change: &Arc<Notification>,
-        registered: (u8, ClientMd5),
+        registered: WatchedVersion,
         wakers: &mut Vec<Waker>,
     ) -> bool {
         if waiter.number() & SUBSCRIBER_BIT == 0 {
             return self.polls.wake(waiter, change, registered, wakers);
         }
-        let (tag, client_md5) = registered;
+        let WatchedVersion { tag, client_md5 } = registered;
         let notified = self.subscribers.with(waiter, |subscriber| {
             let is_affected = change.affects(subscriber.labels(), client_md5);
             is_affected.then(|| subscriber.changed(change, tag))
@@ -244,11 +244,26 @@ mod tests {
         assert_eq!(all, [(key.clone(), Some(labels))]);
         let change = Arc::new(Notification::new(key, PublishedVersions::default(), Instant::now()));
         let other_md5 = ClientMd5::Other;
-        assert!(!waiters.wake(again, &change, (7, ClientMd5::Empty), &mut Vec::new()));
-        assert!(waiters.wake(again, &change, (7, other_md5), &mut Vec::new()));
+        assert!(!waiters.wake(
+            again,
+            &change,
+            WatchedVersion { tag: 7, client_md5: ClientMd5::Empty },
+            &mut Vec::new()
+        ));
+        assert!(waiters.wake(
+            again,
+            &change,
+            WatchedVersion { tag: 7, client_md5: other_md5 },
+            &mut Vec::new()
+        ));
         assert_eq!((other.0.load(Ordering::SeqCst), one.0.load(Ordering::SeqCst)), (7, 0));
         index.unlisten(listener);
         subscribers.unregister(again);
-        assert!(!waiters.wake(again, &change, (7, other_md5), &mut Vec::new()));
+        assert!(!waiters.wake(
+            again,
+            &change,
+            WatchedVersion { tag: 7, client_md5: other_md5 },
+            &mut Vec::new()
+        ));
     }
 }

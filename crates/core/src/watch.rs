@@ -45,6 +45,15 @@ const SHARDS: usize = 256;
 /// Capacity that a reusable buffer retains after use.
 const RETAINED_CAPACITY: usize = 1024;
 
+/// The values that a waiter registered for one key.
+#[derive(Debug, Clone, Copy)]
+pub struct WatchedVersion {
+    /// The waiter's own label for the key, which the index does not interpret.
+    pub tag: u8,
+    /// The MD5 of the content that the client has.
+    pub client_md5: ClientMd5,
+}
+
 /// The MD5 that a client sent for a key, identifying the content that it has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientMd5 {
@@ -172,7 +181,13 @@ impl WatchIndex {
     ) -> Option<ListenerId> {
         let (hash, number) = self.locate(&key);
         let mut shard = self.shard(number).lock();
-        let id = shard.listen(&self.hasher, hash, key, (md5, tag), waiter)?;
+        let id = shard.listen(
+            &self.hasher,
+            hash,
+            key,
+            WatchedVersion { tag, client_md5: md5 },
+            waiter,
+        )?;
         Some(ListenerId((number << LISTENER_BITS) | id))
     }
 

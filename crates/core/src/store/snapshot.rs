@@ -15,6 +15,7 @@
 //! blocks. The raft crate names, selects and transfers snapshot files.
 
 mod block;
+mod corruption;
 mod read;
 mod write;
 
@@ -27,6 +28,7 @@ use super::State;
 use crate::proto::{self, RecordError};
 use crate::time::Revision;
 
+pub use corruption::SnapshotCorruption;
 pub use read::{fuzz_block, read, read_header, verify};
 pub use write::{finish_rename, write};
 
@@ -107,8 +109,8 @@ pub enum SnapshotFileError {
         path: PathBuf,
         /// The offset of the corrupt block or field.
         offset: u64,
-        /// A description of the corruption.
-        reason: &'static str,
+        /// The kind of corruption.
+        reason: SnapshotCorruption,
     },
     /// The file has a newer format version.
     #[error(

@@ -115,6 +115,15 @@ impl DigestSum {
     }
 }
 
+/// The exclusive bounds of a scan over configs. `None` leaves that end open.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct KeyBounds<'a> {
+    /// The key after which the scan starts.
+    pub after: Option<&'a GroupKey>,
+    /// The key before which the scan ends.
+    pub before: Option<&'a GroupKey>,
+}
+
 impl State {
     /// Returns the state's metadata.
     #[must_use]
@@ -165,7 +174,7 @@ impl State {
     /// for pagination. The keys do not have to exist.
     pub fn configs_between<'a>(
         &'a self,
-        (after, before): (Option<&GroupKey>, Option<&GroupKey>),
+        KeyBounds { after, before }: KeyBounds<'_>,
         within: Option<&NamespaceId>,
     ) -> impl DoubleEndedIterator<Item = (&'a GroupKey, &'a ConfigEntry)> + use<'a> {
         let (first, end) =

@@ -10,7 +10,7 @@ use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::Instant;
 
 use super::feed::KeyFeed;
-use super::{ClientMd5, RETAINED_CAPACITY, SHARDS, WaiterId, WatchIndex};
+use super::{ClientMd5, RETAINED_CAPACITY, SHARDS, WaiterId, WatchIndex, WatchedVersion};
 use crate::key::GroupKey;
 use crate::model::gray::{ClientLabels, PublishedVersions};
 
@@ -68,7 +68,7 @@ pub trait Waiters {
         &self,
         waiter: WaiterId,
         change: &Arc<Notification>,
-        registered: (u8, ClientMd5),
+        registered: WatchedVersion,
         wakers: &mut Vec<Waker>,
     ) -> bool;
 }
@@ -253,7 +253,12 @@ impl NotifyQueue {
                     let change = change.get_or_insert_with(|| {
                         Arc::new(Notification::new(key.clone(), versions.clone(), at))
                     });
-                    let is_woken = waiters.wake(waiter, change, (tag, md5), wakers);
+                    let is_woken = waiters.wake(
+                        waiter,
+                        change,
+                        WatchedVersion { tag, client_md5: md5 },
+                        wakers,
+                    );
                     woken += u64::from(is_woken);
                     is_woken
                 },

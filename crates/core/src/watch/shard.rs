@@ -10,7 +10,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 use tokio::time::Instant;
 
 use super::slab::{NIL, Slab, slot_bytes};
-use super::{ClientMd5, WaiterId};
+use super::{ClientMd5, WaiterId, WatchedVersion};
 use crate::content::Md5;
 use crate::key::GroupKey;
 use crate::model::gray::PublishedVersions;
@@ -173,7 +173,7 @@ impl Shard {
         hasher: &KeyHasher,
         hash: u64,
         key: GroupKey,
-        (md5, tag): (ClientMd5, u8),
+        WatchedVersion { tag, client_md5: md5 }: WatchedVersion,
         waiter: WaiterId,
     ) -> Option<u32> {
         let found = self.find(hash, &key);

@@ -74,7 +74,7 @@ impl Waiters for Recorder {
         &self,
         waiter: WaiterId,
         _: &Arc<Notification>,
-        (tag, _): (u8, ClientMd5),
+        WatchedVersion { tag, .. }: WatchedVersion,
         _: &mut Vec<Waker>,
     ) -> bool {
         self.0.lock().expect("no panic").push((waiter.number(), tag));
@@ -268,7 +268,9 @@ fn notified_listener_has_unknown_md5_until_updated() {
     let hasher = KeyHasher::seeded();
     let hash = hasher.hash_one(key(1));
     let old = ClientMd5::Digest(md5("old"));
-    let id = shard.listen(&hasher, hash, key(1), (old, 7), waiter(1)).expect("has capacity");
+    let id = shard
+        .listen(&hasher, hash, key(1), WatchedVersion { tag: 7, client_md5: old }, waiter(1))
+        .expect("has capacity");
     let dispatch = |shard: &mut Shard, content: &str, is_woken| {
         let mut notified = Vec::new();
         shard.start_fan_out(hash, &key(1));

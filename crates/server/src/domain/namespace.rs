@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::command::{Command, RemoveNamespace, Reply, SetNamespace};
 use quorate_core::key::{GroupKey, NamespaceId, PUBLIC_NAMESPACE};
-use quorate_core::store::State;
+use quorate_core::store::{KeyBounds, State};
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
@@ -96,7 +96,8 @@ pub(crate) fn names(node: &Node, caller: &Caller) -> Vec<(String, String)> {
 fn used(state: &State) -> impl Iterator<Item = String> {
     let mut after = None;
     std::iter::from_fn(move || {
-        let (key, _) = state.configs_between((after.as_ref(), None), None).next()?;
+        let bounds = KeyBounds { after: after.as_ref(), before: None };
+        let (key, _) = state.configs_between(bounds, None).next()?;
         let id = NamespaceId::parse(key.namespace()).ok()?;
         after = Some(GroupKey::namespace_end(&id));
         Some(id.as_str().to_owned())

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use super::corruption::SnapshotCorruption;
+
 const RAW: u8 = 0;
 const ZSTD: u8 = 1;
 
@@ -38,14 +40,18 @@ pub(super) fn encode(
 impl BlockHeader {
     /// Decodes the checksum and flags that follow a length. Checks `length` against `limit` before
     /// anything is allocated.
-    pub(super) fn decode(length: u32, rest: [u8; 5], limit: usize) -> Result<Self, &'static str> {
+    pub(super) fn decode(
+        length: u32,
+        rest: [u8; 5],
+        limit: usize,
+    ) -> Result<Self, SnapshotCorruption> {
         let [a, b, c, d, flags] = rest;
-        let length = usize::try_from(length).map_err(|_| "invalid block length")?;
+        let length = usize::try_from(length).map_err(|_| SnapshotCorruption::BlockLength)?;
         if length > limit {
-            return Err("invalid block length");
+            return Err(SnapshotCorruption::BlockLength);
         }
         if flags != RAW && flags != ZSTD {
-            return Err("invalid block flags");
+            return Err(SnapshotCorruption::BlockFlags);
         }
         Ok(Self { length, crc: u32::from_le_bytes([a, b, c, d]), flags })
     }
@@ -56,14 +62,14 @@ impl BlockHeader {
         data: Vec<u8>,
         zstd: &mut zstd::bulk::Decompressor<'_>,
         limit: usize,
-    ) -> Result<Vec<u8>, &'static str> {
-        let length = u32::try_from(data.len()).map_err(|_| "invalid block length")?;
+    ) -> Result<Vec<u8>, SnapshotCorruption> {
+        let length = u32::try_from(data.len()).map_err(|_| SnapshotCorruption::BlockLength)?;
         if self.crc != block_crc(length, self.flags, &data) {
-            return Err("block checksum mismatch");
+            return Err(SnapshotCorruption::BlockChecksum);
         }
         if self.flags == RAW {
             return Ok(data);
         }
-        zstd.decompress(&data, limit).map_err(|_| "cannot decompress a block")
+        zstd.decompress(&data, limit).map_err(|_| SnapshotCorruption::Decompression)
     }
 }

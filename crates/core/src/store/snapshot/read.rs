@@ -9,6 +9,7 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 
 use super::block::BlockHeader;
+use super::corruption::SnapshotCorruption;
 use super::{
     BLOCK_BYTES, END_MAGIC, MAGIC, MAX_ROW_BYTES, SnapshotFileError, SnapshotFileHeader,
     SnapshotFileInfo, State, VERSION,
@@ -36,7 +37,7 @@ pub fn read(path: &Path) -> Result<(State, SnapshotFileInfo), SnapshotFileError>
     let read = Reader::new(file, path)?.read_all(|row| {
         builder.row(row).map_err(|error| {
             is_newer = error == RecordError::UnknownKind;
-            "row"
+            SnapshotCorruption::InvalidRow
         })
     });
     if is_newer {
@@ -45,7 +46,7 @@ pub fn read(path: &Path) -> Result<(State, SnapshotFileInfo), SnapshotFileError>
     let (info, end) = read?;
     let state = builder
         .finish(&info.header.store_header)
-        .map_err(|_| corrupt(path, end, "the rows do not match the totals in the header"))?;
+        .map_err(|_| corrupt(path, end, SnapshotCorruption::RowTotals))?;
     Ok((state, info))
 }
 
@@ -81,7 +82,8 @@ pub fn fuzz_block(bytes: &[u8]) {
     let path = Path::new("fuzz");
     let mut builder = StateBuilder::default();
     if let Ok(reader) = Reader::new(bytes, path)
-        && let Ok((info, _)) = reader.read_all(|row| builder.row(row).map_err(|_| "row"))
+        && let Ok((info, _)) =
+            reader.read_all(|row| builder.row(row).map_err(|_| SnapshotCorruption::InvalidRow))
     {
         drop(builder.finish(&info.header.store_header));
     }
@@ -90,10 +92,16 @@ pub fn fuzz_block(bytes: &[u8]) {
     {
         let mut rows = RowSplitter::default();
         let mut builder = StateBuilder::default();
-        black_box(rows.feed(&data, &mut |row| builder.row(row).map_err(|_| "row")).is_ok());
+        black_box(
+            rows.feed(&data, &mut |row| {
+                builder.row(row).map_err(|_| SnapshotCorruption::InvalidRow)
+            })
+            .is_ok(),
+        );
     }
     let mut rows = RowSplitter::default();
-    let mut take = |row| StateBuilder::default().row(row).map_err(|_| "row");
+    let mut take =
+        |row| StateBuilder::default().row(row).map_err(|_| SnapshotCorruption::InvalidRow);
     black_box(rows.feed(bytes, &mut take).is_ok());
 }
 
@@ -116,7 +124,7 @@ impl<P: FnMut(usize) -> io::Result<()>> Read for ThrottledReader<P> {
     }
 }
 
-fn corrupt(path: &Path, offset: u64, reason: &'static str) -> SnapshotFileError {
+fn corrupt(path: &Path, offset: u64, reason: SnapshotCorruption) -> SnapshotFileError {
     SnapshotFileError::Corrupt { path: path.to_path_buf(), offset, reason }
 }
 
@@ -137,14 +145,14 @@ impl<'a, R: Read> Reader<'a, R> {
         Ok(Self { source, path, zstd, hash: Md5::new(), offset: 0, field_start: 0 })
     }
 
-    fn corrupt(&self, reason: &'static str) -> SnapshotFileError {
+    fn corrupt(&self, reason: SnapshotCorruption) -> SnapshotFileError {
         corrupt(self.path, self.field_start, reason)
     }
 
     fn read_exact(&mut self, buffer: &mut [u8]) -> Result<(), SnapshotFileError> {
         self.source.read_exact(buffer).map_err(|error| {
             if error.kind() == io::ErrorKind::UnexpectedEof {
-                self.corrupt("unexpected end of file")
+                self.corrupt(SnapshotCorruption::UnexpectedEnd)
             } else {
                 SnapshotFileError::io(self.path, "read")(error)
             }
@@ -168,15 +176,18 @@ impl<'a, R: Read> Reader<'a, R> {
 
     fn read_header(&mut self) -> Result<SnapshotFileHeader, SnapshotFileError> {
         if self.read_hashed()? != MAGIC {
-            return Err(self.corrupt("not a snapshot file"));
+            return Err(self.corrupt(SnapshotCorruption::NotASnapshot));
         }
         match u32::from_le_bytes(self.read_hashed()?) {
             VERSION => {}
             version if version > VERSION => return Err(SnapshotFileError::NewerFormat { version }),
-            _ => return Err(self.corrupt("invalid format version")),
+            _ => return Err(self.corrupt(SnapshotCorruption::InvalidVersion)),
         }
-        let data = self.block(MAX_HEADER_BYTES)?.ok_or_else(|| self.corrupt("missing header"))?;
-        SnapshotFileHeader::decode(data.into()).map_err(|_| self.corrupt("invalid header"))
+        let data = self
+            .block(MAX_HEADER_BYTES)?
+            .ok_or_else(|| self.corrupt(SnapshotCorruption::MissingHeader))?;
+        SnapshotFileHeader::decode(data.into())
+            .map_err(|_| self.corrupt(SnapshotCorruption::InvalidHeader))
     }
 
     /// Returns the next block's data, or `None` after the last block.
@@ -201,7 +212,7 @@ impl<'a, R: Read> Reader<'a, R> {
     /// Reads the entire file. Returns its summary and the offset at which the rows end.
     fn read_all(
         mut self,
-        mut take: impl FnMut(Bytes) -> Result<(), &'static str>,
+        mut take: impl FnMut(Bytes) -> Result<(), SnapshotCorruption>,
     ) -> Result<(SnapshotFileInfo, u64), SnapshotFileError> {
         let header = self.read_header()?;
         let mut rows = RowSplitter::default();
@@ -210,7 +221,7 @@ impl<'a, R: Read> Reader<'a, R> {
         }
         let end = self.field_start;
         if !rows.partial.is_empty() {
-            return Err(self.corrupt("the last row is truncated"));
+            return Err(self.corrupt(SnapshotCorruption::TruncatedRow));
         }
         self.trailer(rows.count).map(|hash| {
             (SnapshotFileInfo { header, rows: rows.count, bytes: self.offset, hash }, end)
@@ -224,17 +235,17 @@ impl<'a, R: Read> Reader<'a, R> {
         let crc = u32::from_le_bytes(self.array()?);
         let magic: [u8; 8] = self.array()?;
         if crc != crc32c::crc32c_append(crc32c::crc32c(&count), &hash) || magic != END_MAGIC {
-            return Err(self.corrupt("invalid trailer"));
+            return Err(self.corrupt(SnapshotCorruption::InvalidTrailer));
         }
         if u64::from_le_bytes(count) != rows {
-            return Err(self.corrupt("row count mismatch"));
+            return Err(self.corrupt(SnapshotCorruption::RowCount));
         }
         if hash != <[u8; 16]>::from(self.hash.finalize_reset()) {
-            return Err(self.corrupt("file hash mismatch"));
+            return Err(self.corrupt(SnapshotCorruption::FileHash));
         }
         match self.source.read(&mut [0]) {
             Ok(0) => Ok(hash),
-            Ok(_) => Err(self.corrupt("unexpected data after the trailer")),
+            Ok(_) => Err(self.corrupt(SnapshotCorruption::TrailingData)),
             Err(error) => Err(SnapshotFileError::io(self.path, "read")(error)),
         }
     }
@@ -252,8 +263,8 @@ impl RowSplitter {
     fn feed(
         &mut self,
         data: &[u8],
-        take: &mut impl FnMut(Bytes) -> Result<(), &'static str>,
-    ) -> Result<(), &'static str> {
+        take: &mut impl FnMut(Bytes) -> Result<(), SnapshotCorruption>,
+    ) -> Result<(), SnapshotCorruption> {
         let mut rest = data;
         while !self.partial.is_empty() {
             // Read byte by byte until the length prefix is complete, then take the rest of the row
@@ -289,8 +300,8 @@ impl RowSplitter {
     fn take(
         &mut self,
         row: Bytes,
-        take: &mut impl FnMut(Bytes) -> Result<(), &'static str>,
-    ) -> Result<(), &'static str> {
+        take: &mut impl FnMut(Bytes) -> Result<(), SnapshotCorruption>,
+    ) -> Result<(), SnapshotCorruption> {
         self.count += 1;
         take(row)
     }
@@ -298,17 +309,17 @@ impl RowSplitter {
 
 /// Parses the length prefix at the start of `bytes`. Returns the row's offset and length, or `None`
 /// if the prefix is incomplete.
-fn row_bounds(bytes: &[u8]) -> Result<Option<(usize, usize)>, &'static str> {
+fn row_bounds(bytes: &[u8]) -> Result<Option<(usize, usize)>, SnapshotCorruption> {
     // A row's length is below 2^28, so its varint has at most four bytes.
     let mut length = 0;
     for (index, byte) in bytes.iter().take(4).enumerate() {
         length |= usize::from(byte & 0x7f) << (7 * index);
         if byte & 0x80 == 0 {
             if length > MAX_ROW_BYTES {
-                return Err("invalid row length");
+                return Err(SnapshotCorruption::RowLength);
             }
             return Ok(Some((index + 1, length)));
         }
     }
-    if bytes.len() >= 4 { Err("invalid row length") } else { Ok(None) }
+    if bytes.len() >= 4 { Err(SnapshotCorruption::RowLength) } else { Ok(None) }
 }

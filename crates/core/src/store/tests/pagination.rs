@@ -3,7 +3,7 @@
 use super::{proposal, publish};
 use crate::command::Command;
 use crate::key::{GroupKey, NamespaceId};
-use crate::store::State;
+use crate::store::{KeyBounds, State};
 use crate::time::Revision;
 
 fn key(text: &str) -> GroupKey {
@@ -37,7 +37,8 @@ fn configs_between_returns_keys_within_bounds() {
         let optional_key = |text: &str| (!text.is_empty()).then(|| key(text));
         let (after, before, within) =
             (optional_key(after), optional_key(before), NamespaceId::parse(within).ok());
-        let found = || state.configs_between((after.as_ref(), before.as_ref()), within.as_ref());
+        let bounds = KeyBounds { after: after.as_ref(), before: before.as_ref() };
+        let found = || state.configs_between(bounds, within.as_ref());
         let name = |(key, _): (&GroupKey, _)| key.as_str().replace('\u{2}', "/");
         let names: Vec<_> = found().map(name).collect();
         assert_eq!(names.join(" "), want, "{after:?} {before:?} {within:?}");

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use quorate_core::content::ContentType;
 use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::store::State;
+use quorate_core::store::{KeyBounds, State};
 use quorate_raft::node::Node;
 use regex::bytes::{Regex, RegexBuilder};
 
@@ -143,7 +143,8 @@ fn find_in(
 ) -> LineMatches {
     let LineQuery { needle, within, after, matches: max, lines: max_lines } = query;
     let (mut found, mut bytes) = (LineMatches::default(), 0);
-    let mut all = state.configs_between((after.as_ref(), None), within.as_ref()).peekable();
+    let bounds = KeyBounds { after: after.as_ref(), before: None };
+    let mut all = state.configs_between(bounds, within.as_ref()).peekable();
     while let Some((key, entry)) = all.next() {
         bytes += KEY_BYTES;
         let is_visible = caller.can_list(key);

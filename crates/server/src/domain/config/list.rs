@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::config::ConfigEntry;
-use quorate_core::store::State;
+use quorate_core::store::{KeyBounds, State};
 use quorate_raft::node::Node;
 
 use super::search::{ConfigFilter, NamespaceScope, matches_name};
@@ -154,7 +154,11 @@ fn by_name<'a>(
     cancellation: &Cancellation,
 ) -> Rows<'a> {
     let after = query.after.as_ref().map(|cursor| &cursor.key);
-    let between = if query.is_descending { (None, after) } else { (after, None) };
+    let between = if query.is_descending {
+        KeyBounds { after: None, before: after }
+    } else {
+        KeyBounds { after, before: None }
+    };
     let all = state.configs_between(between, query.within());
     let all: Box<dyn Iterator<Item = StoredConfig<'a>>> =
         if query.is_descending { Box::new(all.rev()) } else { Box::new(all) };
@@ -184,7 +188,7 @@ fn by_value<'a>(
             query.compare((value, key), (&after.value, &after.key)) == Ordering::Greater
         })
     };
-    let all = state.configs_between((None, None), query.within());
+    let all = state.configs_between(KeyBounds::default(), query.within());
     let all = cancellation.until_canceled(all).filter(matches);
     let valued = all.map(|configs| (query.value(configs), configs));
     let mut valued: Vec<_> =

@@ -1,0 +1,82 @@
+//! Applies [`crate::command::Command::TrimHistory`], which removes old history entries.
+
+use crate::command::{Outcome, Reply, TrimHistory};
+use crate::model::history;
+use crate::store::state::{Applied, RowChange, State};
+use crate::time::{LogTime, Revision};
+
+/// Maximum history entries that one command trims, regardless of its own limit.
+const MAX_TRIMMED: u32 = 10_000;
+
+/// Returns the per-config version limit of `trim`, if it is stricter than the limit that apply
+/// always enforces.
+fn version_limit(trim: TrimHistory) -> Option<usize> {
+    Some(trim.versions as usize).filter(|versions| (1..history::MAX_VERSIONS).contains(versions))
+}
+
+impl State {
+    /// Returns whether the command would remove anything, or `None` if
+    /// [`Self::track_version_limit`] must be called first.
+    pub(in crate::store) fn would_trim(&self, trim: TrimHistory) -> Option<bool> {
+        let is_known = version_limit(trim)
+            .is_none_or(|max_versions| self.history_index.tracks_version_limit(max_versions));
+        is_known.then(|| !self.ids_to_trim(TrimHistory { limit: 1, ..trim }).is_empty())
+    }
+
+    /// Starts tracking the configs that exceed the version limit of `trim`. Scans all configs if
+    /// the limit changed.
+    pub(in crate::store) fn track_version_limit(&mut self, trim: TrimHistory) {
+        if let Some(max_versions) = version_limit(trim) {
+            self.history_index.track_version_limit(max_versions);
+        }
+    }
+
+    /// Returns the IDs of the history entries to remove.
+    fn ids_to_trim(&self, trim: TrimHistory) -> Vec<u64> {
+        let limit = trim.limit.min(MAX_TRIMMED) as usize;
+        let mut removed = self.written_before(trim.before, limit);
+        if let Some(versions) = version_limit(trim) {
+            let remaining = limit.saturating_sub(removed.len());
+            let first = removed.last().copied().unwrap_or_default();
+            let over_limit = self.history_index.over_limit().flat_map(|key| {
+                let excess = self.history_index.count_for_key(key).saturating_sub(versions);
+                self.history_index.ids_for_key(key).take(excess)
+            });
+            let over_limit: Vec<u64> =
+                over_limit.filter(|id| *id > first).take(remaining).collect();
+            removed.extend(over_limit);
+        }
+        removed
+    }
+
+    /// Returns the IDs of up to `limit` of the oldest entries written before `date`.
+    fn written_before(&self, date: LogTime, limit: usize) -> Vec<u64> {
+        let (mut old, mut confirmed) = (Vec::new(), 0);
+        for record in self.history_index.all().take(MAX_TRIMMED as usize) {
+            // A future timestamp comes from a wrong clock. Treat the entry as being as old as the
+            // next one.
+            let is_future = record.time > self.header.time;
+            if confirmed >= limit || (record.time >= date && !is_future) {
+                break;
+            }
+            old.push(record.id);
+            confirmed = if is_future { confirmed } else { old.len() };
+        }
+        old.truncate(confirmed.min(limit));
+        old
+    }
+
+    pub(super) fn trim_history(&mut self, revision: Revision, trim: TrimHistory) -> Applied {
+        let mut applied = Applied::default();
+        self.track_version_limit(trim);
+        for id in self.ids_to_trim(trim) {
+            if let Some(record) = self.history_index.remove(id) {
+                self.extra.subtract(record.digest());
+                applied.changes.push(RowChange::History(id, None));
+            }
+        }
+        let version = applied.changes.len() as u64;
+        applied.reply = Reply { revision, version, outcome: Outcome::Done };
+        applied
+    }
+}

@@ -2,6 +2,8 @@
 //!
 //! - [`sync`]: exchanges instance records with the other nodes.
 //! - `cache_file`: saves the known instances across a restart.
+//! - `work_assignment`: divides background work among the live nodes.
 
 mod cache_file;
 pub mod sync;
+mod work_assignment;

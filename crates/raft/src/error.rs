@@ -1,4 +1,5 @@
-//! Errors of reads and writes. Each variant tells the caller whether to retry.
+//! Errors of reads, writes and peer queries. Each variant of the first two tells the caller whether
+//! to retry.
 
 use std::time::Duration;
 
@@ -72,4 +73,27 @@ pub enum ReadError {
     /// This node is stopping.
     #[error("node is stopping")]
     Stopped,
+}
+
+/// A query to this node or to a peer that returned no response.
+#[derive(Debug, thiserror::Error)]
+pub enum PeerQueryError {
+    /// The target is not in the membership.
+    #[error("the node is not a cluster member")]
+    NotMember,
+    /// The peer's address cannot be parsed.
+    #[error(transparent)]
+    InvalidAddress(#[from] tonic::transport::Error),
+    /// The connection failed, or the peer returned an error.
+    #[error("{}", .0.message())]
+    Call(#[from] tonic::Status),
+    /// The peer did not respond before the deadline.
+    #[error("request timed out")]
+    TimedOut,
+    /// This node has no query handler yet.
+    #[error("the node is not ready for peer queries")]
+    NotReady,
+    /// This node's query handler failed.
+    #[error("{0}")]
+    Handler(Box<dyn std::error::Error + Send + Sync>),
 }

@@ -9,7 +9,17 @@
 //! - [`ephemeral`]: replication of ephemeral instances, without Raft.
 //! - [`admin`]: backup, restore and consistency checks.
 //! - [`host`]: the interface to time, threads and I/O, which the simulation replaces.
-//! - [`types`], [`error`], `metrics`: shared types, errors and metrics.
+//! - [`types`], [`error`]: shared types and errors.
+//!
+//! A node consists of parts that own their state. [`node::Node`] delegates to them, and
+//! `node/state.rs` creates them. Each part calls only parts that are listed before it:
+//!
+//! 1. `NodeTasks`, `Replica`, `IdentityStore`, `PeerPool`, `Leadership`, `Alarms`: the shared
+//!    foundation, passed to constructors as `NodeContext`.
+//! 2. `Readiness`, `Handshaker`, `Voters`, `LeaderTransfer`: the state of this node and its peers.
+//! 3. `Proposer`, `ConsistentReader`, `MembershipChanger`, `ConflictResolver`, `InstanceSync`,
+//!    `Snapshotter`, `BackupDir`: the operations.
+//! 4. `PeerService` and the background tasks, such as `Bootstrapper`, `Reconciler` and `Maintenance`.
 
 pub mod admin;
 pub mod ephemeral;
@@ -17,7 +27,6 @@ pub mod error;
 pub mod host;
 pub mod log;
 pub mod membership;
-mod metrics;
 pub mod node;
 pub mod peer;
 mod read;

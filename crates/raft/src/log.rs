@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
+mod corruption;
 mod disk;
 mod metrics;
 mod preallocate;
@@ -31,6 +32,7 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+pub use corruption::LogCorruption;
 pub use metrics::LogMetrics;
 pub use reader::LogReader;
 pub use recovery::verify;
@@ -76,8 +78,8 @@ pub enum LogError {
         path: PathBuf,
         /// The byte offset in the file.
         offset: u64,
-        /// A description of the corruption.
-        reason: &'static str,
+        /// The kind of corruption.
+        reason: LogCorruption,
     },
     /// A segment has the format of a newer release.
     #[error("{} has format version {version}, which is newer than this release supports: run a newer \
@@ -115,7 +117,7 @@ impl LogError {
         Self::Io { path: path.to_owned(), op, source }
     }
 
-    fn corrupt(path: &Path, offset: u64, reason: &'static str) -> Self {
+    fn corrupt(path: &Path, offset: u64, reason: LogCorruption) -> Self {
         Self::Corrupt { path: path.to_owned(), offset, reason }
     }
 

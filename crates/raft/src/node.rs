@@ -2,29 +2,37 @@
 //!
 //! - [`startup`], `recovery`, [`identity`], [`data_dir`]: open the data directory and start the node.
 //! - [`settings`], `timing`, `version`: settings, timeouts and feature levels.
-//! - `state`, `state_machine`, `clock`: the shared state, the apply path and the cluster time.
+//! - `state`, `context`, `operations`: create and connect the parts, and delegate to them.
+//! - `tasks`, `identity_store`, `readiness`, `notifications`: parts that belong to no other module.
+//! - `state_machine`, `clock`: the apply path and the cluster time.
 //! - `compaction`, [`history_retention`]: background maintenance.
-//! - [`status`], [`alarms`], [`connection_limit`]: status reports, alarms and the connection limit.
+//! - [`status`], [`alarms`], `metrics`, [`connection_limit`]: reports and the connection limit.
 
 pub mod alarms;
 pub(crate) mod clock;
-mod compaction;
+pub(crate) mod compaction;
 pub mod connection_limit;
+pub(crate) mod context;
 pub mod data_dir;
 pub mod history_retention;
 pub mod identity;
+pub(crate) mod identity_store;
+mod metrics;
+mod notifications;
+mod operations;
+pub(crate) mod readiness;
 pub(crate) mod recovery;
 pub mod settings;
 pub mod startup;
-pub(crate) mod state;
+mod state;
 pub(crate) mod state_machine;
 pub mod status;
+pub(crate) mod tasks;
 pub(crate) mod timing;
 pub(crate) mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -39,10 +47,14 @@ use quorate_core::watch::{NotifyQueue, WatchIndex};
 use tokio::time::Instant;
 
 use self::alarms::{Alarm, AlarmKind};
+use self::context::NodeContext;
 use self::state::NodeState;
 use self::status::{MemberStatus, Role, Status};
 use self::version::{FEATURE_LEVEL, RELEASE};
 use crate::ephemeral::sync::WorkAssignment;
+use crate::error::PeerQueryError;
+use crate::membership::feature_level::wait_for_level;
+use crate::peer::pool::ClusterMember;
 use crate::peer::query::PeerQueryHandler;
 use crate::types::{Member, NodeId};
 
@@ -56,68 +68,68 @@ const RAFT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A handle to this node. Clones are cheap and refer to the same node.
 #[derive(Debug, Clone)]
 pub struct Node {
-    pub(crate) inner: Arc<NodeState>,
+    inner: Arc<NodeState>,
 }
 
 impl Node {
     /// Returns this node's replica of the state.
     #[must_use]
     pub fn store(&self) -> &Arc<Store> {
-        &self.inner.replica.store
+        &self.inner.context.replica.store
     }
 
     /// Returns the service that holds this node's long polls.
     #[must_use]
     pub fn polls(&self) -> &Arc<PollService> {
-        &self.inner.polls
+        self.inner.notifications.polls()
     }
 
     /// Returns the connections that listen for changes on this node.
     #[must_use]
     pub fn subscribers(&self) -> &Subscribers {
-        &self.inner.subscribers
+        self.inner.notifications.subscribers()
     }
 
     /// Returns the index of listeners by key.
     #[must_use]
     pub fn watch_index(&self) -> &Arc<WatchIndex> {
-        &self.inner.index
+        self.inner.notifications.index()
     }
 
     /// Returns the queue of changed keys whose listeners are being notified.
     #[must_use]
     pub fn notify_queue(&self) -> &Arc<NotifyQueue> {
-        &self.inner.replica.notify_queue
+        &self.inner.context.replica.notify_queue
     }
 
     /// Returns this node's registry of ephemeral instances.
     #[must_use]
     pub fn naming(&self) -> &Arc<Registry> {
-        &self.inner.replica.naming
+        &self.inner.context.replica.naming
     }
 
     /// Returns the current monotonic cluster time, which a leader would put in a new entry.
     #[must_use]
     pub fn monotonic_time(&self) -> MonotonicTime {
-        self.inner.replica.clock.monotonic()
+        self.inner.context.replica.clock.monotonic()
     }
 
     /// Returns this node's ID.
     #[must_use]
     pub fn id(&self) -> NodeId {
-        self.inner.id
+        self.inner.context.peers.id
     }
 
     /// Returns all members, including this node, ordered by ID.
     #[must_use]
     pub fn members(&self) -> Vec<(NodeId, Member)> {
-        self.inner.peers.members().into_iter().map(|(id, member, _)| (id, member)).collect()
+        self.inner.context.peers.members().into_iter().map(|it| (it.id, it.member)).collect()
     }
 
     /// Waits until Raft has loaded or bootstrapped the membership, and returns it. Returns an empty
     /// list if Raft stops first.
     pub async fn wait_for_members(&self) -> Vec<(NodeId, Member)> {
-        let mut metrics = self.inner.raft.server_metrics();
+        let mut metrics = self.inner.context.raft.server_metrics();
         loop {
             let members = self.members();
             if !members.is_empty() || metrics.changed().await.is_err() {
@@ -130,9 +142,9 @@ impl Node {
     /// the ephemeral instances. Cheap enough for readiness probes.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        let is_ready = self.inner.is_ready() && self.inner.instances.is_synced();
+        let is_ready = self.inner.readiness.is_ready() && self.inner.instances.is_synced();
         if is_ready {
-            self.inner.was_ready.store(true, Ordering::Relaxed);
+            self.inner.readiness.mark_started();
         }
         is_ready
     }
@@ -141,21 +153,20 @@ impl Node {
     /// empty must catch up first, or it would report existing data as missing.
     #[must_use]
     pub fn has_state(&self) -> bool {
-        self.inner.has_state()
+        self.inner.readiness.has_state()
     }
 
     /// Returns whether this node has been ready since it started. From then on, it keeps serving
     /// without a leader.
     #[must_use]
     pub fn has_started(&self) -> bool {
-        (self.inner.was_ready.load(Ordering::Relaxed) && self.inner.conflict.may_serve())
-            || self.is_ready()
+        self.inner.readiness.has_started() || self.is_ready()
     }
 
     /// Returns this node's active alarms.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
-        self.inner.alarms.active()
+        self.inner.context.alarms.active()
     }
 
     /// Returns this node's active alarms by subject.
@@ -176,16 +187,17 @@ impl Node {
                 "raise the open file limit (ulimit -n), or add a node",
             )
         });
-        self.inner.alarms.set(AlarmKind::Connections, alarm, CONNECTION_ALARM_DELAY);
+        self.inner.context.alarms.set(AlarmKind::Connections, alarm, CONNECTION_ALARM_DELAY);
     }
 
     /// Resolves with the reason when this node fails permanently: its log or store failed, or the
     /// cluster rejected its identity.
     pub async fn failed(&self) -> String {
+        let NodeContext { raft, handshakes, .. } = &self.inner.context;
         // The server metrics close when Raft stops and rarely change. The other metrics change with
         // every write.
-        let mut metrics = self.inner.raft.server_metrics();
-        let mut rejection = self.inner.handshakes.rejection();
+        let mut metrics = raft.server_metrics();
+        let mut rejection = handshakes.rejection();
         loop {
             if let Some(reason) = rejection.borrow_and_update().clone() {
                 return reason;
@@ -193,7 +205,7 @@ impl Node {
             tokio::select! {
                 biased;
                 changed = metrics.changed() => if changed.is_err() {
-                    let ended = self.inner.raft.metrics().borrow_watched().running_state.clone();
+                    let ended = raft.metrics().borrow_watched().running_state.clone();
                     return ended.err().map_or("Raft stopped".to_owned(), |reason| reason.to_string());
                 },
                 changed = rejection.changed() => if changed.is_err() {
@@ -207,40 +219,41 @@ impl Node {
     /// members.
     #[must_use]
     pub fn status(&self) -> Status {
-        let inner = &*self.inner;
-        let metrics = inner.raft.metrics().borrow_watched().clone();
+        let context = &self.inner.context;
+        let local_id = self.id();
+        let metrics = context.raft.metrics().borrow_watched().clone();
         // Clone instead of borrowing. `is_ready` below borrows the leader again, and a second
         // borrow on one thread deadlocks if a leader change is waiting between the two.
-        let leader = inner.leader.borrow().clone();
-        let reachable = inner.handshakes.reachable();
+        let leader = context.leadership.current().clone();
+        let reachable = context.handshakes.reachable();
         let voters: BTreeSet<_> = metrics.membership_config.membership().voter_ids().collect();
-        let has_majority = inner.has_majority();
-        let leader = leader.filter(|leader| leader.id != inner.id || has_majority);
+        let has_majority = context.leadership.has_majority();
+        let leader = leader.filter(|leader| leader.id != local_id || has_majority);
         let role = match metrics.state {
             ServerState::Leader if has_majority => Role::Leader,
             ServerState::Leader => Role::Candidate,
             ServerState::Candidate => Role::Candidate,
-            ServerState::Learner if !voters.contains(&inner.id) => Role::Learner,
+            ServerState::Learner if !voters.contains(&local_id) => Role::Learner,
             ServerState::Learner | ServerState::Follower | ServerState::Shutdown => Role::Follower,
         };
         let matching = |id: NodeId| {
-            if id == inner.id {
+            if id == local_id {
                 return metrics.last_log_index;
             }
             metrics.replication.as_ref()?.get(&id)?.as_ref().map(|matching| matching.index)
         };
-        let all = inner.peers.members();
-        let members = all.iter().cloned().map(|(id, member, is_voter)| {
-            let (release, feature_level) = if id == inner.id {
+        let all = context.peers.members();
+        let members = all.iter().cloned().map(|ClusterMember { id, member, is_voter }| {
+            let (release, feature_level) = if id == local_id {
                 (Some(RELEASE.to_owned()), Some(FEATURE_LEVEL))
             } else {
-                inner.peers.incarnations.release(id)
+                context.peers.incarnations.release(id)
             };
             MemberStatus {
                 id,
                 is_voter,
-                is_reachable: id == inner.id || reachable.contains(&id),
-                round_trip: inner.peers.round_trips.get(id),
+                is_reachable: id == local_id || reachable.contains(&id),
+                round_trip: context.peers.round_trips.get(id),
                 matching_index: matching(id),
                 learner_reason: if is_voter {
                     None
@@ -253,9 +266,9 @@ impl Node {
             }
         });
         Status {
-            id: inner.id,
-            local_member: inner.local.member.clone(),
-            cluster_id: inner.peers.cluster.get().copied(),
+            id: local_id,
+            local_member: context.peers.local.member.clone(),
+            cluster_id: context.peers.cluster.get().copied(),
             role,
             term: metrics.current_term,
             // The vote is updated later than the term.
@@ -269,30 +282,35 @@ impl Node {
             applied_index: metrics.last_applied.map(|id| id.index),
             snapshot_index: metrics.snapshot.map(|id| id.index),
             purged_index: metrics.purged.map(|id| id.index),
-            fingerprint: inner.replica.store.fingerprint(),
-            feature_level: inner.feature_level(),
+            fingerprint: context.replica.store.fingerprint(),
+            feature_level: context.replica.feature_level(),
             is_ready: self.is_ready(),
-            awaited_peers: inner.awaited_peers(),
-            alarms: inner.alarms.active(),
+            awaited_peers: if all.is_empty() {
+                context.peer_statuses.unreachable()
+            } else {
+                Vec::new()
+            },
+            alarms: context.alarms.active(),
         }
     }
 
     /// Returns the cluster's committed feature level, which every member supports. At least 1.
     #[must_use]
     pub fn feature_level(&self) -> u32 {
-        self.inner.feature_level()
+        self.inner.context.replica.feature_level()
     }
 
     /// Returns whether a release with access control created this data directory. If not, the
     /// cluster is not new.
     pub async fn was_created_with_auth(&self) -> bool {
-        self.inner.was_created_with_auth().await
+        self.inner.context.identity.was_created_with_auth().await
     }
 
     /// Waits until the cluster reaches a feature level, and returns whether it did by the deadline.
     /// Returns early if a member is known not to support the level.
     pub async fn wait_for_level(&self, required: u32, deadline: Instant) -> bool {
-        self.inner.wait_for_level(required, deadline).await
+        let NodeContext { peers, replica, .. } = &self.inner.context;
+        wait_for_level(peers, replica, required, deadline).await
     }
 
     /// Returns whether the initial sync of ephemeral instances has finished or timed out.
@@ -348,15 +366,15 @@ impl Node {
 
     /// Registers the handler for queries from other nodes. Later calls have no effect.
     pub fn set_query_handler(&self, handler: Arc<dyn PeerQueryHandler>) {
-        self.inner.query_handler.set_handler(handler);
+        self.inner.queries.set_handler(handler);
     }
 
     /// Runs a peer query on this node.
     ///
     /// # Errors
     /// Returns the handler's error, or an error if no handler is registered.
-    pub async fn query_local(&self, query: Bytes) -> Result<Bytes, String> {
-        self.inner.query_handler.handle_query(query).await
+    pub async fn query_local(&self, query: Bytes) -> Result<Bytes, PeerQueryError> {
+        self.inner.queries.handle_query(query).await
     }
 
     /// Sends a query to every other member and waits for each response until the deadline.
@@ -364,8 +382,8 @@ impl Node {
         &self,
         query: &Bytes,
         deadline: Instant,
-    ) -> Vec<(NodeId, Result<Bytes, String>)> {
-        self.inner.peers.query_all(query, deadline).await
+    ) -> Vec<(NodeId, Result<Bytes, PeerQueryError>)> {
+        self.inner.context.peers.query_all(query, deadline).await
     }
 
     /// Builds a snapshot of the applied state, and returns the index of its last entry.
@@ -373,46 +391,42 @@ impl Node {
     /// # Errors
     /// Fails if nothing has been applied yet or the file cannot be written.
     pub async fn take_snapshot(&self) -> std::io::Result<crate::types::LogIndex> {
-        self.inner.take_snapshot().await
+        self.inner.snapshotter.take_snapshot().await
     }
 
     /// Transfers leadership to another voter, if this node leads and one is available. This node
     /// keeps serving reads, and forwards writes.
     pub async fn transfer_leadership(&self) {
-        self.inner.transfer_leadership(None).await;
+        self.inner.transfer.run(None).await;
     }
 
     /// Stops the node within a few seconds: ends pending long polls, stops Raft and its runtime,
     /// and flushes all data.
     pub async fn stop(&self) {
-        let inner = &*self.inner;
-        inner.polls.close();
-        inner.replica.notify_queue.close();
-        inner.stop.cancel();
-        inner.replica.snapshots.stop();
-        let log = inner.log.clone();
-        let ended = tokio::time::timeout(RAFT_SHUTDOWN_TIMEOUT, inner.raft.shutdown()).await;
+        let context = &self.inner.context;
+        self.polls().close();
+        context.replica.notify_queue.close();
+        context.tasks.stop();
+        context.replica.snapshots.stop();
+        let log = context.log.clone();
+        let ended = tokio::time::timeout(RAFT_SHUTDOWN_TIMEOUT, context.raft.shutdown()).await;
         if !matches!(ended, Ok(Ok(()))) {
             // Raft may be waiting for a full disk. Closing the log ends that wait.
             tracing::warn!("Raft did not shut down cleanly; closing the log");
         }
-        inner.tasks.close();
-        inner.tasks.wait().await;
-        inner.replica.disk.close().await;
+        context.tasks.wait().await;
+        context.replica.disk.close().await;
         // An error means that the thread panicked, so it has stopped either way.
-        drop(inner.host().run_blocking(move || log.shutdown()).await);
-        if let Some(runtime) = inner.runtime.lock().take() {
-            runtime.shutdown_background();
-        }
+        drop(context.tasks.host().run_blocking(move || log.shutdown()).await);
+        context.tasks.shut_down_runtime();
     }
 }
 
 /// Describes why a learner is not a voter.
-fn learner_reason(id: NodeId, learner: &Member, members: &[(NodeId, Member, bool)]) -> String {
-    let same_address =
-        members.iter().find(|(_, voter, is_voter)| *is_voter && voter.peer == learner.peer);
+fn learner_reason(id: NodeId, learner: &Member, members: &[ClusterMember]) -> String {
+    let same_address = members.iter().find(|it| it.is_voter && it.member.peer == learner.peer);
     match same_address {
-        Some((old, ..)) => format!(
+        Some(ClusterMember { id: old, .. }) => format!(
             "has the address of voter {old:016x}; if that node lost its disk, run: quorate \
              cluster replace {old:016x} {id:016x}"
         ),

@@ -1,25 +1,24 @@
 //! The transport between nodes. Entries, control traffic (heartbeats and votes) and bulk data use
-//! separate connections.
-//!
-//! Long file: it holds the whole openraft network implementation, whose calls share their
-//! connection state.
+//! separate connections. This file has the protocol's constants and openraft's network interface.
 //!
 //! Each call carries the cluster secret and the node IDs of both ends. The receiver rejects a
 //! mismatch, so that a node that took over an address is never mistaken for its predecessor.
 //! [`service`] is the receiving side.
 //!
-//! - `pool`, `connector`, `control`, `listen`: outgoing and incoming connections.
-//! - `tls`, [`certificates`]: encryption and peer authentication.
+//! - `client`, `pool`, `connector`, `control`, `listen`: outgoing and incoming connections.
+//! - `tls`, [`certificates`], `authenticate`: encryption and peer authentication.
 //! - `heartbeat`, `latency`, `round_trips`, `append_timeout`, `stall_guard`: pacing and timeouts.
 //! - `snapshot`, [`query`]: snapshot transfer, and the server's queries to other nodes.
 
 mod append_timeout;
+pub(crate) mod authenticate;
 pub mod certificates;
+mod client;
 pub(crate) mod codec;
 mod connector;
 pub(crate) mod control;
-mod heartbeat;
-mod latency;
+pub(crate) mod heartbeat;
+pub(crate) mod latency;
 pub(crate) mod listen;
 pub(crate) mod pool;
 pub mod query;
@@ -41,20 +40,14 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse};
 use tokio::sync::Notify;
 use tokio::time::timeout;
-use tonic::metadata::{Ascii, MetadataValue};
-use tonic::service::Interceptor;
-use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Endpoint;
 
-use crate::host::Host;
 use crate::log::{ExhaustedResource, SpaceLevel};
 use crate::membership::disk_space::PeerDiskSpace;
-use crate::membership::incarnations::{Incarnation, Incarnations};
-use crate::node::timing::Timing;
+use crate::membership::incarnations::Incarnations;
 use crate::snapshot::{RaftSnapshot, SnapshotFile};
 use crate::types::{Member, NodeId, TypeConfig, Vote};
 use append_timeout::{InflightAppends, RESPONSE_TIMEOUT};
@@ -62,12 +55,11 @@ use codec::{
     MalformedMessage, append_reply_from_wire, append_to_wire, transfer_to_wire,
     vote_reply_from_wire, vote_request_to_wire,
 };
-use connector::PeerTransport;
 use control::ControlConnections;
 use snapshot::transfers::SnapshotTransfers;
 use stall_guard::StallGuard;
-use tls::PeerSecurity;
-use wire::peer_client::PeerClient;
+
+pub(crate) use self::client::{Client, Credentials, client};
 
 /// Metadata key of the cluster's secret.
 pub(crate) const SECRET_KEY: &str = "quorate-secret";
@@ -77,7 +69,7 @@ pub(crate) const FROM_KEY: &str = "quorate-from";
 pub(crate) const TO_KEY: &str = "quorate-to";
 /// Metadata key of the sender's peer address, for a node that knows no members yet.
 pub(crate) const ADDRESS_KEY: &str = "quorate-address";
-/// Metadata key of the sender's incarnation ([`Incarnation`]). Release 0.1 omits it.
+/// Metadata key of the sender's incarnation ([`crate::membership::incarnations::Incarnation`]). Release 0.1 omits it.
 pub(crate) const INCARNATION_KEY: &str = "quorate-run";
 /// Metadata key of the cluster ID, hexadecimal; absent on hello.
 pub(crate) const CLUSTER_KEY: &str = "quorate-cluster";
@@ -98,118 +90,6 @@ pub const MAX_COMMAND_BYTES: usize = MAX_MESSAGE_BYTES - (64 << 10);
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// HTTP/2 connection window of peer connections. See [`STREAM_WINDOW_BYTES`].
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
-
-/// An unresponsive connection is closed after this interval plus the timeout.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The identity that this node attaches to each call, and its transport settings.
-#[derive(Debug, Clone)]
-pub(crate) struct Credentials {
-    pub(crate) node_id: NodeId,
-    pub(crate) incarnation: Incarnation,
-    /// This node's advertised peer address.
-    pub(crate) address: Arc<str>,
-    /// The cluster secrets. This node presents the first and accepts all.
-    pub(crate) secrets: Arc<[String]>,
-    /// The TLS configuration, or `None` without a cluster secret.
-    pub(crate) security: Option<PeerSecurity>,
-    pub(crate) host: Host,
-    pub(crate) timing: Timing,
-}
-
-impl Credentials {
-    /// Returns whether node certificates are configured.
-    pub(crate) fn has_certificates(&self) -> bool {
-        self.security.as_ref().is_some_and(PeerSecurity::has_certificates)
-    }
-}
-
-/// An interceptor that adds this node's metadata to each call.
-#[derive(Debug, Clone)]
-pub(crate) struct MetadataInterceptor(Vec<(&'static str, MetadataValue<Ascii>)>);
-
-impl MetadataInterceptor {
-    fn new(credentials: &Credentials, cluster: Option<u64>, to: Option<NodeId>) -> Self {
-        let mut pairs = Vec::with_capacity(6);
-        let hex = |pairs: &mut Vec<_>, key, number: u64| {
-            if let Ok(value) = format!("{number:016x}").parse() {
-                pairs.push((key, value));
-            }
-        };
-        hex(&mut pairs, FROM_KEY, credentials.node_id);
-        if let Ok(incarnation) = credentials.incarnation.to_string().parse() {
-            pairs.push((INCARNATION_KEY, incarnation));
-        }
-        if let Ok(address) = credentials.address.parse() {
-            pairs.push((ADDRESS_KEY, address));
-        }
-        if let Some(cluster) = cluster {
-            hex(&mut pairs, CLUSTER_KEY, cluster);
-        }
-        if let Some(to) = to {
-            hex(&mut pairs, TO_KEY, to);
-        }
-        if let Some(Ok(mut secret)) =
-            credentials.secrets.first().map(|secret| secret.parse::<MetadataValue<Ascii>>())
-        {
-            secret.set_sensitive(true);
-            pairs.push((SECRET_KEY, secret));
-        }
-        Self(pairs)
-    }
-}
-
-impl Interceptor for MetadataInterceptor {
-    fn call(
-        &mut self,
-        mut request: tonic::Request<()>,
-    ) -> Result<tonic::Request<()>, tonic::Status> {
-        for (key, value) in &self.0 {
-            request.metadata_mut().insert(*key, value.clone());
-        }
-        Ok(request)
-    }
-}
-
-/// A client of one peer.
-pub(crate) type Client = PeerClient<InterceptedService<PeerTransport, MetadataInterceptor>>;
-
-/// Returns a client that connects on first use and reconnects after a failure. Each connection
-/// resolves the host name again.
-pub(crate) fn client(
-    address: &str,
-    credentials: &Credentials,
-    cluster: Option<u64>,
-    to: Option<NodeId>,
-) -> Result<Client, tonic::transport::Error> {
-    let route = match credentials.host.simulation() {
-        Some(network) => PeerTransport::Simulated(Arc::clone(network), Arc::from(address)),
-        None => {
-            let endpoint = endpoint(address, credentials.timing)?;
-            PeerTransport::Connection(match &credentials.security {
-                Some(security) => endpoint.connect_with_connector_lazy(security.dialer(address)),
-                None => endpoint.connect_lazy(),
-            })
-        }
-    };
-    let peer_client =
-        PeerClient::with_interceptor(route, MetadataInterceptor::new(credentials, cluster, to));
-    Ok(peer_client
-        .max_decoding_message_size(MAX_MESSAGE_BYTES)
-        .max_encoding_message_size(MAX_MESSAGE_BYTES))
-}
-
-fn endpoint(address: &str, timing: Timing) -> Result<Endpoint, tonic::transport::Error> {
-    Ok(Endpoint::from_shared(format!("http://{address}"))?
-        .connect_timeout(timing.connect_timeout())
-        .tcp_nodelay(true)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT.max(timing.max_round_trip()))
-        .keep_alive_while_idle(true))
-}
 
 /// The factory of openraft's peer connections.
 #[derive(Debug, Clone)]

@@ -8,27 +8,42 @@ pub(crate) mod applied_index;
 pub(crate) mod leader_check;
 pub(crate) mod read_index;
 
+use std::sync::Arc;
+
 use quorate_core::time::Revision;
 use tokio::time::Instant;
 
+use self::read_index::ReadIndex;
 use crate::error::ReadError;
-use crate::node::Node;
+use crate::node::context::NodeContext;
+use crate::node::state_machine::Replica;
+use crate::node::tasks::NodeTasks;
 use crate::types::revision_of;
 
-impl Node {
+/// The waits that make a local read consistent.
+pub(crate) struct ConsistentReader {
+    replica: Arc<Replica>,
+    tasks: Arc<NodeTasks>,
+    read_index: Arc<ReadIndex>,
+}
+
+impl ConsistentReader {
+    pub(crate) fn new(context: &NodeContext, read_index: &Arc<ReadIndex>) -> Self {
+        Self {
+            replica: Arc::clone(&context.replica),
+            tasks: Arc::clone(&context.tasks),
+            read_index: Arc::clone(read_index),
+        }
+    }
+
     /// Waits until this node's state is at least as new as every write that was acknowledged
     /// anywhere before this call (read index, Raft dissertation §6.4).
-    ///
-    /// # Errors
-    /// [`ReadError`] if no leader confirms the read index, or this node does not catch up, before
-    /// the deadline.
-    pub async fn read_barrier(&self, deadline: Instant) -> Result<(), ReadError> {
+    pub(crate) async fn read_barrier(&self, deadline: Instant) -> Result<(), ReadError> {
         let started = Instant::now();
-        let inner = &self.inner;
         let index = tokio::select! {
             biased;
-            () = inner.stop.cancelled() => return Err(ReadError::Stopped),
-            result = tokio::time::timeout_at(deadline, inner.read_index.get()) => {
+            () = self.tasks.stopped() => return Err(ReadError::Stopped),
+            result = tokio::time::timeout_at(deadline, self.read_index.get()) => {
                 result.map_err(|_| ReadError::NoLeader { waited: started.elapsed() })?
             }
         };
@@ -36,16 +51,13 @@ impl Node {
     }
 
     /// Waits until this node has applied a revision.
-    ///
-    /// # Errors
-    /// [`ReadError::Behind`] at the deadline.
-    pub async fn wait_revision(
+    pub(crate) async fn wait_revision(
         &self,
         revision: Revision,
         deadline: Instant,
     ) -> Result<(), ReadError> {
         let started = Instant::now();
-        let progress = &self.inner.replica.progress;
+        let progress = &self.replica.progress;
         tokio::select! {
             biased;
             reached = tokio::time::timeout_at(deadline, progress.wait_for(revision)) => {
@@ -55,7 +67,7 @@ impl Node {
                     waited: started.elapsed(),
                 })
             }
-            () = self.inner.stop.cancelled() => Err(ReadError::Stopped),
+            () = self.tasks.stopped() => Err(ReadError::Stopped),
         }
     }
 }

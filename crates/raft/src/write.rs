@@ -8,4 +8,4 @@
 pub(crate) mod batch;
 pub(crate) mod forward;
 pub(crate) mod pending;
-mod propose;
+pub(crate) mod propose;

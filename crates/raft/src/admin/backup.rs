@@ -5,13 +5,12 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::file_io::{read_range, slow_delete};
-use tokio::time::Instant;
 
-use crate::node::Node;
-use crate::node::state::NodeState;
+use crate::snapshot::SnapshotDir;
 
 /// Maximum number of retained backups. A new backup evicts the oldest.
 const MAX_BACKUPS: usize = 2;
@@ -49,33 +48,44 @@ pub(crate) fn discard_leftovers(dir: &Path) -> io::Result<()> {
     slow_delete::discard(dir)
 }
 
-impl Node {
-    /// Takes a snapshot that includes every write acknowledged by any node before this call, and
-    /// retains it for download.
-    ///
-    /// # Errors
-    /// [`BackupError`] if the read barrier fails or the snapshot cannot be written.
-    pub async fn begin_backup(&self, deadline: Instant) -> Result<Backup, BackupError> {
-        self.read_barrier(deadline).await?;
-        self.inner.take_snapshot().await?;
-        let inner = std::sync::Arc::clone(&self.inner);
-        let result = tokio::task::spawn_blocking(move || inner.link_backup()).await;
+/// Copies a file atomically.
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let temp_path = to.with_extension("tmp");
+    let copied = slow_delete::open(from)
+        .and_then(|mut from| io::copy(&mut from, &mut File::create(&temp_path)?))
+        .and_then(|_| fs::rename(&temp_path, to));
+    copied.inspect_err(|_| {
+        // The next start deletes any leftover.
+        drop(slow_delete::discard(&temp_path));
+    })
+}
+
+/// The directory of backups that await download.
+pub(crate) struct BackupDir {
+    path: PathBuf,
+    snapshots: Arc<SnapshotDir>,
+}
+
+impl BackupDir {
+    pub(crate) const fn new(path: PathBuf, snapshots: Arc<SnapshotDir>) -> Self {
+        Self { path, snapshots }
+    }
+
+    /// Retains the current snapshot as a backup.
+    pub(crate) async fn add_current(self: Arc<Self>) -> Result<Backup, BackupError> {
+        let result = tokio::task::spawn_blocking(move || self.link_backup()).await;
         Ok(result.map_err(io::Error::other)??)
     }
 
-    /// Reads a chunk of a backup, at most [`MAX_CHUNK_BYTES`] long. Within that limit, a short chunk
-    /// marks the end of the file.
-    ///
-    /// # Errors
-    /// [`BackupError`] if the backup does not exist or cannot be read.
-    pub async fn read_backup(
+    /// Reads a chunk of a backup, at most [`MAX_CHUNK_BYTES`] long.
+    pub(crate) async fn read(
         &self,
         name: &str,
         offset: u64,
         length: usize,
     ) -> Result<Bytes, BackupError> {
         let is_valid_name = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
-        let path = self.inner.backups.join(format!("{name}.{SUFFIX}"));
+        let path = self.path.join(format!("{name}.{SUFFIX}"));
         if !is_valid_name || name.is_empty() {
             return Err(BackupError::NotFound(name.to_owned()));
         }
@@ -89,30 +99,16 @@ impl Node {
             read => Ok(read?),
         }
     }
-}
 
-/// Copies a file atomically.
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let temp_path = to.with_extension("tmp");
-    let copied = slow_delete::open(from)
-        .and_then(|mut from| io::copy(&mut from, &mut File::create(&temp_path)?))
-        .and_then(|_| fs::rename(&temp_path, to));
-    copied.inspect_err(|_| {
-        // The next start deletes any leftover.
-        drop(slow_delete::discard(&temp_path));
-    })
-}
-
-impl NodeState {
     /// Hard-links the current snapshot into the backup directory, so that it outlives newer
     /// snapshots.
     fn link_backup(&self) -> io::Result<Backup> {
-        let current = self.replica.snapshots.current();
+        let current = self.snapshots.current();
         let current = current.ok_or_else(|| io::Error::other("this node has no snapshot"))?;
         let path = current.snapshot.path();
         let name = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().to_owned();
-        fs::create_dir_all(&self.backups)?;
-        let backup_path = self.backups.join(format!("{name}.{SUFFIX}"));
+        fs::create_dir_all(&self.path)?;
+        let backup_path = self.path.join(format!("{name}.{SUFFIX}"));
         match fs::hard_link(path, &backup_path) {
             // An earlier backup has the same log position.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -126,7 +122,7 @@ impl NodeState {
     }
 
     fn prune_backups(&self, newest: &Path) -> io::Result<()> {
-        let mut others: Vec<PathBuf> = fs::read_dir(&self.backups)?
+        let mut others: Vec<PathBuf> = fs::read_dir(&self.path)?
             .filter_map(|entry| entry.ok().map(|entry| entry.path()))
             .filter(|path| path != newest && !slow_delete::is_discarded(path))
             .collect();

@@ -6,12 +6,12 @@ use quorate_core::command::Command;
 use quorate_core::time::Revision;
 use tokio::time::Instant;
 
-use crate::error::ProposeError;
-use crate::node::Node;
+use crate::error::{PeerQueryError, ProposeError};
 use crate::node::state_machine::Replica;
-use crate::peer::pool::PeerPool;
+use crate::peer::pool::{ClusterMember, PeerPool};
 use crate::peer::wire;
 use crate::types::{Member, NodeId};
+use crate::write::propose::Proposer;
 
 /// Time that a member has to apply the compared revision.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,38 +39,33 @@ pub struct HashComparison {
     pub members: Vec<(NodeId, Member, MemberHash)>,
 }
 
-impl Node {
-    /// Compares the state of all members at one revision. Concurrent writes do not affect the
-    /// result.
-    ///
-    /// # Errors
-    /// [`ProposeError`] when the checkpoint was not written.
-    pub async fn compare(&self, deadline: Instant) -> Result<HashComparison, ProposeError> {
-        let inner = &self.inner;
-        let revision = inner.propose(Command::Checkpoint, deadline).await?.revision;
-        let pending = inner.peers.members().into_iter().map(|(id, member, _)| async move {
-            let reply = if id == inner.id {
-                Ok(inner.replica.fingerprint_at(revision).await)
-            } else {
-                inner.peers.fetch_fingerprint(id, &member, revision).await
-            };
-            (id, member, MemberHash::from_reply(reply, revision))
-        });
-        let members = futures_util::future::join_all(pending).await;
-        Ok(HashComparison { revision, members })
-    }
-
-    /// Returns whether all members support the comparison, which needs feature level 2.
-    #[must_use]
-    pub fn can_compare(&self) -> bool {
-        self.inner.feature_level() >= 2
-    }
+/// Writes a checkpoint and collects the state hash of every member at its revision.
+pub(crate) async fn compare(
+    proposer: &Proposer,
+    peers: &PeerPool,
+    replica: &Replica,
+    deadline: Instant,
+) -> Result<HashComparison, ProposeError> {
+    let revision = proposer.propose(Command::Checkpoint, deadline).await?.revision;
+    let pending = peers.members().into_iter().map(|ClusterMember { id, member, .. }| async move {
+        let reply = if id == peers.id {
+            Ok(replica.fingerprint_at(revision).await)
+        } else {
+            peers.fetch_fingerprint(id, &member, revision).await
+        };
+        (id, member, MemberHash::from_reply(reply, revision))
+    });
+    let members = futures_util::future::join_all(pending).await;
+    Ok(HashComparison { revision, members })
 }
 
 impl MemberHash {
-    fn from_reply(reply: Result<wire::FingerprintReply, String>, revision: Revision) -> Self {
+    fn from_reply(
+        reply: Result<wire::FingerprintReply, PeerQueryError>,
+        revision: Revision,
+    ) -> Self {
         match reply {
-            Err(error) => Self::Unreachable(error),
+            Err(error) => Self::Unreachable(error.to_string()),
             Ok(reply) => match <[u8; 16]>::try_from(&*reply.hash) {
                 Ok(hash) => Self::Hash(hash),
                 Err(_) if reply.applied < revision.0 => Self::Behind(Revision(reply.applied)),
@@ -86,15 +81,12 @@ impl PeerPool {
         id: NodeId,
         member: &Member,
         revision: Revision,
-    ) -> Result<wire::FingerprintReply, String> {
+    ) -> Result<wire::FingerprintReply, PeerQueryError> {
         let address = self.address_of(id, &member.peer);
         let mut client = self.connect(&address, id)?;
         let pending = client.fingerprint(wire::FingerprintRequest { revision: revision.0 });
-        match tokio::time::timeout(CATCH_UP_TIMEOUT * 2, pending).await {
-            Ok(Ok(reply)) => Ok(reply.into_inner()),
-            Ok(Err(status)) => Err(status.message().to_owned()),
-            Err(_) => Err("request timed out".to_owned()),
-        }
+        let reply = tokio::time::timeout(CATCH_UP_TIMEOUT * 2, pending).await;
+        Ok(reply.map_err(|_| PeerQueryError::TimedOut)??.into_inner())
     }
 }
 

@@ -22,10 +22,10 @@ use quorate_core::store::snapshot::{self, SnapshotFileError};
 use quorate_core::store::{State, Store};
 
 use crate::host::Host;
-use crate::log::{LogError, LogOptions, LogStore};
+use crate::log::{LogOptions, LogStore};
 use crate::membership::format;
-use crate::node::identity::{Identity, IdentityError, RESTORE_MARKER, has_interrupted_restore};
-use crate::node::recovery;
+use crate::node::identity::{Identity, RESTORE_MARKER, has_interrupted_restore};
+use crate::node::recovery::{self, io_error};
 use crate::node::startup::StartError;
 use crate::snapshot::file_name;
 use crate::types::{LogId, Member, Membership, StoredMembership, Vote, log_id, revision_of};
@@ -113,28 +113,9 @@ pub enum RestoreError {
         /// The amount to add.
         amount: u64,
     },
-    /// The data directory cannot be created or locked.
+    /// The data directory cannot be created, locked or written.
     #[error(transparent)]
     Directory(#[from] StartError),
-    /// The identity cannot be written.
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
-    /// The Raft log cannot be created.
-    #[error(transparent)]
-    Log(#[from] LogError),
-    /// Another file system operation failed.
-    #[error("cannot {operation}")]
-    Io {
-        /// The failed operation.
-        operation: &'static str,
-        /// The underlying error.
-        #[source]
-        source: io::Error,
-    },
-}
-
-fn failed(operation: &'static str) -> impl FnOnce(io::Error) -> RestoreError {
-    move |source| RestoreError::Io { operation, source }
 }
 
 /// Reads and verifies a complete backup. Blocking.
@@ -181,7 +162,7 @@ pub async fn restore(
         let cleared = clear(data_dir);
         drop(cleared.and_then(|()| if is_new { fs::remove_dir_all(data_dir) } else { Ok(()) }));
     } else if is_new {
-        sync_parent(data_dir).map_err(failed("sync the parent of the data directory"))?;
+        sync_parent(data_dir).map_err(io_error("sync the parent of the data directory"))?;
     }
     let (node_id, cluster_id) = restored?;
     Ok(Restored {
@@ -201,7 +182,7 @@ fn check_empty(data_dir: &Path) -> Result<(), RestoreError> {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(source) => {
-            return Err(RestoreError::Io { operation: "read the data directory", source });
+            return Err(io_error("read the data directory")(source).into());
         }
     };
     let mut disposable = IGNORED_ENTRIES.to_vec();
@@ -209,7 +190,7 @@ fn check_empty(data_dir: &Path) -> Result<(), RestoreError> {
         disposable.extend(RESTORED_DIRS.iter().chain([&RESTORE_MARKER]));
     }
     for entry in entries {
-        let entry = entry.map_err(failed("read the data directory"))?;
+        let entry = entry.map_err(io_error("read the data directory"))?;
         let found = entry.file_name();
         // `sled/` may be the mount point of a separate, empty volume.
         let is_empty_store = || found == "sled" && is_empty_dir(&entry.path()).unwrap_or(false);
@@ -236,42 +217,43 @@ fn remove_restored_dirs(data_dir: &Path) -> io::Result<()> {
 /// Writes the state as a snapshot at position `last`, with an empty log and a new identity. Returns
 /// the node ID and the cluster ID.
 async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), RestoreError> {
-    Identity::begin_restoring(dir)?;
+    Identity::begin_restoring(dir).map_err(StartError::Identity)?;
     failpoint::point("restore-begun");
-    remove_restored_dirs(dir).map_err(failed("delete the files of an interrupted restore"))?;
+    remove_restored_dirs(dir).map_err(io_error("delete the files of an interrupted restore"))?;
     // JSON and the peer protocol treat 0 as "none".
     let random_id =
-        || Host::default().random().map(|id| id.max(1)).map_err(failed("generate a random ID"));
+        || Host::default().random().map(|id| id.max(1)).map_err(io_error("generate a random ID"));
     let (node_id, cluster_id) = (random_id()?, random_id()?);
     // The node gets its addresses from its settings at startup.
     let nodes = BTreeMap::from([(node_id, Member::default())]);
     let membership = Membership::new(vec![BTreeSet::from([node_id])], nodes)
-        .map_err(|error| failed("create the single-node membership")(io::Error::other(error)))?;
+        .map_err(|error| io_error("create the single-node membership")(io::Error::other(error)))?;
     let stored = StoredMembership::new(Some(last), membership);
     let store = Store::new(state.clone().with_membership(format::encode_stored(&stored).into()));
     store.apply().set_applied(last.leader_id.term, last.index, revision_of(last.index));
     let state = store.snapshot();
 
     let snapshots = dir.join("snapshot");
-    fs::create_dir_all(&snapshots).map_err(failed("create the snapshot directory"))?;
+    fs::create_dir_all(&snapshots).map_err(io_error("create the snapshot directory"))?;
     let path = snapshots.join(file_name(&last));
     let tmp = path.with_extension("tmp");
     snapshot::write(&state, cluster_id, &tmp, |_| Ok(()))?;
     snapshot::finish_rename(&tmp, &path)?;
 
-    let (mut log, handle) = LogStore::open(&dir.join("raft"), LogOptions::default())?;
+    let (mut log, handle) =
+        LogStore::open(&dir.join("raft"), LogOptions::default()).map_err(StartError::Log)?;
     let vote =
         Vote { leader_id: RaftLeaderId::new(last.leader_id.term, node_id), committed: false };
-    log.save_vote(&vote).await.map_err(failed("write the vote"))?;
-    log.purge(last).await.map_err(failed("initialize the Raft log"))?;
+    log.save_vote(&vote).await.map_err(io_error("write the vote"))?;
+    log.purge(last).await.map_err(io_error("initialize the Raft log"))?;
     drop(log);
     tokio::task::spawn_blocking(move || handle.shutdown())
         .await
-        .map_err(|error| failed("close the Raft log")(io::Error::other(error)))?;
+        .map_err(|error| io_error("close the Raft log")(io::Error::other(error)))?;
     // Make all other names durable before the identity, which makes the directory usable.
-    sync(dir).map_err(failed("sync the data directory"))?;
+    sync(dir).map_err(io_error("sync the data directory"))?;
     failpoint::point("restore-built");
-    Identity::end_restoring(dir, node_id, cluster_id)?;
+    Identity::end_restoring(dir, node_id, cluster_id).map_err(StartError::Identity)?;
     failpoint::point("restore-ended");
     Ok((node_id, cluster_id))
 }
@@ -293,6 +275,7 @@ mod tests {
     use quorate_core::time::Revision;
 
     use super::*;
+    use crate::node::identity::IdentityError;
 
     fn backup(temp_dir: &Path) -> PathBuf {
         let store = Store::default();

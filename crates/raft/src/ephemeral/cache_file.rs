@@ -35,7 +35,7 @@ impl InstanceSync {
                 saved_change = now;
             }
             let pause = sleep(MIN_SAVE_INTERVAL.max(started.elapsed() * IDLE_FACTOR));
-            if self.stop.run_until_cancelled(pause).await.is_none() {
+            if self.tasks.run_until_stopped(pause).await.is_none() {
                 return;
             }
         }
@@ -50,7 +50,7 @@ impl InstanceSync {
         let path = self.directory.join(FILE_NAME);
         let now_ms = self.clock.date().0;
         let save = move || write_durably(&path, &encode_cache(&registry, now_ms));
-        match self.host().run_blocking(save).await {
+        match self.tasks.host().run_blocking(save).await {
             Ok(Ok(())) => true,
             Ok(Err(error)) => {
                 tracing::warn!(%error, "failed to write the ephemeral instance cache file");
@@ -65,7 +65,8 @@ impl InstanceSync {
     /// corrupt file is ignored, because the clients register again.
     pub(super) async fn load(&self, max_age: Option<Duration>) {
         let path = self.directory.join(FILE_NAME);
-        let read = self.host().run_blocking(move || decode_cache(&std::fs::read(path).ok()?)).await;
+        let read =
+            self.tasks.host().run_blocking(move || decode_cache(&std::fs::read(path).ok()?)).await;
         let Ok(Some((written_ms, decode_cache))) = read else {
             tracing::debug!("no cached ephemeral instances to load");
             return;

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use quorate_core::codec::RecordError;
 use quorate_core::naming::Registry;
 use quorate_core::naming::registry::RecordVersion;
 use quorate_core::naming::registry::node_records::{Delta, SetId};
@@ -21,13 +22,16 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
-use crate::host::Host;
+use crate::error::PeerQueryError;
 use crate::node::clock::ClusterClock;
-use crate::node::state_machine::Replica;
+use crate::node::context::NodeContext;
+use crate::node::settings::NodeSettings;
+use crate::node::tasks::NodeTasks;
 use crate::peer::pool::PeerPool;
 use crate::types::{Member, NodeId};
+
+pub use super::work_assignment::WorkAssignment;
 
 /// Interval at which the member list and instance expiry are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -90,13 +94,23 @@ struct Silent {
     sets: Vec<(SetId, u64)>,
 }
 
+/// A failed exchange of instance records.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InstanceSyncError {
+    #[error(transparent)]
+    Query(#[from] PeerQueryError),
+    #[error(transparent)]
+    MalformedJson(#[from] serde_json::Error),
+    #[error(transparent)]
+    MalformedDelta(#[from] RecordError),
+}
+
 /// The replicator of ephemeral instances, and its sync status.
 pub(crate) struct InstanceSync {
     peers: Arc<PeerPool>,
     pub(super) registry: Arc<Registry>,
     pub(super) clock: Arc<ClusterClock>,
-    tasks: TaskTracker,
-    pub(super) stop: CancellationToken,
+    pub(super) tasks: Arc<NodeTasks>,
     /// The directory of the instance cache file.
     pub(super) directory: PathBuf,
     orphan_protect_percent: usize,
@@ -123,20 +137,14 @@ struct ProcessPause {
 }
 
 impl InstanceSync {
-    pub(crate) fn new(
-        peers: Arc<PeerPool>,
-        replica: &Replica,
-        (tasks, stop): (&TaskTracker, &CancellationToken),
-        (directory, orphan_protect_percent): (PathBuf, usize),
-    ) -> Self {
+    pub(crate) fn new(context: &NodeContext, settings: &NodeSettings) -> Self {
         Self {
-            peers,
-            registry: Arc::clone(&replica.naming),
-            clock: Arc::clone(&replica.clock),
-            tasks: tasks.clone(),
-            stop: stop.clone(),
-            directory,
-            orphan_protect_percent,
+            peers: Arc::clone(&context.peers),
+            registry: Arc::clone(&context.replica.naming),
+            clock: Arc::clone(&context.replica.clock),
+            tasks: Arc::clone(&context.tasks),
+            directory: settings.data_dir.clone(),
+            orphan_protect_percent: settings.orphan_protect_percent,
             initial_sync: watch::Sender::new(false),
             is_synced: AtomicBool::new(false),
             has_peer_orphans: AtomicBool::new(false),
@@ -144,10 +152,6 @@ impl InstanceSync {
             last_check: watch::Sender::new(Instant::now()),
             last_pause: Mutex::new(None),
         }
-    }
-
-    pub(super) fn host(&self) -> &Host {
-        &self.peers.local.credentials.host
     }
 
     /// Returns whether the initial sync has finished or timed out.
@@ -211,7 +215,7 @@ fn is_recent(last_check: &Instant) -> bool {
 
 impl InstanceSync {
     fn live_nodes(&self) -> Vec<NodeId> {
-        let members = self.peers.members().into_iter().map(|(id, ..)| id);
+        let members = self.peers.members().into_iter().map(|it| it.id);
         members.filter(|id| self.registry.is_reachable(*id)).collect()
     }
 
@@ -226,12 +230,12 @@ impl InstanceSync {
         loop {
             let is_synced = self.is_synced.load(Ordering::Relaxed);
             let pause = if is_synced { CHECK_INTERVAL } else { STARTUP_CHECK_INTERVAL };
-            if self.stop.run_until_cancelled(sleep(pause)).await.is_none() {
+            if self.tasks.run_until_stopped(sleep(pause)).await.is_none() {
                 return;
             }
             let (now, registry) = (Instant::now(), &self.registry);
             let members: BTreeMap<NodeId, Member> =
-                self.peers.members().into_iter().map(|(id, member, _)| (id, member)).collect();
+                self.peers.members().into_iter().map(|it| (it.id, it.member)).collect();
             sync_tasks.retain(|id, cancel| {
                 let is_member = members.contains_key(id);
                 if !is_member {
@@ -242,10 +246,10 @@ impl InstanceSync {
             });
             for id in members.keys().copied().filter(|id| *id != self.peers.id) {
                 sync_tasks.entry(id).or_insert_with(|| {
-                    let stop = self.stop.child_token();
+                    let stop = self.tasks.child_token();
                     let sync_with_peer = Arc::clone(&self).sync_with_peer(id);
                     let until = stop.clone();
-                    self.host().spawn(&self.tasks, &runtime, async move {
+                    self.tasks.spawn(&runtime, async move {
                         until.run_until_cancelled_owned(sync_with_peer).await;
                     });
                     stop
@@ -344,9 +348,7 @@ impl InstanceSync {
                 SyncRequest::News { known, beats: registry.take_pending_heartbeats(known.set) };
             let sent_at = Instant::now();
             let response = self.send_request(id, &request).await;
-            match response
-                .and_then(|response| Delta::decode(&response).map_err(|error| error.to_string()))
-            {
+            match response.and_then(|response| Ok(Delta::decode(&response)?)) {
                 Ok(delta) => {
                     last_response = Instant::now();
                     let is_complete = registry.apply_delta(delta, last_response);
@@ -359,7 +361,7 @@ impl InstanceSync {
                     if last_response.elapsed() > UNREACHABLE_AFTER {
                         tracing::debug!(
                             node = format!("{id:016x}"),
-                            why = reason,
+                            why = reason.to_string(),
                             "cannot sync ephemeral instances from peer"
                         );
                         // This process may have been paused itself, so limit how far the outage is
@@ -378,10 +380,10 @@ impl InstanceSync {
 
     /// Fetches a peer's orphaned sets, such as this node's own from before its restart. Returns the
     /// peer's own set once the peer has finished its initial sync.
-    async fn fetch_orphaned_sets(&self, id: NodeId) -> Result<Option<SetId>, String> {
+    async fn fetch_orphaned_sets(&self, id: NodeId) -> Result<Option<SetId>, InstanceSyncError> {
         let request = SyncRequest::Silent { own: self.registry.local_set() };
         let orphaned = self.send_request(id, &request).await?;
-        let orphaned = serde_json::from_slice(&orphaned).map_err(|error| error.to_string())?;
+        let orphaned = serde_json::from_slice(&orphaned)?;
         let Silent { own, is_settled, sets } = orphaned;
         for (set, orphaned_ms) in sets {
             let since = Instant::now().checked_sub(Duration::from_millis(orphaned_ms));
@@ -392,7 +394,7 @@ impl InstanceSync {
                 if payload.is_empty() {
                     break;
                 }
-                let payload = Delta::decode(&payload).map_err(|error| error.to_string())?;
+                let payload = Delta::decode(&payload)?;
                 from = payload.upto();
                 self.registry.restore_orphaned(payload, since.unwrap_or_else(Instant::now));
             }
@@ -403,17 +405,21 @@ impl InstanceSync {
         Ok(is_settled.then_some(own))
     }
 
-    async fn send_request(&self, id: NodeId, request: &SyncRequest) -> Result<Bytes, String> {
-        let request = serde_json::to_vec(request).map(Bytes::from).map_err(|it| it.to_string())?;
+    async fn send_request(
+        &self,
+        id: NodeId,
+        request: &SyncRequest,
+    ) -> Result<Bytes, InstanceSyncError> {
+        let request = Bytes::from(serde_json::to_vec(request)?);
         let deadline = Instant::now() + LONG_POLL_TIMEOUT + RESPONSE_SLACK;
         let response =
-            timeout_at(deadline, self.peers.query_member(id, request, true, deadline)).await;
-        response.map_err(|_| "request timed out".to_owned())?
+            timeout_at(deadline, self.peers.query_instances(id, request, deadline)).await;
+        Ok(response.map_err(|_| PeerQueryError::TimedOut)??)
     }
 
     /// Handles a peer's sync request.
-    pub(crate) async fn handle_request(&self, request: &[u8]) -> Result<Bytes, String> {
-        let request = serde_json::from_slice(request).map_err(|error| error.to_string())?;
+    pub(crate) async fn handle_request(&self, request: &[u8]) -> Result<Bytes, InstanceSyncError> {
+        let request = serde_json::from_slice(request)?;
         let registry = &self.registry;
         let delta = match request {
             SyncRequest::News { known, beats } => {
@@ -430,7 +436,7 @@ impl InstanceSync {
                 let is_settled = *self.initial_sync.borrow();
                 let orphaned =
                     serde_json::to_vec(&Silent { own: registry.local_set(), is_settled, sets });
-                return orphaned.map(Bytes::from).map_err(|error| error.to_string());
+                return Ok(Bytes::from(orphaned?));
             }
             SyncRequest::Part { set, since } => registry.delta_since(set, since),
         };
@@ -438,59 +444,9 @@ impl InstanceSync {
     }
 }
 
-/// This node's share of the work that the live nodes divide among themselves. Equal values describe
-/// the same share.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WorkAssignment {
-    nodes: Vec<NodeId>,
-    local_id: NodeId,
-}
-
-impl WorkAssignment {
-    /// Creates the share of node `local_id`, given the live `nodes`.
-    #[must_use]
-    pub const fn new(local_id: NodeId, nodes: Vec<NodeId>) -> Self {
-        Self { nodes, local_id }
-    }
-
-    /// Returns whether the work item with this name is assigned to this node.
-    #[must_use]
-    pub fn contains(&self, name: &str) -> bool {
-        owner(name, &self.nodes) == Some(self.local_id)
-    }
-}
-
-/// Assigns a work item to a node by rendezvous hashing. Nodes with the same list agree, and when a
-/// node joins or leaves, only its own items move.
-fn owner(name: &str, nodes: &[NodeId]) -> Option<NodeId> {
-    let weight = |node: &NodeId| {
-        let mut hash = 0xcbf2_9ce4_8422_2325 ^ node;
-        for byte in name.bytes() {
-            hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        }
-        hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
-        (hash ^ (hash >> 33), *node)
-    };
-    nodes.iter().copied().max_by_key(weight)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn owner_changes_only_for_items_of_removed_node() {
-        let mut counts = BTreeMap::new();
-        for number in 0..3000 {
-            let name = format!("10.0.{}.{}:80#true", number / 250, number % 250);
-            let of_three = owner(&name, &[1, 2, 3]).unwrap();
-            let of_two = owner(&name, &[3, 1]).unwrap();
-            assert!(of_three == of_two || of_three == 2, "{name}");
-            *counts.entry(of_three).or_insert(0) += 1;
-        }
-        assert!(counts.values().all(|count| (800..1200).contains(count)), "{counts:?}");
-        assert_eq!(owner("a", &[]), None);
-    }
 
     #[test]
     fn messages_keep_released_json() {

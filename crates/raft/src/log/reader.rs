@@ -11,6 +11,7 @@ use openraft::alias::LeaderIdOf;
 use openraft::errors::LeaderChanged;
 use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult, RaftLogReader};
 
+use super::corruption::LogCorruption;
 use super::record::{self, RECORD_HEADER_BYTES, RecordHeader, RecordKind};
 use super::state::{EntryLocation, EntryRange, ReadPlan};
 use super::{LogError, SharedLog};
@@ -229,15 +230,16 @@ fn read_adjacent(
         let (header, payload) = bytes
             .get(at..)
             .and_then(|bytes| bytes.split_at_checked(RECORD_HEADER_BYTES))
-            .ok_or_else(|| corrupt("truncated record"))?;
-        let header = RecordHeader::parse(header).ok_or_else(|| corrupt("invalid record header"))?;
+            .ok_or_else(|| corrupt(LogCorruption::TruncatedRecord))?;
+        let header = RecordHeader::parse(header)
+            .ok_or_else(|| corrupt(LogCorruption::InvalidRecordHeader))?;
         let payload = usize::try_from(location.len)
             .ok()
             .and_then(|len| payload.get(..len))
             .filter(|payload| header.matches(entry_range.segment.seed, payload))
-            .ok_or_else(|| corrupt("record checksum mismatch"))?;
+            .ok_or_else(|| corrupt(LogCorruption::RecordChecksum))?;
         if header.kind != RecordKind::Entry || header.index != index {
-            return Err(corrupt("unexpected record type or log index"));
+            return Err(corrupt(LogCorruption::UnexpectedRecord));
         }
         entries.push(record::entry(record::log_id(header.term, index), payload).map_err(corrupt)?);
     }

@@ -12,6 +12,7 @@ use bytes::{Buf, Bytes};
 use openraft::EntryPayload;
 use openraft::alias::{CommittedLeaderIdOf, LeaderIdOf};
 
+use super::corruption::LogCorruption;
 use crate::membership::format;
 use crate::types::{Entry, LogId, LogIndex, Record, TypeConfig, Vote};
 
@@ -241,8 +242,11 @@ pub(super) enum DecodedRecord {
 /// Decodes a record whose checksum is valid.
 ///
 /// # Errors
-/// Returns a description of the malformed part.
-pub(super) fn decode(header: &RecordHeader, payload: &[u8]) -> Result<DecodedRecord, &'static str> {
+/// Returns the defect of a malformed payload.
+pub(super) fn decode(
+    header: &RecordHeader,
+    payload: &[u8],
+) -> Result<DecodedRecord, LogCorruption> {
     let log_id = log_id(header.term, header.index);
     Ok(match header.kind {
         RecordKind::Entry if payload.first().is_some_and(|tag| *tag > MEMBERSHIP) => {
@@ -265,17 +269,17 @@ pub(super) fn decode(header: &RecordHeader, payload: &[u8]) -> Result<DecodedRec
 /// exactly their size.
 ///
 /// # Errors
-/// Returns a description of the malformed part.
-pub(super) fn entry(log_id: LogId, payload: &[u8]) -> Result<Entry, &'static str> {
-    let (tag, body) = payload.split_first().ok_or("entry has no type tag")?;
+/// Returns the defect of a malformed payload.
+pub(super) fn entry(log_id: LogId, payload: &[u8]) -> Result<Entry, LogCorruption> {
+    let (tag, body) = payload.split_first().ok_or(LogCorruption::MissingEntryType)?;
     let payload = match *tag {
         BLANK if body.is_empty() => EntryPayload::Blank,
-        BLANK => return Err("blank entry has a payload"),
+        BLANK => return Err(LogCorruption::BlankEntryWithPayload),
         NORMAL => EntryPayload::Normal(Record(Bytes::copy_from_slice(body))),
-        MEMBERSHIP => {
-            EntryPayload::Membership(format::decode(body).map_err(|_| "invalid membership entry")?)
-        }
-        _ => return Err("unknown entry type"),
+        MEMBERSHIP => EntryPayload::Membership(
+            format::decode(body).map_err(|_| LogCorruption::InvalidMembership)?,
+        ),
+        _ => return Err(LogCorruption::UnknownEntryType),
     };
     Ok(Entry { log_id, payload })
 }
@@ -285,11 +289,11 @@ pub(super) const fn log_id(term: u64, index: LogIndex) -> LogId {
     LogId { leader_id: CommittedLeaderIdOf::<TypeConfig> { term }, index }
 }
 
-fn flag(payload: &[u8]) -> Result<bool, &'static str> {
+fn flag(payload: &[u8]) -> Result<bool, LogCorruption> {
     match payload {
         [0] => Ok(false),
         [1] => Ok(true),
-        _ => Err("invalid control record payload"),
+        _ => Err(LogCorruption::InvalidControlRecord),
     }
 }
 

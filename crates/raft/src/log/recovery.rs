@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use quorate_core::file_io::read_into;
 
+use super::corruption::LogCorruption;
 use super::disk::LogDisk;
 use super::record::{
     self, DecodedRecord, KIND_OFFSET, RECORD_HEADER_BYTES, RecordHeader, RecordKind,
@@ -70,17 +71,17 @@ pub(super) fn replay(dir: &Path, cache_bytes: usize, writable: bool) -> Result<R
         let segment = Arc::new(Segment::open(path, *sequence, writable)?);
         let begin = segment.header.first_index;
         if replayer.expected.get_or_insert(begin) != &begin {
-            return Err(LogError::corrupt(
-                path,
-                20,
-                "the first index does not continue the previous segment",
-            ));
+            return Err(LogError::corrupt(path, 20, LogCorruption::FirstIndexMismatch));
         }
         let scan = replayer.segment(&segment)?;
         if Some(*sequence) == newest {
             tail = Some(find_end(segment, &scan)?);
         } else if !scan.is_sealed {
-            return Err(LogError::corrupt(path, scan.end, "invalid record in an older segment"));
+            return Err(LogError::corrupt(
+                path,
+                scan.end,
+                LogCorruption::InvalidRecordInOlderSegment,
+            ));
         }
     }
     if let (Some((first, path)), Some(tail)) = (files.first(), &tail) {
@@ -155,14 +156,14 @@ impl Replayer {
             }
             scan.is_sealed = decoded == DecodedRecord::Seal;
             let offset =
-                u32::try_from(scan.end).map_err(|_| corrupt("record offset out of range"))?;
+                u32::try_from(scan.end).map_err(|_| corrupt(LogCorruption::RecordOffset))?;
             self.apply(decoded, EntryLocation { offset, len: header.len }).map_err(corrupt)?;
             scan.synced = scan.synced.max(u64::from(header.synced));
             scan.end += (RECORD_HEADER_BYTES + payload.len()) as u64;
             self.summary.records += 1;
         }
         if scan.end < state_end {
-            return Err(LogError::corrupt(&segment.path, scan.end, "invalid record"));
+            return Err(LogError::corrupt(&segment.path, scan.end, LogCorruption::InvalidRecord));
         }
         self.summary.bytes += scan.end;
         scan.synced = scan.synced.min(scan.end);
@@ -173,7 +174,7 @@ impl Replayer {
         &mut self,
         decoded: DecodedRecord,
         location: EntryLocation,
-    ) -> Result<(), &'static str> {
+    ) -> Result<(), LogCorruption> {
         let state = &mut self.state;
         match decoded {
             DecodedRecord::Entry(entry) => {
@@ -181,7 +182,7 @@ impl Replayer {
                 // A log can start at any index, but must then be contiguous.
                 let begins = state.last.is_none() && state.placed_entries() == 0;
                 if self.expected != Some(index) && !(begins && self.expected == Some(0)) {
-                    return Err("entry index out of sequence");
+                    return Err(LogCorruption::EntryOutOfSequence);
                 }
                 self.expected = Some(index + 1);
                 state.append(entry);
@@ -219,7 +220,7 @@ impl Replayer {
         if is_complete {
             Ok(())
         } else {
-            Err(LogError::corrupt(path, 20, "older segments are missing"))
+            Err(LogError::corrupt(path, 20, LogCorruption::OlderSegmentsMissing))
         }
     }
 }
@@ -282,7 +283,11 @@ fn find_end(segment: Arc<Segment>, scan: &SegmentScan) -> Result<Tail, LogError>
             for (at, window) in bytes.windows(RECORD_HEADER_BYTES).enumerate() {
                 let at = offset + at as u64;
                 if proves_corruption(&segment, window, at, scan.end, file_end).map_err(wrap)? {
-                    return Err(LogError::corrupt(&segment.path, scan.end, "invalid record"));
+                    return Err(LogError::corrupt(
+                        &segment.path,
+                        scan.end,
+                        LogCorruption::InvalidRecord,
+                    ));
                 }
             }
         }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use bytes::Buf;
 
 use super::LogError;
+use super::corruption::LogCorruption;
 use super::disk::LogDisk;
 use super::record;
 use crate::types::LogIndex;
@@ -59,17 +60,13 @@ impl Segment {
         match file.read_exact_at(&mut bytes, 0) {
             Ok(()) => {}
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
-                return Err(LogError::corrupt(path, 0, "missing segment header"));
+                return Err(LogError::corrupt(path, 0, LogCorruption::MissingSegmentHeader));
             }
             Err(e) => return Err(LogError::io(path, "read", e)),
         }
         let header = SegmentHeader::parse(&bytes, path)?;
         if header.sequence != sequence {
-            return Err(LogError::corrupt(
-                path,
-                12,
-                "the sequence number does not match the file name",
-            ));
+            return Err(LogError::corrupt(path, 12, LogCorruption::SequenceMismatch));
         }
         Ok(Self::new(Arc::new(file), path.to_owned(), header))
     }
@@ -124,19 +121,19 @@ impl SegmentHeader {
         let corrupt = |offset, reason| LogError::corrupt(path, offset, reason);
         let (checked, mut crc) = bytes.split_at(CHECKED_BYTES);
         if crc.try_get_u32_le() != Ok(crc32c::crc32c(checked)) {
-            return Err(corrupt(0, "segment header checksum mismatch"));
+            return Err(corrupt(0, LogCorruption::SegmentHeaderChecksum));
         }
         let (magic, mut rest) = checked.split_at(MAGIC.len());
         if magic != MAGIC {
-            return Err(corrupt(0, "not a Raft log segment"));
+            return Err(corrupt(0, LogCorruption::NotASegment));
         }
-        let short = |_| corrupt(0, "truncated segment header");
+        let short = |_| corrupt(0, LogCorruption::TruncatedSegmentHeader);
         match rest.try_get_u32_le().map_err(short)? {
             FORMAT_VERSION => {}
             version if version > FORMAT_VERSION => {
                 return Err(LogError::NewerFormat { path: path.to_owned(), version });
             }
-            _ => return Err(corrupt(8, "invalid format version")),
+            _ => return Err(corrupt(8, LogCorruption::InvalidVersion)),
         }
         Ok(Self {
             sequence: rest.try_get_u64_le().map_err(short)?,
@@ -230,9 +227,8 @@ pub(super) fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, LogError> {
     for path in files(dir)? {
         if path.extension().is_some_and(|extension| extension == EXTENSION) {
             let sequence = path.file_stem().and_then(|stem| stem.to_str()?.parse().ok());
-            let sequence = sequence.ok_or_else(|| {
-                LogError::corrupt(&path, 0, "the file name is not a segment number")
-            })?;
+            let sequence = sequence
+                .ok_or_else(|| LogError::corrupt(&path, 0, LogCorruption::InvalidFileName))?;
             found.push((sequence, path));
         }
     }
@@ -241,7 +237,7 @@ pub(super) fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, LogError> {
         if let [(before, _), (after, path)] = pair
             && *after != before + 1
         {
-            return Err(LogError::corrupt(path, 0, "the previous segment is missing"));
+            return Err(LogError::corrupt(path, 0, LogCorruption::PreviousSegmentMissing));
         }
     }
     Ok(found)

@@ -11,15 +11,21 @@ use std::time::Duration;
 
 use openraft::errors::{InitializeError, RaftError};
 
-use super::LocalNode;
-use super::join::JoinObstacle;
-use crate::node::alarms::{Alarm, AlarmKind, join_names};
-use crate::node::identity::{Identity, IdentityError, JoinTarget};
-use crate::node::state::NodeState;
+use super::handshake::Handshaker;
+use super::handshake::state::LocalNode;
+use super::join::{JoinObstacle, request_join};
+use super::peer_status::PeerStatuses;
+use crate::node::alarms::{Alarm, AlarmKind, Alarms, join_names};
+use crate::node::context::NodeContext;
+use crate::node::identity::{IdentityError, JoinTarget};
+use crate::node::identity_store::IdentityStore;
+use crate::node::state_machine::Raft;
+use crate::node::tasks::NodeTasks;
 use crate::peer::codec::member_from_wire;
+use crate::peer::pool::PeerPool;
 use crate::peer::wire::HelloReply;
 use crate::peer::wrong_port;
-use crate::types::{Member, NodeId};
+use crate::types::{Member, NodeId, TypeConfig};
 
 const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(200);
 /// Alarm delay while waiting for peers, which may be started one after another.
@@ -52,11 +58,44 @@ pub(super) enum BootstrapStep {
 
 type HelloResult = Result<HelloReply, tonic::Status>;
 
-impl NodeState {
+/// The result of a hello to the address `peer`.
+struct PeerReply {
+    peer: String,
+    reply: HelloResult,
+}
+
+/// The task that bootstraps or joins a cluster.
+pub(crate) struct Bootstrapper {
+    id: NodeId,
+    local: Arc<LocalNode>,
+    raft: Raft,
+    identity: Arc<IdentityStore>,
+    peers: Arc<PeerPool>,
+    peer_statuses: Arc<PeerStatuses>,
+    alarms: Arc<Alarms>,
+    tasks: Arc<NodeTasks>,
+    handshaker: Arc<Handshaker>,
+}
+
+impl Bootstrapper {
+    pub(crate) fn new(context: &NodeContext, handshaker: &Arc<Handshaker>) -> Self {
+        Self {
+            id: context.peers.id,
+            local: Arc::clone(&context.peers.local),
+            raft: context.raft.clone(),
+            identity: Arc::clone(&context.identity),
+            peers: Arc::clone(&context.peers),
+            peer_statuses: Arc::clone(&context.peer_statuses),
+            alarms: Arc::clone(&context.alarms),
+            tasks: Arc::clone(&context.tasks),
+            handshaker: Arc::clone(handshaker),
+        }
+    }
+
     /// Runs until this node belongs to a cluster.
-    pub(crate) async fn bootstrap_or_join(self: Arc<Self>) {
+    pub(crate) async fn run(self) {
         let mut last_logged = None;
-        while !self.is_initialized().await {
+        while !self.peers.is_initialized().await {
             let pause = tokio::time::sleep(BOOTSTRAP_INTERVAL);
             let step = self.step().await;
             if last_logged.as_ref() != Some(&step) {
@@ -73,7 +112,7 @@ impl NodeState {
                             Some(Alarm::new(condition, "check the disk of the data directory"));
                     }
                 }
-                BootstrapStep::JoinExisting(peer) => match self.request_join(peer).await {
+                BootstrapStep::JoinExisting(peer) => match request_join(&self.peers, peer).await {
                     Some(JoinObstacle::Rejected(alarm)) => rejected = Some(alarm),
                     Some(JoinObstacle::NoLeader(alarm)) => leaderless = Some(alarm),
                     None => {}
@@ -103,7 +142,7 @@ impl NodeState {
             last_logged = Some(step);
             tokio::select! {
                 biased;
-                () = self.stop.cancelled() => return,
+                () = self.tasks.stopped() => return,
                 () = pause => {}
             }
         }
@@ -126,8 +165,7 @@ impl NodeState {
     }
 
     async fn step(&self) -> BootstrapStep {
-        let target = self.identity.lock().await.target().cloned();
-        if let Some(target) = target {
+        if let Some(target) = self.identity.join_target().await {
             return self.find_join_target(&target).await;
         }
         let LocalNode { peers, join_only, member: me, .. } = &*self.local;
@@ -142,10 +180,12 @@ impl NodeState {
     }
 
     /// Sends a hello to all other `peers`, and to the address `extra`.
-    async fn hello_peers(&self, extra: Option<&String>) -> Vec<(String, HelloResult)> {
+    async fn hello_peers(&self, extra: Option<&String>) -> Vec<PeerReply> {
         let all: BTreeSet<&String> = self.local.peers.iter().chain(extra).collect();
         let others = all.into_iter().filter(|peer| **peer != self.local.member.peer);
-        let requests = others.map(|peer| async move { (peer.clone(), self.hello(peer).await) });
+        let requests = others.map(|peer| async move {
+            PeerReply { peer: peer.clone(), reply: self.handshaker.hello(peer).await }
+        });
         futures_util::future::join_all(requests).await
     }
 
@@ -155,19 +195,19 @@ impl NodeState {
         let is_target = |reply: &HelloResult| {
             reply.as_ref().is_ok_and(|reply| reply.cluster_id == Some(target.cluster))
         };
-        match replies.into_iter().find(|(_, reply)| is_target(reply)) {
-            Some((peer, _)) => BootstrapStep::JoinExisting(peer),
+        match replies.into_iter().find(|it| is_target(&it.reply)) {
+            Some(found) => BootstrapStep::JoinExisting(found.peer),
             None => BootstrapStep::TargetUnreachable(target.address.clone()),
         }
     }
 
-    fn decide_bootstrap(&self, replies: Vec<(String, HelloResult)>) -> BootstrapStep {
+    fn decide_bootstrap(&self, replies: Vec<PeerReply>) -> BootstrapStep {
         if let Some(step) = existing_cluster(&replies) {
             return step;
         }
         let mut members = BTreeMap::from([(self.id, self.local.member.clone())]);
         let mut unreachable = Vec::new();
-        for (peer, reply) in replies {
+        for PeerReply { peer, reply } in replies {
             let reply = match reply {
                 Ok(reply) => reply,
                 Err(status) => {
@@ -201,8 +241,8 @@ impl NodeState {
         let cluster = match self.peers.cluster.get() {
             Some(cluster) => *cluster,
             None => {
-                let generated = self.host().random()?.max(1);
-                self.join_cluster(generated).await?
+                let generated = self.tasks.host().random()?.max(1);
+                self.identity.join_cluster(generated).await?
             }
         };
         let voters: BTreeSet<_> = members.keys().copied().collect();
@@ -217,32 +257,16 @@ impl NodeState {
             }
             // An earlier attempt, or a leader's call, has already initialized Raft.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(error) => Err(BootstrapError::Initialize(error.to_string())),
+            Err(error) => Err(BootstrapError::Initialize(Box::new(error))),
         }
-    }
-
-    /// Persists a cluster ID unless the node already has one. Returns the ID in effect.
-    pub(crate) async fn join_cluster(&self, cluster: u64) -> Result<u64, IdentityError> {
-        let set = move |identity: &mut Identity| match identity.cluster_id() {
-            Some(_) => Ok(()),
-            None => identity.set_cluster(cluster),
-        };
-        self.update_identity(set).await?;
-        let stored = self.identity.lock().await.cluster_id().unwrap_or(cluster);
-        Ok(*self.peers.cluster.get_or_init(|| stored))
-    }
-
-    pub(crate) async fn is_initialized(&self) -> bool {
-        // An error means that Raft has stopped, so there is nothing left to bootstrap.
-        self.raft.is_initialized().await.unwrap_or(true)
     }
 }
 
 /// Returns the first peer of the cluster to which most responding peers belong, or `Ambiguous` in a tie.
 /// Returns `None` if no peer has a cluster.
-fn existing_cluster(replies: &[(String, HelloResult)]) -> Option<BootstrapStep> {
+fn existing_cluster(replies: &[PeerReply]) -> Option<BootstrapStep> {
     let mut clusters: BTreeMap<u64, Vec<&String>> = BTreeMap::new();
-    for (peer, reply) in replies {
+    for PeerReply { peer, reply } in replies {
         if let Some(cluster) = reply.as_ref().ok().and_then(|reply| reply.cluster_id) {
             clusters.entry(cluster).or_default().push(peer);
         }
@@ -344,16 +368,19 @@ enum BootstrapError {
     #[error("cannot generate a random cluster ID")]
     Random(#[from] std::io::Error),
     #[error("Raft initialization failed: {0}")]
-    Initialize(String),
+    Initialize(Box<RaftError<TypeConfig, InitializeError<TypeConfig>>>),
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn replies(clusters: &[Option<u64>]) -> Vec<(String, HelloResult)> {
+    fn replies(clusters: &[Option<u64>]) -> Vec<PeerReply> {
         let reply = |cluster_id| Ok(HelloReply { cluster_id, ..HelloReply::default() });
-        let named = clusters.iter().enumerate().map(|(at, it)| (format!("n{at}"), reply(*it)));
+        let named = clusters
+            .iter()
+            .enumerate()
+            .map(|(at, it)| PeerReply { peer: format!("n{at}"), reply: reply(*it) });
         named.collect()
     }
 

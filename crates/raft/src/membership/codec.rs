@@ -1,6 +1,6 @@
 //! Conversion of membership changes and their outcomes to and from peer messages.
 
-use super::change::{ChangeOutcome, MembershipChange};
+use super::request::{ChangeOutcome, MembershipChange};
 use crate::peer::wire;
 
 impl From<MembershipChange> for wire::administer_request::Change {

@@ -1,30 +1,33 @@
-//! Detects and resolves cluster ID conflicts, where `peers` lists nodes of other clusters. This
-//! happens when nodes were first started separately, or when a data directory is misplaced.
+//! Detects cluster ID conflicts, where `peers` lists nodes of other clusters. This happens
+//! when nodes were first started separately, or when a data directory is misplaced.
 //!
 //! Such a node raises an alarm. A single-node cluster also rejects clients, because each node would
-//! serve different data, until an operator chooses: [`Node::join`] sets the node's data aside, and
-//! [`Node::keep_data`] continues with it. A node that has already served with the same `peers` keeps
-//! serving, because the other nodes came later. An outdated list is not a conflict, since former
-//! members are recorded in `node.json`.
+//! serve different data, until an operator keeps its data or sets it aside ([`resolve`]). A node
+//! that has already served with the same `peers` keeps serving, because the other nodes came later.
+//! An outdated list is not a conflict, since former members are recorded in `node.json`.
 
-pub(super) mod state;
+pub(crate) mod resolve;
+pub(crate) mod state;
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::MembershipError;
-use super::change::LOCK_TIMEOUT;
-use super::handshake::state::explain_failed_hello;
-use super::peer_status::{PeerInfo, PeerStatus};
-use crate::node::Node;
-use crate::node::alarms::{Alarm, AlarmKind, join_names};
-use crate::node::identity::{Identity, IdentityError, JoinTarget, KnownPeers};
-use crate::node::state::NodeState;
-use crate::types::{Member, NodeId};
+use self::state::ConflictState;
+use super::handshake::Handshaker;
+use super::handshake::state::LocalNode;
+use super::peer_status::{PeerInfo, PeerStatus, PeerStatuses};
+use crate::node::alarms::{Alarm, AlarmKind, Alarms, join_names};
+use crate::node::context::NodeContext;
+use crate::node::identity::KnownPeers;
+use crate::node::identity_store::IdentityStore;
+use crate::node::readiness::Readiness;
+use crate::node::state_machine::Replica;
+use crate::peer::pool::{ClusterMember, PeerPool};
+use crate::types::NodeId;
 
 /// Time that a node waits for peers started at the same time before it serves alone.
 const PEER_WAIT: Duration = Duration::from_secs(3);
@@ -34,7 +37,10 @@ const SERVED_AFTER: Duration = Duration::from_secs(60);
 const ALARM_DELAY: Duration = Duration::from_secs(2);
 
 /// An address at which a node of another cluster responded, and that node.
-type ConflictingPeer = (String, PeerInfo);
+struct ConflictingPeer {
+    address: String,
+    info: PeerInfo,
+}
 
 /// Returns the member addresses and `peers` at which nodes of other clusters respond. Ignores
 /// `peers` that are former members.
@@ -50,7 +56,7 @@ fn conflicting_peers(
     let responded = expected.into_iter().filter_map(|address| {
         let peer_info = status_of(address).peer_info?;
         let is_other_cluster = peer_info.cluster.is_some_and(|theirs| theirs != cluster);
-        is_other_cluster.then(|| (address.clone(), peer_info))
+        is_other_cluster.then(|| ConflictingPeer { address: address.clone(), info: peer_info })
     });
     responded.collect()
 }
@@ -66,21 +72,21 @@ fn format_config_count(configs: u64) -> String {
 
 /// Returns the alarm for a conflict with the `conflicting_peers` nodes, if there are any.
 fn conflict_alarm(
-    local: (&str, &PeerInfo),
+    my_address: &str,
+    local: &PeerInfo,
     conflicting_peers: &[ConflictingPeer],
     is_unresolved: bool,
     command: impl Fn(&str) -> String,
 ) -> Option<Alarm> {
-    let (my_address, local) = local;
-    let (best, best_peer) =
-        conflicting_peers.iter().max_by_key(|(_, peer_info)| rank(peer_info))?;
+    let ConflictingPeer { address: best, info: best_peer } =
+        conflicting_peers.iter().max_by_key(|it| rank(&it.info))?;
     let join = command(&format!("join {best} --give-up-data"));
-    let others: Vec<_> = conflicting_peers.iter().map(|(address, _)| address.as_str()).collect();
+    let others: Vec<_> = conflicting_peers.iter().map(|it| it.address.as_str()).collect();
     let others = join_names(&others);
     if is_unresolved {
         let with: Vec<_> = conflicting_peers
             .iter()
-            .map(|(address, it)| format!("{address} with {}", it.configs))
+            .map(|it| format!("{} with {}", it.address, it.info.configs))
             .collect();
         let condition = format!(
             "cluster ID conflict: this node is a single-node cluster with {}, but `peers` lists \
@@ -122,11 +128,45 @@ fn conflict_alarm(
     Some(Alarm::new(condition, remedy))
 }
 
-/// The time since which a node has served with its `peers`, for [`NodeState::check_cluster_conflict`].
-#[derive(Debug, Default)]
-pub(super) struct ServingSince(Option<Instant>);
+/// The detector of cluster ID conflicts.
+pub(crate) struct ConflictDetector {
+    id: NodeId,
+    local: Arc<LocalNode>,
+    replica: Arc<Replica>,
+    identity: Arc<IdentityStore>,
+    peers: Arc<PeerPool>,
+    peer_statuses: Arc<PeerStatuses>,
+    conflict: Arc<ConflictState>,
+    alarms: Arc<Alarms>,
+    readiness: Arc<Readiness>,
+    handshaker: Arc<Handshaker>,
+    started: Instant,
+    /// The time since which this node has served with changed `peers`.
+    serving_since: Option<Instant>,
+}
 
-impl NodeState {
+impl ConflictDetector {
+    pub(crate) fn new(
+        context: &NodeContext,
+        readiness: &Arc<Readiness>,
+        handshaker: &Arc<Handshaker>,
+    ) -> Self {
+        Self {
+            id: context.peers.id,
+            local: Arc::clone(&context.peers.local),
+            replica: Arc::clone(&context.replica),
+            identity: Arc::clone(&context.identity),
+            peers: Arc::clone(&context.peers),
+            peer_statuses: Arc::clone(&context.peer_statuses),
+            conflict: Arc::clone(&context.conflict),
+            alarms: Arc::clone(&context.alarms),
+            readiness: Arc::clone(readiness),
+            handshaker: Arc::clone(handshaker),
+            started: Instant::now(),
+            serving_since: None,
+        }
+    }
+
     /// Returns whether `peers` lists any other node.
     fn has_peers(&self) -> bool {
         self.local.peers.iter().any(|peer| *peer != self.local.member.peer)
@@ -135,18 +175,18 @@ impl NodeState {
     /// Blocks client requests at startup if this is a single-node cluster with changed `peers`,
     /// until they have been checked.
     pub(crate) async fn await_peers(&self) {
-        let known_peers = self.identity.lock().await.known_peers().cloned();
+        let known_peers = self.identity.known_peers().await;
         let is_settled =
             known_peers.is_none_or(|known_peers| known_peers.served == self.local.peers);
         // Raft has loaded the membership once it responds to this call.
-        if self.has_peers() && !is_settled && self.is_initialized().await {
+        if self.has_peers() && !is_settled && self.peers.is_initialized().await {
             self.conflict.set_unresolved(self.peers.members().len() == 1);
         }
     }
 
     /// Checks `peers` and the member addresses for nodes of other clusters, and updates the
     /// conflict state.
-    pub(super) async fn check_cluster_conflict(&self, serving: &mut ServingSince) {
+    pub(super) async fn check(&mut self) {
         let Some(cluster) = self.peers.cluster.get().copied() else { return };
         let members = self.peers.members();
         if members.is_empty() {
@@ -154,9 +194,8 @@ impl NodeState {
         }
         let known_peers = self.update_known_peers(&members).await;
         let is_alone = members.len() == 1;
-        let others = members.iter().filter(|(id, ..)| *id != self.id);
-        let others =
-            others.map(|(id, member, _)| self.peers.address_of(*id, &member.peer)).collect();
+        let others = members.iter().filter(|it| it.id != self.id);
+        let others = others.map(|it| self.peers.address_of(it.id, &it.member.peer)).collect();
         let peers = &self.local.peers;
         let conflicting_peers =
             conflicting_peers(cluster, &others, peers, &known_peers, |address| {
@@ -170,17 +209,18 @@ impl NodeState {
         let is_unresolved = is_new && is_alone && (is_waiting || !conflicting_peers.is_empty());
         self.conflict.set_unresolved(is_unresolved);
         self.set_conflict_alarms(&conflicting_peers, is_unresolved);
-        if !is_new || !self.is_ready() {
-            serving.0 = None;
-        } else if serving.0.get_or_insert_with(Instant::now).elapsed() >= SERVED_AFTER {
+        if !is_new || !self.readiness.is_ready() {
+            self.serving_since = None;
+        } else if self.serving_since.get_or_insert_with(Instant::now).elapsed() >= SERVED_AFTER {
             self.accept_peers().await;
         }
     }
 
     fn set_conflict_alarms(&self, conflicting_peers: &[ConflictingPeer], is_unresolved: bool) {
-        let local = self.local_peer_info();
+        let local = self.handshaker.local_peer_info();
         let alarm = conflict_alarm(
-            (self.local.member.peer.as_str(), &local),
+            &self.local.member.peer,
+            &local,
             conflicting_peers,
             is_unresolved,
             |subcommand| self.local.command(subcommand),
@@ -190,31 +230,12 @@ impl NodeState {
         self.alarms.set(AlarmKind::ClusterConflict, peers, ALARM_DELAY);
     }
 
-    /// Returns the addresses that must respond before this node can be part of a cluster.
-    pub(crate) fn awaited_peers(&self) -> Vec<String> {
-        if self.peers.members().is_empty() { self.peer_statuses.unreachable() } else { Vec::new() }
-    }
-
-    /// Returns this node's summary as its peers see it.
-    pub(super) fn local_peer_info(&self) -> PeerInfo {
-        PeerInfo {
-            id: self.id,
-            cluster: self.peers.cluster.get().copied(),
-            members: u32::try_from(self.peers.members().len()).unwrap_or(u32::MAX),
-            configs: self.replica.store.with_state(|state| state.config_count()) as u64,
-            is_ready: self.is_ready(),
-        }
-    }
-
     /// Returns the history of `peers`, after adding and persisting the current members.
-    async fn update_known_peers(&self, members: &[(NodeId, Member, bool)]) -> KnownPeers {
-        let saved = self.identity.lock().await.known_peers().cloned();
+    async fn update_known_peers(&self, members: &[ClusterMember]) -> KnownPeers {
+        let saved = self.identity.known_peers().await;
         let peers = &self.local.peers;
-        let are_members: BTreeSet<&String> = members
-            .iter()
-            .map(|(_, member, _)| &member.peer)
-            .filter(|it| peers.contains(it))
-            .collect();
+        let are_members: BTreeSet<&String> =
+            members.iter().map(|it| &it.member.peer).filter(|it| peers.contains(it)).collect();
         // An earlier release kept no history. If the list names a current member and the cluster
         // has removed others, assume that the list is outdated.
         let has_removed =
@@ -236,7 +257,7 @@ impl NodeState {
     /// Records that this node serves with its `peers` from now on, whichever clusters they belong
     /// to.
     async fn accept_peers(&self) {
-        let mut known_peers = self.identity.lock().await.known_peers().cloned().unwrap_or_default();
+        let mut known_peers = self.identity.known_peers().await.unwrap_or_default();
         known_peers.served.clone_from(&self.local.peers);
         self.save_known_peers(known_peers).await;
     }
@@ -244,211 +265,10 @@ impl NodeState {
     async fn save_known_peers(&self, known_peers: KnownPeers) {
         // The write is retried later. Until it succeeds, a restart repeats the check.
         if let Err(error) =
-            self.update_identity(|identity| identity.save_known_peers(known_peers)).await
+            self.identity.update(|identity| identity.save_known_peers(known_peers)).await
         {
             tracing::debug!(%error, "failed to save the known peers");
         }
-    }
-
-    /// Changes the node's identity and persists it.
-    pub(super) async fn update_identity(
-        &self,
-        change: impl FnOnce(&mut Identity) -> Result<(), IdentityError> + Send + 'static,
-    ) -> Result<(), IdentityError> {
-        let mut identity = self.identity.lock().await;
-        let mut updated = identity.clone();
-        let written = self.host().run_blocking(move || change(&mut updated).map(|()| updated));
-        let written = written.await.map_err(|error| IdentityError::Io {
-            op: "write",
-            path: std::path::PathBuf::from("node.json"),
-            source: std::io::Error::other(error),
-        })?;
-        *identity = written?;
-        Ok(())
-    }
-}
-
-/// Returns whether a `HOST:PORT` is a loopback address.
-fn is_loopback(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    ip.map_or(host == "localhost", |ip| ip.is_loopback())
-}
-
-fn reject<T>(reason: impl Into<String>) -> Result<T, MembershipError> {
-    Err(MembershipError::Rejected(reason.into()))
-}
-
-impl Node {
-    /// Returns whether clients may read and write on this node. False during an unresolved cluster
-    /// ID conflict, and while the node is leaving its cluster. Cheap enough for every request.
-    #[must_use]
-    pub fn may_serve(&self) -> bool {
-        self.inner.conflict.may_serve()
-    }
-
-    /// Resolves a cluster ID conflict by keeping this node's data. Returns a description of the
-    /// result.
-    ///
-    /// # Errors
-    /// [`MembershipError::Rejected`] if the decision cannot be persisted.
-    pub async fn keep_data(&self) -> Result<String, MembershipError> {
-        let inner = &self.inner;
-        if !inner.conflict.is_unresolved() {
-            return Ok(
-                "nothing to do: this node is not waiting for a cluster ID conflict to be resolved"
-                    .to_owned(),
-            );
-        }
-        let peers = inner.local.peers.clone();
-        let saved = inner.update_identity(move |identity| {
-            let known_peers = identity.known_peers().cloned().unwrap_or_default();
-            let known_peers = KnownPeers { served: peers, ..known_peers };
-            identity.save_known_peers(known_peers)
-        });
-        if let Err(error) = saved.await {
-            return reject(format!("cannot save the decision: {error}"));
-        }
-        inner.conflict.set_unresolved(false);
-        inner.handshakes.request_hellos();
-        Ok(format!(
-            "this node keeps its data and serves clients; to add the other nodes, run `quorate \
-             cluster join {} --give-up-data` on each of them",
-            inner.local.member.peer
-        ))
-    }
-
-    /// Makes this node join the cluster of the node at a peer address. If this node belongs to
-    /// another cluster, it must be restarted ([`Node::restart_requested`]), which sets its data aside.
-    /// Returns the cluster ID and a description of the result.
-    ///
-    /// # Errors
-    /// [`MembershipError::Rejected`] with the reason why the node cannot join.
-    pub async fn join(
-        &self,
-        address: &str,
-        discard_data: bool,
-    ) -> Result<(u64, String), MembershipError> {
-        let inner = &self.inner;
-        let Ok(_guard) = tokio::time::timeout(LOCK_TIMEOUT, inner.membership_lock.lock()).await
-        else {
-            return reject("another membership change is in progress: try again later");
-        };
-        let cluster = inner.cluster_at(address).await?;
-        let own = inner.peers.cluster.get().copied();
-        if own == Some(cluster) {
-            return Ok((cluster, format!("this node is already in the same cluster as {address}")));
-        }
-        let target = JoinTarget { cluster, address: address.to_owned() };
-        if own.is_none() {
-            return match inner.update_identity(|identity| identity.set_join_target(target)).await {
-                Ok(()) => Ok((cluster, format!("joining the cluster of {address}"))),
-                Err(error) => reject(format!("cannot prepare to join: {error}")),
-            };
-        }
-        inner.check_can_leave(discard_data).await?;
-        // From here on, this node acknowledges no write that it would discard, and no other node
-        // can join it. If two nodes try to join each other, both notice in the check below.
-        inner.conflict.set_leaving(true);
-        let prepared = match inner.cluster_at(address).await {
-            Ok(again) if again == cluster => {
-                let saved =
-                    inner.update_identity(|identity| identity.set_join_target(target)).await;
-                saved.or_else(|error| reject(format!("cannot prepare to join: {error}")))
-            }
-            Ok(_) => {
-                reject(format!("the node at {address} has moved to another cluster: try again"))
-            }
-            Err(error) => Err(error),
-        };
-        if let Err(error) = prepared {
-            inner.conflict.set_leaving(false);
-            return Err(error);
-        }
-        tracing::info!(
-            address,
-            cluster = format!("{cluster:016x}"),
-            "setting local data aside to join another cluster, as requested by an operator"
-        );
-        inner.conflict.restart.cancel();
-        let set_aside_dir = inner.identity.lock().await.set_aside_dir();
-        let text = format!(
-            "this node's data will be set aside in {}; the node restarts and joins the cluster \
-             of {address}",
-            set_aside_dir.display()
-        );
-        Ok((cluster, text))
-    }
-
-    /// Resolves when this node must be restarted on the same data directory.
-    pub async fn restart_requested(&self) {
-        self.inner.conflict.restart.cancelled().await;
-    }
-}
-
-impl NodeState {
-    /// Returns whether this node was instructed to join a cluster and has not joined it yet.
-    pub(super) async fn has_join_target(&self) -> bool {
-        self.identity.lock().await.target().is_some()
-    }
-
-    async fn cluster_at(&self, address: &str) -> Result<u64, MembershipError> {
-        let local = &self.local.member.peer;
-        if address == local {
-            return reject(format!(
-                "{address} is this node's own address: specify a member of the cluster to join"
-            ));
-        }
-        if is_loopback(local) && !is_loopback(address) {
-            return reject(format!(
-                "this node advertises the loopback address {local}, which other hosts cannot reach: \
-                 restart it with `advertise`, `peers` and the cluster secret first"
-            ));
-        }
-        match self.hello(address).await {
-            Ok(reply) => match reply.cluster_id {
-                Some(cluster) => Ok(cluster),
-                None => reject(format!(
-                    "the node at {address} is not in a cluster, or is leaving its cluster: \
-                     specify another member"
-                )),
-            },
-            Err(status) => {
-                let remedy = "check that the node is running and that the address has its peer \
-                              port (default 7848)";
-                reject(explain_failed_hello(address, &status, remedy))
-            }
-        }
-    }
-
-    /// Checks that no reachable member depends on this node, and that the operator agreed to set
-    /// its data aside.
-    async fn check_can_leave(&self, discard_data: bool) -> Result<(), MembershipError> {
-        let cluster = self.peers.cluster.get().copied();
-        let others = self.peers.others().into_iter();
-        let probes = others.map(|(id, member, _)| async move {
-            let address = self.peers.address_of(id, &member.peer);
-            let reply = self.hello(&address).await.ok();
-            reply.is_some_and(|it| it.cluster_id == cluster && it.node_id == id).then_some(address)
-        });
-        let reachable: Vec<_> =
-            futures_util::future::join_all(probes).await.into_iter().flatten().collect();
-        if !reachable.is_empty() {
-            return reject(format!(
-                "this node is still in a cluster with {}: remove it from that cluster first \
-                 (`quorate cluster remove {}`)",
-                join_names(&reachable),
-                self.local.member.peer
-            ));
-        }
-        if !discard_data {
-            return reject(format!(
-                "this node has its own data ({} and any other stored data), which it stops \
-                 serving when it joins: pass --give-up-data to set the data aside",
-                format_config_count(self.local_peer_info().configs)
-            ));
-        }
-        Ok(())
     }
 }
 

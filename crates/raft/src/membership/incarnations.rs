@@ -11,7 +11,7 @@ use std::fmt;
 
 use parking_lot::Mutex;
 
-use crate::types::{LogId, Member, NodeId};
+use crate::types::{LogId, LogIndex, Member, NodeId};
 
 /// An incarnation: one process running on a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +59,35 @@ struct KnownIncarnation {
     feature_level: u32,
 }
 
+/// The reason why a node must not participate in the cluster. The message includes the remedy, and
+/// is sent to the rejected node.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum HandshakeRejection {
+    #[error(
+        "node {0:016x} was removed from this cluster: delete its data directory so that it can \
+         join with a new ID"
+    )]
+    Retired(NodeId),
+    #[error(
+        "another process has the same node ID {0:016x}: its data directory was copied, or \
+         restored from an outdated copy; stop the node that uses the copy and start it with an \
+         empty data directory"
+    )]
+    DuplicateId(NodeId),
+    #[error(
+        "the data directory of node {id:016x} is an outdated copy: its start count is {starts}, \
+         but the cluster has already seen {seen}; move the directory aside and start the node \
+         with an empty one"
+    )]
+    OutdatedStartCount { id: NodeId, starts: u64, seen: u64 },
+    #[error(
+        "the data directory of node {id:016x} is an outdated copy: its log ends at index {last}, \
+         but the node has acknowledged index {acknowledged}; move the directory aside and start \
+         the node with an empty one"
+    )]
+    OutdatedLog { id: NodeId, last: LogIndex, acknowledged: LogIndex },
+}
+
 /// The admission decision for a handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Admission {
@@ -68,7 +97,7 @@ pub(crate) enum Admission {
     /// address.
     Successor(Incarnation, Option<String>),
     /// The node must not participate, for this reason.
-    Rejected(String),
+    Rejected(HandshakeRejection),
 }
 
 /// The last known incarnation of each node ID.
@@ -84,13 +113,16 @@ impl Incarnations {
             && before != incarnation
         {
             return match incarnation.starts.cmp(&before.starts) {
-                std::cmp::Ordering::Less => Admission::Rejected(format!(
-                    "the data directory of node {:016x} is an outdated copy: its start count is \
-                     {}, but the cluster has already seen {}; move the directory aside and start \
-                     the node with an empty one",
-                    hello.id, incarnation.starts, before.starts
-                )),
-                std::cmp::Ordering::Equal => Admission::Rejected(duplicate_id_message(hello.id)),
+                std::cmp::Ordering::Less => {
+                    Admission::Rejected(HandshakeRejection::OutdatedStartCount {
+                        id: hello.id,
+                        starts: incarnation.starts,
+                        seen: before.starts,
+                    })
+                }
+                std::cmp::Ordering::Equal => {
+                    Admission::Rejected(HandshakeRejection::DuplicateId(hello.id))
+                }
                 std::cmp::Ordering::Greater => Admission::Successor(
                     before,
                     known.member.as_ref().map(|member| member.peer.clone()),
@@ -147,14 +179,6 @@ impl Incarnations {
     }
 }
 
-pub(crate) fn duplicate_id_message(id: NodeId) -> String {
-    format!(
-        "another process has the same node ID {id:016x}: its data directory was copied, or \
-         restored from an outdated copy; stop the node that uses the copy and start it with an \
-         empty data directory"
-    )
-}
-
 impl From<&PeerHello> for KnownIncarnation {
     fn from(hello: &PeerHello) -> Self {
         let PeerHello { incarnation, member, release, feature_level, .. } = hello.clone();
@@ -187,11 +211,11 @@ mod tests {
         let Admission::Rejected(copy) = incarnations.admit(&hello(3, 2)) else {
             panic!("a copy must be rejected")
         };
-        assert!(copy.contains("copied"), "{copy}");
+        assert!(copy.to_string().contains("copied"), "{copy}");
         let Admission::Rejected(old) = incarnations.admit(&hello(2, 3)) else {
             panic!("an outdated copy must be rejected")
         };
-        assert!(old.contains("is an outdated copy"), "{old}");
+        assert!(old.to_string().contains("is an outdated copy"), "{old}");
         let before = Incarnation { starts: 3, nonce: 1 };
         let later = hello(4, 4);
         assert_eq!(

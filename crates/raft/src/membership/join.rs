@@ -1,16 +1,23 @@
 //! Joining a cluster. An empty node sends a request, the leader adds it as a learner, and
 //! [`super::reconcile`] promotes it to voter once it has caught up.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::MembershipChange;
-use super::change::ChangeOutcome;
+use super::change::MembershipChanger;
+use super::conflict::state::ConflictState;
+use super::handshake::Handshaker;
 use super::handshake::state::peer_hello_from_wire;
+use super::leader::Leadership;
+use super::request::{ChangeOutcome, MembershipChange};
 use crate::node::alarms::Alarm;
-use crate::node::state::NodeState;
+use crate::node::context::NodeContext;
+use crate::node::state_machine::Replica;
 use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{member_from_wire, member_to_wire};
+use crate::peer::pool::PeerPool;
 use crate::peer::{client, wire};
+use crate::types::NodeId;
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -21,83 +28,106 @@ pub(super) enum JoinObstacle {
     NoLeader(Alarm),
 }
 
-impl NodeState {
-    /// Requests to join a peer's cluster, following at most one redirect to the leader. Returns the
-    /// obstacle if the cluster reported one.
-    pub(super) async fn request_join(&self, peer: &str) -> Option<JoinObstacle> {
-        let mut address = peer.to_owned();
-        for _ in 0..2 {
-            match self.join_at(&address).await {
-                Ok(wire::JoinReply { accepted: true, .. }) => {
-                    tracing::info!("join request accepted");
-                    // Wait for the leader's first call before repeating the request.
-                    let _initialized_or_timed_out = tokio::time::timeout(JOIN_TIMEOUT, async {
-                        while !self.is_initialized().await {
-                            tokio::time::sleep(Duration::from_millis(50)).await;
-                        }
-                    })
-                    .await;
-                    return None;
-                }
-                Ok(reply) if !reply.refused.is_empty() => {
-                    let condition =
-                        format!("this node is not ready: {address} rejected its join request");
-                    return Some(JoinObstacle::Rejected(Alarm::new(condition, reply.refused)));
-                }
-                Ok(wire::JoinReply { leader: Some(leader), .. }) => address = leader.peer,
-                Ok(_) => {
-                    let condition = format!(
-                        "this node is not ready: it cannot join the cluster of {address}, which \
-                         has no leader"
-                    );
-                    let remedy = "start the other members; if a majority of them lost their data, restore \
-                         a backup";
-                    return Some(JoinObstacle::NoLeader(Alarm::new(condition, remedy)));
-                }
-                Err(status) => {
-                    tracing::debug!(%address, %status, "join request failed");
-                    return None;
-                }
+/// Requests to join a peer's cluster, following at most one redirect to the leader. Returns the
+/// obstacle if the cluster reported one.
+pub(super) async fn request_join(peers: &PeerPool, peer: &str) -> Option<JoinObstacle> {
+    let mut address = peer.to_owned();
+    for _ in 0..2 {
+        match join_at(peers, &address).await {
+            Ok(wire::JoinReply { accepted: true, .. }) => {
+                tracing::info!("join request accepted");
+                // Wait for the leader's first call before repeating the request.
+                let _initialized_or_timed_out = tokio::time::timeout(JOIN_TIMEOUT, async {
+                    while !peers.is_initialized().await {
+                        tokio::time::sleep(Duration::from_millis(50)).await;
+                    }
+                })
+                .await;
+                return None;
+            }
+            Ok(reply) if !reply.refused.is_empty() => {
+                let condition =
+                    format!("this node is not ready: {address} rejected its join request");
+                return Some(JoinObstacle::Rejected(Alarm::new(condition, reply.refused)));
+            }
+            Ok(wire::JoinReply { leader: Some(leader), .. }) => address = leader.peer,
+            Ok(_) => {
+                let condition = format!(
+                    "this node is not ready: it cannot join the cluster of {address}, which \
+                     has no leader"
+                );
+                let remedy = "start the other members; if a majority of them lost their data, restore \
+                     a backup";
+                return Some(JoinObstacle::NoLeader(Alarm::new(condition, remedy)));
+            }
+            Err(status) => {
+                tracing::debug!(%address, %status, "join request failed");
+                return None;
             }
         }
-        None
     }
+    None
+}
 
-    async fn join_at(&self, address: &str) -> Result<wire::JoinReply, tonic::Status> {
-        let request = wire::JoinRequest {
-            node_id: self.id,
-            member: Some(member_to_wire(&self.local.member)),
-            run: Some(self.local.incarnation_to_wire()),
-            feature_level: FEATURE_LEVEL,
-            release: RELEASE.to_owned(),
-        };
-        let mut client = client(address, &self.local.credentials, None, None)
-            .map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
-        let response = tokio::time::timeout(JOIN_TIMEOUT, client.join(request)).await;
-        Ok(response
-            .map_err(|_| tonic::Status::deadline_exceeded("request timed out"))??
-            .into_inner())
+async fn join_at(peers: &PeerPool, address: &str) -> Result<wire::JoinReply, tonic::Status> {
+    let request = wire::JoinRequest {
+        node_id: peers.id,
+        member: Some(member_to_wire(&peers.local.member)),
+        run: Some(peers.local.incarnation_to_wire()),
+        feature_level: FEATURE_LEVEL,
+        release: RELEASE.to_owned(),
+    };
+    let mut client = client(address, &peers.local.credentials, None, None)
+        .map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
+    let response = tokio::time::timeout(JOIN_TIMEOUT, client.join(request)).await;
+    Ok(response.map_err(|_| tonic::Status::deadline_exceeded("request timed out"))??.into_inner())
+}
+
+/// The handler of other nodes' join requests.
+pub(crate) struct JoinHandler {
+    id: NodeId,
+    replica: Arc<Replica>,
+    leadership: Arc<Leadership>,
+    conflict: Arc<ConflictState>,
+    handshaker: Arc<Handshaker>,
+    changer: Arc<MembershipChanger>,
+}
+
+impl JoinHandler {
+    pub(crate) fn new(
+        context: &NodeContext,
+        handshaker: &Arc<Handshaker>,
+        changer: &Arc<MembershipChanger>,
+    ) -> Self {
+        Self {
+            id: context.peers.id,
+            replica: Arc::clone(&context.replica),
+            leadership: Arc::clone(&context.leadership),
+            conflict: Arc::clone(&context.conflict),
+            handshaker: Arc::clone(handshaker),
+            changer: Arc::clone(changer),
+        }
     }
 
     /// Handles a join request from an empty node.
-    pub(crate) async fn join_reply(&self, request: wire::JoinRequest) -> wire::JoinReply {
+    pub(crate) async fn handle(&self, request: wire::JoinRequest) -> wire::JoinReply {
         let reject = |reason| wire::JoinReply { refused: reason, ..wire::JoinReply::default() };
         if self.conflict.is_leaving() {
             return wire::JoinReply::default();
         }
         let wire::JoinRequest { node_id, member, run, feature_level, release } = request;
-        let hello = peer_hello_from_wire(node_id, member.clone(), run, (release, feature_level));
-        if let Err(reason) = self.admit(&hello).await {
-            return reject(reason);
+        let hello = peer_hello_from_wire(node_id, member.clone(), run, release, feature_level);
+        if let Err(reason) = self.handshaker.admit(&hello).await {
+            return reject(reason.to_string());
         }
-        let level = self.feature_level();
+        let level = self.replica.feature_level();
         if hello.feature_level < level {
             return reject(format!(
                 "the cluster is at feature level {level}, which the joining node does not \
                  support: upgrade that node"
             ));
         }
-        let leader = self.leader.borrow().clone();
+        let leader = self.leadership.current().clone();
         match leader {
             Some(leader) if leader.id == self.id => {}
             Some(leader) => {
@@ -107,7 +137,7 @@ impl NodeState {
             None => return wire::JoinReply::default(),
         }
         let change = MembershipChange::Admit { id: node_id, member: member_from_wire(member) };
-        match self.change(change).await {
+        match self.changer.change(change).await {
             ChangeOutcome::Applied(_) => {
                 wire::JoinReply { accepted: true, ..wire::JoinReply::default() }
             }

@@ -7,15 +7,15 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftLogStorage;
 use openraft::vote::RaftLeaderId;
-use openraft::{RaftLogReader, ServerState};
+use openraft::{Instant as _, RaftLogReader, ServerState};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
-use super::incarnations::Incarnations;
 use crate::log::LogStore;
 use crate::node::state_machine::Raft;
+use crate::node::tasks::NodeTasks;
+use crate::peer::pool::PeerPool;
 use crate::types::{LogIndex, Member, NodeId, Vote};
 
 /// Poll interval of a leader that no majority has acknowledged yet. The passing of time raises no
@@ -25,6 +25,9 @@ const ACK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A leader counts as lost after this many maximum election timeouts without contact. Without a
 /// quorum no election starts, so no event reports the loss.
 const LEADER_LOSS_TIMEOUTS: u32 = 4;
+
+/// A leader that has had no response from a majority for this long is not ready.
+pub(crate) const LEASE: Duration = Duration::from_secs(3);
 
 /// A leader and the term it leads.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,71 +81,125 @@ impl LeaderContact {
     }
 }
 
-/// Follows openraft's metrics and publishes each change of leader. Ends with `stop`.
-///
-/// A stored vote only identifies the leader from before a restart. A leader is published only after
-/// it has contacted this process, as recorded in `contact`.
-pub(crate) async fn track_leader(
-    raft: Raft,
+/// The current leader, and whether this node may act as one.
+pub(crate) struct Leadership {
     id: NodeId,
+    raft: Raft,
+    peers: Arc<PeerPool>,
     leader: watch::Sender<Option<Leader>>,
-    contact: Arc<LeaderContact>,
-    incarnations: Arc<Incarnations>,
-    stop: CancellationToken,
-) {
-    let mut highest_term = contact.term.subscribe();
-    let mut metrics = raft.server_metrics();
-    let acknowledged = raft.data_metrics();
-    let loss_timeout =
-        Duration::from_millis(raft.config().election_timeout_max) * LEADER_LOSS_TIMEOUTS;
-    loop {
-        // A restarted leader keeps its Raft state until it learns of another. It counts as leader
-        // only after a majority has acknowledged this process.
-        let is_acknowledged = acknowledged.borrow_watched().last_quorum_acked.is_some();
-        let contact_term = *highest_term.borrow_and_update();
-        let (mut recheck_after, mut is_lost) = (None, false);
-        let now = {
-            let metrics = metrics.borrow_and_update();
-            if metrics.state == ServerState::Leader && !is_acknowledged {
-                recheck_after = Some(ACK_POLL_INTERVAL);
-            }
-            let term = metrics.vote.leader_id.term;
-            // A candidate votes for itself, so its vote does not identify the leader.
-            let is_confirmed = match metrics.state {
-                ServerState::Leader => is_acknowledged,
-                ServerState::Follower | ServerState::Learner => {
-                    let remaining = loss_timeout
-                        .checked_sub(contact.elapsed())
-                        .filter(|remaining| !remaining.is_zero());
-                    (recheck_after, is_lost) = (remaining, remaining.is_none());
-                    contact_term == term && !is_lost
+    contact: LeaderContact,
+}
+
+impl Leadership {
+    pub(crate) fn new(raft: Raft, peers: Arc<PeerPool>) -> Self {
+        let (leader, contact) = Default::default();
+        Self { id: peers.id, raft, peers, leader, contact }
+    }
+
+    /// Borrows the current leader. Release the borrow before the next call: a second borrow on one
+    /// thread deadlocks if a leader change is waiting between the two.
+    pub(crate) fn current(&self) -> watch::Ref<'_, Option<Leader>> {
+        self.leader.borrow()
+    }
+
+    /// Returns a receiver of leader changes.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Option<Leader>> {
+        self.leader.subscribe()
+    }
+
+    pub(crate) const fn contact(&self) -> &LeaderContact {
+        &self.contact
+    }
+
+    /// Returns whether this node leads and has a majority.
+    pub(crate) fn is_leader(&self) -> bool {
+        self.leader.borrow().as_ref().is_some_and(|leader| leader.id == self.id)
+            && self.has_majority()
+    }
+
+    /// Returns the term in which Raft considers this node the leader, with or without a quorum.
+    pub(crate) fn term(&self) -> Option<u64> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        (metrics.state == ServerState::Leader).then_some(metrics.vote.leader_id.term)
+    }
+
+    /// Returns whether a majority has recently acknowledged this leader. Always true on a
+    /// non-leader and on the only voter. A leader without a majority must not act as one, whatever
+    /// its Raft state.
+    pub(crate) fn has_majority(&self) -> bool {
+        let acknowledged = self.raft.data_metrics().borrow_watched().last_quorum_acked;
+        let Some(acknowledged) = acknowledged else { return true };
+        acknowledged.elapsed() <= LEASE.max(self.peers.timing().election_max)
+            || self.peers.membership().voter_ids().count() == 1
+    }
+
+    /// Takes the write lock that a leader change takes.
+    #[cfg(test)]
+    pub(crate) fn simulate_change(&self) {
+        self.leader.send_modify(|_| ());
+    }
+
+    /// Follows openraft's metrics and publishes each change of leader, until the node stops.
+    ///
+    /// A stored vote only identifies the leader from before a restart. A leader is published only
+    /// after it has contacted this process.
+    pub(crate) async fn track(self: Arc<Self>, tasks: Arc<NodeTasks>) {
+        let Self { raft, peers, leader, contact, .. } = &*self;
+        let mut highest_term = contact.term.subscribe();
+        let mut metrics = raft.server_metrics();
+        let acknowledged = raft.data_metrics();
+        let loss_timeout =
+            Duration::from_millis(raft.config().election_timeout_max) * LEADER_LOSS_TIMEOUTS;
+        loop {
+            // A restarted leader keeps its Raft state until it learns of another. It counts as leader
+            // only after a majority has acknowledged this process.
+            let is_acknowledged = acknowledged.borrow_watched().last_quorum_acked.is_some();
+            let contact_term = *highest_term.borrow_and_update();
+            let (mut recheck_after, mut is_lost) = (None, false);
+            let now = {
+                let metrics = metrics.borrow_and_update();
+                if metrics.state == ServerState::Leader && !is_acknowledged {
+                    recheck_after = Some(ACK_POLL_INTERVAL);
                 }
-                ServerState::Candidate | ServerState::Shutdown => false,
+                let term = metrics.vote.leader_id.term;
+                // A candidate votes for itself, so its vote does not identify the leader.
+                let is_confirmed = match metrics.state {
+                    ServerState::Leader => is_acknowledged,
+                    ServerState::Follower | ServerState::Learner => {
+                        let remaining = loss_timeout
+                            .checked_sub(contact.elapsed())
+                            .filter(|remaining| !remaining.is_zero());
+                        (recheck_after, is_lost) = (remaining, remaining.is_none());
+                        contact_term == term && !is_lost
+                    }
+                    ServerState::Candidate | ServerState::Shutdown => false,
+                };
+                metrics.current_leader.filter(|_| is_confirmed).and_then(|id| {
+                    let members = metrics.membership_config.membership();
+                    let mut member = members.get_node(&id)?.clone();
+                    if let Some(peer) = peers.incarnations.address_of(id) {
+                        member.peer = peer;
+                    }
+                    Some(Leader { id, term, member })
+                })
             };
-            metrics.current_leader.filter(|_| is_confirmed).and_then(|id| {
-                let members = metrics.membership_config.membership();
-                let mut member = members.get_node(&id)?.clone();
-                if let Some(peer) = incarnations.address_of(id) {
-                    member.peer = peer;
+            leader.send_if_modified(|before| {
+                let changed = *before != now;
+                if changed {
+                    log_leader_change(before.as_ref(), now.as_ref(), self.id);
+                    *before = now;
                 }
-                Some(Leader { id, term, member })
-            })
-        };
-        leader.send_if_modified(|before| {
-            let changed = *before != now;
-            if changed {
-                log_leader_change(before.as_ref(), now.as_ref(), id);
-                *before = now;
+                changed
+            });
+            tokio::select! {
+                biased;
+                () = tasks.stopped() => return,
+                changed = metrics.changed() => if changed.is_err() { return },
+                changed = highest_term.changed() => if changed.is_err() { return },
+                () = contact.contacted.notified(), if is_lost => {}
+                () = tokio::time::sleep(recheck_after.unwrap_or(loss_timeout)) => {}
             }
-            changed
-        });
-        tokio::select! {
-            biased;
-            () = stop.cancelled() => return,
-            changed = metrics.changed() => if changed.is_err() { return },
-            changed = highest_term.changed() => if changed.is_err() { return },
-            () = contact.contacted.notified(), if is_lost => {}
-            () = tokio::time::sleep(recheck_after.unwrap_or(loss_timeout)) => {}
         }
     }
 }

@@ -2,14 +2,18 @@
 //! mismatch. [`crate::node::alarms`] raises and logs the alarms.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::peer_status::UnauthenticatedPeer;
-use crate::node::alarms::{Alarm, AlarmKind, join_names};
-use crate::node::state::NodeState;
-use crate::types::{Member, NodeId};
+use super::handshake::state::{Handshakes, LocalNode};
+use super::leader::Leadership;
+use super::peer_status::PeerStatuses;
+use crate::node::alarms::{Alarm, AlarmKind, Alarms, join_names};
+use crate::node::context::NodeContext;
+use crate::node::tasks::NodeTasks;
+use crate::peer::latency::latency_alarm;
+use crate::peer::pool::{ClusterMember, PeerPool};
+use crate::types::NodeId;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Alarm delay for a missing leader. It exceeds an election and the two-second hello interval.
@@ -53,15 +57,35 @@ fn no_leader_alarm(unreachable: &[String], reused: &[String], voters: usize) -> 
     Alarm::new(condition, "check the logs of the other nodes, especially for full disks")
 }
 
-impl NodeState {
+/// The task that raises alarms about the leader and the members.
+pub(crate) struct MemberMonitor {
+    id: NodeId,
+    local: Arc<LocalNode>,
+    peers: Arc<PeerPool>,
+    peer_statuses: Arc<PeerStatuses>,
+    handshakes: Arc<Handshakes>,
+    leadership: Arc<Leadership>,
+    alarms: Arc<Alarms>,
+    tasks: Arc<NodeTasks>,
+}
+
+impl MemberMonitor {
+    pub(crate) fn new(context: &NodeContext) -> Self {
+        Self {
+            id: context.peers.id,
+            local: Arc::clone(&context.peers.local),
+            peers: Arc::clone(&context.peers),
+            peer_statuses: Arc::clone(&context.peer_statuses),
+            handshakes: Arc::clone(&context.handshakes),
+            leadership: Arc::clone(&context.leadership),
+            alarms: Arc::clone(&context.alarms),
+            tasks: Arc::clone(&context.tasks),
+        }
+    }
+
     /// Checks the alarm conditions periodically, until the node stops.
-    pub(crate) async fn monitor_members(self: Arc<Self>) {
-        loop {
-            tokio::select! {
-                biased;
-                () = self.stop.cancelled() => return,
-                () = tokio::time::sleep(CHECK_INTERVAL) => {}
-            }
+    pub(crate) async fn run(self) {
+        while self.tasks.sleep(CHECK_INTERVAL).await {
             self.check_leader();
             self.check_secrets();
         }
@@ -70,18 +94,18 @@ impl NodeState {
     fn check_leader(&self) {
         let members = self.peers.members();
         let reachable = self.handshakes.reachable();
-        let others = members.iter().filter(|(id, ..)| *id != self.id);
-        let unreachable = others.filter(|(id, ..)| !reachable.contains(id));
-        let has_leader = self.leader.borrow().as_ref().is_some_and(|it| it.id != self.id);
-        let is_leader = self.is_leader();
+        let others = members.iter().filter(|it| it.id != self.id);
+        let unreachable = others.filter(|it| !reachable.contains(&it.id));
+        let has_leader = self.leadership.current().as_ref().is_some_and(|it| it.id != self.id);
+        let is_leader = self.leadership.is_leader();
         let is_leaderless = !members.is_empty() && !has_leader && !is_leader;
-        let latency = self.latency_alarm();
+        let latency = latency_alarm(&self.peers);
         // The latency alarm names the cause, which the general alarm could only guess.
         let is_unexplained = is_leaderless && latency.is_none();
         self.alarms.set(AlarmKind::Latency, latency, LATENCY_ALARM_DELAY);
         let alarm = is_unexplained.then(|| {
             let (mut addresses, mut reused) = (Vec::new(), Vec::new());
-            for (id, member, _) in unreachable.clone().filter(|(.., is_voter)| *is_voter) {
+            for ClusterMember { id, member, .. } in unreachable.clone().filter(|it| it.is_voter) {
                 let address = self.peers.address_of(*id, &member.peer);
                 let status = self.peer_statuses.get(&address);
                 if status.is_reachable
@@ -91,11 +115,7 @@ impl NodeState {
                 }
                 addresses.push(address);
             }
-            no_leader_alarm(
-                &addresses,
-                &reused,
-                members.iter().filter(|(.., is_voter)| *is_voter).count(),
-            )
+            no_leader_alarm(&addresses, &reused, members.iter().filter(|it| it.is_voter).count())
         });
         self.alarms.set(AlarmKind::Leader, alarm, NO_LEADER_ALARM_DELAY);
         let is_member_alarm = |kind: &AlarmKind| {
@@ -109,7 +129,7 @@ impl NodeState {
         self.check_learners(&members);
         // An address at which a different node responds is covered by another alarm.
         let unreachable: BTreeMap<_, _> = unreachable
-            .map(|(id, member, _)| (*id, self.peers.address_of(*id, &member.peer)))
+            .map(|it| (it.id, self.peers.address_of(it.id, &it.member.peer)))
             .filter(|(_, address)| !self.peer_statuses.get(address).is_reachable)
             .collect();
         self.alarms.clear_matching(
@@ -127,12 +147,12 @@ impl NodeState {
     }
 
     /// Raises alarms for learners at the address of a voter, which has probably lost its disk.
-    fn check_learners(&self, members: &[(NodeId, Member, bool)]) {
+    fn check_learners(&self, members: &[ClusterMember]) {
         let mut waiting = BTreeMap::new();
-        for (id, member, _) in members.iter().filter(|(.., is_voter)| !is_voter) {
+        for ClusterMember { id, member, .. } in members.iter().filter(|it| !it.is_voter) {
             let same_address =
-                members.iter().find(|(_, voter, is_voter)| *is_voter && voter.peer == member.peer);
-            if let Some((old, ..)) = same_address {
+                members.iter().find(|it| it.is_voter && it.member.peer == member.peer);
+            if let Some(ClusterMember { id: old, .. }) = same_address {
                 let condition = format!(
                     "replacement node {id:016x} at {member} is not a voter, because voter \
                      {old:016x} with the same address is still a member"
@@ -180,31 +200,6 @@ impl NodeState {
             let alarm = Alarm::new(condition, remedy);
             self.alarms.set(AlarmKind::SecretMismatch(address), Some(alarm), SECRET_ALARM_DELAY);
         }
-    }
-
-    /// Counts a call that failed peer authentication.
-    pub(crate) fn count_rejected_call(&self) {
-        self.peer_statuses.rejected_calls.inc();
-    }
-
-    /// Records a call without this node's secret. The address that the caller claims is used only
-    /// if it is a member's address or in `peers`.
-    pub(crate) fn record_secret_mismatch(
-        &self,
-        claimed_address: Option<&str>,
-        from: Option<IpAddr>,
-    ) {
-        self.count_rejected_call();
-        let is_known = |name: &&str| {
-            self.local.peers.iter().any(|peer| peer == name)
-                || self.peers.members().iter().any(|(_, member, _)| member.peer == *name)
-        };
-        let caller = match (claimed_address.filter(is_known), from) {
-            (Some(name), _) => UnauthenticatedPeer::Known(name.to_owned()),
-            (None, Some(ip)) => UnauthenticatedPeer::Unknown(format!("a peer at {ip}")),
-            (None, None) => UnauthenticatedPeer::Unknown("an unknown peer".to_owned()),
-        };
-        self.peer_statuses.record_secret_mismatch(caller);
     }
 }
 

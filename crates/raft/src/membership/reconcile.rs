@@ -10,28 +10,29 @@ use std::time::Duration;
 use openraft::ChangeMembers;
 use quorate_core::command::Command;
 use quorate_core::model::kv::AUTH_LEVEL;
-use quorate_core::time::Revision;
 use tokio::time::Instant;
 
-use super::change::ChangeOutcome;
-use crate::node::alarms::{Alarm, AlarmKind};
-use crate::node::state::NodeState;
-use crate::node::version::FEATURE_LEVEL;
+use super::change::MembershipChanger;
+use super::feature_level::common_level;
+use super::handshake::Handshaker;
+use super::handshake::state::LocalNode;
+use super::leader::Leadership;
+use super::progress::MemberProgress;
+use super::request::ChangeOutcome;
+use crate::node::alarms::{Alarm, AlarmKind, Alarms};
+use crate::node::context::NodeContext;
+use crate::node::identity_store::IdentityStore;
+use crate::node::settings::NodeSettings;
+use crate::node::state_machine::Replica;
+use crate::node::tasks::NodeTasks;
+use crate::peer::pool::PeerPool;
 use crate::types::{Member, NodeId, StoredMembership};
+use crate::write::propose::Proposer;
 
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
 const RAISE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A step that keeps failing for this long raises an alarm.
 const ALARM_DELAY: Duration = Duration::from_secs(15);
-
-/// Settings of [`NodeState::reconcile_membership`].
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ReconcileSettings {
-    /// Whether to replace a lost voter with the empty node at its address.
-    pub(crate) auto_replace: bool,
-    /// Time for which the voter must be unreachable first.
-    pub(crate) replace_after: Duration,
-}
 
 /// One reconciliation step.
 struct ReconcileStep {
@@ -48,30 +49,75 @@ impl ReconcileStep {
     }
 }
 
-impl NodeState {
+/// The task that reconciles the membership.
+pub(crate) struct Reconciler {
+    id: NodeId,
+    local: Arc<LocalNode>,
+    replica: Arc<Replica>,
+    identity: Arc<IdentityStore>,
+    peers: Arc<PeerPool>,
+    leadership: Arc<Leadership>,
+    alarms: Arc<Alarms>,
+    tasks: Arc<NodeTasks>,
+    handshaker: Arc<Handshaker>,
+    changer: Arc<MembershipChanger>,
+    proposer: Arc<Proposer>,
+    progress: MemberProgress,
+    /// Whether to replace a lost voter with the empty node at its address.
+    auto_replace: bool,
+    /// Time for which the voter must be unreachable first.
+    replace_after: Duration,
+}
+
+impl Reconciler {
+    pub(crate) fn new(
+        context: &NodeContext,
+        handshaker: &Arc<Handshaker>,
+        changer: &Arc<MembershipChanger>,
+        proposer: &Arc<Proposer>,
+        settings: &NodeSettings,
+    ) -> Self {
+        Self {
+            id: context.peers.id,
+            local: Arc::clone(&context.peers.local),
+            replica: Arc::clone(&context.replica),
+            identity: Arc::clone(&context.identity),
+            peers: Arc::clone(&context.peers),
+            leadership: Arc::clone(&context.leadership),
+            alarms: Arc::clone(&context.alarms),
+            tasks: Arc::clone(&context.tasks),
+            handshaker: Arc::clone(handshaker),
+            changer: Arc::clone(changer),
+            proposer: Arc::clone(proposer),
+            progress: MemberProgress::new(context),
+            auto_replace: settings.auto_replace,
+            replace_after: settings.auto_replace_after,
+        }
+    }
+
     /// Reconciles the membership whenever this node leads. Runs on every node.
-    pub(crate) async fn reconcile_membership(self: Arc<Self>, settings: ReconcileSettings) {
+    pub(crate) async fn run(self) {
         let mut led_since: Option<Instant> = None;
-        let mut leaders = self.leader.subscribe();
+        let mut leaders = self.leadership.subscribe();
         leaders.mark_changed();
         loop {
             tokio::select! {
                 biased;
-                () = self.stop.cancelled() => return,
+                () = self.tasks.stopped() => return,
                 // A new leader starts immediately, so that a new cluster gets its feature level
                 // without delay.
                 changed = leaders.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
             }
-            if !self.is_leader() {
+            if !self.leadership.is_leader() {
                 led_since = None;
                 continue;
             }
             let led_since = *led_since.get_or_insert_with(Instant::now);
             // An operator's change takes priority.
-            let Ok(_guard) = self.membership_lock.try_lock() else { continue };
-            let members = self.stored_membership();
-            let failed = match self.next_step(&members, settings, led_since).await {
+            let Some(_guard) = self.changer.try_lock() else { continue };
+            let members = self.peers.stored_membership();
+            let failed = match self.next_step(&members, led_since).await {
                 Some(step) => self.apply_step(step, &members).await,
                 None => self.raise_level(&members).await,
             };
@@ -85,8 +131,8 @@ impl NodeState {
     /// Executes a step. Returns an error message if it failed.
     async fn apply_step(&self, step: ReconcileStep, members: &StoredMembership) -> Option<String> {
         let ReconcileStep { change, description, removed } = step;
-        let outcome = self.commit(change, false, members, description.clone()).await;
-        self.retire(&outcome, removed.into_iter().collect()).await;
+        let outcome = self.changer.commit(change, false, members, description.clone()).await;
+        self.changer.retire(&outcome, removed.into_iter().collect()).await;
         match outcome {
             ChangeOutcome::Rejected(reason) | ChangeOutcome::Unknown(reason) => {
                 Some(format!("membership change failed (intended result: {description}): {reason}"))
@@ -98,7 +144,6 @@ impl NodeState {
     async fn next_step(
         &self,
         members: &StoredMembership,
-        settings: ReconcileSettings,
         led_since: Instant,
     ) -> Option<ReconcileStep> {
         if members.membership().get_joint_config().len() > 1 {
@@ -114,7 +159,10 @@ impl NodeState {
         let voters: BTreeSet<_> = members.membership().voter_ids().collect();
         let learners = members.membership().nodes().filter(|(id, _)| !voters.contains(id));
         for (id, member) in learners {
-            if member.stays_learner || !self.is_caught_up(*id) || self.is_unreachable(*id) {
+            if member.stays_learner
+                || !self.progress.is_caught_up(*id)
+                || self.progress.is_unreachable(*id)
+            {
                 continue;
             }
             let same_address = voters.iter().copied().find(|voter| {
@@ -125,9 +173,10 @@ impl NodeState {
             });
             let step = match same_address {
                 None => self.promotion(*id, &voters),
-                Some(old) if settings.auto_replace => {
-                    let unreachable_for = self.since_last_ack(old).min(led_since.elapsed());
-                    if unreachable_for < settings.replace_after {
+                Some(old) if self.auto_replace => {
+                    let unreachable_for =
+                        self.progress.since_last_ack(old).min(led_since.elapsed());
+                    if unreachable_for < self.replace_after {
                         continue;
                     }
                     self.replacement(old, *id, &voters)
@@ -158,7 +207,11 @@ impl NodeState {
                 continue;
             }
             let is_reachable = *id == self.id
-                || self.hello(&reported.peer).await.is_ok_and(|reply| reply.node_id == *id);
+                || self
+                    .handshaker
+                    .hello(&reported.peer)
+                    .await
+                    .is_ok_and(|reply| reply.node_id == *id);
             if is_reachable {
                 // A membership restored from a backup has no addresses.
                 let description = if stored.peer.is_empty() {
@@ -174,7 +227,7 @@ impl NodeState {
     }
 
     fn promotion(&self, id: NodeId, voters: &BTreeSet<NodeId>) -> Option<ReconcileStep> {
-        let live = voters.iter().filter(|voter| !self.is_unreachable(**voter)).count() + 1;
+        let live = voters.iter().filter(|voter| !self.progress.is_unreachable(**voter)).count() + 1;
         (live > voters.len().div_ceil(2)).then(|| {
             let description = format!("promoted learner {id:016x} to voter");
             ReconcileStep::new(ChangeMembers::AddVoterIds(BTreeSet::from([id])), description)
@@ -190,7 +243,8 @@ impl NodeState {
         voters: &BTreeSet<NodeId>,
     ) -> Option<ReconcileStep> {
         let others_are_healthy = voters.iter().filter(|voter| **voter != old).all(|voter| {
-            *voter == self.id || (!self.is_unreachable(*voter) && self.is_caught_up(*voter))
+            *voter == self.id
+                || (!self.progress.is_unreachable(*voter) && self.progress.is_caught_up(*voter))
         });
         others_are_healthy.then(|| {
             let change = ChangeMembers::Batch(vec![
@@ -206,17 +260,18 @@ impl NodeState {
     /// Raises the cluster's feature level to the highest one that all members support. Returns an
     /// error message if that fails.
     async fn raise_level(&self, members: &StoredMembership) -> Option<String> {
-        let common = self.common_level(members.membership().nodes().map(|(id, _)| *id));
-        if common <= self.feature_level() {
+        let common = common_level(&self.peers, members.membership().nodes().map(|(id, _)| *id));
+        if common <= self.replica.feature_level() {
             return None;
         }
-        let is_new = self.replica.store.is_new_cluster() && self.was_created_with_auth().await;
+        let is_new =
+            self.replica.store.is_new_cluster() && self.identity.was_created_with_auth().await;
         let raise = if is_new && common >= AUTH_LEVEL {
             Command::Bootstrap { level: common }
         } else {
             Command::RaiseLevel { level: common }
         };
-        match self.propose(raise, Instant::now() + RAISE_TIMEOUT).await {
+        match self.proposer.propose(raise, Instant::now() + RAISE_TIMEOUT).await {
             Ok(_) => {
                 tracing::info!(level = common, "raised the feature level");
                 None
@@ -226,48 +281,5 @@ impl NodeState {
                  {error}"
             )),
         }
-    }
-
-    /// Returns whether a release with access control created the data directory.
-    pub(crate) async fn was_created_with_auth(&self) -> bool {
-        self.identity.lock().await.created_at_level() >= AUTH_LEVEL
-    }
-
-    /// Returns the highest feature level that all `nodes` support. A node without a handshake
-    /// counts as level 1.
-    fn common_level(&self, nodes: impl Iterator<Item = NodeId>) -> u32 {
-        let level = |id| {
-            if id == self.id {
-                FEATURE_LEVEL
-            } else {
-                self.peers.incarnations.member(id).map_or(1, |handshaken| handshaken.1)
-            }
-        };
-        nodes.map(level).min().unwrap_or(1)
-    }
-
-    /// Waits until the cluster has committed a feature level, unless a member is known not to
-    /// support it. A new cluster raises its level shortly after all handshakes complete.
-    pub(crate) async fn wait_for_level(&self, required: u32, deadline: Instant) -> bool {
-        let progress = &self.replica.progress;
-        while self.feature_level() < required {
-            let members = self.peers.others().into_iter();
-            let mut handshaken = members.filter_map(|(id, ..)| self.peers.incarnations.member(id));
-            if handshaken.any(|(_, level)| level < required) {
-                return false;
-            }
-            let next = Revision(progress.applied().0 + 1);
-            if self.feature_level() < required
-                && tokio::time::timeout_at(deadline, progress.wait_for(next)).await.is_err()
-            {
-                return false;
-            }
-        }
-        true
-    }
-
-    /// Returns the cluster's committed feature level, which every member supports. At least 1.
-    pub(crate) fn feature_level(&self) -> u32 {
-        self.replica.store.feature_level().max(1)
     }
 }

@@ -9,7 +9,11 @@ use quorate_core::model::history;
 use quorate_core::time::{LogTime, MAX_SKEW_MS};
 use tokio::time::Instant;
 
-use super::state::NodeState;
+use super::context::NodeContext;
+use super::state_machine::Replica;
+use super::tasks::NodeTasks;
+use crate::membership::leader::Leadership;
+use crate::write::propose::Proposer;
 
 const TRIM_INTERVAL: Duration = Duration::from_mins(1);
 /// Interval at which the leader compares the history's size with its limit.
@@ -37,26 +41,38 @@ impl Default for HistoryRetention {
     }
 }
 
-impl NodeState {
+/// The task that trims the history.
+pub(crate) struct HistoryTrimmer {
+    replica: Arc<Replica>,
+    leadership: Arc<Leadership>,
+    tasks: Arc<NodeTasks>,
+    proposer: Arc<Proposer>,
+}
+
+impl HistoryTrimmer {
+    pub(crate) fn new(context: &NodeContext, proposer: &Arc<Proposer>) -> Self {
+        Self {
+            replica: Arc::clone(&context.replica),
+            leadership: Arc::clone(&context.leadership),
+            tasks: Arc::clone(&context.tasks),
+            proposer: Arc::clone(proposer),
+        }
+    }
+
     /// Enforces the retention limits whenever this node leads. Runs on every node.
-    pub(crate) async fn trim(self: Arc<Self>, retention: HistoryRetention) {
+    pub(crate) async fn run(self, retention: HistoryRetention) {
         tokio::join!(self.trim_by_age_and_count(retention), self.trim_by_size());
     }
 
     /// Enforces the part of [`history::MAX_BYTES`] that apply does not count. It uses a command that
     /// released versions also apply, so that a mixed-version cluster stays consistent.
     async fn trim_by_size(&self) {
-        loop {
-            tokio::select! {
-                biased;
-                () = self.stop.cancelled() => return,
-                () = tokio::time::sleep(SIZE_CHECK_INTERVAL) => {}
-            }
+        while self.tasks.sleep(SIZE_CHECK_INTERVAL).await {
             let store = &self.replica.store;
             let excess =
                 || store.with_state(|state| state.history_excess(history::MAX_BYTES, TRIM_BATCH));
             while let Some(trim) = excess()
-                && self.is_leader()
+                && self.leadership.is_leader()
                 && self.trim_once(trim).await
             {}
         }
@@ -64,27 +80,26 @@ impl NodeState {
 
     async fn trim_by_age_and_count(&self, retention: HistoryRetention) {
         let mut detector = ClockJumpDetector::new(self.replica.clock.date());
-        loop {
-            tokio::select! {
-                biased;
-                () = self.stop.cancelled() => return,
-                () = tokio::time::sleep(TRIM_INTERVAL) => {}
-            }
+        while self.tasks.sleep(TRIM_INTERVAL).await {
             let date = self.replica.clock.date();
             let is_stable = detector.observe(date) >= MIN_STABLE_CLOCK.min(retention.max_age);
             let max_age = u64::try_from(retention.max_age.as_millis()).unwrap_or(u64::MAX);
             let before = LogTime(if is_stable { date.0.saturating_sub(max_age) } else { 0 });
             let trim = TrimHistory { before, versions: retention.versions, limit: TRIM_BATCH };
-            while self.is_leader() && self.trim_once(trim).await {}
+            while self.leadership.is_leader() && self.trim_once(trim).await {}
         }
     }
 
     /// Removes one batch of entries. Returns whether more may remain.
     async fn trim_once(&self, trim: TrimHistory) -> bool {
-        if self.feature_level() < history::LEVEL || !self.replica.store.would_trim(trim) {
+        if self.replica.feature_level() < history::LEVEL || !self.replica.store.would_trim(trim) {
             return false;
         }
-        match self.propose(Command::TrimHistory(trim), Instant::now() + PROPOSE_TIMEOUT).await {
+        match self
+            .proposer
+            .propose(Command::TrimHistory(trim), Instant::now() + PROPOSE_TIMEOUT)
+            .await
+        {
             Ok(reply) => {
                 tracing::debug!(records = reply.version, "trimmed the history");
                 reply.version >= u64::from(TRIM_BATCH)
@@ -99,25 +114,26 @@ impl NodeState {
 
 /// A detector of jumps in the date.
 struct ClockJumpDetector {
-    last: (LogTime, Instant),
+    last_date: LogTime,
+    last_observed: Instant,
     since: Instant,
 }
 
 impl ClockJumpDetector {
     fn new(date: LogTime) -> Self {
         let now = Instant::now();
-        Self { last: (date, now), since: now }
+        Self { last_date: date, last_observed: now, since: now }
     }
 
     /// Records the current date, and returns the time since the last jump.
     fn observe(&mut self, date: LogTime) -> Duration {
-        let (last, at) = self.last;
-        let elapsed_ms = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let elapsed_ms =
+            u64::try_from(self.last_observed.elapsed().as_millis()).unwrap_or(u64::MAX);
         let now = Instant::now();
-        if last.0.saturating_add(elapsed_ms).abs_diff(date.0) > MAX_SKEW_MS {
+        if self.last_date.0.saturating_add(elapsed_ms).abs_diff(date.0) > MAX_SKEW_MS {
             self.since = now;
         }
-        self.last = (date, now);
+        (self.last_date, self.last_observed) = (date, now);
         now - self.since
     }
 }

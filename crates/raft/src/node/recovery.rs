@@ -67,10 +67,10 @@ pub enum StartError {
     Secret(rustls::Error),
     /// openraft rejected the settings or failed to start.
     #[error("cannot start Raft: {0}")]
-    Raft(String),
+    Raft(Box<dyn std::error::Error + Send + Sync>),
 }
 
-pub(super) fn io_error(operation: &'static str) -> impl FnOnce(io::Error) -> StartError {
+pub(crate) fn io_error(operation: &'static str) -> impl FnOnce(io::Error) -> StartError {
     move |source| StartError::Io { operation, source }
 }
 

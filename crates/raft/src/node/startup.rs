@@ -1,64 +1,52 @@
 //! Node startup: opens and reconciles the data directory, and then starts Raft.
 
+pub(super) mod election;
+
 use std::io;
 use std::net::TcpListener;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
-use quorate_core::long_poll::PollService;
 use quorate_core::model::kv::AUTH_LEVEL;
 use quorate_core::naming;
 use quorate_core::store::Store;
-use quorate_core::subscribe::{AllWaiters, Subscribers};
-use quorate_core::time::Revision;
 use quorate_core::watch::{NotifyQueue, WatchIndex};
-use tokio::sync::watch;
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 use tonic::codegen::{Service as _, http};
 
 use super::Node;
-use super::alarms::Alarms;
 use super::clock::ClusterClock;
-use super::compaction::Maintenance;
 use super::connection_limit::ConnectionLimiter;
+use super::context::NodeContext;
 use super::identity::Identity;
-pub use super::recovery::StartError;
+use super::identity_store::IdentityStore;
+use super::metrics::NodeMetrics;
+use super::notifications::Notifications;
 use super::recovery::{Opened, io_error, open};
 use super::settings::NodeSettings;
-use super::state::NodeState;
+use super::state::{ClusterTasks, NodeState};
 use super::state_machine::{Checkpoints, Raft, Replica, StateMachine};
+use super::tasks::NodeTasks;
 use super::timing::Timing;
-use crate::ephemeral::sync::InstanceSync;
 use crate::host::Host;
 use crate::log::LogStore;
+use crate::membership::handshake::state::{Handshakes, LocalNode};
 use crate::membership::incarnations::Incarnation;
-use crate::membership::{
-    ConflictState, Handshakes, LocalNode, PeerStatuses, ReconcileSettings, leader,
-};
-use crate::metrics::NodeMetrics;
+use crate::membership::leader::{self, Leadership};
 use crate::peer::listen::incoming;
 use crate::peer::pool::PeerPool;
-use crate::peer::query::QueryHandlerSlot;
 use crate::peer::service::PeerService;
-use crate::peer::snapshot::receiver::SnapshotReceiver;
 use crate::peer::tls::PeerSecurity;
 use crate::peer::wire::peer_server::PeerServer;
 use crate::peer::{
     CONNECTION_WINDOW_BYTES, Credentials, MAX_MESSAGE_BYTES, Network, STREAM_WINDOW_BYTES,
 };
 use crate::read::applied_index::AppliedIndex;
-use crate::read::leader_check::LeaderCheck;
-use crate::read::read_index::ReadIndex;
 use crate::types::{LogId, NodeId, log_id};
-use crate::write::batch;
-use crate::write::forward::Forwarder;
 use crate::write::pending::PendingProposals;
+
+pub use super::recovery::StartError;
 
 /// Idle time before a peer connection is pinged, and time to wait for the response before closing
 /// it.
@@ -82,7 +70,7 @@ fn raft_config(timing: Timing) -> Result<openraft::Config, StartError> {
         ..openraft::Config::default()
     }
     .validate()
-    .map_err(|error| StartError::Raft(error.to_string()))
+    .map_err(|error| StartError::Raft(error.into()))
 }
 
 impl Node {
@@ -113,18 +101,18 @@ impl Node {
         let build = assemble(settings, opened, handle.clone(), caller_runtime);
         let built = handle.spawn(build).await;
         let built = built.map_err(|error| io_error("start Raft")(io::Error::other(error)));
-        let inner = match built.flatten() {
-            Ok(inner) => inner,
+        let (node, cluster_tasks) = match built.flatten() {
+            Ok(built) => built,
             Err(error) => {
                 runtime.shutdown_background();
                 return Err(error);
             }
         };
-        *inner.runtime.lock() = Some(runtime);
-        NodeMetrics::register(&inner, registry);
-        inner.serve_peers(peer_listener, limiter, &handle)?;
-        inner.spawn_tasks(&handle);
-        Ok(Self { inner })
+        node.inner.context.tasks.set_runtime(runtime);
+        NodeMetrics::register(&node.inner, registry);
+        node.serve_peers(peer_listener, limiter, &handle)?;
+        cluster_tasks.spawn(&node.inner.context, &handle);
+        Ok(node)
     }
 
     /// Starts a node under simulation ([`NodeSettings::host`]): on the caller's runtime, without a
@@ -135,16 +123,16 @@ impl Node {
     pub async fn start_simulated(settings: NodeSettings) -> Result<Self, StartError> {
         let opened = open(&settings)?;
         let caller_runtime = tokio::runtime::Handle::current();
-        let inner =
+        let (node, cluster_tasks) =
             assemble(settings, opened, caller_runtime.clone(), caller_runtime.clone()).await?;
-        inner.spawn_tasks(&caller_runtime);
-        Ok(Self { inner })
+        cluster_tasks.spawn(&node.inner.context, &caller_runtime);
+        Ok(node)
     }
 
     /// Returns a service that handles peer calls without a listener.
     #[must_use]
     pub fn peer_calls(&self) -> PeerCalls {
-        PeerCalls(self.inner.peer_server())
+        PeerCalls(self.peer_server())
     }
 }
 
@@ -208,7 +196,7 @@ async fn assemble(
     opened: Opened,
     runtime: tokio::runtime::Handle,
     caller_runtime: tokio::runtime::Handle,
-) -> Result<Arc<NodeState>, StartError> {
+) -> Result<(Node, ClusterTasks), StartError> {
     let Opened { lock, identity, cluster, mut log, handle, snapshots, state, disk, rebuild } =
         opened;
     let id = identity.node_id();
@@ -243,70 +231,26 @@ async fn assemble(
     let raft_config = Arc::new(raft_config(credentials.timing)?);
     let raft = Raft::new(id, raft_config, network.clone(), log, StateMachine(Arc::clone(&applied)))
         .await
-        .map_err(|error| StartError::Raft(error.to_string()))?;
-    let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-    let forwarder = Forwarder::new(
-        Arc::clone(&applied),
-        credentials,
-        Arc::clone(&cluster),
-        runtime.clone(),
-        tasks.clone(),
-        stop.clone(),
-    );
-    let peers = Arc::new(PeerPool::new(
-        Arc::clone(&local),
-        cluster,
-        Arc::clone(&network.incarnations),
-        raft.clone(),
-    ));
-    let leader = watch::Sender::new(None);
-    let leader_check = LeaderCheck::new(Arc::clone(&peers), tasks.clone(), stop.clone());
-    let read_index =
-        ReadIndex::new(Arc::clone(&peers), raft.clone(), leader_check, leader.subscribe());
-    let sync_settings = (settings.data_dir.clone(), settings.orphan_protect_percent);
-    let instances = InstanceSync::new(Arc::clone(&peers), &applied, (&tasks, &stop), sync_settings);
-    let revision = applied.store.with_state(|state| state.header().revision);
-    let inner = Arc::new(NodeState {
-        id,
-        local,
-        peers,
-        identity: tokio::sync::Mutex::new(identity),
-        proposal_queue: batch::start(&host, &tasks, &runtime, raft.clone(), stop.clone()),
-        raft,
+        .map_err(|error| StartError::Raft(error.into()))?;
+    let incarnations = Arc::clone(&network.incarnations);
+    let peers = Arc::new(PeerPool::new(local, Arc::clone(&cluster), incarnations, raft.clone()));
+    let context = NodeContext {
         log: handle,
-        snapshot_transfers: network.snapshot_transfers,
-        snapshot_receiver: Arc::new(SnapshotReceiver::new(&applied.snapshots)),
         replica: applied,
-        polls: PollService::new(Arc::clone(&index), settings.poll_limits, Instant::now()),
-        subscribers: Subscribers::default(),
-        index,
-        leader,
-        leader_contact: Arc::default(),
-        peer_space: network.peer_space,
-        control: network.control,
-        forwarder,
-        read_index,
-        query_handler: QueryHandlerSlot::default(),
-        instances: Arc::new(instances),
-        peer_statuses: PeerStatuses::default(),
-        alarms: Alarms::default(),
-        conflict: ConflictState::default(),
-        started: Instant::now(),
-        was_ready: AtomicBool::new(false),
-        entries_needed: AtomicU64::new(if revision == Revision::default() { u64::MAX } else { 0 }),
-        handshakes: Handshakes::new(network.hello_needed),
-        membership_lock: tokio::sync::Mutex::new(()),
-        snapshot_lock: tokio::sync::Mutex::new(()),
-        tasks,
-        stop,
-        backups: settings.data_dir.join("backup"),
-        runtime: Mutex::new(None),
-        _lock: lock,
-    });
-    inner.await_peers().await;
-    inner.spawn_maintenance(&runtime, &settings);
-    inner.spawn_notifications(&caller_runtime);
-    Ok(inner)
+        identity: Arc::new(IdentityStore::new(identity, cluster, host.clone())),
+        peer_statuses: Arc::default(),
+        handshakes: Arc::new(Handshakes::new(Arc::clone(&network.hello_needed))),
+        leadership: Arc::new(Leadership::new(raft.clone(), Arc::clone(&peers))),
+        conflict: Arc::default(),
+        alarms: Arc::default(),
+        tasks: Arc::new(NodeTasks::new(host, lock)),
+        raft,
+        peers,
+    };
+    let notifications = Notifications::new(index, settings.poll_limits);
+    let (state, cluster_tasks) =
+        NodeState::new(context, network, notifications, &settings, &runtime, &caller_runtime).await;
+    Ok((Node { inner: Arc::new(state) }, cluster_tasks))
 }
 
 /// Creates the watch index. Under simulation, listeners must wake in a deterministic order.
@@ -320,89 +264,15 @@ fn sorted(peers: &[String]) -> Vec<String> {
     peers
 }
 
-impl NodeState {
-    /// Starts an election immediately if this node is the only voter.
-    async fn elect_if_only_voter(self: Arc<Self>) {
-        let mut voters = self.peers.members().into_iter().filter(|(_, _, is_voter)| *is_voter);
-        let is_alone =
-            voters.next().is_some_and(|(id, _, _)| id == self.id) && voters.next().is_none();
-        if is_alone && self.raft.trigger().elect(false).await.is_err() {
-            tracing::warn!("Raft stopped before it could start an election");
-        }
-    }
-
-    fn spawn_maintenance(
-        self: &Arc<Self>,
-        runtime: &tokio::runtime::Handle,
-        settings: &NodeSettings,
-    ) {
-        self.spawn_on(runtime, Maintenance::new(Arc::clone(self), settings).run());
-        let (auto_replace, replace_after) = (settings.auto_replace, settings.auto_replace_after);
-        self.spawn_on(
-            runtime,
-            Arc::clone(self)
-                .reconcile_membership(ReconcileSettings { auto_replace, replace_after }),
-        );
-        self.spawn_on(runtime, Arc::clone(self).trim(settings.history));
-        self.spawn_on(runtime, Arc::clone(self).verify_snapshot());
-        let dirs = ["", "snapshot", "backup", "sled"].map(|name| settings.data_dir.join(name));
-        self.spawn_on(runtime, Arc::clone(self).delete_discarded_files(dirs.into()));
-    }
-
-    /// Runs change notifications, long-poll deadlines and instance sync on the runtime of the API
-    /// handlers, whose tasks they wake.
-    fn spawn_notifications(self: &Arc<Self>, runtime: &tokio::runtime::Handle) {
-        let inner = Arc::clone(self);
-        let dispatch = async move {
-            let store = Arc::clone(&inner.replica.store);
-            let lookup = move |key: &_| store.published_versions(key);
-            let waiters = AllWaiters { polls: &inner.polls, subscribers: &inner.subscribers };
-            inner.replica.notify_queue.run(lookup, &waiters).await;
-        };
-        self.spawn_on(runtime, dispatch);
-        let polls = Arc::clone(&self.polls);
-        self.spawn_on(runtime, async move { polls.run_deadlines().await });
-        let (inner, instances) = (Arc::clone(self), &self.instances);
-        let is_ready = move || inner.is_ready();
-        self.spawn_on(runtime, Arc::clone(instances).run(runtime.clone(), is_ready));
-        self.spawn_on(runtime, Arc::clone(instances).save_periodically());
-    }
-
-    fn spawn_on(
-        &self,
-        runtime: &tokio::runtime::Handle,
-        task: impl Future<Output = ()> + Send + 'static,
-    ) {
-        self.host().spawn(&self.tasks, runtime, task);
-    }
-
-    fn spawn_tasks(self: &Arc<Self>, runtime: &tokio::runtime::Handle) {
-        let follow = leader::track_leader(
-            self.raft.clone(),
-            self.id,
-            self.leader.clone(),
-            Arc::clone(&self.leader_contact),
-            Arc::clone(&self.peers.incarnations),
-            self.stop.clone(),
-        );
-        self.spawn_on(runtime, follow);
-        self.spawn_on(runtime, Arc::clone(self).send_heartbeats());
-        self.spawn_on(runtime, Arc::clone(self).measure_round_trips());
-        self.spawn_on(runtime, Arc::clone(self).elect_if_only_voter());
-        self.spawn_on(runtime, Arc::clone(self).enforce_leader_eligibility());
-        self.spawn_on(runtime, Arc::clone(self).bootstrap_or_join());
-        self.spawn_on(runtime, Arc::clone(self).probe_members());
-        self.spawn_on(runtime, Arc::clone(self).monitor_members());
-    }
-
-    fn peer_server(self: &Arc<Self>) -> PeerServer<PeerService> {
-        PeerServer::new(PeerService(Arc::clone(self)))
+impl Node {
+    fn peer_server(&self) -> PeerServer<PeerService> {
+        PeerServer::from_arc(Arc::clone(&self.inner.peer_service))
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     fn serve_peers(
-        self: &Arc<Self>,
+        &self,
         listener: TcpListener,
         limiter: ConnectionLimiter,
         runtime: &tokio::runtime::Handle,
@@ -414,7 +284,7 @@ impl NodeState {
             tokio::net::TcpListener::from_std(listener).map_err(io_error(failed))?
         };
         let service = self.peer_server();
-        let stop = self.stop.clone();
+        let tasks = Arc::clone(&self.inner.context.tasks);
         let serve = tonic::transport::Server::builder()
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -422,18 +292,19 @@ impl NodeState {
             .http2_keepalive_interval(Some(PEER_KEEP_ALIVE))
             .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE))
             .add_service(service)
-            .serve_with_incoming(incoming(listener, limiter, Arc::clone(self)));
-        self.tasks.spawn_on(
-            async move {
-                tokio::select! {
-                    ended = serve => if let Err(error) = ended {
-                        tracing::error!(%error, "peer listener stopped");
-                    },
-                    () = stop.cancelled() => {}
-                }
-            },
-            runtime,
-        );
+            .serve_with_incoming(incoming(
+                listener,
+                limiter,
+                self.inner.peer_service.authenticator(),
+            ));
+        self.inner.context.tasks.spawn(runtime, async move {
+            tokio::select! {
+                ended = serve => if let Err(error) = ended {
+                    tracing::error!(%error, "peer listener stopped");
+                },
+                () = tasks.stopped() => {}
+            }
+        });
         Ok(())
     }
 }

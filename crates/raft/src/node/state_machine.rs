@@ -19,7 +19,7 @@ use quorate_core::command::{ChangeEvent, Command, ProposalId, Reply};
 use quorate_core::failpoint;
 use quorate_core::naming::Registry;
 use quorate_core::store::disk::{Batch, DiskStore};
-use quorate_core::store::{Apply, PreparedProposal, RowChange, State, Store};
+use quorate_core::store::{Apply, PreparedProposal, RowChange, State, StateHeader, Store};
 use quorate_core::time::Revision;
 use quorate_core::watch::NotifyQueue;
 use tokio::time::Instant;
@@ -53,6 +53,13 @@ pub(crate) struct Replica {
     pub(crate) checkpoints: Checkpoints,
     pub(crate) naming: Arc<Registry>,
     pub(crate) clock: Arc<ClusterClock>,
+}
+
+impl Replica {
+    /// Returns the cluster's committed feature level, which every member supports. At least 1.
+    pub(crate) fn feature_level(&self) -> u32 {
+        self.store.feature_level().max(1)
+    }
 }
 
 /// The newest checkpoints of this replica: revision and state hash.
@@ -104,11 +111,8 @@ fn prepare(store: &Store, entry: Entry) -> io::Result<(LogId, PreparedEntry)> {
 
 /// Checks that the entries follow the applied state without a gap. A skipped entry would make this
 /// replica diverge permanently.
-fn check_contiguous(
-    applied: Option<(u64, u64)>,
-    prepared: &[(LogId, PreparedEntry)],
-) -> io::Result<()> {
-    let next = applied.map_or(0, |(_, index)| index + 1);
+fn check_contiguous(header: &StateHeader, prepared: &[(LogId, PreparedEntry)]) -> io::Result<()> {
+    let next = header.applied.map_or(0, |(_, index)| index + 1);
     match (next..).zip(prepared).find(|(want, (id, _))| *want != id.index) {
         None => Ok(()),
         Some((want, (id, _))) => Err(io::Error::new(
@@ -171,7 +175,7 @@ impl StateMachine {
         let mut result = ChunkResult::default();
         let (header, revision) = {
             let mut store = replica.store.apply();
-            check_contiguous(store.header().applied, &prepared)?;
+            check_contiguous(store.header(), &prepared)?;
             for (id, prepared) in prepared {
                 result.apply_entry(&mut store, &id, prepared);
             }

@@ -144,7 +144,7 @@ mod tests {
         });
         std::thread::spawn(move || {
             for _ in 0..2_000_000 {
-                changing.inner.leader.send_modify(|_| ());
+                changing.inner.context.leadership.simulate_change();
             }
         });
         if ended.recv_timeout(Duration::from_secs(30)).is_err() {

@@ -132,7 +132,8 @@ impl From<wire::Space> for SpaceLevel {
 
 pub(crate) fn append_reply_to_wire(
     result: &StreamAppendResult<TypeConfig>,
-    (space, resource): (SpaceLevel, ExhaustedResource),
+    space: SpaceLevel,
+    resource: ExhaustedResource,
 ) -> wire::AppendReply {
     let result = match result {
         Ok(last) => wire::append_reply::Result::Accepted(wire::Accepted {

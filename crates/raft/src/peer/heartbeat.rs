@@ -13,7 +13,12 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::node::state::NodeState;
+use super::control::ControlConnections;
+use super::pool::PeerPool;
+use crate::membership::leader::Leadership;
+use crate::node::context::NodeContext;
+use crate::node::state_machine::Raft;
+use crate::node::tasks::NodeTasks;
 
 /// A voter counts as reached for this long after its last response to a ping, which is sent once a
 /// second. Shorter than the default grace period, so a cut link never starts a suspension.
@@ -36,21 +41,40 @@ fn is_suspended(without_quorum: Duration, election_max: Duration) -> bool {
         .is_some_and(|periods| periods % (SUSPENDED_PERIODS + RESUMED_PERIODS) < SUSPENDED_PERIODS)
 }
 
-impl NodeState {
+/// The task that paces this node's heartbeats while it leads.
+pub(crate) struct HeartbeatSender {
+    raft: Raft,
+    peers: Arc<PeerPool>,
+    leadership: Arc<Leadership>,
+    tasks: Arc<NodeTasks>,
+    control: Arc<ControlConnections>,
+}
+
+impl HeartbeatSender {
+    pub(crate) fn new(context: &NodeContext, control: &Arc<ControlConnections>) -> Self {
+        Self {
+            raft: context.raft.clone(),
+            peers: Arc::clone(&context.peers),
+            leadership: Arc::clone(&context.leadership),
+            tasks: Arc::clone(&context.tasks),
+            control: Arc::clone(control),
+        }
+    }
+
     /// Sends a heartbeat every `raft_heartbeat` while this node leads. Runs until the node stops.
-    pub(crate) async fn send_heartbeats(self: Arc<Self>) {
-        self.stop.run_until_cancelled(self.heartbeat_loop()).await;
+    pub(crate) async fn run(self) {
+        self.tasks.run_until_stopped(self.heartbeat_loop()).await;
     }
 
     async fn heartbeat_loop(&self) {
-        let timing = self.timing();
+        let timing = self.peers.timing();
         let mut ticks = interval(timing.heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut last_progress, mut since) = (None, Instant::now());
         loop {
             ticks.tick().await;
             let acknowledged = self.raft.data_metrics().borrow_watched().last_quorum_acked;
-            let progress = self.leader_term().map(|term| (term, acknowledged));
+            let progress = self.leadership.term().map(|term| (term, acknowledged));
             // A leader that reaches no voter blocks no election, and should resume as soon as it can.
             if progress.is_none() || progress != last_progress || !self.reaches_any_voter() {
                 (last_progress, since) = (progress, Instant::now());
@@ -58,7 +82,7 @@ impl NodeState {
             self.control.suspend_heartbeats(is_suspended(since.elapsed(), timing.election_max));
             // Without a majority, openraft's own slower heartbeats suffice. Its core may be blocked
             // on the disk, and triggers would then pile up in its queue.
-            let is_due = progress.is_some() && self.has_majority();
+            let is_due = progress.is_some() && self.leadership.has_majority();
             if is_due && self.raft.trigger().heartbeat().await.is_err() {
                 return;
             }
@@ -66,7 +90,7 @@ impl NodeState {
     }
 
     fn reaches_any_voter(&self) -> bool {
-        let Self { peers, .. } = self;
+        let peers = &self.peers;
         peers
             .membership()
             .voter_ids()

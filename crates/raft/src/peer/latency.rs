@@ -9,9 +9,13 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::control::ControlConnections;
+use super::pool::{ClusterMember, PeerPool};
 use super::wire;
 use crate::node::alarms::{Alarm, join_names};
-use crate::node::state::NodeState;
+use crate::node::context::NodeContext;
+use crate::node::state_machine::Raft;
+use crate::node::tasks::NodeTasks;
 use crate::node::timing::Timing;
 use crate::types::NodeId;
 
@@ -55,28 +59,57 @@ fn diagnose(measured: &[MeasuredVoter], voters: usize, timing: Timing) -> Option
     ))
 }
 
-impl NodeState {
+/// Returns an alarm if network latency keeps this voter from leading.
+pub(crate) fn latency_alarm(peers: &PeerPool) -> Option<Alarm> {
+    let mut voters = peers.members();
+    voters.retain(|it| it.is_voter);
+    voters.iter().find(|it| it.id == peers.id)?;
+    let measured = voters.iter().filter_map(|ClusterMember { id, member, .. }| {
+        let round_trip = peers.round_trips.get(*id)?;
+        Some(MeasuredVoter { address: peers.address_of(*id, &member.peer), round_trip })
+    });
+    diagnose(&measured.collect::<Vec<_>>(), voters.len(), peers.timing())
+}
+
+/// The task that pings the other members.
+pub(crate) struct LatencyProber {
+    raft: Raft,
+    peers: Arc<PeerPool>,
+    tasks: Arc<NodeTasks>,
+    control: Arc<ControlConnections>,
+}
+
+impl LatencyProber {
+    pub(crate) fn new(context: &NodeContext, control: &Arc<ControlConnections>) -> Self {
+        Self {
+            raft: context.raft.clone(),
+            peers: Arc::clone(&context.peers),
+            tasks: Arc::clone(&context.tasks),
+            control: Arc::clone(control),
+        }
+    }
+
     /// Runs one ping task for each other member, until the node stops.
-    pub(crate) async fn measure_round_trips(self: Arc<Self>) {
+    pub(crate) async fn run(self: Arc<Self>) {
         let mut metrics = self.raft.server_metrics();
         let mut tasks = BTreeMap::new();
         loop {
-            let others: Vec<_> = self.peers.others().into_iter().map(|(id, ..)| id).collect();
+            let others: Vec<_> = self.peers.others().into_iter().map(|it| it.id).collect();
             tasks.retain(|id, _| others.contains(id));
             for id in others {
                 tasks.entry(id).or_insert_with(|| {
-                    let (inner, stop) = (Arc::clone(&self), self.stop.child_token());
+                    let (prober, stop) = (Arc::clone(&self), self.tasks.child_token());
                     let cancel = stop.clone().drop_guard();
                     let ping = async move {
-                        stop.run_until_cancelled(inner.ping_loop(id)).await;
-                        inner.peers.round_trips.forget(id);
-                        inner.control.forget(id);
+                        stop.run_until_cancelled(prober.ping_loop(id)).await;
+                        prober.peers.round_trips.forget(id);
+                        prober.control.forget(id);
                     };
-                    self.host().spawn(&self.tasks, &tokio::runtime::Handle::current(), ping);
+                    self.tasks.spawn(&tokio::runtime::Handle::current(), ping);
                     cancel
                 });
             }
-            if !matches!(self.stop.run_until_cancelled(metrics.changed()).await, Some(Ok(()))) {
+            if !matches!(self.tasks.run_until_stopped(metrics.changed()).await, Some(Ok(()))) {
                 return;
             }
         }
@@ -100,23 +133,11 @@ impl NodeState {
     async fn ping(&self, id: NodeId) -> Option<Duration> {
         let address = self.peers.address_of(id, &self.peers.membership().get_node(&id)?.peer);
         let mut client = self.control.client(id, &address).ok()?;
-        let (sent, limit) = (Instant::now(), self.timing().connect_timeout() + PING_TIMEOUT);
+        let (sent, limit) = (Instant::now(), self.peers.timing().connect_timeout() + PING_TIMEOUT);
         let response = timeout(limit, client.ping(wire::PingRequest {})).await.ok()?;
         // An earlier release has no such RPC, but its rejection takes one round trip too.
         let has_responded = response.err().is_none_or(|it| it.code() == tonic::Code::Unimplemented);
         has_responded.then(|| sent.elapsed())
-    }
-
-    /// Returns an alarm if network latency keeps this voter from leading.
-    pub(crate) fn latency_alarm(&self) -> Option<Alarm> {
-        let mut voters = self.peers.members();
-        voters.retain(|(.., is_voter)| *is_voter);
-        voters.iter().find(|(id, ..)| *id == self.id)?;
-        let measured = voters.iter().filter_map(|(id, member, _)| {
-            let round_trip = self.peers.round_trips.get(*id)?;
-            Some(MeasuredVoter { address: self.peers.address_of(*id, &member.peer), round_trip })
-        });
-        diagnose(&measured.collect::<Vec<_>>(), voters.len(), self.timing())
     }
 }
 

@@ -13,9 +13,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
+use super::authenticate::PeerAuthenticator;
 use super::tls::{self, PeerConnectError, TLS_HANDSHAKE_BYTE};
 use crate::node::connection_limit::{ConnectionClass, ConnectionLimiter, ConnectionPermit, accept};
-use crate::node::state::NodeState;
 
 /// Timeout for the first byte of a connection.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,10 +26,10 @@ const MAX_HANDSHAKES: usize = 1024;
 pub(crate) fn incoming(
     listener: TcpListener,
     limiter: ConnectionLimiter,
-    inner: Arc<NodeState>,
+    authenticator: Arc<PeerAuthenticator>,
 ) -> impl Stream<Item = io::Result<Connection>> {
     accepted(listener, limiter)
-        .map(move |accepted_stream| accepted_stream.authenticate(Arc::clone(&inner)))
+        .map(move |accepted_stream| accepted_stream.authenticate(Arc::clone(&authenticator)))
         .buffer_unordered(MAX_HANDSHAKES)
         .filter_map(async |connection| connection.map(Ok))
 }
@@ -67,15 +67,15 @@ fn accepted(
 
 impl AcceptedStream {
     /// Authenticates the connection. If a cluster secret is configured, the peer must have it too.
-    async fn authenticate(self, inner: Arc<NodeState>) -> Option<Connection> {
+    async fn authenticate(self, authenticator: Arc<PeerAuthenticator>) -> Option<Connection> {
         let Self { stream, from, permit } = self;
-        let stream = match &inner.local.credentials.security {
+        let stream = match authenticator.security() {
             None => {
                 // A peer that starts a TLS handshake has a secret, and this node has none.
                 let mut first = [0];
                 let peeked = timeout(FIRST_BYTE_TIMEOUT, stream.peek(&mut first)).await;
                 if matches!(peeked, Ok(Ok(1))) && first == [TLS_HANDSHAKE_BYTE] {
-                    inner.record_secret_mismatch(None, Some(from.ip().to_canonical()));
+                    authenticator.record_secret_mismatch(None, Some(from.ip().to_canonical()));
                     return None;
                 }
                 tls::Stream::Left(stream)
@@ -86,9 +86,10 @@ impl AcceptedStream {
                     tracing::debug!(%from, %error, "peer TLS handshake failed");
                     match error {
                         PeerConnectError::SecretMismatch => {
-                            inner.record_secret_mismatch(None, Some(from.ip().to_canonical()));
+                            authenticator
+                                .record_secret_mismatch(None, Some(from.ip().to_canonical()));
                         }
-                        PeerConnectError::MissingCertificate => inner.count_rejected_call(),
+                        PeerConnectError::MissingCertificate => authenticator.count_rejected_call(),
                         PeerConnectError::WrongPort | PeerConnectError::Io(_) => {}
                     }
                     return None;

@@ -7,13 +7,23 @@ use std::sync::{Arc, OnceLock};
 
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
+use tonic::transport;
 
 use super::round_trips::RoundTrips;
 use super::{Client, client};
-use crate::membership::LocalNode;
+use crate::membership::handshake::state::LocalNode;
 use crate::membership::incarnations::Incarnations;
 use crate::node::state_machine::Raft;
-use crate::types::{Member, Membership, NodeId};
+use crate::node::timing::Timing;
+use crate::types::{Member, Membership, NodeId, StoredMembership};
+
+/// A member of the effective membership.
+#[derive(Debug, Clone)]
+pub(crate) struct ClusterMember {
+    pub(crate) id: NodeId,
+    pub(crate) member: Member,
+    pub(crate) is_voter: bool,
+}
 
 /// This node's view of its peers, and its connections to them.
 pub(crate) struct PeerPool {
@@ -54,19 +64,41 @@ impl PeerPool {
         metrics.borrow_watched().membership_config.membership().clone()
     }
 
-    /// Returns the ID, addresses and voter flag of every member.
-    pub(crate) fn members(&self) -> Vec<(NodeId, Member, bool)> {
+    /// Returns the effective membership with the ID of its log entry.
+    pub(crate) fn stored_membership(&self) -> Arc<StoredMembership> {
+        Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config)
+    }
+
+    /// Returns whether this node has bootstrapped or joined a cluster.
+    pub(crate) async fn is_initialized(&self) -> bool {
+        // An error means that Raft has stopped, so there is nothing left to bootstrap.
+        self.raft.is_initialized().await.unwrap_or(true)
+    }
+
+    pub(crate) fn timing(&self) -> Timing {
+        self.local.credentials.timing
+    }
+
+    /// Returns all members, ordered by ID.
+    pub(crate) fn members(&self) -> Vec<ClusterMember> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         let voters: BTreeSet<_> = membership.voter_ids().collect();
-        membership.nodes().map(|(id, member)| (*id, member.clone(), voters.contains(id))).collect()
+        membership
+            .nodes()
+            .map(|(id, member)| ClusterMember {
+                id: *id,
+                member: member.clone(),
+                is_voter: voters.contains(id),
+            })
+            .collect()
     }
 
     /// Returns [`Self::members`] without this node.
-    pub(crate) fn others(&self) -> Vec<(NodeId, Member, bool)> {
+    pub(crate) fn others(&self) -> Vec<ClusterMember> {
         let mut others = self.members();
-        others.retain(|(id, ..)| *id != self.id);
+        others.retain(|it| it.id != self.id);
         others
     }
 
@@ -77,14 +109,17 @@ impl PeerPool {
     }
 
     /// Returns a client with a new, uncached connection to a node.
-    pub(crate) fn connect(&self, address: &str, id: NodeId) -> Result<Client, String> {
+    pub(crate) fn connect(&self, address: &str, id: NodeId) -> Result<Client, transport::Error> {
         let cluster = self.cluster.get().copied();
         client(address, &self.local.credentials, cluster, Some(id))
-            .map_err(|error| error.to_string())
     }
 
     /// Returns the cached client of a member, replacing it if the address has changed.
-    pub(crate) fn client_for(&self, id: NodeId, member: &Member) -> Result<Client, String> {
+    pub(crate) fn client_for(
+        &self,
+        id: NodeId,
+        member: &Member,
+    ) -> Result<Client, transport::Error> {
         let address = self.address_of(id, &member.peer);
         let cached = self.clients.lock().get(&id).cloned();
         if let Some((_, client)) = cached.filter(|(cached, _)| *cached == address) {
@@ -96,7 +131,7 @@ impl PeerPool {
     }
 
     /// Drops the cached clients of all nodes except `members`.
-    pub(crate) fn retain_clients(&self, members: &[(NodeId, Member, bool)]) {
-        self.clients.lock().retain(|id, _| members.iter().any(|(member, ..)| member == id));
+    pub(crate) fn retain_clients(&self, members: &[ClusterMember]) {
+        self.clients.lock().retain(|id, _| members.iter().any(|it| it.id == *id));
     }
 }

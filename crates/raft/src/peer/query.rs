@@ -1,6 +1,7 @@
 //! Queries between nodes that bypass Raft, such as listing a node's listeners. This module only
 //! transports them; the server defines their meaning through [`PeerQueryHandler`].
 
+use std::error::Error;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -9,18 +10,20 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
-use super::pool::PeerPool;
+use super::pool::{ClusterMember, PeerPool};
 use super::wire;
+use crate::error::PeerQueryError;
 use crate::types::{Member, NodeId};
 
 /// A handler for queries from other nodes.
 pub trait PeerQueryHandler: Send + Sync {
-    /// Returns the response to a query, or a description of the failure.
+    /// Returns the response to a query, or an error whose message is sent to the caller.
     fn handle(&self, query: Bytes) -> QueryFuture;
 }
 
 /// A pending response to a query.
-pub type QueryFuture = Pin<Box<dyn Future<Output = Result<Bytes, String>> + Send>>;
+pub type QueryFuture =
+    Pin<Box<dyn Future<Output = Result<Bytes, Box<dyn Error + Send + Sync>>> + Send>>;
 
 /// This node's query handler, once the server has registered one.
 #[derive(Default)]
@@ -28,7 +31,7 @@ pub(crate) struct QueryHandlerSlot(OnceLock<Arc<dyn PeerQueryHandler>>);
 
 impl fmt::Debug for QueryHandlerSlot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Answers").finish_non_exhaustive()
+        f.debug_struct("QueryHandlerSlot").finish_non_exhaustive()
     }
 }
 
@@ -39,10 +42,10 @@ impl QueryHandlerSlot {
     }
 
     /// Runs a query on this node.
-    pub(crate) async fn handle_query(&self, query: Bytes) -> Result<Bytes, String> {
+    pub(crate) async fn handle_query(&self, query: Bytes) -> Result<Bytes, PeerQueryError> {
         match self.0.get() {
-            Some(handler) => handler.handle(query).await,
-            None => Err("the node is not ready for peer queries".to_owned()),
+            Some(handler) => handler.handle(query).await.map_err(PeerQueryError::Handler),
+            None => Err(PeerQueryError::NotReady),
         }
     }
 }
@@ -53,46 +56,40 @@ impl PeerPool {
         &self,
         query: &Bytes,
         deadline: Instant,
-    ) -> Vec<(NodeId, Result<Bytes, String>)> {
+    ) -> Vec<(NodeId, Result<Bytes, PeerQueryError>)> {
         let others = self.others();
         self.retain_clients(&others);
-        let requests = others.into_iter().map(|(id, member, _)| async move {
-            (id, self.send_query(id, &member, (query.clone(), false), deadline).await)
+        let requests = others.into_iter().map(|ClusterMember { id, member, .. }| async move {
+            let request = wire::AskRequest { question: query.clone(), is_of_instances: false };
+            (id, self.send_query(id, &member, request, deadline).await)
         });
         join_all(requests).await
     }
 
-    /// Sends a query to one member. `is_instance_sync` routes it to the ephemeral instance sync
-    /// instead of the server's handler.
-    pub(crate) async fn query_member(
+    /// Sends a query to the ephemeral instance sync of one member.
+    pub(crate) async fn query_instances(
         &self,
         id: NodeId,
         query: Bytes,
-        is_instance_sync: bool,
         deadline: Instant,
-    ) -> Result<Bytes, String> {
-        let member = self.members().into_iter().find(|(member, ..)| *member == id);
-        let (_, member, _) = member.ok_or("the node is not a cluster member")?;
-        self.send_query(id, &member, (query, is_instance_sync), deadline).await
+    ) -> Result<Bytes, PeerQueryError> {
+        let member = self.members().into_iter().find(|it| it.id == id);
+        let member = member.ok_or(PeerQueryError::NotMember)?.member;
+        let request = wire::AskRequest { question: query, is_of_instances: true };
+        self.send_query(id, &member, request, deadline).await
     }
 
     async fn send_query(
         &self,
         id: NodeId,
         member: &Member,
-        (query, is_instance_sync): (Bytes, bool),
+        request: wire::AskRequest,
         deadline: Instant,
-    ) -> Result<Bytes, String> {
+    ) -> Result<Bytes, PeerQueryError> {
         let mut client = self.client_for(id, member)?;
-        let mut request = tonic::Request::new(wire::AskRequest {
-            question: query,
-            is_of_instances: is_instance_sync,
-        });
+        let mut request = tonic::Request::new(request);
         request.set_timeout(deadline.saturating_duration_since(Instant::now()));
-        match timeout_at(deadline, client.ask(request)).await {
-            Ok(Ok(reply)) => Ok(reply.into_inner().answer),
-            Ok(Err(status)) => Err(status.message().to_owned()),
-            Err(_) => Err("request timed out".to_owned()),
-        }
+        let reply = timeout_at(deadline, client.ask(request)).await;
+        Ok(reply.map_err(|_| PeerQueryError::TimedOut)??.into_inner().answer)
     }
 }

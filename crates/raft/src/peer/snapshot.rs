@@ -2,7 +2,7 @@
 //! resumes from the bytes that the peer has. Only the time without progress is limited, not the
 //! total duration.
 
-mod install;
+pub(crate) mod install;
 mod legacy;
 pub(crate) mod receiver;
 mod sender;

@@ -17,9 +17,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
+use crate::node::tasks::NodeTasks;
 use crate::peer::fetch_vote_term;
 use crate::peer::pool::PeerPool;
 use crate::types::{Member, NodeId};
@@ -45,8 +44,7 @@ type TermAcks = BTreeMap<NodeId, TermAck>;
 #[derive(Debug)]
 pub(crate) struct LeaderCheck {
     peers: Arc<PeerPool>,
-    tasks: TaskTracker,
-    stop: CancellationToken,
+    tasks: Arc<NodeTasks>,
     /// The number of reads that have arrived.
     read_seq: AtomicU64,
     /// The peers with a request in flight.
@@ -82,9 +80,9 @@ fn quorum_term(
 }
 
 impl LeaderCheck {
-    pub(crate) fn new(peers: Arc<PeerPool>, tasks: TaskTracker, stop: CancellationToken) -> Self {
+    pub(crate) fn new(peers: Arc<PeerPool>, tasks: Arc<NodeTasks>) -> Self {
         let (read_seq, in_flight, acks) = Default::default();
-        Self { peers, tasks, stop, read_seq, in_flight, acks }
+        Self { peers, tasks, read_seq, in_flight, acks }
     }
 
     /// Returns the highest term that a majority, including this node, reports after this call, or
@@ -122,7 +120,7 @@ impl LeaderCheck {
         }
         let (check, member) = (Arc::clone(self), member.clone());
         let task = async move {
-            let Self { peers, stop, .. } = &*check;
+            let Self { peers, tasks, .. } = &*check;
             loop {
                 let read_seq = check.read_seq.load(Ordering::SeqCst);
                 let response = async {
@@ -131,25 +129,24 @@ impl LeaderCheck {
                         .await
                         .ok()?
                 };
-                let term = stop.run_until_cancelled(response).await.flatten();
+                let term = tasks.run_until_stopped(response).await.flatten();
                 check.acks.send_modify(|acks| {
                     acks.insert(id, TermAck { read_seq, term });
                 });
                 {
                     // Under this lock, a new read is either counted here or starts its own request.
                     let mut in_flight = check.in_flight.lock();
-                    if check.read_seq.load(Ordering::SeqCst) == read_seq || stop.is_cancelled() {
+                    if check.read_seq.load(Ordering::SeqCst) == read_seq || tasks.is_stopping() {
                         in_flight.remove(&id);
                         return;
                     }
                 }
                 if term.is_none() {
-                    stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
+                    tasks.run_until_stopped(tokio::time::sleep(RETRY_DELAY)).await;
                 }
             }
         };
-        let host = &self.peers.local.credentials.host;
-        host.spawn(&self.tasks, &tokio::runtime::Handle::current(), task);
+        self.tasks.spawn(&tokio::runtime::Handle::current(), task);
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::leader_check::LeaderCheck;
 use crate::membership::leader::Leader;
+use crate::node::context::NodeContext;
 use crate::node::state_machine::Raft;
 use crate::peer::pool::PeerPool;
 use crate::peer::{Client, wire};
@@ -31,13 +32,15 @@ pub(crate) struct ReadIndex {
 }
 
 impl ReadIndex {
-    pub(crate) fn new(
-        peers: Arc<PeerPool>,
-        raft: Raft,
-        leader_check: LeaderCheck,
-        leader: watch::Receiver<Option<Leader>>,
-    ) -> Self {
-        Self { peers, raft, leader_check: Arc::new(leader_check), leader, cached: Mutex::new(None) }
+    pub(crate) fn new(context: &NodeContext) -> Self {
+        let leader_check = LeaderCheck::new(Arc::clone(&context.peers), Arc::clone(&context.tasks));
+        Self {
+            peers: Arc::clone(&context.peers),
+            raft: context.raft.clone(),
+            leader_check: Arc::new(leader_check),
+            leader: context.leadership.subscribe(),
+            cached: Mutex::new(None),
+        }
     }
 
     /// Returns a read index, retrying until a leader responds.

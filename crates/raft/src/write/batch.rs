@@ -8,12 +8,10 @@ use std::time::Duration;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use crate::error::ProposeError;
-use crate::host::Host;
 use crate::node::state_machine::Raft;
+use crate::node::tasks::NodeTasks;
 use crate::peer::MAX_COMMAND_BYTES;
 use crate::types::{Record, TypeConfig, WriteResponder};
 
@@ -61,15 +59,14 @@ type BatchGuard = Arc<oneshot::Sender<()>>;
 
 /// Starts the task that submits proposals to Raft until the node stops, and returns its queue.
 pub(crate) fn start(
-    host: &Host,
-    tasks: &TaskTracker,
+    tasks: &Arc<NodeTasks>,
     runtime: &tokio::runtime::Handle,
     raft: Raft,
-    stop: CancellationToken,
 ) -> ProposalQueue {
     let (proposals, queue) = mpsc::channel(MAX_BATCH_PROPOSALS);
-    host.spawn(tasks, runtime, async move {
-        stop.run_until_cancelled(submit_batches(raft, queue)).await;
+    let node_tasks = Arc::clone(tasks);
+    tasks.spawn(runtime, async move {
+        node_tasks.run_until_stopped(submit_batches(raft, queue)).await;
     });
     ProposalQueue::new(proposals)
 }

@@ -12,13 +12,13 @@ use parking_lot::Mutex;
 use quorate_core::command::ProposalId;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::pending::{AttemptError, AttemptId};
 use crate::log::ExhaustedResource;
 use crate::membership::leader::Leader;
+use crate::node::context::NodeContext;
 use crate::node::state_machine::Replica;
+use crate::node::tasks::NodeTasks;
 use crate::peer::{Credentials, client, wire};
 use crate::types::NodeId;
 
@@ -43,8 +43,7 @@ pub(crate) struct Forwarder {
     credentials: Credentials,
     cluster: Arc<std::sync::OnceLock<u64>>,
     runtime: tokio::runtime::Handle,
-    tasks: TaskTracker,
-    stop: CancellationToken,
+    tasks: Arc<NodeTasks>,
     streams: Mutex<BTreeMap<(NodeId, u64), LeaderStream>>,
 }
 
@@ -56,16 +55,15 @@ struct LeaderStream {
 }
 
 impl Forwarder {
-    pub(crate) fn new(
-        replica: Arc<Replica>,
-        credentials: Credentials,
-        cluster: Arc<std::sync::OnceLock<u64>>,
-        runtime: tokio::runtime::Handle,
-        tasks: TaskTracker,
-        stop: CancellationToken,
-    ) -> Self {
-        let streams = Mutex::new(BTreeMap::new());
-        Self { replica, credentials, cluster, runtime, tasks, stop, streams }
+    pub(crate) fn new(context: &NodeContext, runtime: tokio::runtime::Handle) -> Self {
+        Self {
+            replica: Arc::clone(&context.replica),
+            credentials: context.peers.local.credentials.clone(),
+            cluster: Arc::clone(&context.peers.cluster),
+            runtime,
+            tasks: Arc::clone(&context.tasks),
+            streams: Mutex::new(BTreeMap::new()),
+        }
     }
 
     /// Queues a proposal for a leader. The outcome is signaled to its open proposal.
@@ -102,15 +100,15 @@ impl Forwarder {
             self.cluster.get().copied(),
             queue,
         );
-        let stop = self.stop.clone();
+        let tasks = Arc::clone(&self.tasks);
         let run = async move {
             tokio::select! {
                 biased;
-                () = stop.cancelled() => {}
+                () = tasks.stopped() => {}
                 () = run => {}
             }
         };
-        self.credentials.host.spawn(&self.tasks, &self.runtime, run);
+        self.tasks.spawn(&self.runtime, run);
         stream
     }
 }

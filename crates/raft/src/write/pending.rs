@@ -46,7 +46,7 @@ pub(crate) enum AttemptError {
 pub(crate) struct AttemptId(u64);
 
 #[derive(Debug)]
-struct Proposer {
+struct ProposalWaiter {
     signals: mpsc::Sender<Signal>,
     /// The route of the latest attempt, cleared when that attempt fails. Failures of earlier
     /// attempts are ignored.
@@ -57,7 +57,7 @@ struct Proposer {
 struct PendingTable {
     next: u64,
     last_attempt_id: u64,
-    waiting: BTreeMap<u64, Proposer>,
+    waiting: BTreeMap<u64, ProposalWaiter>,
 }
 
 /// The proposals in flight of this incarnation.
@@ -68,7 +68,7 @@ pub(crate) struct PendingProposals {
     open: Mutex<PendingTable>,
 }
 
-impl Proposer {
+impl ProposalWaiter {
     /// Signals a failed attempt. Called under the lock, so that two concurrent rejections cannot
     /// take the channel slot reserved for the reply.
     fn fail_attempt(&mut self, error: AttemptError) {
@@ -102,7 +102,7 @@ impl PendingProposals {
         }
         open.next += 1;
         open.waiting
-            .insert(sequence, Proposer { signals: sender, attempt_id: AttemptId::default() });
+            .insert(sequence, ProposalWaiter { signals: sender, attempt_id: AttemptId::default() });
         drop(open);
         Ok(PendingProposal { pending: self, sequence, signals })
     }

@@ -15,16 +15,18 @@ use quorate_core::command::{Command, Outcome, ProposalId, Reply};
 use quorate_core::time::Revision;
 use tokio::time::Instant;
 
-use super::batch::QueuedProposal;
+use super::batch::{self, ProposalQueue, QueuedProposal};
+use super::forward::Forwarder;
 use super::pending::{AttemptError, PendingProposal, Signal};
 use crate::error::ProposeError;
-use crate::log::ExhaustedResource;
-use crate::membership::leader::Leader;
-use crate::membership::leader_eligibility::WriteCapacity;
-use crate::node::Node;
-use crate::node::state::NodeState;
+use crate::log::{ExhaustedResource, LogHandle};
+use crate::membership::leader::{Leader, Leadership};
+use crate::membership::voters::{Voters, WriteCapacity};
+use crate::node::context::NodeContext;
+use crate::node::state_machine::Replica;
+use crate::node::tasks::NodeTasks;
 use crate::peer::MAX_COMMAND_BYTES;
-use crate::types::Record;
+use crate::types::{NodeId, Record};
 
 /// Delay before retrying a rejected attempt.
 const RETRY_DELAY: Duration = Duration::from_millis(30);
@@ -42,28 +44,46 @@ struct Attempts {
     last_error: Option<AttemptError>,
 }
 
-impl Node {
-    /// Replicates a command. Returns after a majority has it on disk and this node has applied it.
-    ///
-    /// # Errors
-    /// [`ProposeError`] distinguishes "nothing was written" from "may have been written".
-    pub async fn propose(
-        &self,
-        command: Command,
-        deadline: Instant,
-    ) -> Result<Reply, ProposeError> {
-        self.inner.propose(command, deadline).await
-    }
+/// The proposer of this node's writes, and of those that followers forward to it.
+pub(crate) struct Proposer {
+    id: NodeId,
+    log: LogHandle,
+    replica: Arc<Replica>,
+    leadership: Arc<Leadership>,
+    tasks: Arc<NodeTasks>,
+    voters: Arc<Voters>,
+    forwarder: Forwarder,
+    /// Proposals for this node's Raft.
+    queue: ProposalQueue,
 }
 
-impl NodeState {
+impl Proposer {
+    /// Creates the proposer, and starts its batching task on `runtime`.
+    pub(crate) fn new(
+        context: &NodeContext,
+        voters: &Arc<Voters>,
+        runtime: &tokio::runtime::Handle,
+    ) -> Self {
+        Self {
+            id: context.peers.id,
+            log: context.log.clone(),
+            replica: Arc::clone(&context.replica),
+            leadership: Arc::clone(&context.leadership),
+            tasks: Arc::clone(&context.tasks),
+            voters: Arc::clone(voters),
+            forwarder: Forwarder::new(context, runtime.clone()),
+            queue: batch::start(&context.tasks, runtime, context.raft.clone()),
+        }
+    }
+
+    /// Replicates a command. Returns after a majority has it on disk and this node has applied it.
     pub(crate) async fn propose(
         &self,
         command: Command,
         deadline: Instant,
     ) -> Result<Reply, ProposeError> {
         let started = Instant::now();
-        if self.stop.is_cancelled() {
+        if self.tasks.is_stopping() {
             return Err(ProposeError::Stopped);
         }
         let bytes = encode_command(&command);
@@ -81,7 +101,7 @@ impl NodeState {
             tokio::time::timeout_at(deadline, self.attempt(&bytes, &mut proposal, &mut attempts));
         match waited.await {
             Ok(ended) => ended,
-            Err(_) => Err(attempts.to_error(self.leader.borrow().as_ref(), started.elapsed())),
+            Err(_) => Err(attempts.to_error(self.leadership.current().as_ref(), started.elapsed())),
         }
     }
 
@@ -91,7 +111,7 @@ impl NodeState {
         proposal: &mut PendingProposal<'_>,
         attempts: &mut Attempts,
     ) -> Result<Reply, ProposeError> {
-        let mut leaders = self.leader.subscribe();
+        let mut leaders = self.leadership.subscribe();
         loop {
             let leader = leaders.borrow_and_update().clone();
             let leader = leader.filter(|leader| !attempts.is_in_flight_to(leader));
@@ -125,7 +145,7 @@ impl NodeState {
                     return Err(ProposeError::Stopped);
                 },
                 () = self.replica.progress.wait_for(early.unwrap_or_default()), if early.is_some() => {}
-                () = self.stop.cancelled() => return Err(ProposeError::Stopped),
+                () = self.tasks.stopped() => return Err(ProposeError::Stopped),
             }
         }
     }
@@ -154,6 +174,70 @@ impl NodeState {
             has_applied_term && state.cached_reply(origin, nonce, sequence).is_none()
         });
         (!may_send).then_some(next)
+    }
+
+    async fn send_to_leader(
+        &self,
+        leader: &Leader,
+        id: ProposalId,
+        command: &Bytes,
+    ) -> Result<(), ProposeError> {
+        if leader.id != self.id {
+            self.forwarder.send(leader, id, command.clone());
+            return Ok(());
+        }
+        let replica = Arc::clone(&self.replica);
+        let attempt_id = replica.pending.start_local_attempt(id.sequence);
+        let reject = move |error| replica.pending.attempt_failed(id.sequence, attempt_id, error);
+        self.propose_as_leader(id, command, reject).await
+    }
+
+    /// Timestamps a proposal and submits it to this node's Raft. Calls `reject` if it is rejected.
+    pub(crate) async fn propose_as_leader(
+        &self,
+        id: ProposalId,
+        command: &[u8],
+        reject: impl FnOnce(AttemptError) + Send + 'static,
+    ) -> Result<(), ProposeError> {
+        match self.voters.write_capacity(command.len()) {
+            WriteCapacity::Here => {}
+            // Another node is about to take over as leader.
+            WriteCapacity::Elsewhere => {
+                reject(AttemptError::NotLeader);
+                return Ok(());
+            }
+            WriteCapacity::Nowhere(resource) => {
+                reject(AttemptError::NoSpace(resource));
+                return Ok(());
+            }
+        }
+        if command.len() > MAX_COMMAND_BYTES {
+            // The proposal comes from an earlier release, which does not check the size.
+            reject(AttemptError::Overloaded);
+            return Ok(());
+        }
+        // A leader whose Raft core is blocked on the disk keeps its state, but loses its majority.
+        let term = self.leadership.term().filter(|_| self.leadership.has_majority());
+        let Some(timestamp) = term.and_then(|term| self.replica.clock.timestamp(term)) else {
+            reject(AttemptError::NotLeader);
+            return Ok(());
+        };
+        let Some(reserved) = self.queue.reserve(command.len()) else {
+            reject(AttemptError::Overloaded);
+            return Ok(());
+        };
+        let record = Record(encode_proposal(id, timestamp, command));
+        let on_result = Box::new(move |result| {
+            drop(reserved);
+            match result {
+                Ok(_) => {}
+                Err(ClientWriteError::ForwardToLeader(_)) => reject(AttemptError::NotLeader),
+                // A new leader truncated the entry, or this node is stopping. The entry may still
+                // commit from another node's log.
+                Err(_) => reject(AttemptError::LinkLost),
+            }
+        });
+        self.queue.send(QueuedProposal { record, on_result }).await
     }
 }
 
@@ -216,71 +300,5 @@ impl Attempts {
             }
             Some(AttemptError::NotLeader | AttemptError::LinkLost) | None => ProposeError::NoLeader,
         }
-    }
-}
-
-impl NodeState {
-    async fn send_to_leader(
-        &self,
-        leader: &Leader,
-        id: ProposalId,
-        command: &Bytes,
-    ) -> Result<(), ProposeError> {
-        if leader.id != self.id {
-            self.forwarder.send(leader, id, command.clone());
-            return Ok(());
-        }
-        let replica = Arc::clone(&self.replica);
-        let attempt_id = replica.pending.start_local_attempt(id.sequence);
-        let reject = move |error| replica.pending.attempt_failed(id.sequence, attempt_id, error);
-        self.propose_as_leader(id, command, reject).await
-    }
-
-    /// Timestamps a proposal and submits it to this node's Raft. Calls `reject` if it is rejected.
-    pub(crate) async fn propose_as_leader(
-        &self,
-        id: ProposalId,
-        command: &[u8],
-        reject: impl FnOnce(AttemptError) + Send + 'static,
-    ) -> Result<(), ProposeError> {
-        match self.write_capacity(command.len()) {
-            WriteCapacity::Here => {}
-            // Another node is about to take over as leader.
-            WriteCapacity::Elsewhere => {
-                reject(AttemptError::NotLeader);
-                return Ok(());
-            }
-            WriteCapacity::Nowhere(resource) => {
-                reject(AttemptError::NoSpace(resource));
-                return Ok(());
-            }
-        }
-        if command.len() > MAX_COMMAND_BYTES {
-            // The proposal comes from an earlier release, which does not check the size.
-            reject(AttemptError::Overloaded);
-            return Ok(());
-        }
-        // A leader whose Raft core is blocked on the disk keeps its state, but loses its majority.
-        let term = self.leader_term().filter(|_| self.has_majority());
-        let Some(timestamp) = term.and_then(|term| self.replica.clock.timestamp(term)) else {
-            reject(AttemptError::NotLeader);
-            return Ok(());
-        };
-        let Some(reserved) = self.proposal_queue.reserve(command.len()) else {
-            reject(AttemptError::Overloaded);
-            return Ok(());
-        };
-        let record = Record(encode_proposal(id, timestamp, command));
-        let on_result = Box::new(move |result| {
-            drop(reserved);
-            match result {
-                Ok(_) => {}
-                Err(ClientWriteError::ForwardToLeader(_)) => reject(AttemptError::NotLeader),
-                // A new leader truncated the entry, or this node is stopping. The entry may still
-                // commit from another node's log.
-                Err(_) => reject(AttemptError::LinkLost),
-            }
-        });
-        self.proposal_queue.send(QueuedProposal { record, on_result }).await
     }
 }

@@ -56,7 +56,7 @@ const MODULES: &[(&str, &str)] = &[
     ("quorate_raft::fitness", "quorate_raft::membership::leader_eligibility"),
     ("quorate_raft::forward", "quorate_raft::write::forward"),
     ("quorate_raft::identity", "quorate_raft::node::identity"),
-    ("quorate_raft::inner", "quorate_raft::node::state"),
+    ("quorate_raft::inner", "quorate_raft::membership::transfer"),
     ("quorate_raft::instances", "quorate_raft::ephemeral::sync"),
     ("quorate_raft::instances::known", "quorate_raft::ephemeral::cache_file"),
     ("quorate_raft::layout", "quorate_raft::node::data_dir"),

@@ -2,8 +2,6 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tokio_util::sync::CancellationToken;
-
 /// The flags that keep a node from serving during a cluster ID conflict.
 #[derive(Debug, Default)]
 pub(crate) struct ConflictState {
@@ -11,8 +9,6 @@ pub(crate) struct ConflictState {
     is_unresolved: AtomicBool,
     /// Whether an operator has decided to set this node's data aside.
     is_leaving: AtomicBool,
-    /// Canceled when the node must restart.
-    pub(super) restart: CancellationToken,
 }
 
 impl ConflictState {

@@ -30,7 +30,7 @@ fn conflicts(members: &[&str], peers: &[&str], former: &[&str]) -> Vec<String> {
     let members = names(members).into_iter().collect();
     conflicting_peers(1, &members, &names(peers), &known_peers, status_of)
         .into_iter()
-        .map(|(at, _)| at)
+        .map(|it| it.address)
         .collect()
 }
 
@@ -45,9 +45,12 @@ fn former_member_in_peers_is_not_a_conflict() {
 }
 
 fn advice(local: &PeerInfo, others: &[PeerInfo], is_unresolved: bool) -> String {
-    let conflicting: Vec<_> =
-        others.iter().zip(["b:1", "c:1"]).map(|(it, at)| (at.to_owned(), it.clone())).collect();
-    let alarm = conflict_alarm(("a:1", local), &conflicting, is_unresolved, |subcommand| {
+    let conflicting: Vec<_> = others
+        .iter()
+        .zip(["b:1", "c:1"])
+        .map(|(it, at)| ConflictingPeer { address: at.to_owned(), info: it.clone() })
+        .collect();
+    let alarm = conflict_alarm("a:1", local, &conflicting, is_unresolved, |subcommand| {
         format!("q {subcommand}")
     });
     alarm.map(|alarm| alarm.to_string()).unwrap_or_default()
@@ -84,17 +87,4 @@ fn serving_cluster_only_raises_alarm() {
     let text = advice(&lost, &[peer_info(2, 0, true)], false);
     assert!(text.contains("`q join b:1 --give-up-data`"), "{text}");
     assert_eq!(advice(&lost, &[], false), "");
-}
-
-#[test]
-fn is_loopback_recognizes_local_addresses() {
-    for (address, want) in [
-        ("127.0.0.1:7848", true),
-        ("[::1]:7848", true),
-        ("localhost:7848", true),
-        ("10.0.0.1:7848", false),
-        ("node-1:7848", false),
-    ] {
-        assert_eq!(is_loopback(address), want, "{address}");
-    }
 }

@@ -1,5 +1,5 @@
-//! This node's identity in handshakes, and the record of completed handshakes. [`super`]
-//! schedules them.
+//! This node's identity in handshakes, and the record of completed handshakes. [`super`] performs
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -115,7 +115,8 @@ pub(crate) fn peer_hello_from_wire(
     id: NodeId,
     member: Option<wire::Member>,
     incarnation: Option<wire::Run>,
-    (release, feature_level): (String, u32),
+    release: String,
+    feature_level: u32,
 ) -> PeerHello {
     let last = incarnation.and_then(|incarnation| incarnation.last).map(log_id_from_wire);
     let incarnation = incarnation
@@ -171,12 +172,12 @@ impl Handshakes {
     }
 
     /// Resolves when hellos are needed ahead of schedule.
-    pub(super) fn hello_needed(&self) -> Notified<'_> {
+    pub(in crate::membership) fn hello_needed(&self) -> Notified<'_> {
         self.hello_needed.notified()
     }
 
     /// Removes and returns the callers that need a hello.
-    pub(super) fn take_callers(&self) -> BTreeSet<String> {
+    pub(in crate::membership) fn take_callers(&self) -> BTreeSet<String> {
         std::mem::take(&mut self.callers.lock())
     }
 
@@ -186,7 +187,7 @@ impl Handshakes {
     }
 
     /// Replaces the set of reachable members.
-    pub(super) fn set_reachable(&self, members: BTreeSet<NodeId>) {
+    pub(in crate::membership) fn set_reachable(&self, members: BTreeSet<NodeId>) {
         *self.reachable.lock() = members;
     }
 

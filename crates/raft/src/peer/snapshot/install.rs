@@ -8,8 +8,10 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::Prefix;
-use super::receiver::{ReceiveAction, SnapshotChunk, storage_error_status};
-use crate::node::state::NodeState;
+use super::receiver::{ReceiveAction, SnapshotChunk, SnapshotReceiver, storage_error_status};
+use crate::node::context::NodeContext;
+use crate::node::state_machine::{Raft, Replica};
+use crate::node::tasks::NodeTasks;
 use crate::peer::codec::vote_to_wire;
 use crate::peer::wire;
 use crate::snapshot::RaftSnapshot;
@@ -23,15 +25,33 @@ fn response(received_prefix: Prefix, vote: Option<Vote>) -> wire::SnapshotHeld {
     wire::SnapshotHeld { bytes, checksum, vote: vote.as_ref().map(vote_to_wire) }
 }
 
-impl NodeState {
+/// The installer of snapshots from the leader.
+pub(crate) struct SnapshotInstaller {
+    raft: Raft,
+    replica: Arc<Replica>,
+    tasks: Arc<NodeTasks>,
+    snapshot_receiver: Arc<SnapshotReceiver>,
+}
+
+impl SnapshotInstaller {
+    pub(crate) fn new(context: &NodeContext, snapshot_receiver: &Arc<SnapshotReceiver>) -> Self {
+        Self {
+            raft: context.raft.clone(),
+            replica: Arc::clone(&context.replica),
+            tasks: Arc::clone(&context.tasks),
+            snapshot_receiver: Arc::clone(snapshot_receiver),
+        }
+    }
+
     /// Handles one message of a snapshot transfer.
-    pub(crate) async fn handle_snapshot_chunk(
+    pub(crate) async fn handle_chunk(
         self: &Arc<Self>,
         put: wire::SnapshotPut,
     ) -> Result<wire::SnapshotHeld, Status> {
         let message = SnapshotChunk::try_from(put)?;
         let (receiver, chunk) = (Arc::clone(&self.snapshot_receiver), message.clone());
         let next = self
+            .tasks
             .host()
             .run_blocking(move || receiver.receive_chunk(&chunk))
             .await
@@ -44,14 +64,14 @@ impl NodeState {
             ReceiveAction::Install(outcome_sender, installing) => {
                 // Install in a separate task, because the sender may cancel this call and poll
                 // again.
-                let (inner, SnapshotChunk { vote, meta, .. }) = (Arc::clone(self), message);
+                let (installer, SnapshotChunk { vote, meta, .. }) = (Arc::clone(self), message);
                 let install = async move {
-                    let installed = inner.install_received(vote, meta);
-                    if let Some(outcome) = inner.stop.run_until_cancelled(installed).await {
+                    let installed = installer.install_received(vote, meta);
+                    if let Some(outcome) = installer.tasks.run_until_stopped(installed).await {
                         outcome_sender.send_replace(Some(outcome));
                     }
                 };
-                self.host().spawn(&self.tasks, &tokio::runtime::Handle::current(), install);
+                self.tasks.spawn(&tokio::runtime::Handle::current(), install);
                 installing
             }
         };
@@ -68,7 +88,7 @@ impl NodeState {
 
     async fn install_received(&self, vote: Vote, meta: SnapshotMeta) -> Result<Vote, Status> {
         let (snapshots, position) = (Arc::clone(&self.replica.snapshots), meta.last_log_id);
-        let received = self.host().run_blocking(move || snapshots.received(position)).await;
+        let received = self.tasks.host().run_blocking(move || snapshots.received(position)).await;
         let snapshot = received.flatten().map_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {
                 Status::data_loss(error.to_string())

@@ -10,21 +10,22 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
-use crate::node::state::NodeState;
+use super::state::NodeState;
+use crate::peer::pool::ClusterMember;
 
 /// A collector that reads a node's state on each scrape.
 #[derive(Debug)]
-pub(crate) struct NodeMetrics(Weak<NodeState>);
+pub(super) struct NodeMetrics(Weak<NodeState>);
 
 impl NodeMetrics {
     /// Registers the metrics of the node, its log and its rejected peer calls.
-    pub(crate) fn register(inner: &Arc<NodeState>, registry: &mut Registry) {
-        inner.log.metrics().register(registry);
+    pub(super) fn register(inner: &Arc<NodeState>, registry: &mut Registry) {
+        inner.context.log.metrics().register(registry);
         registry.register(
             "quorate_peer_calls_refused",
             "Peer connections and requests rejected for a wrong cluster secret or a missing \
              certificate",
-            inner.peer_statuses.rejected_calls.clone(),
+            inner.context.peer_statuses.rejected_calls.clone(),
         );
         registry.register_collector(Box::new(Self(Arc::downgrade(inner))));
     }
@@ -44,9 +45,9 @@ impl Collector for NodeMetrics {
             None,
             MetricType::Gauge,
         )?;
-        for (id, member, _) in inner.peers.others() {
-            let Some(round_trip) = inner.peers.round_trips.get(id) else { continue };
-            let peer = inner.peers.address_of(id, &member.peer);
+        for ClusterMember { id, member, .. } in inner.context.peers.others() {
+            let Some(round_trip) = inner.context.peers.round_trips.get(id) else { continue };
+            let peer = inner.context.peers.address_of(id, &member.peer);
             let labels = [("id", format!("{id:016x}")), ("peer", peer)];
             ConstGauge::new(round_trip.as_secs_f64()).encode(family.encode_family(&labels)?)?;
         }
@@ -55,18 +56,19 @@ impl Collector for NodeMetrics {
 }
 
 fn gauge_values(inner: &NodeState) -> Vec<(&'static str, &'static str, i64)> {
-    let metrics = inner.raft.metrics().borrow_watched().clone();
+    let context = &inner.context;
+    let metrics = context.raft.metrics().borrow_watched().clone();
     let int = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
     let index = |id: &Option<crate::types::LogId>| id.as_ref().map_or(-1, |id| int(id.index));
     let commit = index(&metrics.local_committed);
     let applied = index(&metrics.last_applied);
     let last = metrics.last_log_index.map_or(-1, int);
-    let lag = inner.replica.disk.backlog();
-    let members = inner.peers.members();
+    let lag = context.replica.disk.backlog();
+    let members = context.peers.members();
     // Release this borrow before building the list, which borrows the leader again.
-    let leader = inner.leader.borrow().as_ref().map(|leader| leader.id);
-    let has_majority = inner.has_majority();
-    let has_leader = leader.is_some_and(|leader| leader != inner.id || has_majority);
+    let leader = context.leadership.current().as_ref().map(|leader| leader.id);
+    let has_majority = context.leadership.has_majority();
+    let has_leader = leader.is_some_and(|leader| leader != context.peers.id || has_majority);
     let is_leader = metrics.state == ServerState::Leader && has_majority;
     vec![
         (
@@ -105,24 +107,28 @@ fn gauge_values(inner: &NodeState) -> Vec<(&'static str, &'static str, i64)> {
         (
             "quorate_raft_voters",
             "Number of voting members",
-            int(members.iter().filter(|(_, _, is_voter)| *is_voter).count() as u64),
+            int(members.iter().filter(|it| it.is_voter).count() as u64),
         ),
         (
             "quorate_proposals_open",
             "Write proposals in flight on this node",
-            int(inner.replica.pending.len() as u64),
+            int(context.replica.pending.len() as u64),
         ),
         (
             "quorate_store_configs",
             "Number of stored configurations",
-            int(inner.replica.store.snapshot().config_count() as u64),
+            int(context.replica.store.snapshot().config_count() as u64),
         ),
         (
             "quorate_history_bytes",
             "Size of the configuration history in bytes",
-            int(inner.replica.store.snapshot().history_bytes()),
+            int(context.replica.store.snapshot().history_bytes()),
         ),
-        ("quorate_store_revision", "Last applied revision", int(inner.replica.store.revision().0)),
+        (
+            "quorate_store_revision",
+            "Last applied revision",
+            int(context.replica.store.revision().0),
+        ),
         (
             "quorate_disk_lag_entries",
             "Applied changes not yet written to the on-disk store",
@@ -136,13 +142,13 @@ fn gauge_values(inner: &NodeState) -> Vec<(&'static str, &'static str, i64)> {
         (
             "quorate_disk_suspended",
             "1 if the on-disk store has failed and is waiting to be rebuilt, otherwise 0",
-            i64::from(inner.replica.disk.is_suspended()),
+            i64::from(context.replica.disk.is_suspended()),
         ),
         (
             "quorate_ready",
             "1 if this node is ready to serve requests, otherwise 0",
-            i64::from(inner.is_ready()),
+            i64::from(inner.readiness.is_ready()),
         ),
-        ("quorate_problems", "Number of active alarms", int(inner.alarms.active().len() as u64)),
+        ("quorate_problems", "Number of active alarms", int(context.alarms.active().len() as u64)),
     ]
 }

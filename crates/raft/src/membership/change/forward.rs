@@ -1,0 +1,50 @@
+//! Forwards a membership change from a follower to the leader.
+
+use super::{COMMIT_TIMEOUT, LOCK_TIMEOUT};
+use crate::membership::leader::Leader;
+use crate::membership::request::{ChangeOutcome, MembershipChange};
+use crate::peer::pool::PeerPool;
+use crate::peer::wire;
+
+/// Sends a change to the leader and waits for its outcome.
+pub(super) async fn forward(
+    peers: &PeerPool,
+    leader: &Leader,
+    change: MembershipChange,
+) -> ChangeOutcome {
+    let address = peers.address_of(leader.id, &leader.member.peer);
+    let Ok(mut client) = peers.connect(&address, leader.id) else {
+        return ChangeOutcome::NotLeader;
+    };
+    let request = wire::AdministerRequest { change: Some(change.into()) };
+    let limit = COMMIT_TIMEOUT + LOCK_TIMEOUT;
+    match tokio::time::timeout(limit, client.administer(request)).await {
+        Ok(Ok(reply)) => match reply.into_inner().result {
+            Some(wire::administer_reply::Result::Done(description)) => {
+                ChangeOutcome::Applied(description)
+            }
+            Some(wire::administer_reply::Result::Refused(reason)) => {
+                ChangeOutcome::Rejected(reason)
+            }
+            Some(wire::administer_reply::Result::Failed(reason)) => ChangeOutcome::Unknown(reason),
+            Some(wire::administer_reply::Result::Moved(_)) | None => ChangeOutcome::NotLeader,
+        },
+        Ok(Err(status)) => {
+            use tonic::Code::{FailedPrecondition, Unauthenticated, Unimplemented};
+            let code = status.code();
+            if matches!(code, FailedPrecondition | Unauthenticated) {
+                // The request was rejected before it was processed.
+                ChangeOutcome::NotLeader
+            } else if code == Unimplemented {
+                ChangeOutcome::Rejected(
+                    "the leader runs release 0.1, which cannot change the membership: \
+                     upgrade it first"
+                        .to_owned(),
+                )
+            } else {
+                ChangeOutcome::Unknown(status.message().to_owned())
+            }
+        }
+        Err(_) => ChangeOutcome::Unknown("the request to the leader timed out".to_owned()),
+    }
+}

@@ -1,0 +1,47 @@
+//! The feature level that all members support. [`super::reconcile`] commits it.
+
+use quorate_core::time::Revision;
+use tokio::time::Instant;
+
+use crate::node::state_machine::Replica;
+use crate::node::version::FEATURE_LEVEL;
+use crate::peer::pool::PeerPool;
+use crate::types::NodeId;
+
+/// Returns the highest feature level that all `nodes` support. A node without a handshake
+/// counts as level 1.
+pub(super) fn common_level(peers: &PeerPool, nodes: impl Iterator<Item = NodeId>) -> u32 {
+    let level = |id| {
+        if id == peers.id {
+            FEATURE_LEVEL
+        } else {
+            peers.incarnations.member(id).map_or(1, |handshaken| handshaken.1)
+        }
+    };
+    nodes.map(level).min().unwrap_or(1)
+}
+
+/// Waits until the cluster has committed a feature level, unless a member is known not to
+/// support it. A new cluster raises its level shortly after all handshakes complete.
+pub(crate) async fn wait_for_level(
+    peers: &PeerPool,
+    replica: &Replica,
+    required: u32,
+    deadline: Instant,
+) -> bool {
+    let progress = &replica.progress;
+    while replica.feature_level() < required {
+        let members = peers.others().into_iter();
+        let mut handshaken = members.filter_map(|it| peers.incarnations.member(it.id));
+        if handshaken.any(|(_, level)| level < required) {
+            return false;
+        }
+        let next = Revision(progress.applied().0 + 1);
+        if replica.feature_level() < required
+            && tokio::time::timeout_at(deadline, progress.wait_for(next)).await.is_err()
+        {
+            return false;
+        }
+    }
+    true
+}

@@ -1,0 +1,147 @@
+//! Schedules the handshakes with the other members, and publishes their results.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep_until};
+
+use super::conflict::ConflictDetector;
+use super::conflict::state::ConflictState;
+use super::handshake::state::{Handshakes, LocalNode};
+use super::handshake::{Handshaker, HelloOutcome};
+use super::peer_status::PeerStatuses;
+use crate::node::alarms::{AlarmKind, Alarms};
+use crate::node::context::NodeContext;
+use crate::node::state_machine::Replica;
+use crate::node::tasks::NodeTasks;
+use crate::peer::pool::PeerPool;
+
+/// Interval between hellos to each member.
+const HELLO_INTERVAL: Duration = Duration::from_secs(2);
+/// The shorter interval while this node may not serve because of a possible cluster ID conflict.
+const CONFLICT_HELLO_INTERVAL: Duration = Duration::from_millis(200);
+/// Delay of a hello that is requested ahead of schedule.
+const EARLY_HELLO_DELAY: Duration = Duration::from_millis(50);
+
+/// The task that sends hellos to the other members.
+pub(crate) struct MemberProber {
+    local: Arc<LocalNode>,
+    replica: Arc<Replica>,
+    peers: Arc<PeerPool>,
+    peer_statuses: Arc<PeerStatuses>,
+    handshakes: Arc<Handshakes>,
+    conflict: Arc<ConflictState>,
+    alarms: Arc<Alarms>,
+    tasks: Arc<NodeTasks>,
+    handshaker: Arc<Handshaker>,
+}
+
+impl MemberProber {
+    pub(crate) fn new(context: &NodeContext, handshaker: &Arc<Handshaker>) -> Self {
+        Self {
+            local: Arc::clone(&context.peers.local),
+            replica: Arc::clone(&context.replica),
+            peers: Arc::clone(&context.peers),
+            peer_statuses: Arc::clone(&context.peer_statuses),
+            handshakes: Arc::clone(&context.handshakes),
+            conflict: Arc::clone(&context.conflict),
+            alarms: Arc::clone(&context.alarms),
+            tasks: Arc::clone(&context.tasks),
+            handshaker: Arc::clone(handshaker),
+        }
+    }
+
+    /// Sends a hello to every other member periodically and on demand, until the node stops. Each
+    /// response takes effect at once, so an address that times out delays no other handshake.
+    pub(crate) async fn run(self, mut conflicts: ConflictDetector) {
+        let mut in_flight = FuturesUnordered::new();
+        let (mut pending, mut results) = (BTreeSet::<String>::new(), BTreeMap::new());
+        let mut last_round = Instant::now();
+        let mut requested = Some(last_round);
+        loop {
+            let pause =
+                if self.conflict.may_serve() { HELLO_INTERVAL } else { CONFLICT_HELLO_INTERVAL };
+            let next_round = requested.unwrap_or(last_round + pause);
+            tokio::select! {
+                biased;
+                () = self.tasks.stopped() => return,
+                Some((address, result)) = in_flight.next() => {
+                    pending.remove::<String>(&address);
+                    results.insert(address, result);
+                    self.publish_probes(&results);
+                    if pending.is_empty() {
+                        conflicts.check().await;
+                    }
+                }
+                () = self.hello_requested(), if requested.is_none() => {
+                    requested = Some(Instant::now() + EARLY_HELLO_DELAY);
+                }
+                () = sleep_until(next_round) => {
+                    (last_round, requested) = (Instant::now(), None);
+                    let addresses = self.start_probe_round();
+                    results.retain(|address, _| addresses.contains::<String>(address));
+                    self.publish_probes(&results);
+                    // Otherwise the last response of this round triggers the check.
+                    if addresses.is_empty() || !pending.is_empty() {
+                        conflicts.check().await;
+                    }
+                    let idle = addresses.into_iter().filter(|it| pending.insert(it.clone()));
+                    in_flight.extend(idle.map(|address| self.handshaker.probe(address)));
+                }
+            }
+        }
+    }
+
+    /// Resolves when a round of hellos is needed ahead of schedule.
+    async fn hello_requested(&self) {
+        tokio::select! {
+            biased;
+            () = self.handshakes.hello_needed() => {}
+            () = self.replica.clock.was_set_back() => {}
+        }
+    }
+
+    /// Returns the addresses to probe, and forgets other addresses and former members.
+    fn start_probe_round(&self) -> BTreeSet<String> {
+        let members = self.peers.members();
+        let mut addresses: BTreeSet<String> =
+            members.iter().map(|it| self.peers.address_of(it.id, &it.member.peer)).collect();
+        // If all members have moved, only the configured addresses are still valid.
+        addresses.extend(self.local.peers.iter().cloned());
+        addresses.append(&mut self.handshakes.take_callers());
+        addresses.remove(&self.local.member.peer);
+        if self.peers.cluster.get().is_none() {
+            return BTreeSet::new();
+        }
+        self.peer_statuses.retain(&addresses);
+        self.peers.incarnations.retain(|id| members.iter().any(|it| it.id == id));
+        addresses
+    }
+
+    /// Updates the reachable members and the alarms from the last result of each address.
+    fn publish_probes(&self, results: &BTreeMap<String, HelloOutcome>) {
+        let (mut reachable, mut rejected) = (BTreeSet::new(), BTreeMap::new());
+        for result in results.values() {
+            match result {
+                HelloOutcome::Admitted(id) => {
+                    reachable.insert(*id);
+                }
+                HelloOutcome::Rejected(id, alarm) => {
+                    rejected.insert(*id, alarm.clone());
+                }
+                HelloOutcome::Absent => {}
+            }
+        }
+        // One ID can be in both sets: a copy is rejected while its original is admitted.
+        self.alarms.clear_matching(
+            |it| matches!(it, AlarmKind::MemberRejected(id) if !rejected.contains_key(id)),
+        );
+        for (id, alarm) in rejected {
+            self.alarms.set(AlarmKind::MemberRejected(id), Some(alarm), Duration::ZERO);
+        }
+        self.handshakes.set_reachable(reachable);
+    }
+}

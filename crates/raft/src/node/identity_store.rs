@@ -1,0 +1,71 @@
+//! Serializes the reads and durable updates of a running node's identity (`node.json`).
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use quorate_core::model::kv::AUTH_LEVEL;
+
+use super::identity::{Identity, IdentityError, JoinTarget, KnownPeers};
+use crate::host::Host;
+
+/// The identity of a running node.
+pub(crate) struct IdentityStore {
+    identity: tokio::sync::Mutex<Identity>,
+    /// The cluster ID, shared with the parts that read it without waiting.
+    cluster: Arc<OnceLock<u64>>,
+    host: Host,
+}
+
+impl IdentityStore {
+    pub(super) fn new(identity: Identity, cluster: Arc<OnceLock<u64>>, host: Host) -> Self {
+        Self { identity: tokio::sync::Mutex::new(identity), cluster, host }
+    }
+
+    /// Changes the node's identity and persists it.
+    pub(crate) async fn update(
+        &self,
+        change: impl FnOnce(&mut Identity) -> Result<(), IdentityError> + Send + 'static,
+    ) -> Result<(), IdentityError> {
+        let mut identity = self.identity.lock().await;
+        let mut updated = identity.clone();
+        let written = self.host.run_blocking(move || change(&mut updated).map(|()| updated));
+        let written = written.await.map_err(|error| IdentityError::Io {
+            op: "write",
+            path: PathBuf::from("node.json"),
+            source: std::io::Error::other(error),
+        })?;
+        *identity = written?;
+        Ok(())
+    }
+
+    /// Persists a cluster ID unless the node already has one. Returns the ID in effect.
+    pub(crate) async fn join_cluster(&self, cluster: u64) -> Result<u64, IdentityError> {
+        let set = move |identity: &mut Identity| match identity.cluster_id() {
+            Some(_) => Ok(()),
+            None => identity.set_cluster(cluster),
+        };
+        self.update(set).await?;
+        let stored = self.identity.lock().await.cluster_id().unwrap_or(cluster);
+        Ok(*self.cluster.get_or_init(|| stored))
+    }
+
+    /// Returns whether a release with access control created the data directory.
+    pub(crate) async fn was_created_with_auth(&self) -> bool {
+        self.identity.lock().await.created_at_level() >= AUTH_LEVEL
+    }
+
+    /// Returns the cluster that this node was instructed to join and has not joined yet.
+    pub(crate) async fn join_target(&self) -> Option<JoinTarget> {
+        self.identity.lock().await.target().cloned()
+    }
+
+    /// Returns the history of `peers`, or `None` if an earlier release kept none.
+    pub(crate) async fn known_peers(&self) -> Option<KnownPeers> {
+        self.identity.lock().await.known_peers().cloned()
+    }
+
+    /// Returns the directory to which this node's data moves when it joins another cluster.
+    pub(crate) async fn set_aside_dir(&self) -> PathBuf {
+        self.identity.lock().await.set_aside_dir()
+    }
+}

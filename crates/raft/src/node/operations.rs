@@ -1,0 +1,141 @@
+//! The operations of the public handle: writes, consistent reads, membership changes, backups and
+//! consistency checks. Each delegates to the part that implements it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_core::command::{Command, Reply};
+use quorate_core::time::Revision;
+use tokio::time::Instant;
+
+use super::Node;
+use super::context::NodeContext;
+use crate::admin::backup::{Backup, BackupError};
+use crate::admin::hash_check::{self, HashComparison};
+use crate::error::{ProposeError, ReadError};
+use crate::membership::request::{MembershipChange, MembershipError};
+
+impl Node {
+    /// Replicates a command. Returns after a majority has it on disk and this node has applied it.
+    ///
+    /// # Errors
+    /// [`ProposeError`] distinguishes "nothing was written" from "may have been written".
+    pub async fn propose(
+        &self,
+        command: Command,
+        deadline: Instant,
+    ) -> Result<Reply, ProposeError> {
+        self.inner.proposer.propose(command, deadline).await
+    }
+
+    /// Waits until this node's state is at least as new as every write that was acknowledged
+    /// anywhere before this call (read index, Raft dissertation §6.4).
+    ///
+    /// # Errors
+    /// [`ReadError`] if no leader confirms the read index, or this node does not catch up, before
+    /// the deadline.
+    pub async fn read_barrier(&self, deadline: Instant) -> Result<(), ReadError> {
+        self.inner.reader.read_barrier(deadline).await
+    }
+
+    /// Waits until this node has applied a revision.
+    ///
+    /// # Errors
+    /// [`ReadError::Behind`] at the deadline.
+    pub async fn wait_revision(
+        &self,
+        revision: Revision,
+        deadline: Instant,
+    ) -> Result<(), ReadError> {
+        self.inner.reader.wait_revision(revision, deadline).await
+    }
+
+    /// Executes a change on the leader, and returns a description of the result.
+    ///
+    /// # Errors
+    /// [`MembershipError`] if there is no leader, the change is rejected, or its outcome is
+    /// unknown.
+    pub async fn change_membership(
+        &self,
+        change: MembershipChange,
+        deadline: Instant,
+    ) -> Result<String, MembershipError> {
+        self.inner.changer.submit(change, deadline).await
+    }
+
+    /// Returns whether clients may read and write on this node. False during an unresolved cluster
+    /// ID conflict, and while the node is leaving its cluster. Cheap enough for every request.
+    #[must_use]
+    pub fn may_serve(&self) -> bool {
+        self.inner.context.conflict.may_serve()
+    }
+
+    /// Resolves a cluster ID conflict by keeping this node's data. Returns a description of the
+    /// result.
+    ///
+    /// # Errors
+    /// [`MembershipError::Rejected`] if the decision cannot be persisted.
+    pub async fn keep_data(&self) -> Result<String, MembershipError> {
+        self.inner.conflicts.keep_data().await
+    }
+
+    /// Makes this node join the cluster of the node at a peer address. If this node belongs to
+    /// another cluster, it must be restarted ([`Node::restart_requested`]), which sets its data aside.
+    /// Returns the cluster ID and a description of the result.
+    ///
+    /// # Errors
+    /// [`MembershipError::Rejected`] with the reason why the node cannot join.
+    pub async fn join(
+        &self,
+        address: &str,
+        discard_data: bool,
+    ) -> Result<(u64, String), MembershipError> {
+        self.inner.conflicts.join(address, discard_data).await
+    }
+
+    /// Resolves when this node must be restarted on the same data directory.
+    pub async fn restart_requested(&self) {
+        self.inner.conflicts.restart_requested().await;
+    }
+
+    /// Takes a snapshot that includes every write acknowledged by any node before this call, and
+    /// retains it for download.
+    ///
+    /// # Errors
+    /// [`BackupError`] if the read barrier fails or the snapshot cannot be written.
+    pub async fn begin_backup(&self, deadline: Instant) -> Result<Backup, BackupError> {
+        self.read_barrier(deadline).await?;
+        self.take_snapshot().await?;
+        Arc::clone(&self.inner.backups).add_current().await
+    }
+
+    /// Reads a chunk of a backup, at most [`crate::admin::backup::MAX_CHUNK_BYTES`] long. Within
+    /// that limit, a short chunk marks the end of the file.
+    ///
+    /// # Errors
+    /// [`BackupError`] if the backup does not exist or cannot be read.
+    pub async fn read_backup(
+        &self,
+        name: &str,
+        offset: u64,
+        length: usize,
+    ) -> Result<Bytes, BackupError> {
+        self.inner.backups.read(name, offset, length).await
+    }
+
+    /// Compares the state of all members at one revision. Concurrent writes do not affect the
+    /// result.
+    ///
+    /// # Errors
+    /// [`ProposeError`] when the checkpoint was not written.
+    pub async fn compare(&self, deadline: Instant) -> Result<HashComparison, ProposeError> {
+        let NodeContext { peers, replica, .. } = &self.inner.context;
+        hash_check::compare(&self.inner.proposer, peers, replica, deadline).await
+    }
+
+    /// Returns whether all members support the comparison, which needs feature level 2.
+    #[must_use]
+    pub fn can_compare(&self) -> bool {
+        self.feature_level() >= 2
+    }
+}

@@ -305,6 +305,15 @@ impl fmt::Display for GroupKey {
     }
 }
 
+/// The exclusive bounds of a scan over configs. `None` leaves that end open.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct KeyBounds<'a> {
+    /// The key after which the scan starts.
+    pub after: Option<&'a GroupKey>,
+    /// The key before which the scan ends.
+    pub before: Option<&'a GroupKey>,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -25,7 +25,7 @@ use crate::model::kv::KvKey;
 use crate::time::{LogTime, Revision};
 
 pub use history_entry::{HistoryEntry, HistoryReadError};
-pub use state::{Applied, KeyBounds, KvSnapshot, RowChange, State, StateBuilder, StateHeader};
+pub use state::{Applied, KvSnapshot, RowChange, State, StateBuilder, StateHeader};
 
 /// This node's replicated state, behind a read-write lock.
 #[derive(Debug, Default)]

@@ -172,7 +172,7 @@ impl Node {
     /// Returns this node's active alarms by subject.
     #[must_use]
     pub fn alarms_by_kind(&self) -> BTreeMap<AlarmKind, Alarm> {
-        self.inner.alarms.active_by_kind()
+        self.inner.context.alarms.active_by_kind()
     }
 
     /// Updates the connection limit alarm. `in_use` is the number of client connections if the limit

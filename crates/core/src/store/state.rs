@@ -16,7 +16,7 @@ pub use self::build::StateBuilder;
 use self::history::HistoryIndex;
 use crate::command::{ChangeEvent, Command, Proposal, Reply, TrimHistory};
 use crate::content::Md5;
-use crate::key::{Group, GroupKey, NamespaceId};
+use crate::key::{Group, GroupKey, KeyBounds, NamespaceId};
 use crate::model::cluster::ClusterMetadata;
 use crate::model::config::{self, ConfigEntry, PreparedConfigs};
 use crate::model::dedup::{self, DedupResult, DedupWindow, MAX_ORIGINS};
@@ -113,15 +113,6 @@ impl DigestSum {
         self.count = self.count.wrapping_sub(1);
         self.hash = self.hash.wrapping_sub(digest);
     }
-}
-
-/// The exclusive bounds of a scan over configs. `None` leaves that end open.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct KeyBounds<'a> {
-    /// The key after which the scan starts.
-    pub after: Option<&'a GroupKey>,
-    /// The key before which the scan ends.
-    pub before: Option<&'a GroupKey>,
 }
 
 impl State {

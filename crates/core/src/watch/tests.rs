@@ -237,9 +237,9 @@ fn fan_out_tolerates_added_and_removed_listeners() {
     let mut shard = Shard::new();
     let hasher = KeyHasher::seeded();
     let listen = |shard: &mut Shard, number| {
-        let client_md5 = (ClientMd5::Empty, 0);
+        let watched = WatchedVersion { tag: 0, client_md5: ClientMd5::Empty };
         shard
-            .listen(&hasher, hasher.hash_one(key(1)), key(1), client_md5, waiter(number))
+            .listen(&hasher, hasher.hash_one(key(1)), key(1), watched, waiter(number))
             .expect("has capacity")
     };
     let ids: Vec<u32> = (0..10).map(|number| listen(&mut shard, number)).collect();
@@ -394,8 +394,8 @@ proptest! {
             let filling = dice % 10 < if at < half { 8 } else { 2 };
             let hash = hasher.hash_one(key(k as usize));
             if filling {
-                let client_md5 = (ClientMd5::Empty, 0);
-                let id = shard.listen(&hasher, hash, key(k as usize), client_md5, waiter(k)).expect("has capacity");
+                let watched = WatchedVersion { tag: 0, client_md5: ClientMd5::Empty };
+                let id = shard.listen(&hasher, hash, key(k as usize), watched, waiter(k)).expect("has capacity");
                 model.entry(k).or_default().push(id);
             } else if let Some((k, mut ids)) = model.pop_first() {
                 shard.unlisten(&hasher, ids.swap_remove(dice as usize % ids.len()));

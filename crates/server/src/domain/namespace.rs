@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use quorate_core::command::{Command, RemoveNamespace, Reply, SetNamespace};
-use quorate_core::key::{GroupKey, NamespaceId, PUBLIC_NAMESPACE};
-use quorate_core::store::{KeyBounds, State};
+use quorate_core::key::{GroupKey, KeyBounds, NamespaceId, PUBLIC_NAMESPACE};
+use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 

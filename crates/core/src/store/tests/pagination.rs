@@ -2,8 +2,8 @@
 
 use super::{proposal, publish};
 use crate::command::Command;
-use crate::key::{GroupKey, NamespaceId};
-use crate::store::{KeyBounds, State};
+use crate::key::{GroupKey, KeyBounds, NamespaceId};
+use crate::store::State;
 use crate::time::Revision;
 
 fn key(text: &str) -> GroupKey {

@@ -6,8 +6,8 @@
 use std::ops::Range;
 
 use quorate_core::content::ContentType;
-use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::store::{KeyBounds, State};
+use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
+use quorate_core::store::State;
 use quorate_raft::node::Node;
 use regex::bytes::{Regex, RegexBuilder};
 

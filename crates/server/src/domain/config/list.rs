@@ -5,9 +5,9 @@
 
 use std::cmp::Ordering;
 
-use quorate_core::key::{GroupKey, NamespaceId};
+use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
 use quorate_core::model::config::ConfigEntry;
-use quorate_core::store::{KeyBounds, State};
+use quorate_core::store::State;
 use quorate_raft::node::Node;
 
 use super::search::{ConfigFilter, NamespaceScope, matches_name};

@@ -3,19 +3,15 @@
 //! A command's module executes it, and its `args` submodule defines and parses its arguments.
 //!
 //! - Data: [`config`], [`service`] and [`namespace`], which [`data_command`] dispatches. They share
-//!   [`data_args`], [`command_context`], [`watch`], [`resource_name`], [`seen_namespaces`] and
-//!   [`namespace_check`].
+//!   [`data_args`], [`command_context`], [`paging`], [`watch`], [`resource_name`],
+//!   [`seen_namespaces`] and [`namespace_check`].
 //! - Administration: [`cluster`], [`backup`], [`health`], [`access`], [`audit`] and [`session`].
 //! - Migration: [`migrate`], which reads Nacos through [`nacos_client`] or [`mysql_dump`].
 //! - [`serve`]: the flags of `quorate serve`. [`crate::settings`] validates them later, so that all
 //!   invalid values are reported together.
-//! - Shared: [`client`] calls a node, [`output`] prints results, [`outcome`] sets the exit code,
-//!   [`prompt`] reads passwords, [`args`] has common arguments, and [`shortcuts`] rewrites the
-//!   arguments before parsing.
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexing a JSON value returns null for a missing key"
-)]
+//! - Shared: [`client`] calls a node, [`response`] and [`lenient`] parse its JSON, [`output`] prints
+//!   results, [`outcome`] sets the exit code, [`prompt`] reads passwords, [`args`] has common
+//!   arguments, and [`shortcuts`] rewrites the arguments before parsing.
 
 pub(crate) mod access;
 mod args;
@@ -28,6 +24,7 @@ mod config;
 mod data_args;
 pub(crate) mod data_command;
 mod health;
+mod lenient;
 pub(crate) mod migrate;
 mod mysql_dump;
 mod nacos_client;
@@ -35,10 +32,12 @@ mod namespace;
 mod namespace_check;
 mod outcome;
 pub(crate) mod output;
+mod paging;
 mod prompt;
 #[cfg(test)]
 mod reference;
 mod resource_name;
+mod response;
 mod seen_namespaces;
 mod serve;
 mod service;
@@ -48,18 +47,119 @@ mod watch;
 
 use std::ffi::OsString;
 
-use clap::error::ErrorKind;
-use clap::{ArgMatches, Command};
+use clap::{Command, CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 
 use self::access::AccessTask;
+use self::access::args::tokens_and_issuers::{IssuerCommand, TokenCommand};
+use self::access::args::{AuthCommand, RoleCommand, UserCommand};
+use self::access::import::args::AccessImportCommand;
+use self::args::{Nested, RemoteArgs};
+use self::audit::args::AuditArgs;
 use self::backup::FileTask;
+use self::backup::args::{BackupArgs, CheckArgs, RestoreArgs};
+use self::client::args::{ClientFlags, Environment};
 use self::cluster::ClusterCommand;
+use self::cluster::args::ClusterAction;
+use self::config::args::ConfigCommand;
+use self::config::transfer::args::ApplyArgs;
 use self::data_command::DataTask;
+use self::data_command::args::{self as data, NamespaceArgs, ScopedArgs};
 use self::health::HealthCheck;
+use self::health::args::HealthArgs;
 use self::migrate::MigrateTask;
+use self::migrate::args::MigrateCommand;
+use self::output::args::json_help;
+use self::serve::ServeArgs;
+use self::service::args::ServiceCommand;
 use self::session::SessionTask;
-use crate::settings::schema::{self, RawSettings, Setting};
+use self::session::args::{LoginArgs, LogoutArgs};
+use crate::settings::schema::RawSettings;
+
+const DATA_JSON_HELP: &str = "Print JSON instead of a table";
+
+/// Nacos-compatible configuration and service discovery server
+#[derive(Parser)]
+#[command(
+    name = "quorate",
+    version,
+    after_help = "Run `quorate COMMAND --help` for the options of a command. Connection options such \
+        as --server, and -o json, can come before or after the command.\n\
+        `snapshot save` and `snapshot restore` are accepted for `backup` and `restore`, and `gray` \
+        for `config gray`."
+)]
+struct CommandLine {
+    #[command(subcommand)]
+    command: RootCommand,
+}
+
+#[derive(Subcommand)]
+enum RootCommand {
+    /// Run a Quorate node
+    Serve(ServeArgs),
+    /// Manage configurations
+    #[command(aliases = ["configs", "configuration", "configurations"])]
+    #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
+    Config(RemoteArgs<ScopedArgs<Nested<ConfigCommand>>>),
+    /// Manage services and their instances
+    #[command(aliases = ["services", "svc"], mut_arg("json", json_help(DATA_JSON_HELP)))]
+    Service(RemoteArgs<ScopedArgs<Nested<ServiceCommand>>>),
+    /// Manage namespaces
+    #[command(aliases = ["namespaces", "ns"], mut_arg("json", json_help(DATA_JSON_HELP)))]
+    Namespace(RemoteArgs<NamespaceArgs>),
+    /// Apply a directory of configuration files atomically
+    #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
+    Apply(RemoteArgs<ScopedArgs<ApplyArgs>>),
+    /// Print a shell completion script
+    #[command(after_help = "Example: source <(quorate completion bash)")]
+    Completion {
+        /// Shell to generate the script for
+        shell: Shell,
+    },
+    /// Check whether a node is ready; exit with 1 if it is not
+    Health(RemoteArgs<HealthArgs>),
+    /// Show the cluster's leader, members, replication lag and alarms
+    Status(RemoteArgs<()>),
+    /// Inspect the cluster and manage its members
+    #[command(visible_alias = "member", aliases = ["members", "node", "nodes"])]
+    Cluster(RemoteArgs<Nested<ClusterAction>>),
+    /// Save a verified backup of the cluster to a file
+    Backup(RemoteArgs<BackupArgs>),
+    /// Restore a backup into the data directory of a new single-node cluster
+    Restore(RestoreArgs),
+    /// Verify a stopped node's data directory or a backup file; exit with 1 if corrupt
+    Check(CheckArgs),
+    /// Enable, disable or inspect access control
+    Auth(RemoteArgs<Nested<AuthCommand>>),
+    /// Manage users
+    #[command(alias = "users")]
+    User(RemoteArgs<Nested<UserCommand>>),
+    /// Manage roles and their permissions (RBAC)
+    #[command(alias = "roles")]
+    Role(RemoteArgs<Nested<RoleCommand>>),
+    /// Manage API tokens
+    #[command(alias = "tokens")]
+    Token(RemoteArgs<Nested<TokenCommand>>),
+    /// Manage OIDC and LDAP identity providers
+    #[command(alias = "issuers")]
+    Issuer(RemoteArgs<Nested<IssuerCommand>>),
+    /// Query or verify the audit log of all nodes
+    Audit(RemoteArgs<AuditArgs>),
+    /// Migrate from Nacos to Quorate without downtime
+    #[command(mut_arg("json", json_help("Print JSON instead of tables")))]
+    Migrate(RemoteArgs<Nested<MigrateCommand>>),
+    /// Import access control data from Nacos
+    #[command(mut_arg("json", json_help("Print the output as JSON")))]
+    Access(RemoteArgs<Nested<AccessImportCommand>>),
+    /// Log in with a password and save the token for later commands
+    Login(RemoteArgs<LoginArgs>),
+    /// Delete the saved login for a server
+    Logout(RemoteArgs<LogoutArgs>),
+    /// Show the current user and a summary of its permissions
+    Whoami(RemoteArgs<()>),
+    /// Print the CLI version, and with --server or --profile the server version
+    Version(RemoteArgs<()>),
+}
 
 /// A parsed command line.
 #[derive(Debug)]
@@ -100,52 +200,52 @@ fn read(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl Fn(&str) -> Option<String>,
 ) -> Result<Invocation, clap::Error> {
-    let matches = output::args::parse(command(), &shortcuts::expand(arguments))?;
-    // clap has checked that there is a subcommand.
-    let Some((name, flags)) = matches.subcommand() else {
-        return Err(command().error(ErrorKind::MissingSubcommand, "see `quorate --help`"));
-    };
-    Ok(match name {
-        "serve" => Invocation::Serve(collect_settings(flags, environment)),
-        "restore" | "check" => Invocation::Files(backup::args::task(name, flags, environment)),
-        "completion" => Invocation::Complete(*flags.get_one("shell").unwrap_or(&Shell::Bash)),
-        // A probe must not depend on the default profile.
-        "health" if !flags.contains_id("profile") => {
-            Invocation::Health(health::args::task(flags, environment))
-        }
-        _ => {
-            let profile =
-                client::profile::load_selected(flags.get_one::<String>("profile"), &environment);
-            let mut profile = profile.map_err(|error| command().error(ErrorKind::Io, error))?;
-            client::profile::drop_inapplicable_credentials(&mut profile, flags, &environment);
-            remote(name, flags, |name| client::profile::variable(&profile, &environment, name))
-        }
-    })
+    let line = CommandLine::try_parse_from(shortcuts::expand(arguments))?;
+    line.command.invocation(&environment).map_err(|error| error.format(&mut command()))
 }
 
-/// Parses a command that contacts a server.
-fn remote(
-    name: &str,
-    flags: &ArgMatches,
-    environment: impl Fn(&str) -> Option<String>,
-) -> Invocation {
-    match name {
-        "backup" => Invocation::Files(backup::args::task(name, flags, environment)),
-        "health" => Invocation::Health(health::args::task(flags, environment)),
-        "cluster" | "status" => {
-            Invocation::Cluster(cluster::args::administration(flags, environment))
-        }
-        "login" | "logout" | "whoami" | "version" => {
-            Invocation::Session(session::args::task(name, flags, environment))
-        }
-        "auth" | "user" | "role" | "token" | "issuer" => {
-            Invocation::Access(access::args::task(name, flags, environment))
-        }
-        "audit" => Invocation::Access(audit::args::task(flags, environment)),
-        "access" => Invocation::Access(access::import::args::task(flags, environment)),
-        "migrate" => Invocation::Migrate(migrate::args::task(flags, environment)),
-        _ => Invocation::Data(data_command::args::task(name, flags, environment)),
+impl RootCommand {
+    fn invocation(self, env: Environment<'_>) -> Result<Invocation, clap::Error> {
+        Ok(match self {
+            Self::Serve(args) => Invocation::Serve(args.settings(env)),
+            Self::Config(args) => Invocation::Data(args.task(env, data::config)?),
+            Self::Service(args) => Invocation::Data(args.task(env, data::service)?),
+            Self::Namespace(args) => Invocation::Data(args.task(env, data::namespace)?),
+            Self::Apply(args) => Invocation::Data(args.task(env, data::apply)?),
+            Self::Completion { shell } => Invocation::Complete(shell),
+            Self::Health(args) => Invocation::Health(health::args::task(args, env)?),
+            Self::Status(args) => Invocation::Cluster(
+                args.task(env, |(), flags| ClusterCommand::new(ClusterAction::Status, flags))?,
+            ),
+            Self::Cluster(args) => Invocation::Cluster(
+                args.task(env, |args, flags| ClusterCommand::new(args.command, flags))?,
+            ),
+            Self::Backup(args) => Invocation::Files(args.task(env, BackupArgs::task)?),
+            Self::Restore(args) => Invocation::Files(args.task()?),
+            Self::Check(args) => Invocation::Files(args.task()?),
+            Self::Auth(args) => args.task(env, access_invocation)?,
+            Self::User(args) => args.task(env, access_invocation)?,
+            Self::Role(args) => args.task(env, access_invocation)?,
+            Self::Token(args) => args.task(env, access_invocation)?,
+            Self::Issuer(args) => args.task(env, access_invocation)?,
+            Self::Access(args) => args.task(env, access_invocation)?,
+            Self::Audit(args) => Invocation::Access(args.task(env, AccessTask::new)?),
+            Self::Migrate(args) => {
+                Invocation::Migrate(args.task(env, |args, flags| args.command.task(flags))?)
+            }
+            Self::Login(args) => Invocation::Session(args.task(env, LoginArgs::task)?),
+            Self::Logout(args) => Invocation::Session(args.task(env, LogoutArgs::task)?),
+            Self::Whoami(args) => Invocation::Session(args.task(env, session::args::whoami)?),
+            Self::Version(args) => Invocation::Session(args.task(env, session::args::version)?),
+        })
     }
+}
+
+fn access_invocation<S: Subcommand + Into<access::AccessAction>>(
+    args: Nested<S>,
+    flags: &ClientFlags<'_>,
+) -> Invocation {
+    Invocation::Access(AccessTask::new(args.command, flags))
 }
 
 /// Returns the completion script for a shell.
@@ -155,46 +255,19 @@ pub(crate) fn completion(shell: Shell) -> Vec<u8> {
     text
 }
 
-fn collect_settings(
-    flags: &ArgMatches,
-    environment: impl Fn(&str) -> Option<String>,
-) -> RawSettings {
-    let file = schema::file_path(flags.get_one::<String>("config").cloned(), &environment);
-    let flag = |setting: &Setting| flags.get_one::<String>(setting.key).cloned();
-    RawSettings::collect(flag, &environment, file.as_deref())
-}
-
 fn command() -> Command {
-    let root = Command::new("quorate")
-        .version(env!("CARGO_PKG_VERSION"))
-        .about("Nacos-compatible configuration and service discovery server")
-        .after_help(
-            "Run `quorate COMMAND --help` for the options of a command. Connection options such as \
-             --server, and -o json, can come before or after the command.\n\
-             `snapshot save` and `snapshot restore` are accepted for `backup` and `restore`, and \
-             `gray` for `config gray`.",
-        )
-        .subcommand_required(true)
-        .arg_required_else_help(true)
-        .subcommand(serve::command())
-        .subcommands(data_command::args::commands())
-        .subcommand(health::args::command())
-        .subcommands(cluster::args::commands())
-        .subcommands(backup::args::commands())
-        .subcommands(access::args::commands())
-        .subcommand(audit::args::command())
-        .subcommand(migrate::args::command())
-        .subcommand(access::import::args::command())
-        .subcommands(session::args::commands());
-    output::args::with_output_flag(root)
+    CommandLine::command()
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
+    use clap::error::ErrorKind;
+
     use super::*;
     use crate::settings::Settings;
+    use crate::settings::schema::default_value;
 
     fn parse(words: &[&str], environment: &[(&str, &str)]) -> Result<Invocation, clap::Error> {
         let words = std::iter::once("quorate").chain(words.iter().copied()).map(OsString::from);
@@ -203,8 +276,6 @@ mod tests {
             found.map(|(_, value)| (*value).to_owned())
         })
     }
-
-    use crate::settings::schema::default_value;
 
     fn serve(words: &[&str], environment: &[(&str, &str)]) -> Settings {
         let invocation = parse(&[&["serve"], words].concat(), environment).expect("known flags");

@@ -42,7 +42,7 @@ fn main() -> ExitCode {
     match cli::invocation() {
         Invocation::Health(check) => check.run(),
         Invocation::Session(task) => task.run(),
-        Invocation::Cluster(administration) => administration.run(),
+        Invocation::Cluster(command) => command.run(),
         Invocation::Access(task) => task.run(),
         Invocation::Data(task) => task.run(),
         Invocation::Migrate(task) => task.run(),

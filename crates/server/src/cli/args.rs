@@ -1,45 +1,67 @@
 //! Arguments that several commands share.
 
-use clap::{Arg, ArgAction, ArgMatches};
+use clap::error::ErrorKind;
+use clap::{Args, Subcommand};
 
 use super::access::Password;
+use super::access::import::NacosUser;
+use super::client::args::{ClientFlags, ConnectionArgs, Environment};
+use super::output::args::OutputArgs;
 
-pub(super) fn option(
-    key: &'static str,
-    flag: &'static str,
-    name: &'static str,
-    help: &'static str,
-) -> Arg {
-    Arg::new(key).long(flag).value_name(name).help(help)
+/// A command's own arguments, followed by those of every command that contacts a server.
+#[derive(Debug, Clone, Args)]
+pub(super) struct RemoteArgs<A: Args> {
+    #[command(flatten)]
+    pub(super) args: A,
+    #[command(flatten)]
+    pub(super) output: OutputArgs,
+    #[command(flatten)]
+    pub(super) connection: ConnectionArgs,
 }
 
-pub(super) fn switch(key: &'static str, flag: &'static str, help: &'static str) -> Arg {
-    Arg::new(key).long(flag).action(ArgAction::SetTrue).help(help)
+impl<A: Args> RemoteArgs<A> {
+    /// Loads the selected profile and passes the command's own arguments to `build`.
+    pub(super) fn task<T>(
+        self,
+        environment: Environment<'_>,
+        build: impl FnOnce(A, &ClientFlags<'_>) -> T,
+    ) -> Result<T, clap::Error> {
+        let flags = ClientFlags::new(self.connection, self.output.is_json()?, environment);
+        let flags = flags.with_profile();
+        let flags = flags.map_err(|error| clap::Error::raw(ErrorKind::Io, format!("{error:#}")))?;
+        Ok(build(self.args, &flags))
+    }
 }
 
-/// Returns the flags that name a Nacos cluster and its credentials.
-pub(super) fn other_cluster() -> [Arg; 3] {
-    [
-        option(
-            "from",
-            "from",
-            "URL",
-            "Nacos server URL, such as http://nacos:8848, with its context path if that is not /nacos; separate several servers with commas",
-        ),
-        option("user", "user", "NAME", "Nacos administrator to log in as").requires("from"),
-        option(
-            "password_file",
-            "password-file",
-            "FILE",
-            "File with the Nacos user's password [default: prompt for it]",
-        )
-        .requires("user"),
-    ]
+/// The arguments of a command that only groups subcommands.
+#[derive(Debug, Clone, Args)]
+pub(super) struct Nested<S: Subcommand> {
+    #[command(subcommand)]
+    pub(super) command: S,
 }
 
-/// Returns the Nacos user and the source of its password, if `--user` was given.
-pub(super) fn login(flags: &ArgMatches) -> Option<(String, Password)> {
-    let text = |key: &str| flags.get_one::<String>(key).cloned();
-    let file = text("password_file").map(|file| Password::OfFile(file.into()));
-    text("user").map(|name| (name, file.unwrap_or(Password::Asked)))
+/// The flags that name a Nacos cluster and its credentials.
+#[derive(Debug, Clone, Args)]
+pub(super) struct NacosArgs {
+    #[arg(
+        long,
+        value_name = "URL",
+        help = "Nacos server URL, such as http://nacos:8848, with its context path if that is not \
+                /nacos; separate several servers with commas"
+    )]
+    pub(super) from: Option<String>,
+    /// Nacos administrator to log in as
+    #[arg(long, value_name = "NAME", requires = "from")]
+    user: Option<String>,
+    /// File with the Nacos user's password [default: prompt for it]
+    #[arg(long, value_name = "FILE", requires = "user")]
+    password_file: Option<String>,
+}
+
+impl NacosArgs {
+    /// Returns the Nacos user, if `--user` was given.
+    pub(super) fn login(&self) -> Option<NacosUser> {
+        let file = self.password_file.as_ref().map(|file| Password::File(file.into()));
+        Some(NacosUser { name: self.user.clone()?, password: file.unwrap_or(Password::Prompt) })
+    }
 }

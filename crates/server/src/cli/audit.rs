@@ -2,56 +2,49 @@
 
 pub(super) mod args;
 
-use serde_json::Value;
-
-use super::output::{escape_control_chars, row, table, text};
+use super::output::{escape_control_chars, or_dash, plain_text, row, table};
+use crate::audit::AuditRecord;
+use crate::audit::chain::ChainCheck;
 use crate::codec::date::iso8601;
-
-fn array_items<'a>(response: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> {
-    response[key].as_array().into_iter().flatten()
-}
+use crate::domain::access::audit::{AuditPage, ClusterAuditCheck};
 
 /// Returns a note if the records of some nodes are missing.
-fn unresponsive_nodes_note(response: &Value) -> String {
-    match response["silentNodes"].as_u64() {
-        Some(count @ 1..) => format!("incomplete: {count} of the nodes did not respond\n"),
-        _ => String::new(),
+fn unresponsive_nodes_note(count: usize) -> String {
+    if count == 0 {
+        String::new()
+    } else {
+        format!("incomplete: {count} of the nodes did not respond\n")
     }
 }
 
-pub(super) fn format_records(response: &Value) -> String {
+pub(super) fn format_records(page: &AuditPage) -> String {
     let mut rows = vec![row(["TIME", "USER", "ADDRESS", "ACTION", "RESOURCE", "OUTCOME", "COUNT"])];
-    for record in array_items(response, "records") {
-        let text_or_dash = |key: &str| {
-            let text = text(&record[key]);
-            if text.is_empty() { "-".to_owned() } else { text }
-        };
-        let time = iso8601(record["timeMs"].as_u64().unwrap_or_default());
-        let [user, address, action] = ["user", "address", "action"].map(text_or_dash);
-        let [resource, outcome, count] = ["resource", "outcome", "count"].map(text_or_dash);
-        rows.push(row([time, user, address, action, resource, outcome, count]));
+    for AuditRecord { time_ms, event, count, .. } in &page.records {
+        let cells: [&str; 7] = [
+            &iso8601(*time_ms),
+            &event.actor.user,
+            &event.actor.address,
+            &event.action,
+            &event.resource,
+            &plain_text(&event.outcome),
+            &count.to_string(),
+        ];
+        rows.push(row(cells.map(or_dash)));
     }
-    let truncation_note = if response["isCut"] == true {
+    let truncation_note = if page.is_cut {
         "older records are omitted: narrow the query with --since, --user or --refused\n"
     } else {
         ""
     };
-    format!("{}{truncation_note}{}", table(&rows), unresponsive_nodes_note(response))
+    format!("{}{truncation_note}{}", table(&rows), unresponsive_nodes_note(page.silent_nodes))
 }
 
-pub(super) fn format_verification(response: &Value) -> String {
-    let mut out = String::new();
-    let mut append_result = |name: String, chain: &Value| {
-        let records = text(&chain["records"]);
-        let summary = match chain["fault"].as_str() {
-            Some(error) => format!("BROKEN after {records} records: {error}"),
-            None => format!("intact, {records} records"),
-        };
-        out.push_str(&format!("{name}: {summary}\n"));
+pub(super) fn format_verification(check: &ClusterAuditCheck) -> String {
+    let line = |name: &str, ChainCheck { records, fault }: &ChainCheck| match fault {
+        Some(error) => format!("{name}: BROKEN after {records} records: {error}\n"),
+        None => format!("{name}: intact, {records} records\n"),
     };
-    append_result("replicated log".to_owned(), &response["changes"]);
-    for node in array_items(response, "nodes") {
-        append_result(format!("node {}", text(&node["node"])), node);
-    }
-    escape_control_chars(&out) + &unresponsive_nodes_note(response)
+    let mut out = line("replicated log", &check.changes);
+    out.extend(check.nodes.iter().map(|it| line(&format!("node {}", it.node), &it.checked)));
+    escape_control_chars(&out) + &unresponsive_nodes_note(check.silent_nodes)
 }

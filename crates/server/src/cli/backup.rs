@@ -9,12 +9,15 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::SystemTime;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use quorate_raft::admin::restore::RevisionBump;
 use serde_json::{Value, json};
 
 use super::client::{ApiClient, ConnectOptions};
-use super::outcome::{CommandOutput, parse_response, run_command};
+use super::outcome::{CommandOutput, run_command};
 use super::output;
+use super::response::check_response;
+use crate::api::native_types::cluster::BackupInfo;
 use crate::codec::format::hex;
 use crate::daemon::data_dir::permissions;
 
@@ -68,19 +71,19 @@ impl FileTask {
     }
 }
 
-async fn backup(connect_options: &ConnectOptions, out: &Path) -> Result<BackupOutput, String> {
+async fn backup(connect_options: &ConnectOptions, out: &Path) -> Result<BackupOutput> {
     if out.is_dir() {
-        return Err(format!("{} is a directory: give the name of a backup file", out.display()));
+        bail!("{} is a directory: give the name of a backup file", out.display());
     }
     let mut temporary = out.as_os_str().to_owned();
     temporary.push(".part");
     let temporary = PathBuf::from(temporary);
-    let done = fetch(connect_options, out, &temporary).await;
-    if done.is_err() {
+    let result = fetch(connect_options, out, &temporary).await;
+    if result.is_err() {
         // The file may not have been created.
         drop(std::fs::remove_file(&temporary));
     }
-    done
+    result
 }
 
 /// Downloads the backup to `temporary`, verifies it and renames it to `out`.
@@ -88,48 +91,47 @@ async fn fetch(
     connect_options: &ConnectOptions,
     out: &Path,
     temporary: &Path,
-) -> Result<BackupOutput, String> {
+) -> Result<BackupOutput> {
     let server = ApiClient::open(connect_options)?;
-    let started = parse_response(&server.post("/quorate/v1/backup", &Value::Null).await?)?;
-    let name = started["name"].as_str().unwrap_or_default();
-    let size = started["sizeBytes"].as_u64().unwrap_or_default();
-    let failed = |error: std::io::Error| format!("cannot write {}: {error}", out.display());
+    let BackupInfo { name, size_bytes: size, .. } =
+        server.post_json("/quorate/v1/backup", &()).await?;
+    let cannot_write = || format!("cannot write {}", out.display());
     // A file left by an interrupted backup would keep its mode. If it cannot be removed, creating
     // the new one reports that.
     drop(std::fs::remove_file(temporary));
     let mut options = File::options();
-    let mut file =
-        options.write(true).create_new(true).mode(0o600).open(temporary).map_err(failed)?;
+    let mut file = options
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(temporary)
+        .with_context(cannot_write)?;
     let mut offset = 0;
     while offset < size {
         let path = format!("/quorate/v1/backup?name={name}&offset={offset}&length={PART_BYTES}");
         let part = server.get(&path).await?;
         if part.status != 200 {
-            parse_response(&part)?;
+            check_response(&part)?;
         }
         if part.body.is_empty() {
-            return Err(format!(
-                "the download ended after {offset} of {size} bytes: run the backup again"
-            ));
+            bail!("the download ended after {offset} of {size} bytes: run the backup again");
         }
-        file.write_all(&part.body).map_err(failed)?;
+        file.write_all(&part.body).with_context(cannot_write)?;
         offset += part.body.len() as u64;
     }
-    file.sync_all().map_err(failed)?;
+    file.sync_all().with_context(cannot_write)?;
     drop(file);
     let report = verify_backup(temporary, out)?;
-    std::fs::rename(temporary, out).map_err(failed)?;
+    std::fs::rename(temporary, out).with_context(cannot_write)?;
     Ok(report)
 }
 
 /// Verifies the backup in `file` and describes it under `name`.
-fn verify_backup(file: &Path, name: &Path) -> Result<BackupOutput, String> {
+fn verify_backup(file: &Path, name: &Path) -> Result<BackupOutput> {
     let name = name.display().to_string();
-    let failed = |error: &dyn std::error::Error| {
-        format!("backup {name} failed verification: {}", chain(error))
-    };
-    let state = quorate_raft::admin::restore::read(file).map_err(|error| failed(&error))?;
-    let size = file.metadata().map_err(|error| failed(&error))?.len();
+    let context = || format!("backup {name} failed verification");
+    let state = quorate_raft::admin::restore::read(file).with_context(context)?;
+    let size = file.metadata().with_context(context)?.len();
     let (revision, configs) = (state.header().revision.0, state.config_count());
     let hash = hex(&state.hash());
     Ok(BackupOutput {
@@ -142,11 +144,10 @@ fn verify_backup(file: &Path, name: &Path) -> Result<BackupOutput, String> {
     })
 }
 
-async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<BackupOutput, String> {
+async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<BackupOutput> {
     permissions::restrict_if_empty(data_dir);
     let bump = bump.map_or_else(|| RevisionBump::ToTime(SystemTime::now()), RevisionBump::By);
-    let restored = quorate_raft::admin::restore::restore(from, data_dir, bump).await;
-    let restored = restored.map_err(|error| chain(&error))?;
+    let restored = quorate_raft::admin::restore::restore(from, data_dir, bump).await?;
     if restored.is_clock_unusable {
         output::print_error(&format!(
             "warning: the system clock is wrong or behind the backup's revision, so the revision \
@@ -173,9 +174,9 @@ async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<Back
     })
 }
 
-fn check(data_dir: &Path) -> Result<BackupOutput, String> {
+fn check(data_dir: &Path) -> Result<BackupOutput> {
     let findings = quorate_raft::admin::verify_data_dir::verify(data_dir)
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| anyhow!("{error}"))?;
     let mut text = String::new();
     for (label, lines) in [
         ("ok", &findings.intact),
@@ -190,10 +191,4 @@ fn check(data_dir: &Path) -> Result<BackupOutput, String> {
     let json = json!({"healthy": healthy, "ok": findings.intact, "repairable": findings.repairable,
         "errors": findings.errors});
     Ok(BackupOutput { text, json, healthy })
-}
-
-/// Formats an error followed by its causes.
-fn chain(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| cause.source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }

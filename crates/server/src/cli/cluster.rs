@@ -1,17 +1,30 @@
 //! Runs `quorate cluster` and `quorate status`.
 
 pub(super) mod args;
+mod format;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use anyhow::{Result, anyhow, bail};
+use serde::Serialize;
+use serde_json::json;
 use tokio::time::Instant;
 
+use self::args::ClusterAction;
+use self::format::{ContactedNode, format_check, format_status};
+use super::client::args::ClientFlags;
 use super::client::{ApiClient, ConnectOptions};
-use super::outcome::{CommandOutput, parse_response, run_command};
+use super::lenient::from_object;
+use super::outcome::{CommandOutput, run_command};
 use super::output;
+use super::output::pretty_json;
+use super::response::{Received, error_status};
+use crate::api::native_types::cluster::{
+    ChangeBody, ClusterCheck, ClusterStatus, HexId, Join, MemberBody, MembersChange, Snapshot,
+};
 
+const CHANGE_PATH: &str = "/quorate/v1/cluster/change";
 /// Interval between status requests while a node catches up.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum pause between attempts to replace a voter. Each attempt adds an audit record.
@@ -24,184 +37,140 @@ const NOT_CAUGHT_UP: &str = "caught up";
 pub(crate) struct ClusterCommand {
     pub(crate) connect_options: ConnectOptions,
     /// Print the server's JSON instead of a table.
-    pub(crate) json: bool,
+    pub(crate) is_json: bool,
     pub(crate) action: ClusterAction,
 }
 
-/// A cluster operation. Members are identified by node ID or peer address.
-#[derive(Debug, Clone)]
-pub(crate) enum ClusterAction {
-    Status,
-    /// Makes the contacted node join the cluster that has a member at `address`.
-    Join {
-        address: String,
-        give_up_data: bool,
-        timeout: Duration,
-    },
-    /// Makes the contacted node continue as its own cluster.
-    Keep,
-    Add {
-        address: String,
-        learner: bool,
-        timeout: Duration,
-    },
-    Remove {
-        members: Vec<String>,
-        if_present: bool,
-    },
-    Replace {
-        old: String,
-        new: String,
-        timeout: Duration,
-    },
-    TransferLeader {
-        to: Option<String>,
-        from_self: bool,
-    },
-    Snapshot,
-    Check,
-}
-
 impl ClusterCommand {
+    pub(super) fn new(action: ClusterAction, flags: &ClientFlags<'_>) -> Self {
+        Self { connect_options: flags.connect_options(), is_json: flags.is_json, action }
+    }
+
     /// Runs the command, prints the result and returns the exit code.
     pub(crate) fn run(&self) -> ExitCode {
         run_command(self.perform())
     }
 
-    async fn perform(&self) -> Result<CommandOutput, String> {
+    async fn perform(&self) -> Result<CommandOutput> {
         let server = ApiClient::open(&self.connect_options)?;
-        match &self.action {
-            ClusterAction::Status => {
-                let status = self.best_status(&server).await?;
-                Ok(self.format_output(&status, output::status))
+        let change: Received<ChangeBody> = match &self.action {
+            ClusterAction::Status => return self.show_status(&server).await,
+            ClusterAction::Join { address, give_up_data, wait } => {
+                let request = Join { address: address.clone(), give_up_data: *give_up_data };
+                let response: Received<ChangeBody> =
+                    server.post_json("/quorate/v1/cluster/join", &request).await?;
+                wait_until_joined(&server, response.cluster_id, wait.timeout).await?;
+                let text = format!("{}; the node is now a voter\n", response.done);
+                return Ok(self.output(&response, text));
             }
-            ClusterAction::Join { address, give_up_data, timeout } => {
-                let request = json!({"address": address, "giveUpData": give_up_data});
-                let response = post(&server, "/quorate/v1/cluster/join", &request).await?;
-                wait_until_joined(&server, &response["clusterId"], *timeout).await?;
-                Ok(self.format_output(&response, output::format_join))
-            }
-            ClusterAction::Keep => {
-                let response = post(&server, "/quorate/v1/cluster/keep", &Value::Null).await?;
-                Ok(self.format_output(&response, output::format_done))
-            }
-            ClusterAction::Add { address, learner, timeout } => {
-                let response = add_member(&server, address, *learner, *timeout).await?;
-                Ok(self.format_output(&response, output::format_done))
+            ClusterAction::Keep => server.post_json("/quorate/v1/cluster/keep", &()).await?,
+            ClusterAction::Add { address, learner, wait } => {
+                add_member(&server, address, *learner, wait.timeout).await?
             }
             ClusterAction::Remove { members, if_present } => {
-                let status = status(&server).await?;
-                let mut ids = Vec::new();
-                for member in members {
-                    match find_member(&status, member) {
-                        Ok(id) => ids.push(id),
-                        Err(_) if *if_present => {}
-                        Err(why) => return Err(why),
-                    }
-                }
-                if ids.is_empty() {
-                    let response =
-                        json!({"done": "nothing to do: none of these nodes is a member"});
-                    return Ok(self.format_output(&response, output::format_done));
-                }
-                let response = change_membership(&server, &json!({"remove": ids})).await?;
-                Ok(self.format_output(&response, output::format_done))
+                remove_members(&server, members, *if_present).await?
             }
-            ClusterAction::Replace { old, new, timeout } => {
+            ClusterAction::Replace { old, new, wait } => {
                 let status = status(&server).await?;
-                let request =
-                    json!({"old": find_member(&status, old)?, "new": find_member(&status, new)?});
-                let response =
-                    replace_voter(&server, &json!({"replace": request}), *timeout).await?;
-                Ok(self.format_output(&response, output::format_done))
+                let (old, new) = (find_member(&status, old)?, find_member(&status, new)?);
+                replace_voter(&server, &MembersChange::Replace { old, new }, wait.timeout).await?
             }
             ClusterAction::TransferLeader { to, from_self } => {
                 let status = status(&server).await?;
-                if *from_self && status["leader"] != status["nodeId"] {
-                    let response = json!({"done": "nothing to do: this node is not the leader"});
-                    return Ok(self.format_output(&response, output::format_done));
+                if *from_self && status.leader != Some(status.node_id) {
+                    nothing_to_do("this node is not the leader")
+                } else {
+                    let to = to.as_deref().map(|to| find_member(&status, to)).transpose()?;
+                    server.post_json(CHANGE_PATH, &MembersChange::Transfer { to }).await?
                 }
-                let to = to.as_deref().map(|to| find_member(&status, to)).transpose()?;
-                let response = change_membership(&server, &json!({"transfer": {"to": to}})).await?;
-                Ok(self.format_output(&response, output::format_done))
             }
             ClusterAction::Snapshot => {
-                let response = post(&server, "/quorate/v1/cluster/snapshot", &Value::Null).await?;
-                Ok(self.format_output(&response, output::format_snapshot))
+                let snapshot: Received<Snapshot> =
+                    server.post_json("/quorate/v1/cluster/snapshot", &()).await?;
+                return Ok(
+                    self.output(&snapshot, format!("snapshot at index {}\n", snapshot.index))
+                );
             }
             ClusterAction::Check => {
-                let checked = post(&server, "/quorate/v1/cluster/check", &Value::Null).await?;
-                let is_success = checked["healthy"] == true;
-                Ok(CommandOutput {
-                    is_success,
-                    ..self.format_output(&checked, output::format_check)
-                })
+                let check: Received<ClusterCheck> =
+                    server.post_json("/quorate/v1/cluster/check", &()).await?;
+                let output = self.output(&check, format_check(&check));
+                return Ok(CommandOutput { is_success: check.healthy, ..output });
             }
-        }
+        };
+        Ok(self.output(&change, format!("{}\n", change.done)))
     }
 
-    /// Returns the leader's status, which includes replication progress, or else that of the contacted
-    /// node. The `node_status` field always describes the contacted node.
-    async fn best_status(&self, server: &ApiClient) -> Result<Value, String> {
-        let node_status = status(server).await?;
-        let mut best = self.leader_status(server, node_status.clone()).await?;
-        let keys = ["nodeId", "peer", "release", "isReady", "waitsFor", "problems"];
-        best["asked"] =
-            keys.into_iter().map(|key| (key.to_owned(), node_status[key].clone())).collect();
-        Ok(best)
+    /// Shows the leader's status, which includes replication progress, or else that of the contacted
+    /// node. The `asked` field of the JSON always describes the contacted node.
+    async fn show_status(&self, server: &ApiClient) -> Result<CommandOutput> {
+        let contacted = status(server).await?;
+        let leader = leader_status(server, &contacted).await;
+        let best = leader.as_ref().unwrap_or(&contacted);
+        let json =
+            best.with_fields(json!({"asked": from_object::<ContactedNode>(&json!(contacted))}));
+        Ok(self.output(&json, format_status(best, &contacted)))
     }
 
-    async fn leader_status(
-        &self,
-        server: &ApiClient,
-        local_status: Value,
-    ) -> Result<Value, String> {
-        if local_status["leader"] != local_status["nodeId"]
-            && let Some(address) = local_status["leaderHttp"].as_str()
-            && let Some(leader) = server.for_node(address)
-            && let Ok(leader_view) = status(&leader).await
-            && leader_view["clusterId"] == local_status["clusterId"]
-        {
-            return Ok(leader_view);
-        }
-        Ok(local_status)
-    }
-
-    fn format_output(
-        &self,
-        response: &Value,
-        table: impl FnOnce(&Value) -> String,
-    ) -> CommandOutput {
-        if self.json { format!("{response:#}\n") } else { table(response) }.into()
+    fn output(&self, response: &impl Serialize, text: String) -> CommandOutput {
+        if self.is_json { pretty_json(response) } else { text }.into()
     }
 }
 
-pub(super) async fn status(server: &ApiClient) -> Result<Value, String> {
-    parse_response(&server.get("/quorate/v1/cluster").await?)
+pub(super) async fn status(server: &ApiClient) -> Result<Received<ClusterStatus>> {
+    server.get_json("/quorate/v1/cluster").await
 }
 
-async fn post(server: &ApiClient, path: &str, body: &Value) -> Result<Value, String> {
-    parse_response(&server.post(path, body).await?)
+/// Returns the leader's status, unless the contacted node is the leader or the leader is unreachable.
+async fn leader_status(
+    server: &ApiClient,
+    contacted: &ClusterStatus,
+) -> Option<Received<ClusterStatus>> {
+    if contacted.leader == Some(contacted.node_id) {
+        return None;
+    }
+    let leader = server.for_node(contacted.leader_http.as_deref()?)?;
+    status(&leader).await.ok().filter(|status| status.cluster_id == contacted.cluster_id)
 }
 
-async fn change_membership(server: &ApiClient, request: &Value) -> Result<Value, String> {
-    post(server, "/quorate/v1/cluster/change", request).await
+fn nothing_to_do(reason: &str) -> Received<ChangeBody> {
+    ChangeBody { done: format!("nothing to do: {reason}"), cluster_id: None }.into()
+}
+
+/// Returns true if `name` is the member's node ID or peer address.
+fn has_name(member: &MemberBody, name: &str) -> bool {
+    member.id.to_string() == name || member.peer == name
 }
 
 /// Returns the node ID of the member that has this ID or peer address.
-fn find_member(status: &Value, name: &str) -> Result<String, String> {
-    let members = status["members"].as_array().into_iter().flatten();
-    let matching: Vec<_> = members
-        .filter(|member| member["id"] == name || member["peer"] == name)
-        .filter_map(|member| member["id"].as_str())
-        .collect();
+fn find_member(status: &ClusterStatus, name: &str) -> Result<HexId> {
+    let matching: Vec<_> = status.members.iter().filter(|member| has_name(member, name)).collect();
     match matching[..] {
-        [id] => Ok(id.to_owned()),
-        [] => Err(format!(
+        [member] => Ok(member.id),
+        [] => bail!(
             "{name} is not a cluster member: use a node ID or peer address from `quorate cluster status`"
-        )),
-        _ => Err(format!("several members have the address {name}: use the node ID")),
+        ),
+        _ => bail!("several members have the address {name}: use the node ID"),
     }
+}
+
+async fn remove_members(
+    server: &ApiClient,
+    members: &[String],
+    if_present: bool,
+) -> Result<Received<ChangeBody>> {
+    let status = status(server).await?;
+    let mut ids = Vec::new();
+    for member in members {
+        match find_member(&status, member) {
+            Err(_) if if_present => {}
+            id => ids.push(id?),
+        }
+    }
+    if ids.is_empty() {
+        return Ok(nothing_to_do("none of these nodes is a member"));
+    }
+    server.post_json(CHANGE_PATH, &MembersChange::Remove(ids)).await
 }
 
 /// Adds a node, and waits until the contacted node lists it in the requested role.
@@ -210,26 +179,22 @@ async fn add_member(
     address: &str,
     is_learner: bool,
     timeout: Duration,
-) -> Result<Value, String> {
+) -> Result<Received<ChangeBody>> {
     let before = status(server).await;
-    let request = json!({"add": {"address": address, "staysLearner": is_learner}});
-    let mut response = change_membership(server, &request).await?;
+    let request = MembersChange::Add { address: address.to_owned(), stays_learner: is_learner };
+    let response: Received<ChangeBody> = server.post_json(CHANGE_PATH, &request).await?;
     // The node may advertise another address than the one given, so identify it by the ID in the
     // response.
     let is_id = |word: &&str| word.len() == 16 && word.bytes().all(|it| it.is_ascii_hexdigit());
-    let mut words =
-        response["done"].as_str().unwrap_or_default().split(|c: char| !c.is_alphanumeric());
+    let mut words = response.done.split(|c: char| !c.is_alphanumeric());
     let name = words.find(is_id).unwrap_or(address).to_owned();
-    let is_added = |member: &&Value| {
-        (member["id"] == name || member["peer"] == name)
-            && (is_learner || member["isVoter"] == true)
-    };
+    let is_added =
+        |member: &&MemberBody| has_name(member, &name) && (is_learner || member.is_voter);
     let added = tokio::time::timeout(timeout, async {
         loop {
             // The status can be unavailable during a membership change.
             if let Ok(status) = status(server).await
-                && let Some(member) =
-                    status["members"].as_array().into_iter().flatten().find(is_added)
+                && let Some(member) = status.members.iter().find(is_added)
             {
                 return member.clone();
             }
@@ -238,15 +203,15 @@ async fn add_member(
     });
     let member = added.await.map_err(|_| {
         let role = if is_learner { "a member" } else { "a voter" };
-        format!(
+        anyhow!(
             "{address} was added, but is not listed as {role} after {timeout:?}: see `quorate \
              cluster status`"
         )
     })?;
     // The leader's response describes only the first step, in which every node is a learner.
     if !is_learner && !before.is_ok_and(|status| find_member(&status, &name).is_ok()) {
-        let (id, peer) = (output::text(&member["id"]), output::text(&member["peer"]));
-        response["done"] = format!("added {id} at {peer} as a voter").into();
+        let done = format!("added {} at {} as a voter", member.id, member.peer);
+        return Ok(serde_json::from_value(response.with_fields(json!({"done": done})))?);
     }
     Ok(response)
 }
@@ -254,17 +219,19 @@ async fn add_member(
 /// Requests a replacement, and repeats the request until the learner has caught up.
 async fn replace_voter(
     server: &ApiClient,
-    request: &Value,
+    request: &MembersChange,
     timeout: Duration,
-) -> Result<Value, String> {
+) -> Result<Received<ChangeBody>> {
     let deadline = Instant::now() + timeout;
     let mut pause = POLL_INTERVAL;
     loop {
-        let response = server.post("/quorate/v1/cluster/change", request).await?;
-        match parse_response(&response) {
-            Err(error) if response.status == 409 && error.contains(NOT_CAUGHT_UP) => {
+        match server.post_json(CHANGE_PATH, request).await {
+            Err(error)
+                if error_status(&error) == Some(409)
+                    && error.to_string().contains(NOT_CAUGHT_UP) =>
+            {
                 if Instant::now() >= deadline {
-                    return Err(format!("{error}; waited {timeout:?} (--timeout)"));
+                    bail!("{error}; waited {timeout:?} (--timeout)");
                 }
                 if pause == POLL_INTERVAL {
                     output::print_error("waiting for the learner to catch up");
@@ -280,52 +247,42 @@ async fn replace_voter(
 /// Waits until the contacted node, which may restart in the meantime, is a voter in `cluster`.
 async fn wait_until_joined(
     server: &ApiClient,
-    cluster: &Value,
+    cluster: Option<HexId>,
     timeout: Duration,
-) -> Result<(), String> {
+) -> Result<()> {
     let result = tokio::time::timeout(timeout, async {
         loop {
             if let Ok(status) = status(server).await
-                && status["clusterId"] == *cluster
+                && status.cluster_id == cluster
+                && status.members.iter().any(|it| it.id == status.node_id && it.is_voter)
             {
-                let mut members = status["members"].as_array().into_iter().flatten();
-                if members.any(|it| it["id"] == status["nodeId"] && it["isVoter"] == true) {
-                    return;
-                }
+                return;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
     result.await.map_err(|_| {
-        format!("the node is joining, but is not a voter after {timeout:?}: see `quorate cluster status` and the node's log")
+        anyhow!("the node is joining, but is not a voter after {timeout:?}: see `quorate cluster status` and the node's log")
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::client::ApiResponse;
 
     #[test]
     fn find_member_accepts_id_or_address() {
-        let status = json!({"members": [
-            {"id": "000000000000000a", "peer": "a:1"},
-            {"id": "000000000000000b", "peer": "b:1"},
-            {"id": "000000000000000c", "peer": "b:1"},
-        ]});
-        assert_eq!(find_member(&status, "a:1").as_deref(), Ok("000000000000000a"));
-        assert_eq!(find_member(&status, "000000000000000c").as_deref(), Ok("000000000000000c"));
-        assert!(find_member(&status, "b:1").unwrap_err().contains("several"));
-        assert!(find_member(&status, "c:1").unwrap_err().contains("not a cluster member"));
-    }
-
-    #[test]
-    fn parse_response_returns_error_message() {
-        let response =
-            |status, body: &'static str| ApiResponse { status, revision: None, body: body.into() };
-        let page = response(409, r#"{"message":"no"}"#);
-        assert_eq!(parse_response(&page), Err("no (409)".to_owned()));
-        let other = response(200, "<html>");
-        assert!(parse_response(&other).unwrap_err().contains("no JSON"));
+        let member = |id, peer: &str| MemberBody {
+            id: HexId(id),
+            peer: peer.to_owned(),
+            ..MemberBody::default()
+        };
+        let members = vec![member(10, "a:1"), member(11, "b:1"), member(12, "b:1")];
+        let status = ClusterStatus { members, ..ClusterStatus::default() };
+        let find = |name| find_member(&status, name).map_err(|error| error.to_string());
+        assert_eq!(find("a:1"), Ok(HexId(10)));
+        assert_eq!(find("000000000000000c"), Ok(HexId(12)));
+        assert!(find("b:1").unwrap_err().contains("several"));
+        assert!(find("c:1").unwrap_err().contains("not a cluster member"));
     }
 }

@@ -1,7 +1,9 @@
 //! `quorate config`: reads, lists, deletes and watches configurations.
 
 pub(super) mod args;
-mod content_args;
+pub(super) mod change;
+pub(super) mod content_args;
+pub(super) mod current;
 mod diff;
 mod directory;
 mod edit;
@@ -9,28 +11,39 @@ pub(super) mod gray;
 mod history;
 mod import_formats;
 pub(super) mod metadata;
-mod publishing;
+pub(super) mod publishing;
 pub(super) mod rollback;
 pub(super) mod text_file;
 pub(crate) mod transfer;
 
 use std::path::PathBuf;
 
-use quorate_core::content::Md5;
+use anyhow::{Context as _, Result, anyhow, bail};
 use serde_json::{Value, json};
 
-use self::diff::unified_diff;
-use self::metadata::{FileMetadata, content_type_for};
+use self::change::{CHANGES_PATH, ChangeBatch, ConfigChange, ConfigPublish, DryRunOutcome};
+use self::current::CurrentConfig;
+use self::diff::{DiffSide, unified_diff};
 use self::publishing::PublishTask;
 use super::command_context::CommandContext;
-use super::outcome::{CommandOutput, parse_response};
-use super::output::{format_time, pluralize, row, table, text, truncation_note};
+use super::lenient::from_object;
+use super::outcome::CommandOutput;
+use super::output::{plain_text, pluralize, pretty_json, row, table, truncation_note, yes_or_no};
+use super::paging::RowList;
 use super::resource_name::ResourceName;
+use super::response::{DataEnvelope, Received, check_response, error_status, parse_response};
 use super::seen_namespaces;
+use crate::api::native_types::config::{
+    ChangesResult, ConfigClients, ConfigSummary, SearchMatch, SyntaxCheck,
+};
+use crate::codec::date::iso8601;
 use crate::codec::form::encoded;
 
 /// Content above this size may not fit in the socket buffers, so the server can interrupt its upload.
 const LARGE_CONTENT_BYTES: usize = 64 << 10;
+
+const NOTES_UNSUPPORTED: &str =
+    "the server does not support change notes: upgrade it, or omit --note";
 
 /// A file that holds the content of a configuration.
 #[derive(Debug, Clone, Default)]
@@ -67,114 +80,77 @@ pub(crate) enum DiffTarget {
     Last,
 }
 
-/// The current version of a configuration, or `Null` if it does not exist.
-pub(super) struct CurrentConfig(Value);
-
-impl CurrentConfig {
-    /// Wraps the configuration details that a server returned.
-    pub(super) const fn new(response: Value) -> Self {
-        Self(response)
-    }
-
-    pub(super) fn text(&self, key: &str) -> Option<&str> {
-        self.0[key].as_str()
-    }
-
-    /// Returns the MD5 of the stored content.
-    pub(super) fn md5(&self) -> Option<String> {
-        let computed = || Some(Md5::compute(self.content()?.as_bytes()).to_string());
-        self.text("md5").filter(|it| !it.is_empty()).map(str::to_owned).or_else(computed)
-    }
-
-    /// Returns true if a Nacos plugin decrypted the content, which then no longer matches its data key.
-    pub(super) fn is_decrypted(&self) -> bool {
-        let has_key = self.text("encryptedDataKey").is_some_and(|it| !it.is_empty());
-        let content_md5 =
-            self.content().map(|content| Md5::compute(content.as_bytes()).to_string());
-        has_key && self.md5() != content_md5
-    }
-
-    /// Returns the content, or `None` if the configuration does not exist.
-    pub(super) fn content(&self) -> Option<&str> {
-        self.text("content")
-    }
-}
-
 impl CommandContext {
-    pub(super) async fn fetch_current(&self, name: &ResourceName) -> Result<CurrentConfig, String> {
-        let query = name.v3_query("dataId");
-        let details = self.get(&format!("/v3/console/cs/config?{query}")).await?["data"].take();
-        if details.is_null() {
+    async fn fetch_details(&self, name: &ResourceName) -> Result<Option<Received<CurrentConfig>>> {
+        let path = format!("/v3/console/cs/config?{}", name.v3_query("dataId"));
+        let details = self.server.get_json::<DataEnvelope<Option<_>>>(&path).await?.data;
+        if details.is_none() {
             seen_namespaces::note(&name.namespace);
         }
-        Ok(CurrentConfig(details))
+        Ok(details)
+    }
+
+    pub(super) async fn fetch_current(&self, name: &ResourceName) -> Result<CurrentConfig> {
+        Ok(self.fetch_details(name).await?.map(Received::into_inner).unwrap_or_default())
     }
 
     /// Reads a configuration that the command is about to change. If the user may neither read nor
     /// write it, the error names the write permission, because that is what the user attempted.
-    pub(super) async fn fetch_for_write(
-        &self,
-        name: &ResourceName,
-    ) -> Result<CurrentConfig, String> {
+    pub(super) async fn fetch_for_write(&self, name: &ResourceName) -> Result<CurrentConfig> {
         let error = match self.fetch_current(name).await {
-            Err(error) if error.starts_with("permission denied") => error,
+            Err(error)
+                if error_status(&error) == Some(403)
+                    && error.to_string().starts_with("permission denied") =>
+            {
+                error
+            }
             result => return result,
         };
         let form = format!("{}&content=probe", name.v3_query("dataId"));
         let dry_run = self.server.post_form("/v3/console/cs/config?dry-run=true", form).await?;
         if dry_run.status == 403 {
-            parse_response(&dry_run)?;
+            check_response(&dry_run)?;
         }
-        Err(format!("{error}. This command reads the configuration before it changes it"))
+        bail!("{error}. This command reads the configuration before it changes it")
     }
 
     pub(super) async fn fetch_existing(
         &self,
         name: &ResourceName,
-    ) -> Result<CurrentConfig, String> {
-        let current = self.fetch_current(name).await?;
-        if current.0.is_null() { Err(name.not_found("configuration")) } else { Ok(current) }
+    ) -> Result<Received<CurrentConfig>> {
+        self.fetch_details(name).await?.with_context(|| name.not_found("configuration"))
     }
 
     /// Commits `changes` atomically. With `wait_for_listeners`, also waits for listeners to receive them.
     pub(super) async fn commit_changes(
         &self,
-        changes: &[Value],
+        changes: &[ConfigChange],
         wait_for_listeners: bool,
-    ) -> Result<Value, String> {
-        let mut request = json!({"changes": changes});
-        if wait_for_listeners {
-            request["waitForListeners"] = json!("all");
+    ) -> Result<Received<ChangesResult>> {
+        let wait_for_listeners = wait_for_listeners.then_some("all");
+        let request = ChangeBatch { changes, wait_for_listeners, note: self.note.as_deref() };
+        let result = self.server.post_json(CHANGES_PATH, &request).await.map_err(explain_note)?;
+        for publish in changes.iter().filter_map(ConfigChange::as_publish) {
+            seen_namespaces::note(&publish.name.namespace);
         }
-        let result = self.post("/quorate/v1/changes", &request).await?;
-        let namespaces = changes.iter().filter_map(|it| it["publish"]["namespace"].as_str());
-        namespaces.for_each(seen_namespaces::note);
         Ok(result)
     }
 
     /// Returns the reason why the server would reject a publish, if any.
-    pub(super) async fn rejection_reason(&self, change: &Value) -> Result<Option<String>, String> {
-        let publish = &change["publish"];
-        let keys = [
-            ("dataId", "dataId"),
-            ("group", "groupName"),
-            ("namespace", "namespaceId"),
-            ("content", "content"),
-            ("type", "type"),
-        ];
-        let form: Vec<_> = keys
-            .iter()
-            .map(|(key, name)| format!("{name}={}", encoded(&text(&publish[*key]))))
-            .collect();
-        let path = "/v3/console/cs/config?dry-run=true";
-        let response = self.server.post_form(path, form.join("&")).await?;
+    pub(super) async fn rejection_reason(&self, publish: &ConfigPublish) -> Result<Option<String>> {
+        let form = format!(
+            "{}&content={}&type={}",
+            ResourceName::from(&publish.name).v3_query("dataId"),
+            encoded(&publish.content),
+            encoded(publish.content_type())
+        );
+        let response = self.server.post_form("/v3/console/cs/config?dry-run=true", form).await?;
         if response.status == 403 {
             // A user with read permission only can still preview the diff.
             return Ok(None);
         }
-        let response = parse_response(&response)?;
-        let dry_run = &response["data"];
-        Ok((dry_run["outcome"] == "refuse").then(|| text(&dry_run["reason"])))
+        let dry_run: DataEnvelope<Value> = parse_response(&response)?;
+        Ok(from_object::<DryRunOutcome>(&dry_run.data).rejection())
     }
 
     /// Returns the first syntax error in `content`, with its position.
@@ -182,7 +158,7 @@ impl CommandContext {
         &self,
         content_type: &str,
         content: &str,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>> {
         let request = json!({"type": content_type, "content": content});
         // This is the first request that carries the content. A server that rejects it as too large can
         // close the connection before the client reads the 413.
@@ -191,18 +167,14 @@ impl CommandContext {
             content.len()
         );
         let syntax_error = match self.server.post("/quorate/v1/configs/check", &request).await {
-            Ok(response) if response.status == 413 => return Err(too_large),
-            Ok(response) => parse_response(&response)?["mistake"].take(),
+            Ok(response) if response.status == 413 => bail!(too_large),
+            Ok(response) => parse_response::<SyntaxCheck>(&response)?.mistake,
             Err(_) if content.len() > LARGE_CONTENT_BYTES && self.is_reachable().await => {
-                return Err(format!(
-                    "the server closed the connection, probably because {too_large}"
-                ));
+                bail!("the server closed the connection, probably because {too_large}");
             }
             Err(error) => return Err(error),
         };
-        let [line, column, message] =
-            ["line", "column", "text"].map(|key| text(&syntax_error[key]));
-        Ok((!syntax_error.is_null()).then(|| format!("line {line}, column {column}: {message}")))
+        Ok(syntax_error.map(|it| format!("line {}, column {}: {}", it.line, it.column, it.text)))
     }
 
     async fn is_reachable(&self) -> bool {
@@ -210,47 +182,21 @@ impl CommandContext {
     }
 
     /// Returns the clients that listen to a configuration.
-    pub(super) async fn listeners(&self, name: &ResourceName) -> Result<Value, String> {
-        self.get(&format!("/quorate/v1/configs/clients?{}", name.query("dataId"))).await
+    pub(super) async fn listeners(&self, name: &ResourceName) -> Result<Received<ConfigClients>> {
+        self.server.get_json(&format!("/quorate/v1/configs/clients?{}", name.query("dataId"))).await
     }
 }
 
-/// Builds a compare-and-set publish that replaces `current`. Metadata not set in `metadata` is kept.
-pub(super) fn publish(
-    name: &ResourceName,
-    content: &str,
-    metadata: &FileMetadata,
-    current: &CurrentConfig,
-) -> Value {
-    let mut publish = json!({"namespace": name.namespace, "group": name.group,
-        "dataId": name.name, "content": content});
-    for (value, key, response_key) in metadata.fields() {
-        publish[key] = json!(value.as_deref().or(current.text(response_key)).unwrap_or_default());
+/// Replaces the error with which a server of an older release rejects `--note`.
+fn explain_note(error: anyhow::Error) -> anyhow::Error {
+    if error_status(&error) == Some(400) && error.to_string().starts_with("unknown field `note`") {
+        return anyhow!(NOTES_UNSUPPORTED);
     }
-    if publish["type"] == "" {
-        publish["type"] = json!(content_type_for(&name.name));
-    }
-    match current.text("md5") {
-        Some(md5) => publish["expectedMd5"] = json!(md5),
-        None => publish["only"] = json!("new"),
-    }
-    json!({"publish": publish})
-}
-
-/// Returns true if a publish would change neither the content nor the metadata.
-pub(super) fn is_up_to_date(
-    content: &str,
-    metadata: &FileMetadata,
-    current: &CurrentConfig,
-) -> bool {
-    let is_unchanged = |(value, _, response_key): &(&Option<String>, &str, &str)| {
-        value.as_deref().is_none_or(|value| value == current.text(response_key).unwrap_or_default())
-    };
-    current.content() == Some(content) && metadata.fields().iter().all(is_unchanged)
+    error
 }
 
 impl ConfigTask {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput, String> {
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let text = match self {
             Self::List { query, limit } => list(ctx, &query, limit).await?,
             Self::Get { name, revision: Some(revision) } => {
@@ -259,7 +205,7 @@ impl ConfigTask {
             }
             Self::Get { name, revision: None } => {
                 let current = ctx.fetch_existing(&ctx.name(&name)?).await?;
-                ctx.format_result(&current.0, current.content().unwrap_or_default().to_owned())
+                ctx.format_result(&current, current.content().unwrap_or_default().to_owned())
             }
             Self::Publish(task) => return task.perform(ctx).await,
             Self::Delete { names } => delete(ctx, &names).await?,
@@ -290,38 +236,33 @@ impl ConfigTask {
     }
 }
 
-async fn list(ctx: &CommandContext, query: &str, limit: usize) -> Result<String, String> {
+async fn list(ctx: &CommandContext, query: &str, limit: usize) -> Result<String> {
     let path = format!("/quorate/v1/configs?{}{query}", ctx.namespace_query());
-    let (rows, is_truncated) = ctx.rows(&path, "configs", limit).await?;
+    let RowList { rows, is_truncated } = ctx.rows::<ConfigSummary>(&path, limit).await?;
     Ok(ctx.format_rows(&rows, |rows| {
         let mut lines = vec![row(["NAME", "TYPE", "BYTES", "CHANGED", "BY"])];
         lines.extend(rows.iter().map(|it| {
             row([
-                name_of(it),
-                text(&it["type"]),
-                text(&it["bytes"]),
-                format_time(&it["time"]),
-                text(&it["user"]),
+                &ResourceName::from(&it.name).to_string(),
+                &it.r#type,
+                &it.bytes.to_string(),
+                &iso8601(it.time),
+                &it.user,
             ])
         }));
         format!("{}{}", table(&lines), truncation_note(is_truncated))
     }))
 }
 
-pub(super) fn name_of(row: &Value) -> String {
-    format!("{}/{}/{}", text(&row["namespace"]), text(&row["group"]), text(&row["dataId"]))
-}
-
-async fn delete(ctx: &CommandContext, names: &[String]) -> Result<String, String> {
+async fn delete(ctx: &CommandContext, names: &[String]) -> Result<String> {
     let names = names.iter().map(|name| ctx.name(name)).collect::<Result<Vec<_>, _>>()?;
     let mut changes = Vec::with_capacity(names.len());
     for name in &names {
         let current = ctx.fetch_existing(name).await?;
-        changes.push(json!({"remove": {"namespace": name.namespace, "group": name.group,
-            "dataId": name.name, "expectedMd5": current.text("md5")}}));
+        changes.push(ConfigChange::remove(name, current.reported_md5.clone()));
     }
     let response = ctx.commit_changes(&changes, false).await?;
-    let revision = text(&response["revision"]);
+    let revision = plain_text(&response.revision);
     let names: Vec<_> = names.iter().map(ResourceName::to_string).collect();
     Ok(ctx
         .format_result(&response, format!("deleted {} at revision {revision}\n", names.join(", "))))
@@ -332,15 +273,16 @@ async fn search(
     needle: &str,
     group: Option<&str>,
     limit: usize,
-) -> Result<String, String> {
+) -> Result<String> {
     let path =
         format!("/quorate/v1/search?{}text={}&lines=100&", ctx.namespace_query(), encoded(needle));
-    let (rows, is_truncated) = ctx.rows_in_group(&path, "matches", limit, group).await?;
+    let RowList { rows, is_truncated } =
+        ctx.rows_in_group::<SearchMatch>(&path, limit, group).await?;
     Ok(ctx.format_rows(&rows, |rows| {
-        let line = |it: &Value| {
-            let line = it["line"].as_u64().map(|line| format!("{line}:")).unwrap_or_default();
-            let found = ["before", "match", "after"].map(|key| text(&it[key])).concat();
-            row([format!("{}:{line}", name_of(it)), found])
+        let line = |it: &Received<SearchMatch>| {
+            let line = it.line.map(|line| format!("{line}:")).unwrap_or_default();
+            let found = format!("{}{}{}", it.before, it.r#match, it.after);
+            row([format!("{}:{line}", ResourceName::from(&it.name)), found])
         };
         format!(
             "{}{}",
@@ -350,28 +292,25 @@ async fn search(
     }))
 }
 
-async fn listeners(ctx: &CommandContext, name: &ResourceName) -> Result<String, String> {
+async fn listeners(ctx: &CommandContext, name: &ResourceName) -> Result<String> {
     let response = ctx.listeners(name).await?;
-    if response["total"] == 0 {
+    if response.total == 0 {
         seen_namespaces::note(&name.namespace);
     }
     if ctx.is_json {
-        return Ok(format!("{response:#}\n"));
+        return Ok(pretty_json(&response));
     }
     let mut lines = vec![row(["ADDRESS", "APPLICATION", "PROTOCOL", "NODE", "CURRENT"])];
-    for it in response["clients"].as_array().into_iter().flatten() {
-        let [address, app, protocol, node] =
-            ["address", "app", "protocol", "node"].map(|key| text(&it[key]));
-        let current = if it["isCurrent"] == true { "yes" } else { "no" };
-        lines.push(row([address, app, protocol, node, current.to_owned()]));
+    for it in &response.clients {
+        lines.push(row([&*it.address, &it.app, &it.protocol, &it.node, yes_or_no(it.is_current)]));
     }
-    let unresponsive_note = match response["silentNodes"].as_u64() {
-        Some(count @ 1..) => {
+    let unresponsive_note = match response.silent_nodes {
+        0 => String::new(),
+        count => {
             format!("{} did not respond; the list may be incomplete\n", pluralize(count, "node"))
         }
-        _ => String::new(),
     };
-    let [current, total] = ["current", "total"].map(|key| text(&response[key]));
+    let (current, total) = (response.current, response.total);
     Ok(format!(
         "{}{current} of {total} clients have the current content\n{unresponsive_note}",
         table(&lines)
@@ -379,72 +318,31 @@ async fn listeners(ctx: &CommandContext, name: &ResourceName) -> Result<String, 
 }
 
 /// Prints each change until the process is interrupted.
-async fn watch(ctx: &CommandContext, name: &ResourceName) -> Result<CommandOutput, String> {
+async fn watch(ctx: &CommandContext, name: &ResourceName) -> Result<CommandOutput> {
     let mut previous: Option<CurrentConfig> = None;
     ctx.watch(
-        |event| {
-            let is_watched = |row: &Value| {
-                row["namespace"] == name.namespace
-                    && row["group"] == name.group
-                    && row["dataId"] == name.name
-            };
-            event["configs"].as_array().into_iter().flatten().any(is_watched)
-        },
+        |event| event.configs.iter().any(|it| ResourceName::from(&it.name) == *name),
         "configs",
         async || {
-            let current = ctx.fetch_current(name).await?;
-            let Some(before) = previous.replace(CurrentConfig(current.0.clone())) else {
+            let details = ctx.fetch_details(name).await?;
+            let current = details.as_deref().cloned().unwrap_or_default();
+            let Some(before) = previous.replace(current.clone()) else {
                 return Ok(String::new());
             };
-            let contents = [&before, &current].map(|it| it.content().unwrap_or_default());
-            let times = [&before, &current].map(|it| {
-                if it.0.is_null() {
-                    "(absent)".to_owned()
-                } else {
-                    format_time(&it.0["modifyTime"])
-                }
+            let [old, new] = [&before, &current].map(|it| it.content().unwrap_or_default());
+            let [old_time, new_time] = [&before, &current].map(|it| match it.content {
+                Some(_) => iso8601(it.modify_time),
+                None => "(absent)".to_owned(),
             });
-            Ok(match (contents[0] == contents[1], ctx.is_json) {
+            Ok(match (old == new, ctx.is_json) {
                 (true, _) => String::new(),
-                (false, true) => format!("{}\n", current.0),
-                (false, false) if current.0.is_null() => format!("{name} was deleted\n"),
-                (false, false) => unified_diff((&times[0], contents[0]), (&times[1], contents[1])),
+                (false, true) => format!("{}\n", json!(details)),
+                (false, false) if details.is_none() => format!("{name} was deleted\n"),
+                (false, false) => {
+                    unified_diff(DiffSide::new(&old_time, old), DiffSide::new(&new_time, new))
+                }
             })
         },
     )
     .await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn publish_keeps_metadata_that_is_not_set() {
-        let name = ResourceName::new("dev", "G", "a.yaml");
-        let current =
-            CurrentConfig(json!({"content": "a: 1", "md5": "0f", "type": "text", "desc": "d",
-            "configTags": null, "appName": "", "schema": "s"}));
-        let metadata = FileMetadata { tags: Some("t".to_owned()), ..FileMetadata::default() };
-        let change = publish(&name, "a: 2", &metadata, &current);
-        let published = &change["publish"];
-        for (key, expected) in [
-            ("type", "text"),
-            ("description", "d"),
-            ("tags", "t"),
-            ("schema", "s"),
-            ("expectedMd5", "0f"),
-        ] {
-            assert_eq!(published[key], expected, "{key}");
-        }
-        assert!(
-            is_up_to_date("a: 1", &FileMetadata::default(), &current)
-                && !is_up_to_date("a: 1", &metadata, &current)
-        );
-        let new = publish(&name, "a: 2", &FileMetadata::default(), &CurrentConfig(Value::Null));
-        assert_eq!(
-            (&new["publish"]["type"], &new["publish"]["only"]),
-            (&json!("yaml"), &json!("new"))
-        );
-    }
 }

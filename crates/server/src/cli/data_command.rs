@@ -5,12 +5,14 @@ pub(super) mod args;
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
+use anyhow::{Result, bail};
+
 use super::client::{ApiClient, ConnectOptions};
 use super::command_context::CommandContext;
 use super::config::gray::{GrayAction, GrayTask};
 use super::config::rollback::RollbackTask;
 use super::config::{ConfigTask, DiffTarget, text_file, transfer};
-use super::namespace::NamespaceTask;
+use super::namespace::args::NamespaceTask;
 use super::namespace_check;
 use super::outcome::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code};
 use super::service::ServiceTask;
@@ -38,14 +40,11 @@ impl DataCommand {
             if text_file::is_stdin(&source.file))
     }
 
-    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput, String> {
-        let message = |error: anyhow::Error| format!("{error:#}");
+    async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         match self {
             Self::Config(task) => task.perform(ctx).await,
-            Self::Rollback(task) => {
-                task.perform(ctx).await.map(CommandOutput::from).map_err(message)
-            }
-            Self::Gray(task) => task.perform(ctx).await.map(CommandOutput::from).map_err(message),
+            Self::Rollback(task) => task.perform(ctx).await.map(CommandOutput::from),
+            Self::Gray(task) => task.perform(ctx).await.map(CommandOutput::from),
             Self::Service(task) => task.perform(ctx).await,
             Self::Namespace(task) => task.perform(ctx).await.map(CommandOutput::from),
             Self::Transfer(task) => task.perform(ctx).await,
@@ -61,6 +60,8 @@ pub(crate) struct DataTask {
     pub(crate) is_json: bool,
     /// The value of `--namespace`. Without it, names default to `public` and lists are unfiltered.
     pub(crate) namespace: Option<String>,
+    /// The value of `--note`.
+    pub(crate) note: Option<String>,
     pub(crate) command: DataCommand,
 }
 
@@ -75,18 +76,20 @@ impl DataTask {
         )
     }
 
-    async fn perform(self) -> Result<CommandOutput, String> {
-        let Self { connect_options, is_json, namespace, command } = self;
+    async fn perform(self) -> Result<CommandOutput> {
+        let Self { connect_options, is_json, namespace, note, command } = self;
         // The first line of the content would be taken as the password.
         if connect_options.username.is_some()
             && command.reads_input()
             && !std::io::stdin().is_terminal()
         {
-            return Err("cannot read both the password for --username and the content from \
-                        standard input: pass the content with --file"
-                .to_owned());
+            bail!(
+                "cannot read both the password for --username and the content from standard \
+                 input: pass the content with --file"
+            );
         }
-        let ctx = CommandContext { server: ApiClient::open(&connect_options)?, is_json, namespace };
+        let ctx =
+            CommandContext { server: ApiClient::open(&connect_options)?, is_json, namespace, note };
         namespace_check::scope(&ctx, command.perform(&ctx)).await
     }
 }

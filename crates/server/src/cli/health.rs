@@ -9,7 +9,6 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::Error;
 use bytes::Bytes;
 use hyper::Method;
 use rustls::ClientConfig;
@@ -83,7 +82,7 @@ impl HealthCheck {
         let nodes = runtime.block_on(async {
             let Some(server) = &self.server else { return Ok(vec![self.check_local().await?]) };
             let endpoints = ServerEndpoints::parse(server)?;
-            let tls = self.connect_options.tls(&endpoints).map_err(Error::msg)?;
+            let tls = self.connect_options.tls(&endpoints)?;
             let checks = endpoints.nodes.iter().map(|node| check(node, tls.clone(), self.timeout));
             Ok(futures_util::future::join_all(checks).await)
         });

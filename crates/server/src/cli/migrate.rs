@@ -24,12 +24,7 @@ mod verify;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Error, Result, bail};
-
-pub(crate) use self::decision::SyncConflictPolicy;
-pub(crate) use self::follow::FollowOptions;
-pub(crate) use self::inventory::MigrationScope;
-pub(crate) use self::sync::SyncOptions;
+use anyhow::{Result, bail};
 
 use self::baseline::{Baseline, state_name};
 use self::clusters::PerSide;
@@ -37,8 +32,7 @@ use self::copy::Copier;
 use self::inventory::Inventory;
 use self::report::CopyReport;
 use self::verify::Verification;
-use super::access::Password;
-use super::access::import::credentials;
+use super::access::import::{NacosUser, credentials};
 use super::client::{ApiClient, ConnectOptions};
 use super::mysql_dump;
 use super::nacos_client::{NAMESPACES, NacosApiError, NacosClient};
@@ -46,6 +40,11 @@ use super::outcome::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_com
 use super::output::print_error;
 use super::resource_name::ResourceName;
 use crate::auth::policy::RULES_GROUP;
+
+pub(crate) use self::decision::SyncConflictPolicy;
+pub(crate) use self::follow::FollowOptions;
+pub(crate) use self::inventory::MigrationScope;
+pub(crate) use self::sync::SyncOptions;
 
 /// Concurrent requests to one cluster.
 const CONCURRENCY: usize = 16;
@@ -55,7 +54,7 @@ const CONCURRENCY: usize = 16;
 pub(crate) enum MigrationSource {
     Server {
         url: String,
-        login: Option<(String, Password)>,
+        login: Option<NacosUser>,
     },
     /// Dump files of the Nacos database, or directories of them.
     Tables(Vec<PathBuf>),
@@ -103,29 +102,23 @@ impl MigrateTask {
     /// Runs the command and prints its result. The exit code is 0 for success and 1 for a failure or a
     /// difference. `verify` exits with 2 if it cannot compare the clusters.
     pub(crate) fn run(self) -> ExitCode {
-        let failed = if matches!(self.step, MigrationStep::Verify) {
+        let error_code = if matches!(self.step, MigrationStep::Verify) {
             EXIT_COMPARISON_ERROR
         } else {
             EXIT_FAILURE
         };
-        run_command_with_code(
-            async { self.perform().await.map_err(|error| format!("{error:#}")) },
-            failed,
-        )
+        run_command_with_code(self.perform(), error_code)
     }
 
     async fn perform(&self) -> Result<CommandOutput> {
-        let admin = ApiClient::open(&self.connect_options).map_err(Error::msg)?;
+        let admin = ApiClient::open(&self.connect_options)?;
         let (url, login) = match self.source.clone() {
             MigrationSource::Server { url, login } => (url, login),
             MigrationSource::Tables(paths) => return self.migrate_tables(&admin, &paths).await,
         };
-        let login = credentials(login).map_err(Error::msg)?;
-        let login = login.as_ref().map(|(user, password)| (&**user, &**password));
-        let opened =
-            NacosClient::open(&url, self.connect_options.ca_file.as_deref(), login, NAMESPACES)
-                .await;
-        let mut nacos = opened.map_err(Error::msg)?;
+        let login = credentials(login)?;
+        let ca_file = self.connect_options.ca_file.as_deref();
+        let mut nacos = NacosClient::open(&url, ca_file, login, NAMESPACES).await?;
         let mut quorate = NacosClient::open_quorate(admin.duplicate()).await?;
         let id = nacos.cluster_id().await;
         if id.is_some() && id == quorate.cluster_id().await {
@@ -182,12 +175,11 @@ impl MigrateTask {
             }
         }
         let mut copier = self.copier(servers.quorate, admin, baseline, saves_baseline);
-        Ok(self.printout(&copier.copy(&source).await?))
+        Ok(self.output(&copier.copy(&source).await?))
     }
 
     async fn migrate_tables(&self, admin: &ApiClient, paths: &[PathBuf]) -> Result<CommandOutput> {
-        let mut source =
-            Inventory::from_tables(mysql_dump::all(paths).map_err(Error::msg)?, &self.selection);
+        let mut source = Inventory::from_tables(mysql_dump::all(paths)?, &self.selection);
         let quorate = NacosClient::open_quorate(admin.duplicate()).await?;
         let baseline = readable_baseline(&quorate).await?.unwrap_or_default();
         // A dump on its own is a one-time import. It is part of a migration only if one has been started.
@@ -204,13 +196,13 @@ impl MigrateTask {
                         configurations that Nacos does not have";
                     source.warnings.push(warning.to_owned());
                 }
-                Ok(self.printout(&copier.copy(&source).await?))
+                Ok(self.output(&copier.copy(&source).await?))
             }
             MigrationStep::Verify => {
                 copier.admin = None;
                 let plan = copier.copy(&source).await?;
                 Ok(Verification::from_plan(plan, source.unsupported_releases)
-                    .printout(self.is_json, false))
+                    .output(self.is_json, false))
             }
             MigrationStep::Follow(_) | MigrationStep::Finish { .. } => {
                 bail!("this command needs a running Nacos cluster; pass --from instead of --tables")
@@ -233,7 +225,7 @@ impl MigrateTask {
         Copier { quorate, admin: Some(admin), baseline, replaces, is_dry_run, saves_baseline }
     }
 
-    fn printout(&self, report: &CopyReport) -> CommandOutput {
+    fn output(&self, report: &CopyReport) -> CommandOutput {
         let text = if self.is_json {
             report.to_json()
         } else {

@@ -10,12 +10,12 @@ mod sql;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
+use merge::Merged;
+use sql::schema::{Dump, NacosTable, SqlRow, TableData};
 
 use super::nacos_client::ColumnValues;
 use super::output::print_error;
-use merge::Merged;
-use sql::schema::{Dump, NacosTable, SqlRow, TableData};
 
 const NO_TABLES: &str = "no Nacos tables found. Expected SQL with tables such as config_info, or \
                          the output of mysql --batch with its header line";
@@ -32,18 +32,18 @@ struct Input {
 ///
 /// # Errors
 /// A file cannot be read exactly, two rows conflict, or there are no Nacos tables.
-pub(super) fn all(paths: &[PathBuf]) -> Result<BTreeMap<String, Vec<ColumnValues>>, String> {
-    let inputs = list_inputs(paths).map_err(|error| format!("{error:#}"))?;
+pub(super) fn all(paths: &[PathBuf]) -> Result<BTreeMap<String, Vec<ColumnValues>>> {
+    let inputs = list_inputs(paths)?;
     let mut merged = Merged::default();
     for input in &inputs {
-        add_file(&mut merged, input).map_err(|error| in_file(&input.path, &error))?;
+        add_file(&mut merged, input).with_context(|| cannot_import(&input.path))?;
     }
     for warning in &merged.warnings {
         print_error(&format!("warning: {warning}"));
     }
     if merged.tables.is_empty() {
         let paths: Vec<_> = paths.iter().map(|path| path.display().to_string()).collect();
-        return Err(format!("{}: {NO_TABLES}", paths.join(", ")));
+        bail!("{}: {NO_TABLES}", paths.join(", "));
     }
     let tables = merged.tables.into_iter().map(|(kind, table)| {
         (kind.name.to_owned(), table.rows.into_iter().map(|(_, row)| row.values).collect())
@@ -55,7 +55,7 @@ pub(super) fn all(paths: &[PathBuf]) -> Result<BTreeMap<String, Vec<ColumnValues
 ///
 /// # Errors
 /// The file cannot be read, lacks one of `columns`, or has conflicting rows.
-pub(super) fn read(path: &Path, columns: &[&str]) -> Result<Vec<ColumnValues>, String> {
+pub(super) fn read(path: &Path, columns: &[&str]) -> Result<Vec<ColumnValues>> {
     let read_rows = || -> anyhow::Result<_> {
         let bytes = file::load(path)?;
         let rows = batch::parse(&bytes, columns)?;
@@ -64,12 +64,12 @@ pub(super) fn read(path: &Path, columns: &[&str]) -> Result<Vec<ColumnValues>, S
         merged.add(path, single_table(kind, rows))?;
         Ok(merged.tables.into_values().flat_map(|table| table.rows).map(|(_, row)| row).collect())
     };
-    let rows = read_rows().map_err(|error| in_file(path, &error))?;
+    let rows = read_rows().with_context(|| cannot_import(path))?;
     Ok(rows.into_iter().map(|row| row.values).collect())
 }
 
-fn in_file(path: &Path, error: &anyhow::Error) -> String {
-    format!("cannot import {}: {error:#}", path.display())
+fn cannot_import(path: &Path) -> String {
+    format!("cannot import {}", path.display())
 }
 
 fn single_table(kind: &'static NacosTable, rows: Vec<SqlRow>) -> Dump {

@@ -1,33 +1,37 @@
 //! A client for the HTTP API of Nacos 1.x to 3.x. Quorate implements the same API, so a migration uses
 //! this client for both clusters.
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexing a JSON value returns null for a missing key"
-)]
 
 mod configs;
 mod error;
 mod history;
 mod namespaces;
 mod naming;
+mod paging;
 mod session;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use anyhow::{Result, anyhow};
 use bytes::Bytes;
 use hyper::Method;
+use serde::Deserialize;
 use serde_json::Value;
+
+use self::session::{Body, NacosSession, error_message};
+use super::client::{ApiClient, ApiResponse, FORM, OutgoingRequest, UserPassword};
+use super::lenient::{from_object, or_default};
+use super::response::{DataEnvelope, ErrorDetails};
+use crate::api::native_types::cluster::{ClusterStatus, HexId};
+use crate::codec::form::encoded;
 
 pub(super) use self::configs::{GrayRelease, GrayRule};
 pub(super) use self::error::NacosApiError;
 pub(super) use self::namespaces::Namespace;
-pub(super) use self::naming::{Address, Instance, NacosCluster, NacosService, has_entries};
+pub(super) use self::naming::{
+    Address, Instance, NacosCluster, NacosService, NamingSwitches, has_entries,
+};
 pub(super) use self::session::{NacosLogin, NacosTransport};
-
-use self::session::{Body, NacosSession, error_message};
-use super::client::{ApiClient, ApiResponse, FORM, OutgoingRequest};
-use crate::codec::form::encoded;
 
 /// The names of the two clusters in messages.
 pub(super) const NACOS: &str = "Nacos";
@@ -36,23 +40,23 @@ pub(super) const QUORATE: &str = "Quorate";
 const DEFAULT_CONTEXT_PATH: &str = "/nacos";
 /// Page size for users, roles and permissions.
 const PAGE_ROWS: usize = 100;
-/// Stops a listing from a server that ignores the page number.
-const MAX_PAGES: u64 = 10_000;
-/// Maximum retries of a list when rows were deleted during paging.
-const MAX_LIST_RETRIES: usize = 3;
 
 /// A table row, by column name. Null columns are absent.
 pub(super) type ColumnValues = BTreeMap<String, String>;
 
 /// The paths of a list in API v3 and in API v1.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Listing(&'static str, &'static str);
+pub(super) struct Listing {
+    v3: &'static str,
+    v1: &'static str,
+}
 
-pub(super) const USERS: Listing = Listing("/v3/auth/user/list", "/v1/auth/users");
-pub(super) const ROLES: Listing = Listing("/v3/auth/role/list", "/v1/auth/roles");
-pub(super) const PERMISSIONS: Listing = Listing("/v3/auth/permission/list", "/v1/auth/permissions");
+pub(super) const USERS: Listing = Listing { v3: "/v3/auth/user/list", v1: "/v1/auth/users" };
+pub(super) const ROLES: Listing = Listing { v3: "/v3/auth/role/list", v1: "/v1/auth/roles" };
+pub(super) const PERMISSIONS: Listing =
+    Listing { v3: "/v3/auth/permission/list", v1: "/v1/auth/permissions" };
 pub(super) const NAMESPACES: Listing =
-    Listing("/v3/admin/core/namespace/list", "/v1/console/namespaces");
+    Listing { v3: "/v3/admin/core/namespace/list", v1: "/v1/console/namespaces" };
 
 /// A client for a Nacos or Quorate cluster.
 pub(super) struct NacosClient {
@@ -106,18 +110,17 @@ impl NacosClient {
     pub(super) async fn open(
         url: &str,
         ca_file: Option<&Path>,
-        login: Option<(&str, &str)>,
+        login: Option<UserPassword>,
         listing: Listing,
-    ) -> Result<Self, String> {
+    ) -> Result<Self> {
         let (servers, path) = split_path(url);
         let connect = || {
             let mut server = ApiClient::new(&servers, ca_file)?;
             server.flag = "--from";
-            Ok::<Box<dyn NacosTransport>, String>(Box::new(server))
+            anyhow::Ok::<Box<dyn NacosTransport>>(Box::new(server))
         };
         let login = match login {
-            Some((user, password)) => {
-                let (user, password) = (user.to_owned(), password.to_owned());
+            Some(UserPassword { user, password }) => {
                 Some(NacosLogin { user, password, transport: connect()? })
             }
             None => None,
@@ -142,7 +145,7 @@ impl NacosClient {
             };
             match (&error, error.status()) {
                 (NacosApiError::Unreachable { .. }, _) | (_, Some(429 | 502..=504)) => {
-                    return Err(error.to_string());
+                    return Err(error.into());
                 }
                 // The route belongs to another API version, or is disabled.
                 (NacosApiError::Malformed { .. }, _) | (_, Some(404 | 405 | 410 | 501)) => {}
@@ -150,11 +153,11 @@ impl NacosClient {
             }
         }
         let not_found = || {
-            format!(
+            anyhow!(
                 "no Nacos API found at {url}; if Nacos has another context path, add it to the URL in --from"
             )
         };
-        Err(first_error.map_or_else(not_found, |error| error.to_string()))
+        Err(first_error.map_or_else(not_found, Into::into))
     }
 
     /// Sets how often a request is retried after status 429 or 503.
@@ -163,20 +166,20 @@ impl NacosClient {
     }
 
     /// Returns the cluster ID if the server is Quorate and the caller may read it.
-    pub(super) async fn cluster_id(&self) -> Option<String> {
+    pub(super) async fn cluster_id(&self) -> Option<HexId> {
         let response = self.session.send_once(&get_request("/quorate/v1/cluster")).await.ok()?;
-        let status: Value = serde_json::from_slice(&response.body).ok()?;
-        status["clusterId"].as_str().map(str::to_owned)
+        let status: ClusterStatus = serde_json::from_slice(&response.body).ok()?;
+        status.cluster_id
     }
 
     /// Returns all rows of a list.
     ///
     /// # Errors
     /// A request failed, or the list is incomplete.
-    pub(super) async fn rows(&self, listing: Listing) -> Result<Vec<ColumnValues>, String> {
-        let Listing(v3, v1) = listing;
+    pub(super) async fn rows(&self, listing: Listing) -> Result<Vec<ColumnValues>> {
+        let Listing { v3, v1 } = listing;
         let path = self.route(&format!("{v3}?"), &format!("{v1}?search=accurate&"));
-        let rows = self.pages(&path, PAGE_ROWS).await.map_err(|error| error.to_string())?;
+        let rows = self.pages(&path, PAGE_ROWS).await?;
         Ok(rows.iter().map(column_values).collect())
     }
 
@@ -193,7 +196,7 @@ impl NacosClient {
         self.route("/v3/auth/user/login", "/v1/auth/users/login")
     }
 
-    fn first_page(&self, Listing(v3, v1): Listing) -> String {
+    fn first_page(&self, Listing { v3, v1 }: Listing) -> String {
         format!("{}?search=accurate&pageNo=1&pageSize={PAGE_ROWS}", self.route(v3, v1))
     }
 
@@ -239,72 +242,6 @@ impl NacosClient {
         NacosApiError::Malformed { server: self.session.server, path, reason: reason.into() }
     }
 
-    /// Returns all rows of a paged list. `path` ends with `?` or `&`.
-    async fn pages(&self, path: &str, page_size: usize) -> Result<Vec<Value>, NacosApiError> {
-        for _ in 0..=MAX_LIST_RETRIES {
-            if let Some(rows) = self.read_pages(path, page_size).await? {
-                return Ok(rows);
-            }
-        }
-        let reason = "rows keep being deleted while the list is read; try again later";
-        Err(self.malformed(path, reason))
-    }
-
-    /// Reads a paged list once. Returns `None` if it shrank, because a row may then have moved to a page that
-    /// was already read.
-    async fn read_pages(
-        &self,
-        path: &str,
-        page_size: usize,
-    ) -> Result<Option<Vec<Value>>, NacosApiError> {
-        let mut rows = Vec::new();
-        let mut previous_total = None::<u64>;
-        // The total can change between pages. A complete list has at least the smallest total.
-        let mut min_total = None::<u64>;
-        for number in 1..=MAX_PAGES {
-            let mut page =
-                self.get_json(&format!("{path}pageNo={number}&pageSize={page_size}")).await?;
-            let keys = ["pageItems", "serviceList", "list", "subscribers"];
-            let items =
-                keys.iter().find_map(|key| page.get_mut(*key)?.as_array_mut().map(std::mem::take));
-            let items = items.ok_or_else(|| self.malformed(path, "expected a list"))?;
-            let page_rows = items.len();
-            rows.extend(items);
-            let received = u64::try_from(rows.len()).unwrap_or(u64::MAX);
-            let total = page["totalCount"].as_u64().or(page["count"].as_u64());
-            // A list that is now empty has no row to skip.
-            if total.zip(previous_total).is_some_and(|(now, before)| (1..before).contains(&now)) {
-                return Ok(None);
-            }
-            previous_total = total;
-            min_total = min_total.into_iter().chain(total).min();
-            let is_last = match page["pagesAvailable"].as_u64() {
-                Some(pages) => number >= pages,
-                None => page_rows < page_size && total.is_none_or(|total| received >= total),
-            };
-            if page_rows == 0 || is_last {
-                return match min_total.filter(|total| received < *total) {
-                    Some(total) => Err(self
-                        .malformed(path, format!("incomplete list, {received} of {total} rows"))),
-                    None => Ok(Some(rows)),
-                };
-            }
-        }
-        Err(self.malformed(path, format!("the list has more than {MAX_PAGES} pages")))
-    }
-
-    /// Returns all rows of a list of one namespace. A namespace whose ID Quorate rejects is empty in Quorate.
-    async fn namespace_pages(
-        &self,
-        path: &str,
-        page_size: usize,
-    ) -> Result<Vec<Value>, NacosApiError> {
-        match self.pages(path, page_size).await {
-            Err(error) if error.is_invalid_request() && self.is_quorate() => Ok(Vec::new()),
-            rows => rows,
-        }
-    }
-
     /// Sends a write. Nacos reports some failures as `false` with status 200.
     async fn send_form(
         &self,
@@ -313,8 +250,13 @@ impl NacosClient {
         form: &[(&str, &str)],
         headers: &[(&'static str, &str)],
     ) -> Result<(), NacosApiError> {
-        let request =
-            OutgoingRequest { method, path, form: FORM, body: form_body(form).into(), headers };
+        let request = OutgoingRequest {
+            method,
+            path,
+            content_type: FORM,
+            body: form_body(form).into(),
+            headers,
+        };
         let response = self.send(&request, Body::Json).await?;
         let result = unwrap_envelope(serde_json::from_slice(&response.body).unwrap_or_default());
         if response.status != 200 || result == false {
@@ -328,7 +270,13 @@ impl NacosClient {
 }
 
 fn get_request(path: &str) -> OutgoingRequest<'_> {
-    OutgoingRequest { method: Method::GET, path, form: FORM, body: Bytes::new(), headers: &[] }
+    OutgoingRequest {
+        method: Method::GET,
+        path,
+        content_type: FORM,
+        body: Bytes::new(),
+        headers: &[],
+    }
 }
 
 fn form_body(form: &[(&str, &str)]) -> String {
@@ -351,18 +299,27 @@ fn split_path(urls: &str) -> (String, String) {
 /// Returns true if a response reports that the resource does not exist. A 404 for the route itself, from
 /// a proxy or from a server that is starting, does not: it must never be taken for a deletion.
 fn is_not_found(response: &ApiResponse) -> bool {
-    let page: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-    let message = page["message"].as_str().unwrap_or_default();
+    let ErrorDetails { message, path, .. } = ErrorDetails::parse(&response.body);
+    let message = message.unwrap_or_default();
     let is_unknown_route = response.body.trim_ascii().is_empty()
         || response.body.trim_ascii_start().starts_with(b"<")
         || response.body.starts_with(b"404 page")
-        || (page["path"].is_string() && (message.is_empty() || message.starts_with("No ")));
+        || (path.is_some() && (message.is_empty() || message.starts_with("No ")));
     response.status == 404 && !is_unknown_route
 }
 
 /// Returns `data` from a `{code, message, data}` envelope, or the response if it has no envelope.
-fn unwrap_envelope(mut response: Value) -> Value {
-    if response["code"].is_number() { response["data"].take() } else { response }
+fn unwrap_envelope(response: Value) -> Value {
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "camelCase")]
+    struct ResultCodeField {
+        #[serde(deserialize_with = "or_default")]
+        code: Option<f64>,
+    }
+    if from_object::<ResultCodeField>(&response).code.is_none() {
+        return response;
+    }
+    serde_json::from_value::<DataEnvelope<Value>>(response).unwrap_or_default().data
 }
 
 fn without_query(path: &str) -> &str {

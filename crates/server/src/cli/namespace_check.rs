@@ -9,22 +9,25 @@ use std::cell::RefCell;
 use serde::Deserialize;
 
 use super::command_context::CommandContext;
+use super::lenient::or_default;
 use super::output::print_error;
+use super::response::DataEnvelope;
 use super::seen_namespaces::{SEEN_NAMESPACES, note};
 use crate::api::params;
 use crate::codec::form::encoded;
 
-#[derive(Deserialize)]
-struct DataEnvelope<T> {
-    data: T,
-}
-
-#[derive(Deserialize)]
-struct NamespaceRow {
-    #[serde(rename = "namespace")]
-    id: String,
-    #[serde(rename = "namespaceShowName")]
-    display_name: String,
+/// A row of the namespace list.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct NamespaceRow {
+    #[serde(rename = "namespace", deserialize_with = "or_default")]
+    pub(super) id: String,
+    #[serde(rename = "namespaceShowName", deserialize_with = "or_default")]
+    pub(super) display_name: String,
+    #[serde(rename = "namespaceDesc", deserialize_with = "or_default")]
+    pub(super) description: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    pub(super) config_count: Option<u64>,
 }
 
 /// Runs `command`, then warns about the namespaces that it noted.
@@ -52,7 +55,8 @@ pub(super) async fn warn(ctx: &CommandContext) {
             let path =
                 format!("/v3/console/core/namespace/exist?customNamespaceId={}", encoded(&id));
             // The warning is advisory: a failed or denied check must not affect the command.
-            let Ok(DataEnvelope { data: false }) = ctx.fetch::<DataEnvelope<bool>>(&path).await
+            let Ok(DataEnvelope { data: false }) =
+                ctx.server.get_json::<DataEnvelope<bool>>(&path).await
             else {
                 continue;
             };
@@ -71,7 +75,7 @@ pub(super) async fn warn(ctx: &CommandContext) {
 /// Names the ID that the user probably meant, if `id` is a display name or differs only in case.
 pub(super) async fn suggestion(ctx: &CommandContext, id: &str) -> Option<String> {
     let all: DataEnvelope<Vec<NamespaceRow>> =
-        ctx.fetch("/v3/console/core/namespace/list").await.ok()?;
+        ctx.server.get_json("/v3/console/core/namespace/list").await.ok()?;
     let lowercase_id = id.to_lowercase();
     let named = all.data.iter().filter(|it| it.display_name.to_lowercase() == lowercase_id);
     let named: Vec<_> = named.map(|it| format!("{:?}", it.id)).collect();

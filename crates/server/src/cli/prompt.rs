@@ -2,10 +2,11 @@
 
 use std::io::{BufRead, IsTerminal, Write};
 
+use anyhow::{Context as _, Result, bail};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 /// Reads a line from standard input. On a terminal, shows `prompt` and disables echo.
-pub(super) fn prompt_without_echo(prompt: &str) -> Result<String, String> {
+pub(super) fn prompt_without_echo(prompt: &str) -> Result<String> {
     let input = std::io::stdin();
     let before = if input.is_terminal() { tcgetattr(&input).ok() } else { None };
     if let Some(before) = &before {
@@ -23,10 +24,9 @@ pub(super) fn prompt_without_echo(prompt: &str) -> Result<String, String> {
     }
     match read {
         Ok(0) => {
-            Err("no password was given: type it at the prompt, or pipe it to standard input"
-                .to_owned())
+            bail!("no password was given: type it at the prompt, or pipe it to standard input")
         }
         Ok(_) => Ok(line),
-        Err(error) => Err(format!("cannot read the password: {error}")),
+        Err(error) => Err(error).context("cannot read the password"),
     }
 }

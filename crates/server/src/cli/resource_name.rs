@@ -3,6 +3,10 @@
 
 use std::fmt;
 
+use anyhow::{Result, bail};
+
+use crate::api::native_types::config::ConfigName;
+use crate::api::native_types::service::ServiceName;
 use crate::codec::form::encoded;
 
 /// The default namespace.
@@ -29,26 +33,24 @@ impl ResourceName {
     ///
     /// # Errors
     /// The text has too many parts, or a blank one.
-    pub(super) fn parse(text: &str, namespace: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str, namespace: &str) -> Result<Self> {
         let parsed = match text.split('/').collect::<Vec<_>>()[..] {
             [name] => Self::new(namespace, DEFAULT_GROUP, name),
             [group, name] => Self::new(namespace, group, name),
             [namespace, group, name] => Self::new(namespace, group, name),
-            _ => return Err(format!("invalid name {text:?}: expected [[NAMESPACE/]GROUP/]NAME")),
+            _ => bail!("invalid name {text:?}: expected [[NAMESPACE/]GROUP/]NAME"),
         };
         if [&parsed.namespace, &parsed.group, &parsed.name]
             .iter()
             .any(|part| part.trim().is_empty())
         {
-            return Err(format!(
-                "invalid name {text:?}: the namespace, group and name cannot be blank"
-            ));
+            bail!("invalid name {text:?}: the namespace, group and name cannot be blank");
         }
         Ok(parsed)
     }
 
     /// Parses the name of a service. In the three-part form, the last part can contain slashes.
-    pub(super) fn parse_service(text: &str, namespace: &str) -> Result<Self, String> {
+    pub(super) fn parse_service(text: &str, namespace: &str) -> Result<Self> {
         match text.splitn(3, '/').collect::<Vec<_>>()[..] {
             [namespace, group, name] if name.contains('/') => Ok(Self::new(namespace, group, name)),
             _ => Self::parse(text, namespace),
@@ -76,6 +78,25 @@ impl ResourceName {
     }
 }
 
+impl From<&ConfigName> for ResourceName {
+    fn from(ConfigName { namespace, group, data_id }: &ConfigName) -> Self {
+        Self::new(namespace, group, data_id)
+    }
+}
+
+impl From<&ServiceName> for ResourceName {
+    fn from(ServiceName { namespace, group, name }: &ServiceName) -> Self {
+        Self::new(namespace, group, name)
+    }
+}
+
+impl From<&ResourceName> for ConfigName {
+    fn from(name: &ResourceName) -> Self {
+        let ResourceName { namespace, group, name } = name.clone();
+        Self { namespace, group, data_id: name }
+    }
+}
+
 impl fmt::Display for ResourceName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}/{}", self.namespace, self.group, self.name)
@@ -86,9 +107,9 @@ impl fmt::Display for ResourceName {
 ///
 /// # Errors
 /// The content is blank.
-pub(super) fn check_content(name: &ResourceName, content: &str) -> Result<(), String> {
+pub(super) fn check_content(name: &ResourceName, content: &str) -> Result<()> {
     if content.trim().is_empty() {
-        return Err(format!("{name} is empty: a configuration must have content"));
+        bail!("{name} is empty: a configuration must have content");
     }
     Ok(())
 }

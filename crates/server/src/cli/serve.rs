@@ -1,8 +1,11 @@
 //! Flags of `quorate serve`, one for each setting.
 
-use clap::{Arg, ArgAction, Command};
+use std::collections::BTreeMap;
 
-use crate::settings::schema::{SETTINGS, Setting};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+
+use super::client::args::Environment;
+use crate::settings::schema::{self, RawSettings, SETTINGS, Setting};
 
 /// Settings that `-h` shows. `--help` shows all settings.
 const COMMON_SETTINGS: [&str; 11] = [
@@ -21,13 +24,52 @@ const COMMON_SETTINGS: [&str; 11] = [
 /// clap indents long help by 10 columns, so the lines fit in 100.
 const HELP_WIDTH: usize = 88;
 
-pub(super) fn command() -> Command {
+/// The flags that were given. They are generated from the settings catalog, so they cannot be derived.
+#[derive(Debug, Clone)]
+pub(super) struct ServeArgs {
+    config: Option<String>,
+    /// The values by setting key.
+    values: BTreeMap<&'static str, String>,
+}
+
+impl ServeArgs {
+    /// Merges the flags with the environment and the settings file.
+    pub(super) fn settings(self, environment: Environment<'_>) -> RawSettings {
+        let file = schema::file_path(self.config, &environment);
+        let flag = |setting: &Setting| self.values.get(setting.key).cloned();
+        RawSettings::collect(flag, &environment, file.as_deref())
+    }
+}
+
+impl FromArgMatches for ServeArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let value = |key| matches.get_one::<String>(key).cloned();
+        let values = SETTINGS.iter().filter_map(|it| Some((it.key, value(it.key)?))).collect();
+        Ok(Self { config: value("config"), values })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for ServeArgs {
+    fn augment_args(command: Command) -> Command {
+        with_flags(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        with_flags(command)
+    }
+}
+
+fn with_flags(command: Command) -> Command {
     let config = Arg::new("config")
         .long("config")
         .value_name("FILE")
         .help("Settings file (TOML) [env: QUORATE_CONFIG]");
-    Command::new("serve")
-        .about("Run a Quorate node")
+    command
         .after_help("Run `quorate serve --help` to list all settings and their defaults.")
         .after_long_help(
             "Each setting is a flag (--data-dir), an environment variable (QUORATE_DATA_DIR) and a \
@@ -73,7 +115,7 @@ mod tests {
 
     #[test]
     fn help_lists_every_setting_with_its_variable_and_default() {
-        let help = command().render_long_help().to_string();
+        let help = with_flags(Command::new("serve")).render_long_help().to_string();
         for setting in SETTINGS {
             assert!(help.contains(&format!("--{}", setting.flag)), "{}", setting.key);
             assert!(help.contains(&format!("[env: {}]", setting.env)), "{}", setting.key);
@@ -83,7 +125,7 @@ mod tests {
 
     #[test]
     fn short_help_shows_only_common_settings_under_headings() {
-        let help = command().render_help().to_string();
+        let help = with_flags(Command::new("serve")).render_help().to_string();
         let shown = help.lines().filter(|line| line.trim_start().starts_with("--"));
         assert_eq!(shown.count(), COMMON_SETTINGS.len() + 1, "{help}");
         assert!(help.contains("\nCluster:\n") && help.lines().count() <= 40, "{help}");

@@ -4,15 +4,19 @@ pub(super) mod args;
 
 use std::collections::BTreeMap;
 
+use anyhow::{Context as _, Result, bail};
 use quorate_core::naming::DEFAULT_CLUSTER;
 use serde_json::{Value, json};
 
 use super::client::ApiResponse;
 use super::command_context::CommandContext;
-use super::outcome::{CommandOutput, parse_response};
-use super::output::{pluralize, print_error, row, table, text, truncation_note};
+use super::outcome::CommandOutput;
+use super::output::{plain_text, pluralize, print_error, row, table, truncation_note, yes_or_no};
+use super::paging::RowList;
 use super::resource_name::{DEFAULT_NAMESPACE, ResourceName};
+use super::response::{Received, error_status, parse_response};
 use super::seen_namespaces;
+use crate::api::native_types::service::{InstanceRow, InstancesUpdated, ServiceRow};
 use crate::codec::form::encoded;
 
 /// A `service` subcommand. Names have the form `[[NAMESPACE/]GROUP/]SERVICE`.
@@ -52,14 +56,14 @@ const NACOS_SERVICE: &str = "/v3/console/ns/service";
 const NACOS_INSTANCE: &str = "/v3/admin/ns/instance";
 
 impl ServiceTask {
-    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput, String> {
+    pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let text = match self {
             Self::List { query, group, limit } => {
                 let path = format!("{PATH}?{}{query}", ctx.namespace_query());
-                let (rows, is_truncated) =
-                    ctx.rows_in_group(&path, "services", limit, group.as_deref()).await?;
+                let RowList { rows, is_truncated } =
+                    ctx.rows_in_group(&path, limit, group.as_deref()).await?;
                 ctx.format_rows(&rows, |rows| {
-                    format!("{}{}", listed(rows), truncation_note(is_truncated))
+                    format!("{}{}", format_table(rows), truncation_note(is_truncated))
                 })
             }
             Self::Get { name } => instances(ctx, &service(ctx, &name)?).await?,
@@ -67,7 +71,8 @@ impl ServiceTask {
             Self::Create { name } => {
                 let name = service(ctx, &name)?;
                 let form = name.v3_query("serviceName");
-                let result = parse_response(&ctx.server.post_form(NACOS_SERVICE, form).await?)?;
+                let result: Value =
+                    parse_response(&ctx.server.post_form(NACOS_SERVICE, form).await?)?;
                 seen_namespaces::note(&name.namespace);
                 ctx.format_result(&result, format!("created service {name}\n"))
             }
@@ -86,42 +91,35 @@ impl ServiceTask {
     }
 }
 
-async fn watch(ctx: &CommandContext, name: &ResourceName) -> Result<CommandOutput, String> {
-    let mut shown = String::new();
+async fn watch(ctx: &CommandContext, name: &ResourceName) -> Result<CommandOutput> {
+    let mut previous = String::new();
     ctx.watch(
-        |event| {
-            let is_watched = |row: &Value| {
-                row["namespace"] == name.namespace
-                    && row["group"] == name.group
-                    && row["name"] == name.name
-            };
-            event["services"].as_array().into_iter().flatten().any(is_watched)
-        },
+        |event| event.services.iter().any(|it| ResourceName::from(it) == *name),
         "services",
         async || {
             // A service that does not exist yet may be registered later.
             let text = instances(ctx, name).await;
             let text =
-                text.unwrap_or_else(|error| ctx.format_result(&json!([]), format!("{error}\n")));
-            let is_new = shown != text;
-            shown.clone_from(&text);
+                text.unwrap_or_else(|error| ctx.format_result(&json!([]), format!("{error:#}\n")));
+            let is_new = previous != text;
+            previous.clone_from(&text);
             Ok(if is_new { text + "\n" } else { String::new() })
         },
     )
     .await
 }
 
-async fn delete(ctx: &CommandContext, name: &ResourceName) -> Result<String, String> {
+async fn delete(ctx: &CommandContext, name: &ResourceName) -> Result<String> {
     let count = all(ctx, name, "").await?.len();
     if count > 0 {
-        return Err(format!(
+        bail!(
             "cannot delete service {name}: it has {}. Run `quorate service deregister` first",
             pluralize(count, "instance")
-        ));
+        );
     }
     let path = format!("{NACOS_SERVICE}?{}", name.v3_query("serviceName"));
     Ok(ctx.format_result(
-        &parse_response(&ctx.server.delete(&path).await?)?,
+        &parse_response::<Value>(&ctx.server.delete(&path).await?)?,
         format!("deleted service {name}\n"),
     ))
 }
@@ -139,10 +137,10 @@ async fn register(
     name: &ResourceName,
     instance: &Registration,
     context_path: &str,
-) -> Result<String, String> {
+) -> Result<String> {
     let Registration { address, cluster, weight, metadata, is_ephemeral } = instance;
     let (ip, port) = split_address(address)
-        .ok_or_else(|| format!("invalid address {address:?}: expected IP:PORT or [IPV6]:PORT"))?;
+        .with_context(|| format!("invalid address {address:?}: expected IP:PORT or [IPV6]:PORT"))?;
     let form = format!(
         "{}&ip={}&port={port}&clusterName={}&weight={weight}&ephemeral={is_ephemeral}&metadata={}",
         name.v3_query("serviceName"),
@@ -152,7 +150,7 @@ async fn register(
     );
     let response = ctx.server.post_form(&format!("{context_path}{NACOS_INSTANCE}"), form).await?;
     let result = instance_result(&response)
-        .map_err(|error| format!("cannot register {address} in service {name}: {error}"))?;
+        .with_context(|| format!("cannot register {address} in service {name}"))?;
     seen_namespaces::note(&name.namespace);
     let kind = if *is_ephemeral {
         print_error(
@@ -170,11 +168,11 @@ async fn register(
 }
 
 /// Returns the body of a response from [`NACOS_INSTANCE`].
-fn instance_result(response: &ApiResponse) -> Result<Value, String> {
+fn instance_result(response: &ApiResponse) -> Result<Value> {
     if response.status == 404 {
-        return Err("route not found. Set --context-path to the server's context_path".to_owned());
+        bail!("route not found. Set --context-path to the server's context_path");
     }
-    parse_response(response)
+    Ok(parse_response(response)?)
 }
 
 async fn deregister(
@@ -182,32 +180,30 @@ async fn deregister(
     name: &ResourceName,
     addresses: &[String],
     context_path: &str,
-) -> Result<String, String> {
+) -> Result<String> {
     let instances = find(ctx, name, addresses).await?;
     for (done, instance) in instances.iter().enumerate() {
-        let [ip, port, cluster, ephemeral] =
-            ["ip", "port", "cluster", "isEphemeral"].map(|key| encoded(&text(&instance[key])));
+        let (ip, cluster) = (encoded(&instance.ip), encoded(&instance.cluster));
+        let (port, ephemeral) = (instance.port, instance.is_ephemeral);
         let path = format!(
             "{context_path}{NACOS_INSTANCE}?{}&ip={ip}&port={port}&clusterName={cluster}&ephemeral={ephemeral}",
             name.v3_query("serviceName")
         );
         let response = ctx.server.delete(&path).await;
-        response.and_then(|response| instance_result(&response)).map_err(|error| {
+        response.and_then(|response| instance_result(&response)).with_context(|| {
             let (address, total) = (address(instance), instances.len());
-            format!(
-                "cannot deregister {address} from service {name} ({done} of {total} done): {error}"
-            )
+            format!("cannot deregister {address} from service {name} ({done} of {total} done)")
         })?;
     }
-    if instances.iter().any(|instance| instance["isEphemeral"] == true) {
+    if instances.iter().any(|instance| instance.is_ephemeral) {
         print_error(
             "warning: a running client can keep its ephemeral instance or register it again. To \
              stop traffic to it, use `quorate service disable`",
         );
     }
     let count = instances.len();
-    let sentence = format!("deregistered {} from service {name}\n", pluralize(count, "instance"));
-    Ok(ctx.format_result(&json!({"instances": count}), sentence))
+    let message = format!("deregistered {} from service {name}\n", pluralize(count, "instance"));
+    Ok(ctx.format_result(&json!({"instances": count}), message))
 }
 
 async fn update(
@@ -215,42 +211,40 @@ async fn update(
     name: &ResourceName,
     addresses: &[String],
     change: InstanceChange,
-) -> Result<String, String> {
+) -> Result<String> {
     let targets = find(ctx, name, addresses).await?;
-    let identity =
-        |it: &Value| json!({"ip": it["ip"], "port": it["port"], "cluster": it["cluster"]});
-    let mut request = json!({"namespace": name.namespace, "group": name.group,
-        "service": name.name, "instances": targets.iter().map(identity).collect::<Value>()});
+    let identity = |it: &InstanceRow| json!({"ip": it.ip, "port": it.port, "cluster": it.cluster});
     let (field, value, verb) = match change {
         InstanceChange::Enabled(true) => ("isEnabled", json!(true), "enabled"),
         InstanceChange::Enabled(false) => ("isEnabled", json!(false), "disabled"),
         InstanceChange::Weight(weight) => ("weight", json!(weight), "set the weight of"),
     };
-    request[field] = value;
-    let result = ctx.post(&format!("{PATH}/instances"), &request).await?;
+    let request = json!({"namespace": name.namespace, "group": name.group, "service": name.name,
+        "instances": targets.iter().map(identity).collect::<Value>(), field: value});
+    let result: Received<InstancesUpdated> =
+        ctx.server.post_json(&format!("{PATH}/instances"), &request).await?;
     seen_namespaces::note(&name.namespace);
     // The change is committed, so a failed check must not fail the command.
     if matches!(change, InstanceChange::Enabled(false))
         && let Ok(instances) = all(ctx, name, "").await
-        && instances.iter().all(|instance| instance["isEnabled"] == false)
+        && instances.iter().all(|instance| !instance.is_enabled)
     {
         print_error(&format!(
             "warning: service {name} has no enabled instances left, so clients cannot reach it. \
              To undo this, run `quorate service enable`"
         ));
     }
-    let count = pluralize(result["instances"].as_u64().unwrap_or_default(), "instance");
-    let revision = text(&result["revision"]);
+    let count = pluralize(result.instances, "instance");
+    let revision = result.revision;
     Ok(ctx.format_result(&result, format!("{verb} {count} of {name} at revision {revision}\n")))
 }
 
-fn listed(rows: &[Value]) -> String {
+fn format_table(rows: &[Received<ServiceRow>]) -> String {
     let mut lines = vec![row(["NAME", "HEALTHY", "ENABLED", "INSTANCES"])];
     lines.extend(rows.iter().map(|it| {
-        let [namespace, group, name, healthy, enabled, instances] =
-            ["namespace", "group", "name", "healthy", "enabled", "instances"]
-                .map(|key| text(&it[key]));
-        row([format!("{namespace}/{group}/{name}"), healthy, enabled, instances])
+        let [healthy, enabled, instances] =
+            [it.healthy, it.enabled, it.instances].map(|count| count.to_string());
+        row([ResourceName::from(&it.name).to_string(), healthy, enabled, instances])
     }));
     table(&lines)
 }
@@ -260,27 +254,22 @@ async fn all(
     ctx: &CommandContext,
     name: &ResourceName,
     prefix: &str,
-) -> Result<Vec<Value>, String> {
+) -> Result<Vec<Received<InstanceRow>>> {
     let path = format!("{PATH}/instances?{}&address={}&", name.query("service"), encoded(prefix));
-    let error = match ctx.rows(&path, "instances", usize::MAX).await {
-        Ok((rows, _)) => return Ok(rows),
-        Err(error) => error,
-    };
-    // `rows` returns only a message, so the status takes a second request.
-    if ctx.server.get(&format!("{path}limit=1")).await.is_ok_and(|it| it.status == 404) {
-        seen_namespaces::note(&name.namespace);
-        return Err(name.not_found("service"));
+    match ctx.rows(&path, usize::MAX).await {
+        Err(error) if error_status(&error) == Some(404) => {
+            seen_namespaces::note(&name.namespace);
+            bail!(name.not_found("service"))
+        }
+        result => Ok(result?.rows),
     }
-    Err(error)
 }
 
-fn service(ctx: &CommandContext, text: &str) -> Result<ResourceName, String> {
+fn service(ctx: &CommandContext, text: &str) -> Result<ResourceName> {
     ResourceName::parse_service(text, ctx.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE))
 }
 
-fn address(instance: &Value) -> String {
-    let ip = text(&instance["ip"]);
-    let port = text(&instance["port"]);
+fn address(InstanceRow { ip, port, .. }: &InstanceRow) -> String {
     if ip.contains(':') && !ip.starts_with('[') {
         format!("[{ip}]:{port}")
     } else {
@@ -288,24 +277,24 @@ fn address(instance: &Value) -> String {
     }
 }
 
-async fn instances(ctx: &CommandContext, name: &ResourceName) -> Result<String, String> {
+async fn instances(ctx: &CommandContext, name: &ResourceName) -> Result<String> {
     let rows = all(ctx, name, "").await?;
     Ok(ctx.format_rows(&rows, |rows| {
         let mut lines =
             vec![row(["ADDRESS", "CLUSTER", "HEALTHY", "ENABLED", "WEIGHT", "METADATA"])];
         lines.extend(rows.iter().map(|it| {
-            let yes_or_no = |key: &str| if it[key] == true { "yes" } else { "no" }.to_owned();
-            let metadata = it["metadata"].as_object().into_iter().flatten();
-            let metadata: Vec<_> =
-                metadata.map(|(key, value)| format!("{key}={}", text(value))).collect();
-            let (cluster, weight) = (text(&it["cluster"]), text(&it["weight"]));
+            let metadata: Vec<_> = it
+                .metadata
+                .iter()
+                .map(|(key, value)| format!("{key}={}", plain_text(value)))
+                .collect();
             row([
-                address(it),
-                cluster,
-                yes_or_no("isHealthy"),
-                yes_or_no("isEnabled"),
-                weight,
-                metadata.join(" "),
+                &*address(it),
+                &it.cluster,
+                yes_or_no(it.is_healthy),
+                yes_or_no(it.is_enabled),
+                &plain_text(&it.weight),
+                &metadata.join(" "),
             ])
         }));
         table(&lines)
@@ -320,20 +309,20 @@ async fn find(
     ctx: &CommandContext,
     name: &ResourceName,
     addresses: &[String],
-) -> Result<Vec<Value>, String> {
+) -> Result<Vec<InstanceRow>> {
     let mut found = Vec::new();
-    for wanted in addresses {
+    for target in addresses {
         // Query each address separately, because concurrent registrations shift the pages of a list.
         // The server lists IPv6 addresses without brackets.
-        let prefix = wanted.trim_start_matches('[').split(']').next().unwrap_or_default();
+        let prefix = target.trim_start_matches('[').split(']').next().unwrap_or_default();
         let mut instances = all(ctx, name, prefix).await?;
-        instances.retain(|instance| address(instance) == *wanted);
+        instances.retain(|instance| address(instance) == *target);
         if instances.is_empty() {
-            return Err(format!(
-                "service {name} has no instance at {wanted}: use an IP:PORT from `quorate service get`"
-            ));
+            bail!(
+                "service {name} has no instance at {target}: use an IP:PORT from `quorate service get`"
+            );
         }
-        found.extend(instances);
+        found.extend(instances.into_iter().map(Received::into_inner));
     }
     Ok(found)
 }

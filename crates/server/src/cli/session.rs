@@ -7,17 +7,18 @@ use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Error, bail};
-use serde::{Deserialize, Serialize};
-use serde_json::json;
+use anyhow::{Context as _, bail};
+use serde::Serialize;
+use serde_json::{Map, Value, json};
 
 use super::client::denial::CredentialKind;
 use super::client::endpoints::ServerEndpoints;
 use super::client::saved_logins::{self, SavedLogin};
 use super::client::{ApiClient, ConnectOptions};
 use super::cluster::status;
-use super::outcome::{parse_response, run_command};
-use super::output::{escape_control_chars, print_error, row, table};
+use super::outcome::run_command;
+use super::output::{escape_control_chars, plain_text, print_error, row, table, yes_or_no};
+use crate::api::native_types::access::CallerInfo;
 use crate::codec::date::iso8601;
 use crate::platform::clock;
 
@@ -37,8 +38,8 @@ pub(crate) enum SessionAction {
     Version { with_server: bool },
 }
 
-/// The response of `/quorate/v1/me`.
-#[derive(Deserialize, Serialize)]
+/// The output of `quorate whoami --json`.
+#[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Identity {
     /// Empty for an anonymous caller, and while access control is off.
@@ -53,9 +54,12 @@ pub(super) struct Identity {
 
 impl Identity {
     pub(super) async fn fetch(server: &ApiClient) -> anyhow::Result<Self> {
-        let response = server.get("/quorate/v1/me").await.map_err(Error::msg)?;
-        serde_json::from_value(parse_response(&response).map_err(Error::msg)?)
-            .context("unexpected response from /quorate/v1/me")
+        let CallerInfo { user, is_admin, mode, areas, namespaces, .. } =
+            server.get_json("/quorate/v1/me").await?;
+        let sorted = |actions: Map<String, Value>| {
+            actions.into_iter().map(|(name, letters)| (name, plain_text(&letters))).collect()
+        };
+        Ok(Self { user, is_admin, mode, areas: sorted(areas), namespaces: sorted(namespaces) })
     }
 }
 
@@ -63,13 +67,12 @@ impl SessionTask {
     /// Runs the command, prints the result and returns the exit code.
     pub(crate) fn run(self) -> ExitCode {
         run_command(async {
-            let result = match self.action {
+            match self.action {
                 SessionAction::Login => self.log_in().await,
                 SessionAction::Logout { all } => self.log_out(all),
                 SessionAction::WhoAmI => self.whoami().await,
                 SessionAction::Version { with_server } => self.version(with_server).await,
-            };
-            result.map_err(|error| format!("{error:#}"))
+            }
         })
     }
 
@@ -81,14 +84,14 @@ impl SessionTask {
     async fn log_in(&self) -> anyhow::Result<String> {
         let file = self.logins_file()?;
         let servers = ServerEndpoints::parse(&self.connect_options.server)?.urls();
-        let shown = servers.join(",");
+        let urls = servers.join(",");
         let user = self.connect_options.username.clone().map_or_else(prompt_user, Ok)?;
         let connect_options =
             ConnectOptions { username: Some(user.clone()), ..self.connect_options.clone() };
-        let server = ApiClient::open(&connect_options).map_err(Error::msg)?;
-        let Some(issued) = server.request_token().await.map_err(Error::msg)? else {
+        let server = ApiClient::open(&connect_options)?;
+        let Some(issued) = server.request_token().await? else {
             bail!(
-                "login failed for user {user:?}: incorrect user name or password. {shown} does not \
+                "login failed for user {user:?}: incorrect user name or password. {urls} does not \
                  enforce access control, so commands work without a login"
             );
         };
@@ -102,10 +105,10 @@ impl SessionTask {
         }
         let expires_ms = clock::unix_ms().saturating_add(issued.token_ttl.saturating_mul(1000));
         if self.is_json {
-            let result = json!({"server": shown, "user": user, "expiresMs": expires_ms});
+            let result = json!({"server": urls, "user": user, "expiresMs": expires_ms});
             return Ok(format!("{result:#}\n"));
         }
-        Ok(format!("logged in to {shown} as {user:?} until {}\n", iso8601(expires_ms)))
+        Ok(format!("logged in to {urls} as {user:?} until {}\n", iso8601(expires_ms)))
     }
 
     fn log_out(&self, all: bool) -> anyhow::Result<String> {
@@ -128,7 +131,7 @@ impl SessionTask {
     }
 
     async fn whoami(&self) -> anyhow::Result<String> {
-        let server = ApiClient::open(&self.connect_options).map_err(Error::msg)?;
+        let server = ApiClient::open(&self.connect_options)?;
         let identity = Identity::fetch(&server).await?;
         if self.is_json {
             return Ok(serde_json::to_string_pretty(&identity)? + "\n");
@@ -155,7 +158,7 @@ impl SessionTask {
             ]),
             row(["credential", credential]),
             row(["access control", &identity.mode]),
-            row(["administrator", if identity.is_admin { "yes" } else { "no" }]),
+            row(["administrator", yes_or_no(identity.is_admin)]),
             row(["namespaces", &permitted(&identity.namespaces)]),
             row(["cluster areas", &permitted(&identity.areas)]),
         ]))
@@ -165,9 +168,9 @@ impl SessionTask {
         const CLIENT: &str = env!("CARGO_PKG_VERSION");
         let mut server_version = None;
         if with_server {
-            let server = ApiClient::open(&self.connect_options).map_err(Error::msg)?;
-            let status = status(&server).await.map_err(Error::msg)?;
-            let release = status.get("release").and_then(|release| release.as_str());
+            let server = ApiClient::open(&self.connect_options)?;
+            let status = status(&server).await?;
+            let release = Some(status.release.as_str()).filter(|release| !release.is_empty());
             server_version = Some(escape_control_chars(release.unwrap_or("unknown")));
         }
         Ok(match server_version {

@@ -3,7 +3,9 @@
 
 use std::ffi::OsString;
 
-use super::client::args::server_flags;
+use clap::{Args as _, Command};
+
+use super::client::args::ConnectionArgs;
 
 /// Alternative spellings and the commands that they stand for.
 pub(super) const SHORTCUTS: &[(&[&str], &[&str])] = &[
@@ -60,7 +62,7 @@ pub(super) fn expand(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsStr
 fn split_flags(arguments: &[OsString]) -> (&[OsString], &[OsString]) {
     let mut names =
         ["--output", "-o", "--namespace", "-n", "--group", "-g"].map(String::from).to_vec();
-    for flag in server_flags() {
+    for flag in ConnectionArgs::augment_args(Command::new("quorate")).get_arguments() {
         let aliases = flag.get_all_aliases().unwrap_or_default();
         names.extend(flag.get_long().into_iter().chain(aliases).map(|long| format!("--{long}")));
         names.extend(flag.get_short().map(|short| format!("-{short}")));

@@ -1,21 +1,23 @@
 //! `quorate access import`: imports users, roles and permissions from Nacos's API or tables.
-#![expect(clippy::indexing_slicing, reason = "indexing a JSON value yields null for a missing key")]
 
 pub(in crate::cli) mod args;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use serde_json::{Value, json};
+use anyhow::Result;
+use serde::Serialize;
 
 use super::{PATH, Password, read_password};
+use crate::api::native_types::access::AccessChange;
 use crate::auth::is_hash;
-use crate::cli::client::{ApiClient, ConnectOptions};
+use crate::auth::records::Permission;
+use crate::cli::client::{ApiClient, ConnectOptions, UserPassword};
 use crate::cli::mysql_dump;
 use crate::cli::nacos_client::{ColumnValues, NacosClient, PERMISSIONS, ROLES, USERS};
-use crate::cli::outcome::parse_response;
-use crate::cli::output::print_error;
+use crate::cli::output::{pretty_json, print_error};
 use crate::cli::prompt::prompt_without_echo;
+use crate::domain::access::import::{AccessImport, ImportReport, NewRole, NewUser};
 use crate::domain::access::names::{ADMIN_ROLE, check_name};
 
 /// Number of users or roles per request.
@@ -30,19 +32,19 @@ const NO_HASH: &str =
     "the source provides no usable password hash; import the users table to keep the password";
 /// Values of `users.enabled` that mean false. PostgreSQL writes `f`, and MySQL's `BIT` a zero byte.
 const FALSE_VALUES: [&str; 5] = ["0", "false", "f", "n", "\0"];
-/// The JSON key and the heading of each list in the report.
-const LISTS: [(&str, &str); 4] = [
-    ("taken", "NEW"),
-    ("changed", "CHANGED"),
-    ("disabled", "DISABLED"),
-    ("notUnderstood", "UNSUPPORTED"),
-];
+
+/// A Nacos user and the source of its password.
+#[derive(Debug, Clone)]
+pub(crate) struct NacosUser {
+    pub(crate) name: String,
+    pub(crate) password: Password,
+}
 
 /// The source of the users, roles and permissions.
 #[derive(Debug)]
 pub(crate) enum UserSource {
     /// A running server and the credentials of its administrator.
-    Server { url: String, login: Option<(String, Password)> },
+    Server { url: String, login: Option<NacosUser> },
     /// Files written by `mysql --batch`.
     Tables { users: PathBuf, roles: Option<PathBuf>, permissions: Option<PathBuf> },
 }
@@ -50,9 +52,7 @@ pub(crate) enum UserSource {
 /// The arguments of `quorate access import`.
 #[derive(Debug)]
 pub(crate) struct ImportTask {
-    pub(crate) connect_options: ConnectOptions,
-    pub(crate) is_json: bool,
-    pub(crate) origin: UserSource,
+    pub(crate) source: UserSource,
     pub(crate) replace: bool,
     pub(crate) dry_run: bool,
 }
@@ -68,8 +68,8 @@ pub(in crate::cli) struct AccessTables {
 /// The users and roles to import, and report lines for the entries that cannot be imported.
 #[derive(Default)]
 struct ImportPlan {
-    users: Vec<Value>,
-    roles: Vec<Value>,
+    users: Vec<NewUser>,
+    roles: Vec<NewRole>,
     /// Users who have the default password.
     weak: BTreeSet<String>,
     /// Users for whom the source has no usable password hash.
@@ -78,28 +78,35 @@ struct ImportPlan {
 }
 
 impl ImportTask {
-    pub(super) async fn perform(self) -> Result<String, String> {
-        let Self { connect_options, is_json, origin, replace, dry_run } = self;
-        let tables = origin.read(&connect_options).await?;
+    pub(super) async fn perform(
+        self,
+        connect_options: &ConnectOptions,
+        is_json: bool,
+    ) -> Result<String> {
+        let Self { source, replace, dry_run } = self;
+        let tables = source.read(connect_options).await?;
         let report =
-            tables.import_access(&ApiClient::open(&connect_options)?, replace, dry_run).await?;
-        Ok(if is_json {
-            format!("{:#}\n", json!(report))
-        } else {
-            shown(&report, replace, dry_run)
-        })
+            tables.import_access(&ApiClient::open(connect_options)?, replace, dry_run).await?;
+        Ok(if is_json { pretty_json(&report) } else { format_report(&report, replace, dry_run) })
     }
 }
 
-/// Report lines by the JSON key of their list.
-pub(in crate::cli) type AccessReport = BTreeMap<&'static str, Vec<Value>>;
+/// The merged [`ImportReport`] of all batches. `--json` prints the lists in this order.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct AccessReport {
+    changed: Vec<String>,
+    disabled: Vec<String>,
+    not_understood: Vec<String>,
+    taken: Vec<String>,
+}
 
 impl AccessTables {
     /// Reads the tables through the API of a running server.
     ///
     /// # Errors
     /// A request to the server fails.
-    pub(in crate::cli) async fn from_nacos(nacos: &NacosClient) -> Result<Self, String> {
+    pub(in crate::cli) async fn from_nacos(nacos: &NacosClient) -> Result<Self> {
         Ok(Self {
             users: nacos.rows(USERS).await?,
             roles: nacos.rows(ROLES).await?,
@@ -116,7 +123,7 @@ impl AccessTables {
         server: &ApiClient,
         replace: bool,
         dry_run: bool,
-    ) -> Result<AccessReport, String> {
+    ) -> Result<AccessReport> {
         let hashes = self.users.iter().filter_map(|row| row.get("password"));
         let hashes: BTreeSet<_> = hashes.filter(|hash| is_hash(hash)).cloned().collect();
         if hashes.len() > SLOW_CHECK_HASHES {
@@ -127,25 +134,30 @@ impl AccessTables {
         }
         let weak = default_password_hashes(hashes);
         let plan = ImportPlan::new(self, |hash| weak.contains(hash));
-        let mut report: AccessReport = LISTS.map(|(key, _)| (key, Vec::new())).into();
-        let unsupported = plan.unsupported.into_iter().map(Value::from);
-        report.entry("notUnderstood").or_default().extend(unsupported);
-        for (key, all) in [("roles", plan.roles), ("users", plan.users)] {
-            for part in all.chunks(BATCH_SIZE) {
-                let import = json!({key: part, "replace": replace, "dryRun": dry_run});
-                let done = parse_response(&server.post(PATH, &json!({"import": import})).await?)?;
-                for (list, lines) in &mut report {
-                    lines.extend(done[*list].as_array().cloned().unwrap_or_default());
-                }
-            }
+        let mut report =
+            AccessReport { not_understood: plan.unsupported, ..AccessReport::default() };
+        let empty = AccessImport { replace, dry_run, ..AccessImport::default() };
+        let roles = plan
+            .roles
+            .chunks(BATCH_SIZE)
+            .map(|roles| AccessImport { roles: roles.to_vec(), ..empty.clone() });
+        let users = plan
+            .users
+            .chunks(BATCH_SIZE)
+            .map(|users| AccessImport { users: users.to_vec(), ..empty.clone() });
+        for batch in roles.chain(users) {
+            let result: ImportReport = server.post_json(PATH, &AccessChange::Import(batch)).await?;
+            report.changed.extend(result.changed);
+            report.disabled.extend(result.disabled);
+            report.not_understood.extend(result.not_understood);
+            report.taken.extend(result.taken);
         }
-        for line in report.entry("disabled").or_default() {
-            let name = line.as_str().and_then(|line| line.strip_prefix("user "));
-            let Some(name) = name else { continue };
+        for line in &mut report.disabled {
+            let Some(name) = line.strip_prefix("user ") else { continue };
             if plan.weak.contains(name) {
-                *line = format!("user {name}: has the Nacos default password").into();
+                *line = format!("user {name}: has the Nacos default password");
             } else if plan.without_hash.contains(name) {
-                *line = format!("user {name}: {NO_HASH}").into();
+                *line = format!("user {name}: {NO_HASH}");
             }
         }
         Ok(report)
@@ -153,11 +165,11 @@ impl AccessTables {
 }
 
 impl UserSource {
-    async fn read(self, connect_options: &ConnectOptions) -> Result<AccessTables, String> {
+    async fn read(self, connect_options: &ConnectOptions) -> Result<AccessTables> {
         match self {
             Self::Server { url, login } => {
                 let login = credentials(login)?;
-                let login = login.as_ref().map(|(name, password)| (&**name, &**password));
+
                 let nacos =
                     NacosClient::open(&url, connect_options.ca_file.as_deref(), login, USERS)
                         .await?;
@@ -181,20 +193,18 @@ impl UserSource {
 ///
 /// # Errors
 /// The password cannot be read.
-pub(in crate::cli) fn credentials(
-    login: Option<(String, Password)>,
-) -> Result<Option<(String, String)>, String> {
-    let Some((name, password)) = login else { return Ok(None) };
+pub(in crate::cli) fn credentials(login: Option<NacosUser>) -> Result<Option<UserPassword>> {
+    let Some(NacosUser { name, password }) = login else { return Ok(None) };
     let text = match password {
         // This is an existing password, so the prompt does not ask for confirmation.
-        Password::Asked => {
+        Password::Prompt => {
             prompt_without_echo("Nacos password: ")?.trim_end_matches(['\r', '\n']).to_owned()
         }
-        other @ (Password::OfFile(_) | Password::Generated) => {
+        other @ (Password::File(_) | Password::Generated) => {
             read_password(other)?.unwrap_or_default()
         }
     };
-    Ok(Some((name, text)))
+    Ok(Some(UserPassword { user: name, password: text }))
 }
 
 /// Returns the hashes of the default password. Each check takes about 0.1 s of CPU time.
@@ -215,7 +225,7 @@ impl ImportPlan {
         let AccessTables { users, roles, permissions } = tables;
         let mut plan = Self::default();
         let text = |row: &ColumnValues, column: &str| row.get(column).cloned().unwrap_or_default();
-        let mut all: BTreeMap<String, BTreeSet<(String, String)>> = BTreeMap::new();
+        let mut all: BTreeMap<String, BTreeSet<Permission>> = BTreeMap::new();
         let mut roles_by_user: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for row in roles {
             let role = text(row, "role");
@@ -223,20 +233,14 @@ impl ImportPlan {
             roles_by_user.entry(text(row, "username")).or_default().insert(role);
         }
         for row in permissions {
-            let permission = (text(row, "resource"), text(row, "action"));
+            let permission =
+                Permission { resource: text(row, "resource"), action: text(row, "action") };
             all.entry(text(row, "role")).or_default().insert(permission);
         }
         // Administrators have every permission, so the role's own permissions are irrelevant.
         all.remove(ADMIN_ROLE);
-        plan.roles = all
-            .into_iter()
-            .map(|(name, permissions)| {
-                let permission =
-                    |(resource, action)| json!({"resource": resource, "action": action});
-                let permissions: Vec<_> = permissions.into_iter().map(permission).collect();
-                json!({"name": name, "permissions": permissions})
-            })
-            .collect();
+        plan.roles =
+            all.into_iter().map(|(name, permissions)| NewRole { name, permissions }).collect();
         let users: BTreeMap<_, _> = users.iter().map(|row| (text(row, "username"), row)).collect();
         for (name, row) in users {
             let mut roles = roles_by_user.remove(&name).unwrap_or_default();
@@ -256,9 +260,7 @@ impl ImportPlan {
                 (hash, is_disabled) = (None, true);
                 plan.weak.insert(name.clone());
             }
-            plan.users
-                .push(json!({"name": name, "hash": hash, "roles": roles, "isAdmin": is_admin,
-                "isDisabled": is_disabled}));
+            plan.users.push(NewUser { name, hash: hash.cloned(), roles, is_admin, is_disabled });
         }
         for (name, roles) in roles_by_user {
             let roles = Vec::from_iter(roles).join(", ");
@@ -289,18 +291,24 @@ fn quoted(word: &str) -> String {
 }
 
 /// Formats the report for the terminal.
-pub(in crate::cli) fn shown(report: &AccessReport, replace: bool, dry_run: bool) -> String {
+pub(in crate::cli) fn format_report(report: &AccessReport, replace: bool, dry_run: bool) -> String {
     let mut text = String::new();
-    for (key, title) in LISTS {
-        let Some(lines) = report.get(key).filter(|lines| !lines.is_empty()) else { continue };
-        let note = match key {
-            "changed" if !replace => ": these differ in Quorate; pass --replace to overwrite them",
-            "disabled" => ": run quorate user password NAME, then quorate user enable NAME",
-            _ => "",
-        };
-        text.push_str(&format!("{title}{note}\n"));
-        let lines = lines.iter().filter_map(Value::as_str);
-        lines.for_each(|line| text.push_str(&format!("  {line}\n")));
+    let changed_title = if replace {
+        "CHANGED"
+    } else {
+        "CHANGED: these differ in Quorate; pass --replace to overwrite them"
+    };
+    let disabled_title = "DISABLED: run quorate user password NAME, then quorate user enable NAME";
+    for (title, lines) in [
+        ("NEW", &report.taken),
+        (changed_title, &report.changed),
+        (disabled_title, &report.disabled),
+        ("UNSUPPORTED", &report.not_understood),
+    ] {
+        if !lines.is_empty() {
+            text.push_str(&format!("{title}\n"));
+            text.extend(lines.iter().map(|line| format!("  {line}\n")));
+        }
     }
     if text.is_empty() {
         text.push_str("already up to date\n");

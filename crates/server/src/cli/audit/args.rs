@@ -2,70 +2,61 @@
 
 use std::time::Duration;
 
-use clap::{Arg, ArgMatches, Command};
+use clap::{Args, Subcommand};
 
-use crate::cli::access::AccessTask;
-use crate::cli::args::{option, switch};
-use crate::cli::client::args::{connect_options, server_flags};
-use crate::cli::output::args::json_flag;
+use crate::cli::access::AccessAction;
 use crate::codec::form::encoded;
 use crate::settings::duration;
 
 const DEFAULT_SINCE: Duration = Duration::from_hours(24);
 
-fn filters() -> [Arg; 3] {
-    [
-        option("since", "since", "DURATION", "Maximum age of the records [default: 24h]")
-            .value_parser(duration),
-        option("user", "user", "USER", "Show only the records of this user"),
-        switch(
-            "refused",
-            "refused",
-            "Show only requests that were denied, or would be in enforce mode",
-        ),
-    ]
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct AuditArgs {
+    #[command(flatten)]
+    filters: AuditFilterFlags,
+    #[command(subcommand)]
+    command: Option<AuditCommand>,
 }
 
-pub(in crate::cli) fn command() -> Command {
-    Command::new("audit")
-        .about("Query or verify the audit log of all nodes")
-        .args(filters())
-        .arg(json_flag())
-        .args(server_flags())
-        .subcommand(
-            Command::new("list")
-                .about("List audit records; same as `quorate audit` without a subcommand")
-                .visible_alias("ls")
-                .aliases(["get", "show"])
-                .args(filters()),
-        )
-        .subcommand(
-            Command::new("verify")
-                .about("Verify the hash chains; exit with 1 if a record was changed or removed")
-                .alias("check"),
-        )
+#[derive(Debug, Clone, Subcommand)]
+enum AuditCommand {
+    /// List audit records; same as `quorate audit` without a subcommand
+    #[command(visible_alias = "ls", aliases = ["get", "show"])]
+    List(AuditFilterFlags),
+    /// Verify the hash chains; exit with 1 if a record was changed or removed
+    #[command(alias = "check")]
+    Verify,
 }
 
-pub(in crate::cli) fn task(
-    flags: &ArgMatches,
-    environment: impl Fn(&str) -> Option<String>,
-) -> AccessTask {
-    let (connection, is_json) = (connect_options(flags, environment), flags.get_flag("json"));
-    // A filter can come before or after `list`.
-    let levels = match flags.subcommand() {
-        Some(("verify", _)) => {
-            return AccessTask::CheckAudit { connect_options: connection, is_json };
+#[derive(Debug, Clone, Default, Args)]
+struct AuditFilterFlags {
+    /// Maximum age of the records [default: 24h]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    since: Option<Duration>,
+    /// Show only the records of this user
+    #[arg(long)]
+    user: Option<String>,
+    /// Show only requests that were denied, or would be in enforce mode
+    #[arg(long)]
+    refused: bool,
+}
+
+impl From<AuditArgs> for AccessAction {
+    fn from(AuditArgs { filters: outer, command }: AuditArgs) -> Self {
+        // A filter can come before or after `list`.
+        let inner = match command {
+            Some(AuditCommand::Verify) => return Self::CheckAudit,
+            Some(AuditCommand::List(inner)) => inner,
+            None => AuditFilterFlags::default(),
+        };
+        let since = inner.since.or(outer.since).unwrap_or(DEFAULT_SINCE);
+        let mut query = format!("since={}s", since.as_secs());
+        if let Some(user) = inner.user.or(outer.user) {
+            query.push_str(&format!("&user={}", encoded(&user)));
         }
-        Some((_, inner)) => [inner, flags],
-        None => [flags, flags],
-    };
-    let since = levels.iter().find_map(|it| it.get_one::<Duration>("since"));
-    let mut query = format!("since={}s", since.unwrap_or(&DEFAULT_SINCE).as_secs());
-    if let Some(user) = levels.iter().find_map(|it| it.get_one::<String>("user")) {
-        query.push_str(&format!("&user={}", encoded(user)));
+        if inner.refused || outer.refused {
+            query.push_str("&refused=true");
+        }
+        Self::Audit { query }
     }
-    if levels.iter().any(|it| it.get_flag("refused")) {
-        query.push_str("&refused=true");
-    }
-    AccessTask::Audit { connect_options: connection, is_json, query }
 }

@@ -2,12 +2,11 @@
 
 use std::path::PathBuf;
 
-use clap::{Arg, ArgGroup, ArgMatches, Command, value_parser};
+use clap::{ArgGroup, Args};
 
 use super::{FileAction, FileTask};
-use crate::cli::args::option;
-use crate::cli::client::args::{connect_options, server_flags};
-use crate::cli::output::args::json_flag;
+use crate::cli::client::args::ClientFlags;
+use crate::cli::output::args::OutputArgs;
 
 /// Words after `quorate backup` that are more likely a guessed subcommand than a file name.
 const VERBS: [&str; 13] = [
@@ -15,50 +14,13 @@ const VERBS: [&str; 13] = [
     "show", "status",
 ];
 
-pub(in crate::cli) fn commands() -> [Command; 3] {
-    let file = |help| Arg::new("file").value_name("FILE").help(help);
-    let one_file = || ArgGroup::new("backup_file").args(["file", "file_flag"]).required(true);
-    [
-        Command::new("backup")
-            .about("Save a verified backup of the cluster to a file")
-            .arg(file("Backup file to write; an existing file is replaced").value_parser(file_name))
-            .arg(option("file_flag", "out", "FILE", "Same as the FILE argument"))
-            .group(one_file())
-            .args(server_flags()),
-        Command::new("restore")
-            .about("Restore a backup into the data directory of a new single-node cluster")
-            .arg(file("Backup file to restore"))
-            .arg(option("file_flag", "from", "FILE", "Same as the FILE argument"))
-            .group(one_file())
-            .arg(
-                option(
-                    "path",
-                    "data-dir",
-                    "DIR",
-                    "Data directory to create; must be empty or absent",
-                )
-                .required(true),
-            )
-            .arg(
-                option(
-                    "bump_revision",
-                    "bump-revision",
-                    "N",
-                    "Amount to add to the backup's revision, so that lock fencing tokens never go \
-                     backward; 0 keeps the revision [default: raise it to the current time in \
-                     microseconds]",
-                )
-                .value_parser(value_parser!(u64)),
-            ),
-        Command::new("check")
-            .about(
-                "Verify a stopped node's data directory or a backup file; exit with 1 if corrupt",
-            )
-            .arg(Arg::new("file").value_name("PATH").help("Data directory or backup file"))
-            .arg(option("file_flag", "data-dir", "DIR", "Same as the PATH argument"))
-            .group(one_file()),
-    ]
-    .map(|command| command.arg(json_flag()))
+/// Requires the file either as an argument or as a flag.
+fn one_file() -> ArgGroup {
+    ArgGroup::new("backup_file").args(["file", "file_flag"]).required(true)
+}
+
+fn path(argument: Option<String>, flag: Option<String>) -> PathBuf {
+    argument.or(flag).unwrap_or_default().into()
 }
 
 fn file_name(text: &str) -> Result<String, &'static str> {
@@ -69,24 +31,71 @@ fn file_name(text: &str) -> Result<String, &'static str> {
     Ok(text.to_owned())
 }
 
-pub(in crate::cli) fn task(
-    name: &str,
-    flags: &ArgMatches,
-    environment: impl Fn(&str) -> Option<String>,
-) -> FileTask {
-    let path = |key: &str| flags.get_one::<String>(key).map(PathBuf::from);
-    let file = path("file").or_else(|| path("file_flag")).unwrap_or_default();
-    let action = match name {
-        "backup" => FileAction::Backup {
-            connect_options: Box::new(connect_options(flags, environment)),
-            out: file,
-        },
-        "restore" => FileAction::Restore {
-            from: file,
-            data_dir: path("path").unwrap_or_default(),
-            bump_revision: flags.get_one("bump_revision").copied(),
-        },
-        _ => FileAction::Check { path: file },
-    };
-    FileTask { is_json: flags.get_flag("json"), action }
+#[derive(Debug, Clone, Args)]
+#[command(group = one_file())]
+pub(in crate::cli) struct BackupArgs {
+    /// Backup file to write; an existing file is replaced
+    #[arg(value_parser = file_name)]
+    file: Option<String>,
+    /// Same as the FILE argument
+    #[arg(long = "out", value_name = "FILE")]
+    file_flag: Option<String>,
+}
+
+impl BackupArgs {
+    pub(in crate::cli) fn task(self, flags: &ClientFlags<'_>) -> FileTask {
+        let (connect_options, out) =
+            (Box::new(flags.connect_options()), path(self.file, self.file_flag));
+        FileTask { is_json: flags.is_json, action: FileAction::Backup { connect_options, out } }
+    }
+}
+
+#[derive(Debug, Clone, Args)]
+#[command(group = one_file())]
+pub(in crate::cli) struct RestoreArgs {
+    /// Backup file to restore
+    file: Option<String>,
+    /// Same as the FILE argument
+    #[arg(long = "from", value_name = "FILE")]
+    file_flag: Option<String>,
+    /// Data directory to create; must be empty or absent
+    #[arg(long, value_name = "DIR")]
+    data_dir: String,
+    /// Amount to add to the backup's revision, so that lock fencing tokens never go backward; 0 keeps
+    /// the revision [default: raise it to the current time in microseconds]
+    #[arg(long, value_name = "N")]
+    bump_revision: Option<u64>,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+impl RestoreArgs {
+    pub(in crate::cli) fn task(self) -> Result<FileTask, clap::Error> {
+        let action = FileAction::Restore {
+            from: path(self.file, self.file_flag),
+            data_dir: self.data_dir.into(),
+            bump_revision: self.bump_revision,
+        };
+        Ok(FileTask { is_json: self.output.is_json()?, action })
+    }
+}
+
+#[derive(Debug, Clone, Args)]
+#[command(group = one_file())]
+pub(in crate::cli) struct CheckArgs {
+    /// Data directory or backup file
+    #[arg(value_name = "PATH")]
+    file: Option<String>,
+    /// Same as the PATH argument
+    #[arg(long = "data-dir", value_name = "DIR")]
+    file_flag: Option<String>,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+impl CheckArgs {
+    pub(in crate::cli) fn task(self) -> Result<FileTask, clap::Error> {
+        let action = FileAction::Check { path: path(self.file, self.file_flag) };
+        Ok(FileTask { is_json: self.output.is_json()?, action })
+    }
 }

@@ -4,12 +4,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::Result;
+use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Arg, ArgMatches};
 
+use super::ConnectOptions;
 use super::endpoints::node_addresses;
-use super::{ConnectOptions, profile};
-use crate::cli::args::option;
+use super::profile::{self, Profile};
 
 /// The heading of the connection flags in `--help`.
 pub(in crate::cli) const HEADING: &str = "Connection options";
@@ -19,116 +20,137 @@ const LOCAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const DEFAULT_SERVER: &str = "http://127.0.0.1:8848";
 const DEFAULT_DATA_DIR: &str = "./quorate-data";
 
-pub(in crate::cli) fn server_flags() -> [Arg; 9] {
-    let file = |key, flag, help| option(key, flag, "FILE", help);
-    [
-        option(
-            "server",
-            "server",
-            "URL",
-            "URL of any node, with an optional path prefix; separate several with commas [env: \
-             QUORATE_SERVER] [default: the node in --data-dir, or http://127.0.0.1:8848]",
-        )
-        .short('s')
-        .value_parser(NonEmptyStringValueParser::new())
-        .alias("endpoints"),
-        option("username", "username", "USER", "Log in as this user; prompts for the password")
-            .short('u')
-            .conflicts_with("token_file"),
-        file(
-            "token_file",
-            "token-file",
-            "File that contains an API token; you can instead put the token in QUORATE_TOKEN [env: \
-             QUORATE_TOKEN_FILE]",
-        ),
-        file(
-            "cluster_secret_file",
-            "cluster-secret-file",
-            "File that contains the cluster secret, which authorizes cluster and backup commands \
-             [env: QUORATE_CLUSTER_SECRET_FILE]",
-        ),
-        option(
-            "node_data_dir",
-            "data-dir",
-            "DIR",
-            "Data directory of a node on this host; read access to it grants all permissions [env: \
-             QUORATE_DATA_DIR] [default: ./quorate-data]",
-        ),
-        file(
-            "ca_file",
-            "ca-file",
-            "Additional CA certificates (PEM) used to verify the server [env: QUORATE_CA_FILE]",
-        ),
-        file(
-            "certificate_file",
-            "certificate-file",
-            "Client certificate (PEM) for mTLS [env: QUORATE_CERTIFICATE_FILE]",
-        ),
-        file(
-            "key_file",
-            "key-file",
-            "Private key (PEM) of the client certificate [env: QUORATE_KEY_FILE] [default: the \
-             certificate file]",
-        ),
-        option(
-            "profile",
-            "profile",
-            "NAME",
-            "Profile in ~/.config/quorate/profiles.toml that supplies defaults for these options \
-             [env: QUORATE_PROFILE] [default: default]",
-        ),
-    ]
-    .map(|flag| flag.global(true).help_heading(HEADING))
+/// Looks up an environment variable.
+pub(in crate::cli) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// The connection flags.
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct ConnectionArgs {
+    #[arg(long, short, alias = "endpoints", value_name = "URL", global = true, help_heading = HEADING)]
+    #[arg(
+        value_parser = NonEmptyStringValueParser::new(),
+        help = "URL of any node, with an optional path prefix; separate several with commas [env: \
+                QUORATE_SERVER] [default: the node in --data-dir, or http://127.0.0.1:8848]"
+    )]
+    pub(in crate::cli) server: Option<String>,
+    /// Log in as this user; prompts for the password
+    #[arg(long, short, value_name = "USER", global = true, help_heading = HEADING)]
+    #[arg(conflicts_with = "token_file")]
+    username: Option<String>,
+    /// File that contains an API token; you can instead put the token in QUORATE_TOKEN
+    /// [env: QUORATE_TOKEN_FILE]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
+    token_file: Option<String>,
+    /// File that contains the cluster secret, which authorizes cluster and backup commands
+    /// [env: QUORATE_CLUSTER_SECRET_FILE]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
+    cluster_secret_file: Option<String>,
+    /// Data directory of a node on this host; read access to it grants all permissions
+    /// [env: QUORATE_DATA_DIR] [default: ./quorate-data]
+    #[arg(long = "data-dir", value_name = "DIR", global = true, help_heading = HEADING)]
+    pub(in crate::cli) node_data_dir: Option<String>,
+    /// Additional CA certificates (PEM) used to verify the server [env: QUORATE_CA_FILE]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
+    ca_file: Option<String>,
+    /// Client certificate (PEM) for mTLS [env: QUORATE_CERTIFICATE_FILE]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
+    certificate_file: Option<String>,
+    /// Private key (PEM) of the client certificate [env: QUORATE_KEY_FILE]
+    /// [default: the certificate file]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
+    key_file: Option<String>,
+    /// Profile in ~/.config/quorate/profiles.toml that supplies defaults for these options
+    /// [env: QUORATE_PROFILE] [default: default]
+    #[arg(long, value_name = "NAME", global = true, help_heading = HEADING)]
+    pub(in crate::cli) profile: Option<String>,
 }
 
-/// Reads the connection options from the flags and the environment.
-pub(in crate::cli) fn connect_options(
-    flags: &ArgMatches,
-    environment: impl Fn(&str) -> Option<String>,
-) -> ConnectOptions {
-    let mut options = explicit_connect_options(flags, environment);
-    if options.server.is_empty() {
-        // The default data directory may belong to a node that stopped long ago.
-        let is_named = flags.contains_id("node_data_dir");
-        let is_usable = |address: &SocketAddr| {
-            is_named || TcpStream::connect_timeout(address, LOCAL_CONNECT_TIMEOUT).is_ok()
-        };
-        let node = local_node(&options.data_dir).filter(is_usable);
-        options.server =
-            node.map_or_else(|| DEFAULT_SERVER.to_owned(), |it| format!("http://{it}"));
+impl ConnectionArgs {
+    /// Returns true if `--server` or `--profile` was given.
+    pub(in crate::cli) const fn names_server(&self) -> bool {
+        self.server.is_some() || self.profile.is_some()
     }
-    options
+}
+
+/// The common flags of a command, with the environment and the profile that supply their defaults.
+pub(in crate::cli) struct ClientFlags<'a> {
+    pub(in crate::cli) connection: ConnectionArgs,
+    pub(in crate::cli) is_json: bool,
+    environment: Environment<'a>,
+    profile: Profile,
+}
+
+impl<'a> ClientFlags<'a> {
+    pub(in crate::cli) fn new(
+        connection: ConnectionArgs,
+        is_json: bool,
+        environment: Environment<'a>,
+    ) -> Self {
+        Self { connection, is_json, environment, profile: Profile::new() }
+    }
+
+    /// Loads the selected profile. Its credentials are dropped if another server is selected or the
+    /// cluster secret is passed as a flag.
+    pub(in crate::cli) fn with_profile(self) -> Result<Self> {
+        let mut profile =
+            profile::load_selected(self.connection.profile.as_deref(), self.environment)?;
+        let server = self.connection.server.clone().or_else(|| self.variable("QUORATE_SERVER"));
+        let is_other_server = server.is_some_and(|server| profile.get("server") != Some(&server));
+        if is_other_server || self.connection.cluster_secret_file.is_some() {
+            profile::drop_credentials(&mut profile);
+        }
+        Ok(Self { profile, ..self })
+    }
+
+    /// Returns the non-empty value of an environment variable, or else the profile's value for it.
+    pub(in crate::cli) fn variable(&self, name: &str) -> Option<String> {
+        profile::variable(&self.profile, self.environment, name).filter(|text| !text.is_empty())
+    }
+
+    /// Returns the connection options. The default server is the node in the data directory.
+    pub(in crate::cli) fn connect_options(&self) -> ConnectOptions {
+        let mut options = self.explicit_connect_options();
+        if options.server.is_empty() {
+            // The default data directory may belong to a node that stopped long ago.
+            let is_named = self.connection.node_data_dir.is_some();
+            let is_usable = |address: &SocketAddr| {
+                is_named || TcpStream::connect_timeout(address, LOCAL_CONNECT_TIMEOUT).is_ok()
+            };
+            let node = local_node(&options.data_dir).filter(is_usable);
+            options.server =
+                node.map_or_else(|| DEFAULT_SERVER.to_owned(), |it| format!("http://{it}"));
+        }
+        options
+    }
+
+    /// Returns the connection options, and leaves `server` empty if nothing sets it.
+    pub(in crate::cli) fn explicit_connect_options(&self) -> ConnectOptions {
+        let flags = self.connection.clone();
+        let either = |flag: Option<String>, name| flag.or_else(|| self.variable(name));
+        let token = self.variable("QUORATE_TOKEN");
+        // A profile's token file must not override a token in the environment.
+        let token_file = self.variable("QUORATE_TOKEN_FILE").filter(|_| token.is_none());
+        let secret_file = either(flags.cluster_secret_file, "QUORATE_CLUSTER_SECRET_FILE");
+        let allows_saved_login = flags.node_data_dir.is_none() && secret_file.is_none();
+        let data_dir = either(flags.node_data_dir, "QUORATE_DATA_DIR");
+        ConnectOptions {
+            server: either(flags.server, "QUORATE_SERVER").unwrap_or_default(),
+            ca_file: either(flags.ca_file, "QUORATE_CA_FILE").map(Into::into),
+            certificate_file: either(flags.certificate_file, "QUORATE_CERTIFICATE_FILE")
+                .map(Into::into),
+            key_file: either(flags.key_file, "QUORATE_KEY_FILE").map(Into::into),
+            secret_file,
+            token_file: flags.token_file.or(token_file),
+            token,
+            username: flags.username,
+            data_dir: data_dir.as_deref().unwrap_or(DEFAULT_DATA_DIR).into(),
+            logins_file: profile::directory(self.environment).map(|path| path.join("logins.json")),
+            allows_saved_login,
+        }
+    }
 }
 
 /// Returns the HTTP address of the node that last used `data_dir`.
 pub(in crate::cli) fn local_node(data_dir: &Path) -> Option<SocketAddr> {
     node_addresses(data_dir).ok()?.first().copied()
-}
-
-/// Reads the connection options, and leaves `server` empty if nothing sets it.
-pub(in crate::cli) fn explicit_connect_options(
-    flags: &ArgMatches,
-    environment: impl Fn(&str) -> Option<String>,
-) -> ConnectOptions {
-    let variable = |name: &str| environment(name).filter(|text| !text.is_empty());
-    let flag = |key: &str| flags.get_one::<String>(key).cloned();
-    let either = |key, name| flag(key).or_else(|| variable(name));
-    let token = variable("QUORATE_TOKEN");
-    // A profile's token file must not override a token in the environment.
-    let token_file = variable("QUORATE_TOKEN_FILE").filter(|_| token.is_none());
-    let data_dir = either("node_data_dir", "QUORATE_DATA_DIR");
-    ConnectOptions {
-        server: either("server", "QUORATE_SERVER").unwrap_or_default(),
-        ca_file: either("ca_file", "QUORATE_CA_FILE").map(Into::into),
-        certificate_file: either("certificate_file", "QUORATE_CERTIFICATE_FILE").map(Into::into),
-        key_file: either("key_file", "QUORATE_KEY_FILE").map(Into::into),
-        secret_file: either("cluster_secret_file", "QUORATE_CLUSTER_SECRET_FILE"),
-        token_file: flag("token_file").or(token_file),
-        token,
-        username: flag("username"),
-        data_dir: data_dir.as_deref().unwrap_or(DEFAULT_DATA_DIR).into(),
-        logins_file: profile::directory(&environment).map(|path| path.join("logins.json")),
-        allows_saved_login: flag("node_data_dir").is_none()
-            && either("cluster_secret_file", "QUORATE_CLUSTER_SECRET_FILE").is_none(),
-    }
 }

@@ -42,6 +42,11 @@ pub(super) enum MountError {
     NotFound(String),
 }
 
+struct ProbeResponse {
+    status: u16,
+    body: Bytes,
+}
+
 /// The response of [`API_PROBE`].
 #[derive(Deserialize)]
 struct LoginProviders {
@@ -62,21 +67,21 @@ pub(super) async fn find(
     if prefix.is_empty() {
         return Ok(String::new());
     }
-    let is_api = |(status, body): &(u16, Bytes)| {
+    let is_api = |ProbeResponse { status, body }: &ProbeResponse| {
         *status == 200 && serde_json::from_slice::<LoginProviders>(body).is_ok()
     };
     let response = get(client, format!("{origin}{prefix}{API_PROBE}"), timeout).await?;
     if is_api(&response) {
         return Ok(prefix.clone());
     }
-    if !matches!(response.0, 200 | 404) {
-        return Err(MountError::Status(response.0));
+    if !matches!(response.status, 200 | 404) {
+        return Err(MountError::Status(response.status));
     }
     let mut mount = prefix.clone();
     while let Some(slash) = mount.rfind('/') {
         mount.truncate(slash);
         if is_api(&get(client, format!("{origin}{mount}{API_PROBE}"), timeout).await?) {
-            let (status, body) =
+            let ProbeResponse { status, body } =
                 get(client, format!("{origin}{prefix}{CONTEXT_PROBE}"), timeout).await?;
             // Earlier releases ignored the path, so `/nacos` and `/console` must keep working.
             let rest = prefix.strip_prefix(mount.as_str());
@@ -93,11 +98,14 @@ async fn get(
     client: &HttpClient,
     url: String,
     timeout: Duration,
-) -> Result<(u16, Bytes), HttpError> {
+) -> Result<ProbeResponse, HttpError> {
     let url = Url::parse(&url).map_err(|error| HttpError::Setup(error.to_string()))?;
     let (method, headers, body) = (Method::GET, Vec::new(), Bytes::new());
     let response = client.send(HttpRequest { method, url, headers, body, timeout }).await?;
-    Ok((response.status().as_u16(), response.body(MAX_PROBE_BYTES).await?))
+    Ok(ProbeResponse {
+        status: response.status().as_u16(),
+        body: response.body(MAX_PROBE_BYTES).await?,
+    })
 }
 
 /// Returns the context path that a 404 page reports, without a trailing slash. The server adds this

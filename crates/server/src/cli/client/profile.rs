@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use clap::ArgMatches;
+use anyhow::{Context as _, Error, Result, bail};
 
 /// The profile that is used when none is selected.
 const DEFAULT_PROFILE: &str = "default";
@@ -23,7 +23,7 @@ const KEYS: [&str; 9] = [
     "namespace",
 ];
 
-type Profile = BTreeMap<String, String>;
+pub(super) type Profile = BTreeMap<String, String>;
 
 /// Returns the CLI's configuration directory, or `None` if there is no home directory.
 pub(super) fn directory(environment: impl Fn(&str) -> Option<String>) -> Option<PathBuf> {
@@ -36,61 +36,48 @@ pub(super) fn directory(environment: impl Fn(&str) -> Option<String>) -> Option<
 ///
 /// # Errors
 /// The file cannot be read, is malformed, or does not have the selected profile.
-pub(in crate::cli) fn load_selected(
-    name: Option<&String>,
+pub(super) fn load_selected(
+    name: Option<&str>,
     environment: impl Fn(&str) -> Option<String>,
-) -> Result<Profile, String> {
+) -> Result<Profile> {
     let variable = |name: &str| environment(name).filter(|text| !text.is_empty());
     let file = variable("QUORATE_PROFILES").map(PathBuf::from);
     let file = file.or_else(|| Some(directory(&environment)?.join("profiles.toml")));
-    let selected = name.cloned().or_else(|| variable("QUORATE_PROFILE"));
+    let selected = name.map(str::to_owned).or_else(|| variable("QUORATE_PROFILE"));
     let read = file.as_ref().map(std::fs::read);
     let path = file.unwrap_or_default();
     let text = match read {
-        Some(Ok(bytes)) => crate::codec::encoding::text(&path, bytes)?,
+        Some(Ok(bytes)) => crate::codec::encoding::text(&path, bytes).map_err(Error::msg)?,
         Some(Err(error)) if error.kind() != std::io::ErrorKind::NotFound => {
-            return Err(format!("cannot read {}: {error}", path.display()));
+            bail!("cannot read {}: {error}", path.display());
         }
         Some(Err(_)) | None => String::new(),
     };
     let mut profiles: BTreeMap<String, Profile> =
-        toml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+        toml::from_str(&text).with_context(|| path.display().to_string())?;
     let Some(profile) = profiles.remove(selected.as_deref().unwrap_or(DEFAULT_PROFILE)) else {
         return match selected {
             None => Ok(Profile::new()),
-            Some(name) => Err(format!("profile {name:?} not found in {}", path.display())),
+            Some(name) => bail!("profile {name:?} not found in {}", path.display()),
         };
     };
     match profile.keys().find(|key| !KEYS.contains(&key.as_str())) {
-        Some(key) => Err(format!(
-            "{}: unknown key {key:?}; valid keys are {}",
-            path.display(),
-            KEYS.join(", ")
-        )),
+        Some(key) => {
+            bail!("{}: unknown key {key:?}; valid keys are {}", path.display(), KEYS.join(", "))
+        }
         None => Ok(profile),
     }
 }
 
-/// Removes the profile's credentials if another server is selected or the cluster secret is passed as
-/// a flag.
-pub(in crate::cli) fn drop_inapplicable_credentials(
-    profile: &mut Profile,
-    flags: &ArgMatches,
-    environment: impl Fn(&str) -> Option<String>,
-) {
-    let flag_value = |key: &str| flags.try_get_one::<String>(key).ok().flatten().cloned();
-    let variable = |name: &str| environment(name).filter(|text| !text.is_empty());
-    let server = flag_value("server").or_else(|| variable("QUORATE_SERVER"));
-    let is_other_server = server.is_some_and(|server| profile.get("server") != Some(&server));
-    if is_other_server || flag_value("cluster_secret_file").is_some() {
-        for key in ["token", "token_file", "cluster_secret_file", "data_dir"] {
-            profile.remove(key);
-        }
+/// Removes the profile's credentials.
+pub(super) fn drop_credentials(profile: &mut Profile) {
+    for key in ["token", "token_file", "cluster_secret_file", "data_dir"] {
+        profile.remove(key);
     }
 }
 
 /// Returns the value of an environment variable, or else the profile's value for it.
-pub(in crate::cli) fn variable(
+pub(super) fn variable(
     profile: &Profile,
     environment: impl Fn(&str) -> Option<String>,
     name: &str,
@@ -122,7 +109,7 @@ mod tests {
             }
         };
         let server = |name: Option<&str>, more| {
-            let profile = load_selected(name.map(str::to_owned).as_ref(), with(more))?;
+            let profile = load_selected(name, with(more)).map_err(|error| error.to_string())?;
             Ok::<_, String>(variable(&profile, with(more), "QUORATE_SERVER").unwrap_or_default())
         };
         assert_eq!(server(None, &[]).as_deref(), Ok("http://a:1"));

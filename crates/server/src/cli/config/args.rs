@@ -2,156 +2,169 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Arg, ArgGroup, ArgMatches, Command, value_parser};
+use clap::{ArgGroup, Args, Subcommand};
 
-use super::content_args::{config_name, encoding, file_flag, source, source_arguments};
-use super::gray::args as gray_args;
+use super::content_args::{ConfigNameArg, EncodingFlag, OptionalConfigNameArg, SourceArgs};
+use super::gray::args::GrayArgs;
 use super::metadata::FileMetadata;
 use super::publishing::PublishTask;
 use super::rollback::{RollbackSelector, RollbackTask};
-use super::transfer::args as transfer_args;
+use super::transfer::args::{ExportArgs, ImportArgs};
 use super::{ConfigTask, ContentSource, DiffTarget};
-use crate::cli::args::{option, switch};
-use crate::cli::data_args::{
-    command_group, default_group, group, limit, name_argument, optional_text, query, row_limit,
-    subcommand, text, with_group,
-};
-use crate::codec::form::encoded;
+use crate::cli::data_args::{GroupFlag, LimitFlag, NoteFlag, parameter};
 
-pub(in crate::cli) fn command() -> Command {
-    let list = subcommand("list", "List configurations").visible_alias("ls").args([
-        Arg::new("text").value_name("TEXT").help("Text that the data ID or group must contain"),
-        option("type", "type", "TYPES", "Content types to list, separated by commas"),
-        option("sort", "sort", "BY", "Sort order: name, time or user [default: name]"),
-        limit(),
-    ]);
-    let get = subcommand("get", "Print the content of a configuration")
-        .visible_alias("show")
-        .alias("cat")
-        .arg(config_name())
-        .arg(revision("Print the content as it was at this revision"));
-    let publish =
-        subcommand("publish", "Create or replace a configuration from a file or standard input")
-            .visible_aliases(["put", "set"]);
-    let create = subcommand("create", "Create a configuration; fail if it already exists")
-        .visible_alias("add");
-    let delete = subcommand("delete", "Delete one or more configurations atomically")
-        .visible_aliases(["rm", "remove"])
-        .alias("del")
-        .arg(config_name().num_args(1..));
-    let edit = subcommand("edit", "Edit a configuration in $VISUAL or $EDITOR and publish it")
-        .arg(config_name())
-        .arg(switch("yes", "yes", "Publish without asking for confirmation").short('y'));
-    let history = subcommand("history", "List the change history, newest first")
-        .arg(config_name().required(false))
-        .arg(switch("removed", "removed", "List only deleted configurations").alias("deleted"))
-        .arg(limit());
-    let search = subcommand("search", "Search the content and data IDs of configurations")
-        .arg(
-            Arg::new("text")
-                .value_name("TEXT")
-                .required(true)
-                .help("Text to find (case-insensitive)"),
-        )
-        .arg(limit());
-    command_group("config", "Manage configurations")
-        .aliases(["configs", "configuration", "configurations"])
-        .arg(default_group())
-        .subcommands([
-            list,
-            get,
-            with_publish_arguments(publish),
-            with_publish_arguments(create),
-            delete,
-            edit,
-            diff(),
-            history,
-            rollback(),
-            gray_args::command(),
-            search,
-            subcommand("listeners", "List the clients that listen to a configuration")
-                .arg(config_name()),
-            subcommand("watch", "Print each change to a configuration until interrupted")
-                .arg(config_name()),
-            transfer_args::import(),
-            transfer_args::export(),
-        ])
+#[derive(Debug, Clone, Subcommand)]
+pub(in crate::cli) enum ConfigCommand {
+    /// List configurations
+    #[command(visible_alias = "ls")]
+    List(ConfigListArgs),
+    /// Print the content of a configuration
+    #[command(visible_alias = "show", alias = "cat")]
+    Get {
+        #[command(flatten)]
+        config: ConfigNameArg,
+        /// Print the content as it was at this revision
+        #[arg(long, value_name = "N")]
+        revision: Option<u64>,
+    },
+    /// Create or replace a configuration from a file or standard input
+    #[command(visible_aliases = ["put", "set"])]
+    Publish(PublishArgs),
+    /// Create a configuration; fail if it already exists
+    #[command(visible_alias = "add")]
+    Create(PublishArgs),
+    /// Delete one or more configurations atomically
+    #[command(visible_aliases = ["rm", "remove"], alias = "del")]
+    Delete {
+        /// Configuration, as [[NAMESPACE/]GROUP/]DATA-ID
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+        #[command(flatten)]
+        note: NoteFlag,
+    },
+    /// Edit a configuration in $VISUAL or $EDITOR and publish it
+    Edit {
+        #[command(flatten)]
+        config: ConfigNameArg,
+        /// Publish without asking for confirmation
+        #[arg(long, short)]
+        yes: bool,
+        #[command(flatten)]
+        note: NoteFlag,
+    },
+    /// Show the last change, or compare with a file, revision or other configuration
+    Diff(DiffArgs),
+    /// List the change history, newest first
+    History {
+        #[command(flatten)]
+        config: OptionalConfigNameArg,
+        /// List only deleted configurations
+        #[arg(long, alias = "deleted")]
+        removed: bool,
+        #[command(flatten)]
+        limit: LimitFlag,
+    },
+    /// Revert a change, or restore an earlier version of a configuration
+    #[command(aliases = ["revert", "undo"])]
+    Rollback(RollbackArgs),
+    /// Manage gray (canary) releases
+    #[command(aliases = ["canary", "beta"])]
+    Gray(GrayArgs),
+    /// Search the content and data IDs of configurations
+    Search {
+        /// Text to find (case-insensitive)
+        text: String,
+        #[command(flatten)]
+        limit: LimitFlag,
+    },
+    /// List the clients that listen to a configuration
+    Listeners(ConfigNameArg),
+    /// Print each change to a configuration until interrupted
+    Watch(ConfigNameArg),
+    /// Import configurations from a directory, a ZIP archive or a key-value export
+    Import(ImportArgs),
+    /// Export configurations to a directory or a ZIP archive
+    Export(ExportArgs),
 }
 
-fn revision(help: &'static str) -> Arg {
-    option("revision", "revision", "N", help).value_parser(value_parser!(u64))
+impl ConfigCommand {
+    /// Returns the `--note` flag, if the command changes configurations.
+    pub(in crate::cli) const fn note(&self) -> Option<&NoteFlag> {
+        match self {
+            Self::Publish(args) | Self::Create(args) => Some(&args.note),
+            Self::Delete { note, .. } | Self::Edit { note, .. } => Some(note),
+            Self::Rollback(args) => Some(&args.note),
+            Self::Gray(args) => args.note(),
+            Self::Import(args) => Some(&args.common.note),
+            Self::List(_)
+            | Self::Get { .. }
+            | Self::Diff(_)
+            | Self::History { .. }
+            | Self::Search { .. }
+            | Self::Listeners(_)
+            | Self::Watch(_)
+            | Self::Export(_) => None,
+        }
+    }
 }
 
-fn with_publish_arguments(command: Command) -> Command {
-    let name = config_name()
-        .required(false)
-        .required_unless_present("file")
-        .help("Configuration, as [[NAMESPACE/]GROUP/]DATA-ID [default with -f: the file name]");
-    command.arg(name).args(source_arguments()).args([
-        option(
-            "type",
-            "type",
-            "TYPE",
-            "Content type: text, properties, yaml, json, xml, toml or html [default: the current \
-             type, or the extension of the data ID]",
-        ),
-        option("description", "description", "TEXT", "Description of the configuration"),
-        option("tags", "tags", "TAGS", "Tags, separated by commas"),
-        option("app", "app", "NAME", "Application that owns the configuration"),
-        switch("wait", "wait", "Wait up to 5 seconds for listeners to receive the content"),
-        switch("dry_run", "dry-run", "Show the diff without publishing"),
-    ])
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct ConfigListArgs {
+    /// Text that the data ID or group must contain
+    text: Option<String>,
+    /// Content types to list, separated by commas
+    #[arg(long = "type")]
+    types: Option<String>,
+    /// Sort order: name, time or user [default: name]
+    #[arg(long, value_name = "BY")]
+    sort: Option<String>,
+    #[command(flatten)]
+    limit: LimitFlag,
 }
 
-fn diff() -> Command {
-    subcommand(
-        "diff",
-        "Show the last change, or compare with a file, revision or other configuration",
-    )
-    .after_help("Exit code: 0 if there are no differences, 1 if there are, 2 on error.")
-    .arg(config_name())
-    .arg(Arg::new("other").value_name("OTHER").help("Configuration to compare with"))
-    .arg(file_flag("Compare with this file; - is standard input"))
-    .arg(revision("Compare with the content at this revision"))
-    .group(ArgGroup::new("with").args(["other", "file", "revision"]))
-    .arg(encoding())
+impl ConfigListArgs {
+    pub(in crate::cli) fn task(self, group: &GroupFlag) -> ConfigTask {
+        let types = self
+            .types
+            .map(|types| types.split(',').map(content_type).collect::<Vec<_>>().join(","));
+        let query = [
+            parameter("name", self.text),
+            parameter("group", group.group.clone()),
+            parameter("sort", self.sort),
+            parameter("type", types),
+        ];
+        ConfigTask::List { query: query.concat(), limit: self.limit.rows }
+    }
 }
 
-fn rollback() -> Command {
-    let number = |arg: Arg| arg.value_parser(value_parser!(u64));
-    let to_revision = option(
-        "to_revision",
-        "to-revision",
-        "N",
-        "Restore the version of NAME that `config get --revision N` prints",
-    );
-    subcommand("rollback", "Revert a change, or restore an earlier version of a configuration")
-        .aliases(["revert", "undo"])
-        .override_usage(
-            "quorate config rollback [OPTIONS] NAME                  (revert the last change)\n       \
-             quorate config rollback [OPTIONS] NAME --to-revision N  (restore the version at N)\n       \
-             quorate config rollback [OPTIONS] --revision N          (revert the changes made by N)\n       \
-             quorate config rollback [OPTIONS] --id ID               (revert one history entry)",
-        )
-        .after_help(
-            "Lists the affected configurations, and asks for confirmation if standard input is a \
-             terminal. With --revision or --id, only configurations in the selected namespace (-n) \
-             and group (-g) are changed.",
-        )
-        .args([
-            config_name().required(false),
-            number(to_revision).requires("name").conflicts_with_all(["id", "revision"]),
-            revision("Revert the changes made by revision N, deleting the configurations it created"),
-            number(option("id", "id", "ID", "Revert the history entry with this ID")),
-            switch(
-                "force",
-                "force",
-                "Overwrite later changes. With --id, restore the content stored in the entry",
-            ),
-            switch("dry_run", "dry-run", "List the changes without making them"),
-            switch("yes", "yes", "Do not ask for confirmation").short('y'),
-        ])
-        .group(ArgGroup::new("target").args(["name", "id", "revision"]).required(true))
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct PublishArgs {
+    /// Configuration, as [[NAMESPACE/]GROUP/]DATA-ID [default with -f: the file name]
+    #[arg(required_unless_present = "file")]
+    name: Option<String>,
+    #[command(flatten)]
+    source: SourceArgs,
+    /// Content type: text, properties, yaml, json, xml, toml or html [default: the current type, or
+    /// the extension of the data ID]
+    #[arg(long = "type", value_name = "TYPE")]
+    content_type: Option<String>,
+    /// Description of the configuration
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    /// Tags, separated by commas
+    #[arg(long)]
+    tags: Option<String>,
+    /// Application that owns the configuration
+    #[arg(long, value_name = "NAME")]
+    app: Option<String>,
+    /// Wait up to 5 seconds for listeners to receive the content
+    #[arg(long)]
+    wait: bool,
+    /// Show the diff without publishing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    note: NoteFlag,
 }
 
 /// Maps a file extension that is used as a content type, such as `yml`, to the type's name.
@@ -172,29 +185,99 @@ fn implied_data_id(file: &Path) -> Option<String> {
     file.file_name().filter(|_| !is_stream).map(|name| name.to_string_lossy().into_owned())
 }
 
-fn publish_task(verb: &str, flags: &ArgMatches) -> PublishTask {
-    let source = source(flags);
-    let name = optional_text(flags, "name").or_else(|| implied_data_id(&source.file));
+pub(in crate::cli) fn publish_task(args: PublishArgs, group: &GroupFlag) -> PublishTask {
+    let source = ContentSource::from(args.source);
+    let name = args.name.or_else(|| implied_data_id(&source.file));
     PublishTask {
-        name: name.map(|name| with_group(flags, &name)),
+        name: name.map(|name| group.qualify(&name)),
         source,
         metadata: FileMetadata {
-            content_type: optional_text(flags, "type").as_deref().map(content_type),
-            description: optional_text(flags, "description"),
-            tags: optional_text(flags, "tags"),
-            app: optional_text(flags, "app"),
+            content_type: args.content_type.as_deref().map(content_type),
+            description: args.description,
+            tags: args.tags,
+            app: args.app,
             ..FileMetadata::default()
         },
-        must_be_new: verb == "create",
-        wait_for_listeners: flags.get_flag("wait"),
-        is_dry_run: flags.get_flag("dry_run"),
+        must_be_new: false,
+        wait_for_listeners: args.wait,
+        is_dry_run: args.dry_run,
     }
 }
 
-pub(in crate::cli) fn rollback_task(flags: &ArgMatches) -> RollbackTask {
-    let number = |key| flags.get_one::<u64>(key).copied();
-    let name = name_argument(flags, "name").unwrap_or_default();
-    let target = match (number("id"), number("revision"), number("to_revision")) {
+#[derive(Debug, Clone, Args)]
+#[command(
+    after_help = "Exit code: 0 if there are no differences, 1 if there are, 2 on error.",
+    group = ArgGroup::new("with").args(["other", "file", "revision"])
+)]
+pub(in crate::cli) struct DiffArgs {
+    #[command(flatten)]
+    config: ConfigNameArg,
+    /// Configuration to compare with
+    other: Option<String>,
+    /// Compare with this file; - is standard input
+    #[arg(long, short)]
+    file: Option<PathBuf>,
+    /// Compare with the content at this revision
+    #[arg(long, value_name = "N")]
+    revision: Option<u64>,
+    #[command(flatten)]
+    encoding: EncodingFlag,
+}
+
+impl DiffArgs {
+    pub(in crate::cli) fn task(self, group: &GroupFlag) -> ConfigTask {
+        let target = match (self.other, self.file, self.revision) {
+            (Some(name), ..) => DiffTarget::Config(group.qualify(&name)),
+            (_, Some(file), _) => {
+                DiffTarget::File(ContentSource { file, encoding: self.encoding.encoding })
+            }
+            (.., Some(revision)) => DiffTarget::Revision(revision),
+            (None, None, None) => DiffTarget::Last,
+        };
+        ConfigTask::Diff { name: self.config.qualified(group), target }
+    }
+}
+
+#[derive(Debug, Clone, Args)]
+#[command(
+    override_usage = "\
+        quorate config rollback [OPTIONS] NAME                  (revert the last change)\n       \
+        quorate config rollback [OPTIONS] NAME --to-revision N  (restore the version at N)\n       \
+        quorate config rollback [OPTIONS] --revision N          (revert the changes made by N)\n       \
+        quorate config rollback [OPTIONS] --id ID               (revert one history entry)",
+    after_help = "Lists the affected configurations, and asks for confirmation if standard input is a \
+        terminal. With --revision or --id, only configurations in the selected namespace (-n) and \
+        group (-g) are changed.",
+    group = ArgGroup::new("target").args(["name", "id", "revision"]).required(true)
+)]
+pub(in crate::cli) struct RollbackArgs {
+    #[command(flatten)]
+    config: OptionalConfigNameArg,
+    /// Restore the version of NAME that `config get --revision N` prints
+    #[arg(long, value_name = "N", requires = "name", conflicts_with_all = ["id", "revision"])]
+    to_revision: Option<u64>,
+    /// Revert the changes made by revision N, deleting the configurations it created
+    #[arg(long, value_name = "N")]
+    revision: Option<u64>,
+    /// Revert the history entry with this ID
+    #[arg(long)]
+    id: Option<u64>,
+    /// Overwrite later changes. With --id, restore the content stored in the entry
+    #[arg(long)]
+    force: bool,
+    /// List the changes without making them
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+    #[command(flatten)]
+    note: NoteFlag,
+}
+
+pub(in crate::cli) fn rollback_task(args: &RollbackArgs, group: &GroupFlag) -> RollbackTask {
+    let name = args.config.qualified(group).unwrap_or_default();
+    let target = match (args.id, args.revision, args.to_revision) {
         (Some(id), ..) => RollbackSelector::Entry(id),
         (_, Some(revision), _) => RollbackSelector::Revision(revision),
         (.., Some(revision)) => RollbackSelector::Version { name, revision },
@@ -202,57 +285,9 @@ pub(in crate::cli) fn rollback_task(flags: &ArgMatches) -> RollbackTask {
     };
     RollbackTask {
         target,
-        group: group(flags),
-        is_forced: flags.get_flag("force"),
-        is_dry_run: flags.get_flag("dry_run"),
-        is_confirmed: flags.get_flag("yes"),
-    }
-}
-
-pub(in crate::cli) fn task(verb: &str, flags: &ArgMatches) -> ConfigTask {
-    let name = || name_argument(flags, "name").unwrap_or_default();
-    let revision = || flags.get_one::<u64>("revision").copied();
-    match verb {
-        "get" => ConfigTask::Get { name: name(), revision: revision() },
-        "publish" | "create" => ConfigTask::Publish(Box::new(publish_task(verb, flags))),
-        "delete" => {
-            let names = flags.get_many::<String>("name").into_iter().flatten();
-            ConfigTask::Delete { names: names.map(|name| with_group(flags, name)).collect() }
-        }
-        "edit" => ConfigTask::Edit { name: name(), is_confirmed: flags.get_flag("yes") },
-        "diff" => {
-            let file = flags.get_one::<PathBuf>("file").cloned();
-            let other = match (name_argument(flags, "other"), file, revision()) {
-                (Some(name), ..) => DiffTarget::Config(name),
-                (_, Some(file), _) => DiffTarget::File(ContentSource {
-                    file,
-                    encoding: optional_text(flags, "encoding"),
-                }),
-                (.., Some(revision)) => DiffTarget::Revision(revision),
-                (None, None, None) => DiffTarget::Last,
-            };
-            ConfigTask::Diff { name: name(), target: other }
-        }
-        "history" => ConfigTask::History {
-            name: name_argument(flags, "name"),
-            group: group(flags),
-            only_deleted: flags.get_flag("removed"),
-            limit: row_limit(flags),
-        },
-        "search" => ConfigTask::Search {
-            text: text(flags, "text"),
-            group: group(flags),
-            limit: row_limit(flags),
-        },
-        "listeners" => ConfigTask::Listeners { name: name() },
-        "watch" => ConfigTask::Watch { name: name() },
-        _ => {
-            let mut query = query(flags, &[("text", "name"), ("group", "group"), ("sort", "sort")]);
-            if let Some(types) = optional_text(flags, "type") {
-                let types: Vec<_> = types.split(',').map(content_type).collect();
-                query.push_str(&format!("type={}&", encoded(&types.join(","))));
-            }
-            ConfigTask::List { query, limit: row_limit(flags) }
-        }
+        group: group.selected(),
+        is_forced: args.force,
+        is_dry_run: args.dry_run,
+        is_confirmed: args.yes,
     }
 }

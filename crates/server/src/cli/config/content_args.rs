@@ -2,49 +2,60 @@
 
 use std::path::PathBuf;
 
-use clap::{Arg, ArgMatches, value_parser};
+use clap::Args;
 
 use super::ContentSource;
-use crate::cli::args::option;
-use crate::cli::data_args::optional_text;
+use crate::cli::data_args::GroupFlag;
 
-pub(super) fn config_name() -> Arg {
-    Arg::new("name")
-        .value_name("NAME")
-        .required(true)
-        .help("Configuration, as [[NAMESPACE/]GROUP/]DATA-ID")
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct ConfigNameArg {
+    /// Configuration, as [[NAMESPACE/]GROUP/]DATA-ID
+    name: String,
 }
 
-pub(super) fn encoding() -> Arg {
-    option(
-        "encoding",
-        "encoding",
-        "NAME",
-        "Encoding of a file without a byte order mark, such as gbk or latin1 [default: utf-8]",
-    )
+impl ConfigNameArg {
+    /// Returns the name with `--group` applied.
+    pub(in crate::cli) fn qualified(&self, group: &GroupFlag) -> String {
+        group.qualify(&self.name)
+    }
 }
 
-pub(super) fn file_flag(help: &'static str) -> Arg {
-    option("file", "file", "FILE", help).short('f').value_parser(value_parser!(PathBuf))
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct OptionalConfigNameArg {
+    /// Configuration, as [[NAMESPACE/]GROUP/]DATA-ID
+    name: Option<String>,
 }
 
-/// Returns the arguments that select the content to publish. [`source`] reads them.
-pub(super) fn source_arguments() -> [Arg; 3] {
-    [
-        Arg::new("path")
-            .value_name("FILE")
-            .value_parser(value_parser!(PathBuf))
-            .help("File with the content [default: standard input]"),
-        file_flag("Same as the FILE argument; - is standard input").conflicts_with("path"),
-        encoding(),
-    ]
+impl OptionalConfigNameArg {
+    /// Returns the name with `--group` applied.
+    pub(in crate::cli) fn qualified(&self, group: &GroupFlag) -> Option<String> {
+        self.name.as_deref().map(|name| group.qualify(name))
+    }
 }
 
-/// Returns the content source selected by [`source_arguments`].
-pub(super) fn source(flags: &ArgMatches) -> ContentSource {
-    let file = flags.get_one::<PathBuf>("file").or_else(|| flags.get_one("path"));
-    ContentSource {
-        file: file.cloned().unwrap_or_else(|| "-".into()),
-        encoding: optional_text(flags, "encoding"),
+#[derive(Debug, Clone, Args)]
+pub(super) struct EncodingFlag {
+    /// Encoding of a file without a byte order mark, such as gbk or latin1 [default: utf-8]
+    #[arg(long, value_name = "NAME")]
+    pub(super) encoding: Option<String>,
+}
+
+/// The arguments that select the content to publish.
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct SourceArgs {
+    /// File with the content [default: standard input]
+    #[arg(value_name = "FILE")]
+    path: Option<PathBuf>,
+    /// Same as the FILE argument; - is standard input
+    #[arg(long, short, conflicts_with = "path")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    encoding: EncodingFlag,
+}
+
+impl From<SourceArgs> for ContentSource {
+    fn from(args: SourceArgs) -> Self {
+        let file = args.file.or(args.path).unwrap_or_else(|| "-".into());
+        Self { file, encoding: args.encoding.encoding }
     }
 }

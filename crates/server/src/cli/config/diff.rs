@@ -6,10 +6,23 @@ use similar::TextDiff;
 
 use crate::cli::output::escape_control_chars;
 
-/// Returns the diff of two `(label, text)` pairs with three lines of context, or "" if they are equal.
-pub(super) fn unified_diff(before: (&str, &str), after: (&str, &str)) -> String {
-    let diff = TextDiff::from_lines(before.1, after.1);
-    let text = diff.unified_diff().context_radius(3).header(before.0, after.0).to_string();
+/// One of the two texts of a diff.
+#[derive(Clone, Copy)]
+pub(super) struct DiffSide<'a> {
+    label: &'a str,
+    text: &'a str,
+}
+
+impl<'a> DiffSide<'a> {
+    pub(super) const fn new(label: &'a str, text: &'a str) -> Self {
+        Self { label, text }
+    }
+}
+
+/// Returns the diff with three lines of context, or "" if the texts are equal.
+pub(super) fn unified_diff(before: DiffSide<'_>, after: DiffSide<'_>) -> String {
+    let diff = TextDiff::from_lines(before.text, after.text);
+    let text = diff.unified_diff().context_radius(3).header(before.label, after.label).to_string();
     let is_plain = std::env::var_os("NO_COLOR").is_some_and(|set| !set.is_empty());
     match std::io::stdout().is_terminal() {
         true if is_plain => escape_control_chars(&text),
@@ -39,9 +52,9 @@ mod tests {
 
     #[test]
     fn diff_shows_changed_lines() {
-        assert_eq!(unified_diff(("a", "x\n"), ("b", "x\n")), "");
-        let shown = unified_diff(("a", "x\ny\n"), ("b", "x\nz\n"));
-        assert_eq!(shown, "--- a\n+++ b\n@@ -1,2 +1,2 @@\n x\n-y\n+z\n");
-        assert!(colored(&shown).contains("\u{1b}[31m-y\u{1b}[0m\n"));
+        assert_eq!(unified_diff(DiffSide::new("a", "x\n"), DiffSide::new("b", "x\n")), "");
+        let diff = unified_diff(DiffSide::new("a", "x\ny\n"), DiffSide::new("b", "x\nz\n"));
+        assert_eq!(diff, "--- a\n+++ b\n@@ -1,2 +1,2 @@\n x\n-y\n+z\n");
+        assert!(colored(&diff).contains("\u{1b}[31m-y\u{1b}[0m\n"));
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Error, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use quorate_core::content::MAX_CONTENT_UNITS;
 
 use super::metadata::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
@@ -94,14 +94,14 @@ impl Folder<'_> {
     pub(super) fn read(&self) -> Result<TransferInput> {
         let mut listing = FolderListing::default();
         listing.scan(self.path, &[])?;
-        let mut about = MetadataFile::read(self.path)?;
+        let mut metadata = MetadataFile::read(self.path)?;
         let mut input = if listing.is_flat() {
-            self.read_flat(&listing, &mut about)
+            self.read_flat(&listing, &mut metadata)
         } else {
-            self.read_tree(&listing, &mut about)?
+            self.read_tree(&listing, &mut metadata)?
         };
         input.ignored.extend(listing.hidden);
-        for key in about.keys() {
+        for key in metadata.keys() {
             let is_other_namespace = self.namespace.zip(key.split_once('/')).is_some_and(
                 |(selected, (namespace, _))| input.layout == Layout::Tree && namespace != selected,
             );
@@ -128,13 +128,13 @@ impl Folder<'_> {
         ResourceName::new(self.namespace.unwrap_or(DEFAULT_NAMESPACE), self.group, data_id)
     }
 
-    fn read_flat(&self, listing: &FolderListing, about: &mut MetadataFile) -> TransferInput {
+    fn read_flat(&self, listing: &FolderListing, metadata: &mut MetadataFile) -> TransferInput {
         let mut input = TransferInput { layout: Layout::Flat, ..TransferInput::default() };
         for entry in &listing.entries {
             match &*entry.parts {
                 [data_id] if !is_project_file(data_id) => {
                     let name = self.default_name(data_id);
-                    self.add(&mut input, name, entry, about.take(data_id));
+                    self.add(&mut input, name, entry, metadata.take(data_id));
                 }
                 _ => input.ignored.push(entry.source()),
             }
@@ -145,7 +145,7 @@ impl Folder<'_> {
     fn read_tree(
         &self,
         listing: &FolderListing,
-        about: &mut MetadataFile,
+        metadata: &mut MetadataFile,
     ) -> Result<TransferInput> {
         // A directory that holds only other files, such as docs/index.md, is not a namespace. If it
         // were, --prune would empty the namespace with that name.
@@ -163,7 +163,7 @@ impl Folder<'_> {
                 [top, _, ..] if self.namespace.is_some_and(|selected| selected != top) => {}
                 [namespace, group, data_id] => {
                     let name = ResourceName::new(namespace, group, data_id);
-                    self.add(&mut input, name, entry, about.take(&entry.source()));
+                    self.add(&mut input, name, entry, metadata.take(&entry.source()));
                 }
                 [top, file]
                     if !is_project_file(file)
@@ -209,24 +209,26 @@ impl Folder<'_> {
         input: &mut TransferInput,
         name: ResourceName,
         entry: &FolderEntry,
-        about: FileMetadata,
+        metadata: FileMetadata,
     ) {
         input.namespaces.insert(name.namespace.clone());
         match self.content(&entry.path) {
             Ok(content) => {
-                input.configs.insert(name, InputConfig { content, about, source: entry.source() });
+                input
+                    .configs
+                    .insert(name, InputConfig { content, metadata, source: entry.source() });
             }
             Err(error) => input.invalid.push(format!("{error:#}")),
         }
     }
 
     fn content(&self, path: &Path) -> Result<String> {
-        let shown = path.display();
-        let metadata = fs::metadata(path).with_context(|| shown.to_string())?;
-        ensure!(!metadata.is_dir(), "{shown}: directory nested too deeply, {EXPECTED_LAYOUT}");
-        ensure!(metadata.is_file(), "{shown}: not a regular file");
-        ensure!(metadata.len() <= MAX_FILE_BYTES, "{shown}: {}", too_large(metadata.len()));
-        text_file::read_one_of_many(path, self.encoding).map_err(Error::msg)
+        let file = path.display();
+        let metadata = fs::metadata(path).with_context(|| file.to_string())?;
+        ensure!(!metadata.is_dir(), "{file}: directory nested too deeply, {EXPECTED_LAYOUT}");
+        ensure!(metadata.is_file(), "{file}: not a regular file");
+        ensure!(metadata.len() <= MAX_FILE_BYTES, "{file}: {}", too_large(metadata.len()));
+        text_file::read_one_of_many(path, self.encoding)
     }
 }
 

@@ -1,14 +1,18 @@
 //! Opens the content of a configuration in the user's editor.
 
+use std::fmt::Display;
 use std::fs::{self, DirBuilder};
 use std::io::{BufRead, IsTerminal, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use super::diff::unified_diff;
+use anyhow::{Context as _, Result, anyhow, bail};
+
+use super::current::CurrentConfig;
+use super::diff::{DiffSide, unified_diff};
 use super::metadata::content_type_for;
-use super::{CurrentConfig, text_file};
+use super::text_file;
 use crate::auth::tokens::random_id;
 use crate::cli::command_context::CommandContext;
 use crate::cli::output::{print, print_error};
@@ -34,25 +38,24 @@ impl EditBuffer {
     }
 
     /// Appends the path of the draft to an error message, so that the edit is not lost.
-    pub(super) fn with_saved_path(&self, reason: &str) -> String {
-        format!("{reason}; your edit is saved in {}", self.file.display())
+    pub(super) fn with_saved_path(&self, reason: impl Display) -> anyhow::Error {
+        anyhow!("{reason:#}; your edit is saved in {}", self.file.display())
     }
 
-    fn open(name: &ResourceName, before: &str) -> Result<Self, String> {
-        let directory = std::env::temp_dir()
-            .join(format!("quorate-{}", random_id().map_err(|error| error.to_string())?));
+    fn open(name: &ResourceName, before: &str) -> Result<Self> {
+        let directory = std::env::temp_dir().join(format!("quorate-{}", random_id()?));
         // Editors choose syntax highlighting by the file extension.
         let file = directory.join(&name.name);
         let created = DirBuilder::new().mode(0o700).create(&directory);
         created
             .and_then(|()| fs::write(&file, before))
-            .map_err(|error| format!("cannot write {}: {error}", file.display()))?;
+            .with_context(|| format!("cannot write {}", file.display()))?;
         Ok(Self { directory, file, content: before.to_owned() })
     }
 
     /// Runs the editor and reads the result. Drops the final newline that editors add if the original
     /// had none.
-    fn run_editor(&mut self, before: &str) -> Result<(), String> {
+    fn run_editor(&mut self, before: &str) -> Result<()> {
         let variable = |name| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
         let editor =
             variable("VISUAL").or_else(|| variable("EDITOR")).unwrap_or_else(|| "vi".to_owned());
@@ -61,18 +64,17 @@ impl EditBuffer {
             .args(["-c", &format!("{editor} \"$1\""), "sh"])
             .arg(&self.file)
             .status();
-        let is_success =
-            run.map_err(|error| format!("cannot run editor {editor:?}: {error}"))?.success();
+        let is_success = run.with_context(|| format!("cannot run editor {editor:?}"))?.success();
         if !is_success {
             let reason = format!("editor {editor:?} failed: check $VISUAL and $EDITOR");
             if fs::read(&self.file).is_ok_and(|saved_bytes| saved_bytes == before.as_bytes()) {
                 self.remove();
-                return Err(reason);
+                bail!(reason);
             }
-            return Err(self.with_saved_path(&reason));
+            return Err(self.with_saved_path(reason));
         }
         let after = text_file::read_content(&self.file, None)
-            .map_err(|reason| self.with_saved_path(&reason))?;
+            .map_err(|reason| self.with_saved_path(reason))?;
         let mut after = text_file::match_line_endings(&after, Some(before));
         if !before.is_empty() && !before.ends_with('\n') && after.ends_with('\n') {
             after.pop();
@@ -84,15 +86,12 @@ impl EditBuffer {
 
 /// Prompts on stderr and returns the first letter of the reply. An empty reply selects the first letter
 /// of `allowed`, and a letter that is not in `allowed` counts as `n`.
-pub(super) fn prompt_choice(question: &str, allowed: &str) -> Result<char, String> {
+pub(super) fn prompt_choice(question: &str, allowed: &str) -> Result<char> {
     let mut out = std::io::stderr().lock();
     // The user can still reply if stderr is closed.
     drop(write!(out, "{question} ").and_then(|()| out.flush()));
     let mut line = String::new();
-    std::io::stdin()
-        .lock()
-        .read_line(&mut line)
-        .map_err(|error| format!("cannot read the reply: {error}"))?;
+    std::io::stdin().lock().read_line(&mut line).context("cannot read the reply")?;
     let choice = line.trim().chars().next().map(|character| character.to_ascii_lowercase());
     // End of input must not select the default.
     let default = if line.is_empty() { Some('n') } else { allowed.chars().next() };
@@ -106,11 +105,9 @@ pub(super) async fn edit(
     name: &ResourceName,
     current: &CurrentConfig,
     is_confirmed: bool,
-) -> Result<Option<EditBuffer>, String> {
+) -> Result<Option<EditBuffer>> {
     if !is_confirmed && !std::io::stdin().is_terminal() {
-        return Err(
-            "cannot ask for confirmation: standard input is not a terminal. Pass --yes".to_owned()
-        );
+        bail!("cannot ask for confirmation: standard input is not a terminal. Pass --yes");
     }
     let before = current.content().unwrap_or_default();
     let mut draft = EditBuffer::open(name, before)?;
@@ -120,26 +117,30 @@ pub(super) async fn edit(
             draft.remove();
             return Ok(None);
         }
-        let content_type = current.text("type").unwrap_or_else(|| content_type_for(&name.name));
+        let content_type =
+            current.content_type.as_deref().unwrap_or_else(|| content_type_for(&name.name));
         let checked = ctx.check_syntax(content_type, &draft.content).await;
-        let syntax_error = checked.map_err(|reason| draft.with_saved_path(&reason))?;
+        let syntax_error = checked.map_err(|reason| draft.with_saved_path(reason))?;
         if let Some(syntax_error) = &syntax_error {
             print_error(&format!("warning: invalid {content_type} in {name}: {syntax_error}"));
         }
         if is_confirmed {
             return Ok(Some(draft));
         }
-        print(&unified_diff((&name.to_string(), before), ("edited", &draft.content)));
+        print(&unified_diff(
+            DiffSide::new(&name.to_string(), before),
+            DiffSide::new("edited", &draft.content),
+        ));
         let (question, allowed) = if syntax_error.is_none() {
             ("Publish? [Y]es, [n]o, [e]dit again:", "yne")
         } else {
             ("Publish despite the syntax error? [E]dit again, [y]es, [n]o:", "eyn")
         };
-        match prompt_choice(question, allowed).map_err(|reason| draft.with_saved_path(&reason))? {
+        match prompt_choice(question, allowed).map_err(|reason| draft.with_saved_path(reason))? {
             'y' => return Ok(Some(draft)),
             'e' => {}
             _ => {
-                print_error(&draft.with_saved_path("nothing was published"));
+                print_error(&draft.with_saved_path("nothing was published").to_string());
                 return Ok(None);
             }
         }

@@ -1,33 +1,37 @@
 //! `quorate config gray`: starts, lists, promotes and stops gray releases through the Nacos routes.
 //!
-//! A configuration has at most one release by IP address (the beta release) and one per tag. No route
-//! lists tag releases, so their tags come from the history and their content from a client read.
+//! A configuration has at most one release by IP address (the beta release) and one per tag. Servers of
+//! earlier releases do not list tag releases, so there the tags come from the history. The content of
+//! a tag release comes from a client read.
 
 pub(in crate::cli) mod args;
+mod list;
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, Error, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use hyper::Method;
 use quorate_core::content::Md5;
 use quorate_core::model::gray::{BETA, TAG_PREFIX};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::diff::unified_diff;
-use super::history::{self, HistoryOperation};
+use super::change::{is_up_to_date, publish};
+use super::diff::{DiffSide, unified_diff};
 use super::metadata::{FileMetadata, content_type_for};
 use super::publishing::warn_if_invalid;
-use super::{ContentSource, is_up_to_date, publish, text_file};
+use super::{ContentSource, NOTES_UNSUPPORTED, history, text_file};
+use crate::api::native_types::config::{ChangesResult, HistoryOperation};
 use crate::cli::client::{FORM, OutgoingRequest};
 use crate::cli::command_context::CommandContext;
-use crate::cli::outcome::parse_response;
-use crate::cli::output::{print_error, row, table, text, truncation_note};
+use crate::cli::output::print_error;
 use crate::cli::resource_name::{ResourceName, check_content};
+use crate::cli::response::{DataEnvelope, Received, check_response, parse_response};
 use crate::cli::seen_namespaces;
 use crate::codec::form::encoded;
 
 const CONFIG: &str = "/v3/console/cs/config";
+const GRAY_LIST: &str = "/quorate/v1/gray";
 
 /// A `gray` subcommand with its options.
 #[derive(Debug, Clone)]
@@ -107,11 +111,6 @@ impl ReleaseRow {
 }
 
 #[derive(Deserialize)]
-struct BetaResponse {
-    data: Option<BetaRelease>,
-}
-
-#[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct BetaRelease {
     content: String,
@@ -125,22 +124,13 @@ struct RuleExpression {
     expr: String,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ConfigRow {
-    namespace: String,
-    group: String,
-    data_id: String,
-    has_gray: bool,
-}
-
 impl GrayTask {
     pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<String> {
         let releases = Releases { ctx, context_path: &self.context_path };
-        let parse = |name: &str| ctx.name(name).map_err(Error::msg);
+        let parse = |name: &str| ctx.name(name);
         match self.action {
             GrayAction::Start { name, source, rule } => {
-                start(ctx, &parse(&name)?, &source, rule).await.map_err(Error::msg)
+                start(ctx, &parse(&name)?, &source, rule).await
             }
             GrayAction::List { name, group, limit } => {
                 let name = name.as_deref().map(parse).transpose()?;
@@ -161,8 +151,8 @@ impl GrayTask {
                 let release = releases.existing(&name, tag.as_deref()).await?;
                 stop(ctx, &name, &release.rule).await?;
                 let stopped = ReleaseRow::new(&name, &release);
-                let sentence = format!("stopped gray release {} of {name}\n", stopped.release);
-                Ok(ctx.format_result(&json!(stopped), sentence))
+                let message = format!("stopped gray release {} of {name}\n", stopped.release);
+                Ok(ctx.format_result(&json!(stopped), message))
             }
         }
     }
@@ -173,20 +163,21 @@ async fn start(
     name: &ResourceName,
     source: &ContentSource,
     rule: GrayTarget,
-) -> Result<String, String> {
+) -> Result<String> {
     let content = text_file::read_content(&source.file, source.encoding.as_deref())?;
     check_content(name, &content)?;
     let live = ctx.fetch_current(name).await?;
     let content = text_file::match_line_endings(&content, live.content());
-    let content_type = live.text("type").unwrap_or_else(|| content_type_for(&name.name));
+    let content_type = live.content_type.as_deref().unwrap_or_else(|| content_type_for(&name.name));
     warn_if_invalid(ctx, name, content_type, &content).await?;
     let mut form = format!(
         "{}&type={}&encryptedDataKey={}&content={}",
         name.v3_query("dataId"),
         encoded(content_type),
-        encoded(live.text("encryptedDataKey").unwrap_or_default()),
+        encoded(live.encrypted_data_key.as_deref().unwrap_or_default()),
         encoded(&content)
     );
+    form.push_str(&note_parameter(ctx).await?);
     let clients = rule.clients();
     let mut headers = Vec::new();
     match &rule {
@@ -194,9 +185,14 @@ async fn start(
         GrayTarget::Tag(tag) => form.push_str(&format!("&tag={}", encoded(tag))),
     }
     let body = form.into();
-    let request =
-        OutgoingRequest { method: Method::POST, path: CONFIG, form: FORM, body, headers: &headers };
-    parse_response(&ctx.server.send(&request).await?)?;
+    let request = OutgoingRequest {
+        method: Method::POST,
+        path: CONFIG,
+        content_type: FORM,
+        body,
+        headers: &headers,
+    };
+    check_response(&ctx.server.send(&request).await?)?;
     seen_namespaces::note(&name.namespace);
     if live.content().is_none() {
         print_error(&format!(
@@ -205,24 +201,36 @@ async fn start(
     }
     let release = Release { rule, content: Some(content), encrypted_data_key: None };
     let started = ReleaseRow::new(name, &release);
-    let sentence = format!("started gray release {} of {name} for {clients}\n", started.release);
-    Ok(ctx.format_result(&json!(started), sentence))
+    let message = format!("started gray release {} of {name} for {clients}\n", started.release);
+    Ok(ctx.format_result(&json!(started), message))
 }
 
 async fn stop(ctx: &CommandContext, name: &ResourceName, rule: &GrayTarget) -> Result<()> {
     let (query, release) = (name.v3_query("dataId"), rule.release_name());
+    let query = query + &note_parameter(ctx).await?;
     let path = match rule {
         GrayTarget::Ips(_) => format!("{CONFIG}/beta?{query}"),
         GrayTarget::Tag(_) => format!("{CONFIG}?{query}&tag={}", encoded(&release)),
     };
-    let response = ctx.server.delete(&path).await.and_then(|response| parse_response(&response));
+    let response: DataEnvelope<Option<Value>> = parse_response(&ctx.server.delete(&path).await?)?;
     // The beta route reports a failed write with status 200.
     ensure!(
-        response.map_err(Error::msg)?["data"] == true,
+        response.data == Some(Value::Bool(true)),
         "the server did not confirm that gray release {release} of {name} stopped: check with \
          `quorate config gray list`"
     );
     Ok(())
+}
+
+/// Returns `--note` as a parameter of a Nacos route. A server of an earlier release would ignore it,
+/// and is recognized by its lack of the list of gray releases.
+async fn note_parameter(ctx: &CommandContext) -> Result<String> {
+    let Some(note) = &ctx.note else { return Ok(String::new()) };
+    ensure!(
+        ctx.server.get(&format!("{GRAY_LIST}?limit=1")).await?.status != 404,
+        NOTES_UNSUPPORTED
+    );
+    Ok(format!("&note={}", encoded(note)))
 }
 
 fn readable_content<'a>(name: &ResourceName, release: &'a Release) -> Result<&'a str> {
@@ -244,7 +252,9 @@ struct Releases<'a> {
 impl Releases<'_> {
     async fn beta(&self, name: &ResourceName) -> Result<Option<Release>> {
         let path = format!("{CONFIG}/beta?{}", name.v3_query("dataId"));
-        let Some(beta) = self.ctx.fetch::<BetaResponse>(&path).await?.data else {
+        let Some(beta) =
+            self.ctx.server.get_json::<DataEnvelope<Option<BetaRelease>>>(&path).await?.data
+        else {
             return Ok(None);
         };
         let rule: RuleExpression = serde_json::from_str(&beta.gray_rule)
@@ -270,7 +280,7 @@ impl Releases<'_> {
             "{}/v1/cs/configs?tenant={namespace}&group={group}&dataId={data_id}&tag={encoded_tag}",
             self.context_path
         );
-        let response = self.ctx.server.get(&path).await.map_err(Error::msg)?;
+        let response = self.ctx.server.get(&path).await?;
         let content = match response.status {
             200 => String::from_utf8_lossy(&response.body).into_owned(),
             // Nacos's text for a missing configuration.
@@ -278,7 +288,10 @@ impl Releases<'_> {
             404 => bail!(
                 "cannot read the tag releases of {name}: route not found. Check --context-path"
             ),
-            _ => bail!(parse_response(&response).err().unwrap_or_default()),
+            status => {
+                check_response(&response)?;
+                bail!("cannot read the tag releases of {name}: unexpected status {status}")
+            }
         };
         let content =
             Some(content).filter(|it| beta.is_none_or(|beta| beta.content.as_ref() != Some(it)));
@@ -292,7 +305,7 @@ impl Releases<'_> {
     /// Returns the tags whose latest history entry is not a removal.
     async fn tags(&self, name: &ResourceName) -> Result<BTreeSet<String>> {
         let mut tags = BTreeSet::new();
-        for entry in history::all_entries(self.ctx, name).await.map_err(Error::msg)?.iter().rev() {
+        for entry in history::all_entries(self.ctx, name).await?.iter().rev() {
             let tag = entry.gray_name.as_deref().and_then(|it| it.strip_prefix(TAG_PREFIX));
             match (tag, entry.operation) {
                 (Some(tag), HistoryOperation::Remove) => tags.remove(tag),
@@ -324,61 +337,6 @@ impl Releases<'_> {
         })
     }
 
-    async fn all(&self, name: &ResourceName) -> Result<Vec<Release>> {
-        let (beta, mut tagged) = (self.beta(name).await?, Vec::new());
-        for tag in self.tags(name).await? {
-            tagged.extend(self.tagged(name, &tag, beta.as_ref()).await?);
-        }
-        Ok(beta.into_iter().chain(tagged).collect())
-    }
-
-    async fn list(
-        &self,
-        name: Option<ResourceName>,
-        group: Option<&str>,
-        limit: usize,
-    ) -> Result<String> {
-        let query = match &name {
-            Some(name) => name.query("dataId"),
-            None => format!(
-                "{}group={}",
-                self.ctx.namespace_query(),
-                encoded(group.unwrap_or_default())
-            ),
-        };
-        let path = format!("/quorate/v1/configs?{query}&");
-        let (configs, _) = self.ctx.rows(&path, "configs", usize::MAX).await.map_err(Error::msg)?;
-        let configs: Vec<ConfigRow> =
-            serde_json::from_value(configs.into()).context("cannot read the configuration list")?;
-        let flagged = configs.iter().filter(|it| it.has_gray);
-        let flagged: BTreeSet<_> =
-            flagged.map(|it| ResourceName::new(&it.namespace, &it.group, &it.data_id)).collect();
-        let mut rows = Vec::new();
-        for name in flagged.iter().chain(name.iter().filter(|name| !flagged.contains(name))) {
-            let releases = self.all(name).await?;
-            if releases.is_empty() && flagged.contains(name) {
-                print_error(&format!(
-                    "warning: {name} has a tag release that is no longer in the history"
-                ));
-            }
-            rows.extend(releases.iter().map(|release| ReleaseRow::new(name, release)));
-            if rows.len() > limit {
-                break;
-            }
-        }
-        let note = truncation_note(rows.len() > limit);
-        rows.truncate(limit);
-        if self.ctx.is_json && !note.is_empty() {
-            print_error(note.trim_end());
-        }
-        let mut lines = vec![row(["NAME", "RELEASE", "CLIENTS"])];
-        lines.extend(rows.iter().map(|it| {
-            let name = ResourceName::new(&it.namespace, &it.group, &it.data_id);
-            row([name.to_string(), it.release.clone(), it.rule.clients()])
-        }));
-        Ok(self.ctx.format_result(&json!(rows), table(&lines) + note))
-    }
-
     /// Publishes before it stops the release, so that the release's clients never see the old content.
     async fn promote(
         &self,
@@ -390,31 +348,29 @@ impl Releases<'_> {
         let release = self.existing(name, tag).await?;
         let (content, release_name) =
             (readable_content(name, &release)?, release.rule.release_name());
-        let live = ctx.fetch_current(name).await.map_err(Error::msg)?;
-        let is_encrypted = name.name.starts_with("cipher-")
-            || live.text("encryptedDataKey").is_some_and(|key| !key.is_empty());
+        let live = ctx.fetch_current(name).await?;
+        let is_encrypted = name.name.starts_with("cipher-") || live.has_data_key();
         ensure!(
             !is_encrypted || release.encrypted_data_key.is_some(),
             "cannot promote a tag release of the encrypted configuration {name}: publish the content \
              with the client that encrypts it, then stop the release"
         );
         if is_dry_run {
-            let before = (&*name.to_string(), live.content().unwrap_or_default());
-            let diff = unified_diff(before, (&release_name, content));
-            let sentence =
-                format!("{diff}dry run: gray release {release_name} would be promoted\n");
-            return Ok(ctx.format_result(&json!({"difference": diff}), sentence));
+            let diff = unified_diff(
+                DiffSide::new(&name.to_string(), live.content().unwrap_or_default()),
+                DiffSide::new(&release_name, content),
+            );
+            let message = format!("{diff}dry run: gray release {release_name} would be promoted\n");
+            return Ok(ctx.format_result(&json!({"difference": diff}), message));
         }
-        let about = FileMetadata {
+        let metadata = FileMetadata {
             encrypted_data_key: release.encrypted_data_key.clone(),
             ..FileMetadata::default()
         };
-        let result = if is_up_to_date(content, &about, &live) {
-            json!({"revision": null, "changes": 0})
+        let result = if is_up_to_date(content, &metadata, &live) {
+            Received::from(ChangesResult::default())
         } else {
-            ctx.commit_changes(&[publish(name, content, &about, &live)], false)
-                .await
-                .map_err(Error::msg)?
+            ctx.commit_changes(&[publish(name, content, &metadata, &live).into()], false).await?
         };
         let stopped = async {
             let now = self.find(name, tag).await?;
@@ -426,11 +382,9 @@ impl Releases<'_> {
                 "published {name} to all clients, but could not stop gray release {release_name}"
             )
         })?;
-        let at = match &result["revision"] {
-            revision if revision.is_null() => {
-                "; the regular version already had its content".to_owned()
-            }
-            revision => format!(" at revision {}", text(revision)),
+        let at = match result.revision {
+            None => "; the regular version already had its content".to_owned(),
+            Some(revision) => format!(" at revision {revision}"),
         };
         Ok(ctx.format_result(
             &result,

@@ -3,39 +3,20 @@
 //! A history entry stores the version that its change replaced. An entry for a creation stores the
 //! new version.
 
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::diff::unified_diff;
-use super::{ContentSource, DiffTarget, name_of, text_file};
+use super::diff::{DiffSide, unified_diff};
+use super::{ContentSource, DiffTarget, text_file};
+use crate::api::native_types::config::{HistoryOperation, HistoryRow};
 use crate::cli::command_context::CommandContext;
 use crate::cli::outcome::CommandOutput;
-use crate::cli::output::{format_time, row, table, text, truncation_note};
+use crate::cli::output::{or_dash, plain_text, row, table, truncation_note};
+use crate::cli::paging::RowList;
 use crate::cli::resource_name::ResourceName;
-
-/// A row of `GET /quorate/v1/history`.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct HistoryEntry {
-    pub(super) id: u64,
-    pub(super) revision: u64,
-    pub(super) operation: HistoryOperation,
-    namespace: String,
-    group: String,
-    data_id: String,
-    /// Set if the change was to a gray release.
-    pub(super) gray_name: Option<String>,
-    /// MD5 of the stored version.
-    pub(super) md5: Option<String>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum HistoryOperation {
-    Create,
-    Update,
-    Remove,
-}
+use crate::cli::response::DataEnvelope;
+use crate::codec::date::iso8601;
 
 /// The version that a history entry stores.
 #[derive(Deserialize)]
@@ -50,16 +31,17 @@ pub(super) struct StoredVersion {
     pub(super) ext_info: String,
 }
 
-impl HistoryEntry {
+impl HistoryRow {
     pub(super) fn name(&self) -> ResourceName {
-        ResourceName::new(&self.namespace, &self.group, &self.data_id)
+        (&self.name).into()
     }
 
-    pub(super) async fn stored(&self, ctx: &CommandContext) -> Result<StoredVersion, String> {
+    pub(super) async fn stored(&self, ctx: &CommandContext) -> Result<StoredVersion> {
         let (name, id) = (self.name(), self.id);
         let path = format!("/v3/console/cs/history?{}&nid={id}", name.v3_query("dataId"));
-        serde_json::from_value(ctx.get(&path).await?["data"].take())
-            .map_err(|error| format!("cannot read history entry {id} of {name}: {error}"))
+        let response: DataEnvelope<Value> = ctx.server.get_json(&path).await?;
+        serde_json::from_value(response.data)
+            .with_context(|| format!("cannot read history entry {id} of {name}"))
     }
 }
 
@@ -67,11 +49,9 @@ impl HistoryEntry {
 pub(super) async fn all_entries(
     ctx: &CommandContext,
     name: &ResourceName,
-) -> Result<Vec<HistoryEntry>, String> {
+) -> Result<Vec<HistoryRow>> {
     let path = format!("/quorate/v1/history?{}&", name.query("dataId"));
-    let (rows, _) = ctx.rows(&path, "records", usize::MAX).await?;
-    let mut entries: Vec<HistoryEntry> = serde_json::from_value(rows.into())
-        .map_err(|error| format!("cannot read the history of {name}: {error}"))?;
+    let mut entries: Vec<HistoryRow> = ctx.all_rows(&path).await?;
     // The server treats `*` in a name as a wildcard.
     entries.retain(|entry| entry.name() == *name);
     Ok(entries)
@@ -81,13 +61,11 @@ pub(super) async fn all_entries(
 ///
 /// # Errors
 /// There is no such history.
-pub(super) async fn entries(
-    ctx: &CommandContext,
-    name: &ResourceName,
-) -> Result<Vec<HistoryEntry>, String> {
+pub(super) async fn entries(ctx: &CommandContext, name: &ResourceName) -> Result<Vec<HistoryRow>> {
     let mut entries = all_entries(ctx, name).await?;
     entries.retain(|entry| entry.gray_name.is_none());
-    if entries.is_empty() { Err(name.not_found("history of configuration")) } else { Ok(entries) }
+    ensure!(!entries.is_empty(), name.not_found("history of configuration"));
+    Ok(entries)
 }
 
 /// Returns the entry that stores the version at `revision`, or `None` if that version is current.
@@ -98,19 +76,19 @@ pub(super) async fn entry_at(
     ctx: &CommandContext,
     name: &ResourceName,
     revision: u64,
-) -> Result<Option<HistoryEntry>, String> {
+) -> Result<Option<HistoryRow>> {
     let latest = ctx.server.get("/quorate/v1/events").await?.revision;
     if let Some(latest) = latest.filter(|latest| revision > *latest) {
-        return Err(format!("revision {revision} does not exist: the latest revision is {latest}"));
+        bail!("revision {revision} does not exist: the latest revision is {latest}");
     }
     let all = entries(ctx, name).await?;
     let next = all.iter().rfind(|entry| entry.revision > revision);
     let previous = all.iter().find(|entry| entry.revision <= revision);
-    let absent = || format!("{name} did not exist at revision {revision}");
+    let absent = || anyhow!("{name} did not exist at revision {revision}");
     match (next, previous) {
         (_, Some(previous)) if previous.operation == HistoryOperation::Remove => Err(absent()),
         (Some(next), _) if next.operation == HistoryOperation::Create => Err(absent()),
-        (Some(next), None) => Err(format!(
+        (Some(next), None) => Err(anyhow!(
             "cannot read {name} at revision {revision}: its retained history starts at revision {}",
             next.revision
         )),
@@ -126,19 +104,19 @@ pub(super) async fn content_at(
     ctx: &CommandContext,
     name: &ResourceName,
     revision: u64,
-) -> Result<String, String> {
+) -> Result<String> {
     match entry_at(ctx, name, revision).await? {
         Some(entry) => Ok(entry.stored(ctx).await?.content),
         None => Ok(ctx.fetch_existing(name).await?.content().unwrap_or_default().to_owned()),
     }
 }
 
-/// Runs `config diff`. The result is unhealthy (exit code 1) if there are differences.
+/// Runs `config diff`. The result has exit code 1 if there are differences.
 pub(super) async fn diff(
     ctx: &CommandContext,
     name: &ResourceName,
     other: DiffTarget,
-) -> Result<CommandOutput, String> {
+) -> Result<CommandOutput> {
     let live = ctx.fetch_current(name).await?;
     let content = live.content().unwrap_or_default();
     let title = name.to_string();
@@ -153,51 +131,67 @@ pub(super) async fn diff(
                 }
             };
             let before = format!("{title} before revision {}", last.revision);
-            unified_diff((&before, &old), (&title, content))
+            unified_diff(DiffSide::new(&before, &old), DiffSide::new(&title, content))
         }
         DiffTarget::Revision(revision) => {
             let old = content_at(ctx, name, revision).await?;
-            unified_diff((&format!("{title} at revision {revision}"), &old), (&title, content))
+            unified_diff(
+                DiffSide::new(&format!("{title} at revision {revision}"), &old),
+                DiffSide::new(&title, content),
+            )
         }
         DiffTarget::Config(_) | DiffTarget::File(_) if live.content().is_none() => {
-            return Err(name.not_found("configuration"));
+            bail!(name.not_found("configuration"));
         }
         DiffTarget::Config(other) => {
             let hint = "to compare with a file, use --file";
             let other = ctx.name(&other)?;
             if other == *name {
-                return Err(format!("cannot compare {name} with itself; {hint}"));
+                bail!("cannot compare {name} with itself; {hint}");
             }
             let new =
-                ctx.fetch_existing(&other).await.map_err(|error| format!("{error}; {hint}"))?;
-            unified_diff((&title, content), (&other.to_string(), new.content().unwrap_or_default()))
+                ctx.fetch_existing(&other).await.map_err(|error| anyhow!("{error:#}; {hint}"))?;
+            unified_diff(
+                DiffSide::new(&title, content),
+                DiffSide::new(&other.to_string(), new.content().unwrap_or_default()),
+            )
         }
         DiffTarget::File(ContentSource { file, encoding }) => {
             let new = text_file::read_content(&file, encoding.as_deref())?;
             let new = text_file::match_line_endings(&new, Some(content));
-            unified_diff((&title, content), (&file.to_string_lossy(), &new))
+            unified_diff(
+                DiffSide::new(&title, content),
+                DiffSide::new(&file.to_string_lossy(), &new),
+            )
         }
     };
-    let healthy = text.is_empty();
-    let report = json!({"equal": healthy, "difference": text});
-    Ok(CommandOutput { is_success: healthy, text: ctx.format_result(&report, text) })
+    let is_equal = text.is_empty();
+    let report = json!({"equal": is_equal, "difference": text});
+    Ok(CommandOutput { is_success: is_equal, text: ctx.format_result(&report, text) })
 }
 
 /// Runs `config history`. Each parameter in `query` ends in `&`.
-pub(super) async fn history(
-    ctx: &CommandContext,
-    query: &str,
-    limit: usize,
-) -> Result<String, String> {
+pub(super) async fn history(ctx: &CommandContext, query: &str, limit: usize) -> Result<String> {
     let path = format!("/quorate/v1/history?{query}");
-    let (rows, is_truncated) = ctx.rows(&path, "records", limit).await?;
+    let RowList { rows, is_truncated } = ctx.rows::<HistoryRow>(&path, limit).await?;
     Ok(ctx.format_rows(&rows, |rows| {
-        let mut lines = vec![row(["ID", "REVISION", "TIME", "BY", "CHANGE", "NAME"])];
+        let mut lines =
+            vec![row(["ID", "REVISION", "TIME", "BY", "ADDRESS", "CHANGE", "NAME", "NOTE"])];
         lines.extend(rows.iter().map(|it| {
-            let gray = it["grayName"].as_str().map(|name| format!(" ({name})")).unwrap_or_default();
-            let [id, revision, user, change] =
-                ["id", "revision", "user", "operation"].map(|key| text(&it[key]));
-            row([id, revision, format_time(&it["time"]), user, change, name_of(it) + &gray])
+            let gray = it.gray_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+            let [user, address] = [&it.user, &it.address]
+                .map(|text| or_dash(text.as_deref().unwrap_or_default()).to_owned());
+            let note = String::new();
+            row([
+                it.id.to_string(),
+                it.revision.to_string(),
+                iso8601(it.time),
+                user,
+                address,
+                plain_text(&it.operation),
+                format!("{}{gray}", it.name()),
+                note,
+            ])
         }));
         format!("{}{}", table(&lines), truncation_note(is_truncated))
     }))

@@ -48,7 +48,7 @@ impl DefaultNames {
 }
 
 /// The format of an export file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum FileFormat {
     Zip,
     Apollo,
@@ -298,8 +298,8 @@ fn add(input: &mut TransferInput, name: ResourceName, pair: ExportedPair) {
              {MAX_DESCRIPTION_UNITS} characters"
         ));
     }
-    let about = FileMetadata { description, ..FileMetadata::default() };
-    input.configs.insert(name, InputConfig { content, about, source });
+    let metadata = FileMetadata { description, ..FileMetadata::default() };
+    input.configs.insert(name, InputConfig { content, metadata, source });
 }
 
 /// Describes several entries that map to one configuration.
@@ -407,10 +407,10 @@ pub(super) fn read_archive(bytes: &[u8], namespace: &str) -> Result<TransferInpu
         let source = format!("{}/{}", item.group, item.data_id);
         // The reader has checked that the content is UTF-8.
         let content = String::from_utf8_lossy(&item.content).into_owned();
-        let mut about = FileMetadata::from_archive(item);
+        let mut metadata = FileMetadata::from_archive(item);
         // A type that is only inferred from the extension must not replace the stored one.
-        about.content_type.take_if(|_| !archive.declares_types);
-        input.configs.insert(name, InputConfig { content, about, source });
+        metadata.content_type.take_if(|_| !archive.declares_types);
+        input.configs.insert(name, InputConfig { content, metadata, source });
     }
     Ok(input)
 }

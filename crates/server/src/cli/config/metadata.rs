@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context as _, Error, Result};
+use anyhow::{Context as _, Result};
 use quorate_core::content::ContentType;
 use serde::{Deserialize, Deserializer, Serialize, de};
 
-use super::{CurrentConfig, text_file};
+use super::text_file;
+use crate::api::native_types::config::ConfigSummary;
 use crate::cli::resource_name::ResourceName;
 use crate::codec::archive::ArchiveItem;
 
@@ -34,34 +35,50 @@ pub(crate) struct FileMetadata {
 }
 
 impl FileMetadata {
-    /// Returns each field with its name in a publish request and its name in a read response.
-    pub(in crate::cli) const fn fields(
-        &self,
-    ) -> [(&Option<String>, &'static str, &'static str); 8] {
+    /// Returns each field with its name in the Nacos API.
+    pub(in crate::cli) fn fields(&self) -> [(&'static str, Option<&str>); 8] {
         [
-            (&self.content_type, "type", "type"),
-            (&self.description, "description", "desc"),
-            (&self.tags, "tags", "configTags"),
-            (&self.app, "app", "appName"),
-            (&self.r#use, "use", "use"),
-            (&self.effect, "effect", "effect"),
-            (&self.schema, "schema", "schema"),
-            (&self.encrypted_data_key, "encryptedDataKey", "encryptedDataKey"),
+            ("type", self.content_type.as_deref()),
+            ("desc", self.description.as_deref()),
+            ("configTags", self.tags.as_deref()),
+            ("appName", self.app.as_deref()),
+            ("use", self.r#use.as_deref()),
+            ("effect", self.effect.as_deref()),
+            ("schema", self.schema.as_deref()),
+            ("encryptedDataKey", self.encrypted_data_key.as_deref()),
         ]
     }
 
-    /// Returns the metadata of a stored configuration. Omits a type that the data ID implies.
-    pub(in crate::cli) fn from_current(current: &CurrentConfig, name: &ResourceName) -> Self {
-        let field = |key| current.text(key).filter(|text| !text.is_empty()).map(str::to_owned);
+    pub(super) const fn fields_mut(&mut self) -> [&mut Option<String>; 8] {
+        let Self {
+            content_type,
+            description,
+            tags,
+            app,
+            r#use,
+            effect,
+            schema,
+            encrypted_data_key,
+        } = self;
+        [content_type, description, tags, app, r#use, effect, schema, encrypted_data_key]
+    }
+
+    /// Fills the fields that are not set from `fallback`.
+    pub(super) fn or(mut self, mut fallback: Self) -> Self {
+        for (field, fallback) in self.fields_mut().into_iter().zip(fallback.fields_mut()) {
+            *field = field.take().or(fallback.take());
+        }
+        self
+    }
+
+    /// Returns the metadata that a row of the configuration list has.
+    pub(in crate::cli) fn from_summary(row: &ConfigSummary) -> Self {
         Self {
-            content_type: field("type").filter(|it| it != content_type_for(&name.name)),
-            description: field("desc"),
-            tags: field("configTags"),
-            app: field("appName"),
-            r#use: field("use"),
-            effect: field("effect"),
-            schema: field("schema"),
-            encrypted_data_key: field("encryptedDataKey"),
+            content_type: Some(row.r#type.clone()),
+            description: Some(row.description.clone()),
+            tags: Some(row.tags.clone()),
+            app: Some(row.app.clone()),
+            ..Self::default()
         }
     }
 
@@ -112,7 +129,7 @@ impl MetadataFile {
         if !path.exists() {
             return Ok(Self::default());
         }
-        let text = text_file::read(&path, None).map_err(Error::msg)?;
+        let text = text_file::read(&path, None)?;
         toml::from_str(&text).map(Self).with_context(|| format!("invalid {}", path.display()))
     }
 

@@ -1,15 +1,19 @@
 //! `quorate config publish`, `create` and `edit`.
 
-use serde_json::{Value, json};
+use anyhow::{Context as _, Result, bail};
+use serde_json::json;
 
-use super::diff::unified_diff;
+use super::change::{is_up_to_date, publish};
+use super::diff::{DiffSide, unified_diff};
 use super::edit::edit;
 use super::metadata::FileMetadata;
-use super::{ContentSource, is_up_to_date, publish, text_file};
+use super::{ContentSource, text_file};
+use crate::api::native_types::config::ChangesResult;
 use crate::cli::command_context::CommandContext;
 use crate::cli::outcome::CommandOutput;
-use crate::cli::output::{pluralize, print_error, text};
+use crate::cli::output::{plain_text, pluralize, print_error};
 use crate::cli::resource_name::{ResourceName, check_content};
+use crate::cli::response::Received;
 use crate::cli::{namespace_check, seen_namespaces};
 
 /// The arguments of `config publish` and `config create`.
@@ -26,20 +30,15 @@ pub(crate) struct PublishTask {
 }
 
 impl PublishTask {
-    pub(in crate::cli) async fn perform(
-        self,
-        ctx: &CommandContext,
-    ) -> Result<CommandOutput, String> {
+    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let Self { name, source, metadata, must_be_new, wait_for_listeners, is_dry_run } = self;
-        let name = name.ok_or("cannot take the data ID from the file name: pass NAME")?;
+        let name = name.context("cannot take the data ID from the file name: pass NAME")?;
         let name = ctx.name(&name)?;
         let content = text_file::read_content(&source.file, source.encoding.as_deref())?;
         check_content(&name, &content)?;
         let current = ctx.fetch_for_write(&name).await?;
         if must_be_new && current.content().is_some() {
-            return Err(format!(
-                "{name} already exists: use `quorate config publish` to replace it"
-            ));
+            bail!("{name} already exists: use `quorate config publish` to replace it");
         }
         let content = text_file::match_line_endings(&content, current.content());
         if is_up_to_date(&content, &metadata, &current) {
@@ -47,30 +46,32 @@ impl PublishTask {
             return Ok(unchanged(ctx, &name).into());
         }
         let change = publish(&name, &content, &metadata, &current);
-        warn_if_invalid(ctx, &name, &text(&change["publish"]["type"]), &content).await?;
+        warn_if_invalid(ctx, &name, change.content_type(), &content).await?;
         if !is_dry_run {
             let verb = if current.content().is_none() { "created" } else { "updated" };
             return Ok(published(
                 ctx,
                 verb,
                 &name,
-                &ctx.commit_changes(&[change], wait_for_listeners).await?,
+                &ctx.commit_changes(&[change.into()], wait_for_listeners).await?,
             )
             .into());
         }
         seen_namespaces::note(&name.namespace);
-        let before = (&*name.to_string(), current.content().unwrap_or_default());
-        let diff = unified_diff(before, (&source.file.to_string_lossy(), &content));
-        let clients = ctx.listeners(&name).await?["total"].take();
+        let diff = unified_diff(
+            DiffSide::new(&name.to_string(), current.content().unwrap_or_default()),
+            DiffSide::new(&source.file.to_string_lossy(), &content),
+        );
+        let clients = ctx.listeners(&name).await?.total;
         let rejection = ctx.rejection_reason(&change).await?;
         let report = json!({"difference": diff, "clients": clients, "refusal": rejection});
-        let clients = pluralize(clients.as_u64().unwrap_or_default(), "client");
-        let (healthy, summary) = match rejection {
+        let clients = pluralize(clients, "client");
+        let (is_success, summary) = match rejection {
             None => (true, format!("dry run: {clients} would be notified")),
             Some(reason) => (false, format!("dry run: the publish would be rejected: {reason}")),
         };
         Ok(CommandOutput {
-            is_success: healthy,
+            is_success,
             text: ctx.format_result(&report, format!("{diff}{summary}\n")),
         })
     }
@@ -81,20 +82,20 @@ pub(super) async fn edit_and_publish(
     ctx: &CommandContext,
     name: &ResourceName,
     is_confirmed: bool,
-) -> Result<String, String> {
+) -> Result<String> {
     let current = ctx.fetch_current(name).await?;
     namespace_check::warn(ctx).await;
     let Some(draft) = edit(ctx, name, &current, is_confirmed).await? else {
         return Ok(unchanged(ctx, name));
     };
     // A concurrent change to the content is a conflict. A concurrent change to the metadata is kept.
-    let latest = ctx.fetch_current(name).await.map_err(|error| draft.with_saved_path(&error))?;
-    let base = if latest.text("md5") == current.text("md5") { &latest } else { &current };
+    let latest = ctx.fetch_current(name).await.map_err(|error| draft.with_saved_path(error))?;
+    let base = if latest.reported_md5 == current.reported_md5 { &latest } else { &current };
     let change = publish(name, draft.content(), &FileMetadata::default(), base);
     let result = ctx
-        .commit_changes(&[change], false)
+        .commit_changes(&[change.into()], false)
         .await
-        .map_err(|error| draft.with_saved_path(&error))?;
+        .map_err(|error| draft.with_saved_path(error))?;
     draft.remove();
     Ok(published(
         ctx,
@@ -110,7 +111,7 @@ pub(super) async fn warn_if_invalid(
     name: &ResourceName,
     content_type: &str,
     content: &str,
-) -> Result<(), String> {
+) -> Result<()> {
     if let Some(error) = ctx.check_syntax(content_type, content).await? {
         print_error(&format!("warning: invalid {content_type} in {name}: {error}"));
     }
@@ -118,19 +119,17 @@ pub(super) async fn warn_if_invalid(
 }
 
 fn unchanged(ctx: &CommandContext, name: &ResourceName) -> String {
-    ctx.format_result(&json!({"revision": null, "changes": 0}), format!("{name} is unchanged\n"))
+    ctx.format_result(&ChangesResult::default(), format!("{name} is unchanged\n"))
 }
 
-fn published(ctx: &CommandContext, verb: &str, name: &ResourceName, result: &Value) -> String {
-    let listeners = &result["listeners"];
-    let [reached, total] = ["reached", "total"].map(|key| text(&listeners[key]));
-    let reached = if listeners.is_null() {
-        String::new()
-    } else {
-        format!("; received by {reached} of {total} clients")
-    };
-    ctx.format_result(
-        result,
-        format!("{verb} {name} at revision {}{reached}\n", text(&result["revision"])),
-    )
+fn published(
+    ctx: &CommandContext,
+    verb: &str,
+    name: &ResourceName,
+    result: &Received<ChangesResult>,
+) -> String {
+    let delivery =
+        result.listeners.map(|it| format!("; received by {} of {} clients", it.reached, it.total));
+    let (revision, delivery) = (plain_text(&result.revision), delivery.unwrap_or_default());
+    ctx.format_result(result, format!("{verb} {name} at revision {revision}{delivery}\n"))
 }

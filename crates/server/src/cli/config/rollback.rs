@@ -4,16 +4,20 @@ mod plan;
 
 use std::io::{IsTerminal as _, Write as _};
 
-use anyhow::{Context as _, Error, Result, bail, ensure};
-use serde::Deserialize;
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::plan::{RollbackAction, RollbackPlan, RollbackStep};
-use super::diff::unified_diff;
+use super::change::{ConfigChange, ConfigPublish};
+use super::diff::{DiffSide, unified_diff};
 use super::edit::prompt_choice;
+use super::explain_note;
+use super::metadata::FileMetadata;
+use crate::api::native_types::config::ChangesResult;
 use crate::cli::command_context::CommandContext;
-use crate::cli::outcome::parse_response;
-use crate::cli::output::{escape_control_chars, pluralize, print_error, row, table, text};
+use crate::cli::output::{escape_control_chars, plain_text, pluralize, print_error, row, table};
+use crate::cli::response::{Received, error_status};
 use crate::cli::seen_namespaces;
 
 /// The change to revert, or the version to restore.
@@ -42,6 +46,18 @@ pub(crate) struct RollbackTask {
     pub(crate) is_confirmed: bool,
 }
 
+/// The body of `POST /quorate/v1/changes/rollback`.
+#[derive(Serialize)]
+struct RollbackBody<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revision: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<u64>,
+    force: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    note: Option<&'a str>,
+}
+
 /// Why the server may return only some of the history entries of a revision, or none.
 const MISSING_ENTRIES: &str = "the history has expired, or you lack read permission";
 
@@ -51,7 +67,7 @@ impl RollbackTask {
             !self.is_confirmed && !self.is_dry_run && std::io::stdin().is_terminal();
         let plan = RollbackPlan::build(ctx, &self).await?;
         self.check(ctx, &plan, should_prompt)?;
-        let mut result = json!({"revision": null, "changes": 0});
+        let mut result = Received::from(ChangesResult::default());
         let summary = if plan.steps.is_empty() && plan.is_complete {
             format!("nothing to do: the content already matches {}", plan.subject)
         } else if self.is_dry_run {
@@ -64,16 +80,15 @@ impl RollbackTask {
             result = self.commit(ctx, &plan).await?;
             let verb = if self.restores() { "restored" } else { "reverted" };
             let listed = if should_prompt { String::new() } else { listing(&plan) };
-            let revision = text(&result["revision"]);
+            let revision = plain_text(&result.revision);
             format!("{listed}{verb} {}; the new revision is {revision}", plan.subject)
         };
         let step = |step: &RollbackStep| {
             json!({"name": step.entry.name().to_string(), "action": step.action.as_str(),
                 "overwritesLaterChange": step.is_conflict})
         };
-        if let Some(result) = result.as_object_mut() {
-            result.insert("plan".to_owned(), plan.steps.iter().map(step).collect());
-        }
+        let result =
+            result.with_fields(json!({"plan": plan.steps.iter().map(step).collect::<Value>()}));
         Ok(ctx.format_result(&result, format!("{summary}\n")))
     }
 
@@ -87,7 +102,7 @@ impl RollbackTask {
         }
     }
 
-    /// Rejects a plan that cannot be shown in full, is out of scope, or has conflicts.
+    /// Rejects a plan that cannot be text in full, is out of scope, or has conflicts.
     fn check(&self, ctx: &CommandContext, plan: &RollbackPlan, should_prompt: bool) -> Result<()> {
         let subject = &plan.subject;
         let scope = [("namespace", &ctx.namespace), ("group", &self.group)];
@@ -130,10 +145,10 @@ impl RollbackTask {
 
     /// Shows the plan, asks for confirmation, and checks that the plan is still current.
     async fn confirm(&self, ctx: &CommandContext, plan: &RollbackPlan) -> Result<()> {
-        let shown = preview(ctx, plan).await?;
-        std::io::stderr().write_all(shown.as_bytes()).context("cannot show the rollback plan")?;
+        let text = preview(ctx, plan).await?;
+        std::io::stderr().write_all(text.as_bytes()).context("cannot show the rollback plan")?;
         let question = format!("Roll back {}? [y/N]", pluralize(plan.steps.len(), "configuration"));
-        let reply = prompt_choice(&question, "ny").map_err(Error::msg)?;
+        let reply = prompt_choice(&question, "ny")?;
         ensure!(reply == 'y', "rollback canceled; nothing was changed");
         ensure!(
             RollbackPlan::build(ctx, self).await? == *plan,
@@ -143,32 +158,34 @@ impl RollbackTask {
         Ok(())
     }
 
-    async fn commit(&self, ctx: &CommandContext, plan: &RollbackPlan) -> Result<Value> {
+    async fn commit(
+        &self,
+        ctx: &CommandContext,
+        plan: &RollbackPlan,
+    ) -> Result<Received<ChangesResult>> {
         // The rollback route reverts whole revisions, so a part of one needs an ordinary change.
         if !plan.skipped.is_empty() {
             let mut changes = Vec::with_capacity(plan.steps.len());
             for step in &plan.steps {
                 changes.push(change(ctx, step).await?);
             }
-            return ctx.commit_changes(&changes, false).await.map_err(Error::msg);
+            return ctx.commit_changes(&changes, false).await;
         }
-        let request = match self.target {
-            RollbackSelector::Revision(revision) => {
-                json!({"revision": revision, "force": self.is_forced})
-            }
-            RollbackSelector::Entry(id) => json!({"history": id, "force": self.is_forced}),
+        let note = ctx.note.as_deref();
+        let (revision, history, force) = match self.target {
+            RollbackSelector::Revision(revision) => (Some(revision), None, self.is_forced),
+            RollbackSelector::Entry(id) => (None, Some(id), self.is_forced),
             RollbackSelector::LastChange(_) | RollbackSelector::Version { .. } => {
-                let id = plan.steps.first().map(|step| step.entry.id);
-                json!({"history": id, "force": self.restores()})
+                (None, plan.steps.first().map(|step| step.entry.id), self.restores())
             }
         };
-        let response = ctx.server.post("/quorate/v1/changes/rollback", &request).await;
-        let response = response.map_err(Error::msg)?;
-        let result = match (response.status, parse_response(&response)) {
-            (404, _) => bail!(not_found(&plan.subject)),
-            (409, _) => bail!(self.conflict(&plan.subject, "a configuration")),
-            (_, result) => result.map_err(Error::msg)?,
-        };
+        let request = RollbackBody { revision, history, force, note };
+        let response = ctx.server.post_json("/quorate/v1/changes/rollback", &request).await;
+        let result = response.map_err(|error| match error_status(&error) {
+            Some(404) => anyhow!(not_found(&plan.subject)),
+            Some(409) => anyhow!(self.conflict(&plan.subject, "a configuration")),
+            _ => explain_note(error),
+        })?;
         if !plan.is_complete {
             print_error("warning: the rollback also changed configurations that you cannot read");
         }
@@ -200,15 +217,15 @@ fn listing(plan: &RollbackPlan) -> String {
 /// Returns the diff of a plan that affects one configuration, and "" for larger plans.
 async fn diff(ctx: &CommandContext, plan: &RollbackPlan) -> Result<String> {
     let [step] = &plan.steps[..] else { return Ok(String::new()) };
-    let live = ctx.fetch_current(&step.entry.name()).await.map_err(Error::msg)?;
+    let live = ctx.fetch_current(&step.entry.name()).await?;
     let after = match step.action {
         RollbackAction::Delete => String::new(),
-        RollbackAction::Restore | RollbackAction::Recreate => {
-            step.entry.stored(ctx).await.map_err(Error::msg)?.content
-        }
+        RollbackAction::Restore | RollbackAction::Recreate => step.entry.stored(ctx).await?.content,
     };
-    let diff =
-        unified_diff(("current", live.content().unwrap_or_default()), ("after rollback", &after));
+    let diff = unified_diff(
+        DiffSide::new("current", live.content().unwrap_or_default()),
+        DiffSide::new("after rollback", &after),
+    );
     // The diff may go to stderr, which `unified_diff` does not check for a terminal.
     Ok(if std::io::stdout().is_terminal() { diff } else { escape_control_chars(&diff) })
 }
@@ -229,30 +246,24 @@ struct StoredMetadata {
 }
 
 /// Builds the compare-and-set change that carries out `step`.
-async fn change(ctx: &CommandContext, step: &RollbackStep) -> Result<Value> {
+async fn change(ctx: &CommandContext, step: &RollbackStep) -> Result<ConfigChange> {
     let name = step.entry.name();
-    let md5 = step.current.as_ref().map(|current| &current.md5);
+    let md5 = step.current.as_ref().map(|current| current.md5.clone());
     if step.action == RollbackAction::Delete {
-        return Ok(json!({"remove": {"namespace": name.namespace, "group": name.group,
-            "dataId": name.name, "expectedMd5": md5}}));
+        return Ok(ConfigChange::remove(&name, md5));
     }
-    let stored = step.entry.stored(ctx).await.map_err(Error::msg)?;
+    let stored = step.entry.stored(ctx).await?;
     let metadata: StoredMetadata = serde_json::from_str(&stored.ext_info)
         .with_context(|| format!("cannot read history entry {} of {name}", step.entry.id))?;
-    Ok(json!({"publish": {
-        "namespace": name.namespace,
-        "group": name.group,
-        "dataId": name.name,
-        "content": stored.content,
-        "type": stored.content_type.unwrap_or_default(),
-        "app": stored.app_name.unwrap_or_default(),
-        "encryptedDataKey": stored.encrypted_data_key.unwrap_or_default(),
-        "tags": metadata.config_tags,
-        "description": metadata.c_desc,
-        "use": metadata.c_use,
-        "effect": metadata.effect,
-        "schema": metadata.c_schema,
-        "expectedMd5": md5,
-        "only": if md5.is_some() { "old" } else { "new" },
-    }}))
+    let metadata = FileMetadata {
+        content_type: stored.content_type,
+        description: Some(metadata.c_desc),
+        tags: Some(metadata.config_tags),
+        app: stored.app_name,
+        r#use: Some(metadata.c_use),
+        effect: Some(metadata.effect),
+        schema: Some(metadata.c_schema),
+        encrypted_data_key: stored.encrypted_data_key,
+    };
+    Ok(ConfigPublish::new(&name, stored.content, metadata, md5).into())
 }

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal as _, Read};
 use std::path::Path;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use encoding_rs::{Encoding, GBK, UTF_8, UTF_16BE, UTF_16LE};
 use quorate_core::content::MAX_CONTENT_UNITS;
 
@@ -40,7 +41,7 @@ fn label(path: &Path) -> String {
 ///
 /// # Errors
 /// The file is unreadable, too large, or not text in the expected encoding.
-pub(in crate::cli) fn read(path: &Path, encoding: Option<&str>) -> Result<String, String> {
+pub(in crate::cli) fn read(path: &Path, encoding: Option<&str>) -> Result<String> {
     read_text(path, encoding, MAX_FILE_BYTES, &format!("the limit is {MAX_FILE_BYTES} bytes"))
 }
 
@@ -48,34 +49,29 @@ pub(in crate::cli) fn read(path: &Path, encoding: Option<&str>) -> Result<String
 ///
 /// # Errors
 /// As [`read`], with the server's limit on the size of a configuration.
-pub(super) fn read_content(path: &Path, encoding: Option<&str>) -> Result<String, String> {
+pub(super) fn read_content(path: &Path, encoding: Option<&str>) -> Result<String> {
     let limit = format!("the limit for a configuration is {MAX_CONTENT_UNITS} characters");
     let content = read_text(path, encoding, MAX_CONTENT_FILE_BYTES, &limit)?;
     if content.len() > MAX_CONTENT_UNITS {
         // CRLF may still be converted to LF.
         let length = content.encode_utf16().count() - content.matches("\r\n").count();
         if length > MAX_CONTENT_UNITS {
-            return Err(format!("{} is too large ({length} characters): {limit}", label(path)));
+            bail!("{} is too large ({length} characters): {limit}", label(path));
         }
     }
     Ok(content)
 }
 
 /// Reads and decodes up to `max_bytes`. `limit` describes the limit in the error message.
-fn read_text(
-    path: &Path,
-    encoding: Option<&str>,
-    max_bytes: u64,
-    limit: &str,
-) -> Result<String, String> {
+fn read_text(path: &Path, encoding: Option<&str>, max_bytes: u64, limit: &str) -> Result<String> {
     let label = label(path);
     let bytes = read_bytes(path, max_bytes).map_err(|error| match error {
-        ReadError::Io(error) => format!("cannot read {label}: {error}"),
+        ReadError::Io(error) => anyhow!("cannot read {label}: {error}"),
         ReadError::TooLarge(_) | ReadError::StreamTooLarge(_) => {
-            format!("{label} {error}: {limit}")
+            anyhow!("{label} {error}: {limit}")
         }
     })?;
-    text(&bytes, encoding).map_err(|reason| format!("{label}: {reason}"))
+    decode(&bytes, encoding).context(label)
 }
 
 fn read_bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, ReadError> {
@@ -102,12 +98,12 @@ fn read_bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, ReadError> {
 
 /// Decodes `bytes` by their byte order mark, else by `encoding`, else as UTF-8. A guessed encoding is
 /// only suggested in the error.
-fn text(bytes: &[u8], encoding: Option<&str>) -> Result<String, String> {
+fn decode(bytes: &[u8], encoding: Option<&str>) -> Result<String> {
     let requested = encoding.map(|name| {
         // `latin-1` is a common spelling but not a WHATWG label.
         let name = name.trim().to_ascii_lowercase().replace("latin-", "latin");
         let known = Encoding::for_label(name.as_bytes());
-        known.ok_or_else(|| {
+        known.with_context(|| {
             format!("unknown encoding {name:?}: use a name such as gbk, latin1 or utf-16le")
         })
     });
@@ -116,8 +112,8 @@ fn text(bytes: &[u8], encoding: Option<&str>) -> Result<String, String> {
         Some((marked, _)) => marked,
         None => requested.unwrap_or(UTF_8),
     };
-    let (text, is_wrong) = encoding.decode_with_bom_removal(bytes);
-    if is_wrong || text.contains('\0') {
+    let (text, is_malformed) = encoding.decode_with_bom_removal(bytes);
+    if is_malformed || text.contains('\0') {
         let name = encoding.name();
         let zeros = |odd| {
             bytes.iter().skip(odd).step_by(2).filter(|byte| **byte == 0).count() * 4 > bytes.len()
@@ -127,24 +123,24 @@ fn text(bytes: &[u8], encoding: Option<&str>) -> Result<String, String> {
         } else if zeros(0) {
             UTF_16BE.name()
         } else if bytes.contains(&0) {
-            return Err("not a text file".to_owned());
+            bail!("not a text file");
         } else if encoding == GBK || GBK.decode(bytes).2 {
             "latin1"
         } else {
             "gbk (or latin1 for Western European text)"
         };
         if guess == name {
-            return Err(format!("not valid {name}: the file is corrupt or has another encoding"));
+            bail!("not valid {name}: the file is corrupt or has another encoding");
         }
-        return Err(format!(
+        bail!(
             "not valid {name}: save the file as UTF-8, or pass its encoding, for example --encoding {guess}"
-        ));
+        );
     }
     Ok(text.into_owned())
 }
 
 /// Reads a configuration from a directory that may mix UTF-8 files with files in `encoding`.
-pub(super) fn read_one_of_many(path: &Path, encoding: Option<&str>) -> Result<String, String> {
+pub(super) fn read_one_of_many(path: &Path, encoding: Option<&str>) -> Result<String> {
     let plain = read_content(path, None);
     let is_utf8 = plain.as_ref().is_ok_and(|text| is_likely_utf8(text));
     if encoding.is_none() || is_utf8 { plain } else { read_content(path, encoding) }
@@ -165,9 +161,9 @@ pub(super) fn match_line_endings(text: &str, current: Option<&str>) -> String {
     }
     let plain = text.replace("\r\n", "\n").replace('\r', "\n");
     let line_endings = current.map_or(0, |current| current.matches('\n').count());
-    let is_other = line_endings > 0
+    let uses_crlf = line_endings > 0
         && current.is_some_and(|current| current.matches("\r\n").count() == line_endings);
-    if is_other { plain.replace('\n', "\r\n") } else { plain }
+    if uses_crlf { plain.replace('\n', "\r\n") } else { plain }
 }
 
 #[cfg(test)]
@@ -179,7 +175,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let read = |content: String| {
             std::fs::write(file.path(), content).unwrap();
-            read_content(file.path(), None).map(drop)
+            read_content(file.path(), None).map(drop).map_err(|error| error.to_string())
         };
         assert_eq!(read("测".repeat(MAX_CONTENT_UNITS - 1) + "\r\n"), Ok(()));
         let error = read("a".repeat(MAX_CONTENT_UNITS + 1)).unwrap_err();
@@ -205,39 +201,39 @@ mod tests {
             utf16(u16::to_le_bytes, true),
             utf16(u16::to_be_bytes, true),
         ] {
-            assert_eq!(text(&bytes, None).as_deref(), Ok("é: 测"), "{bytes:?}");
+            assert_eq!(decode(&bytes, None).unwrap(), "é: 测", "{bytes:?}");
         }
-        assert_eq!(text(b"\xb2\xe2", Some("GBK")).as_deref(), Ok("测"));
-        assert_eq!(text(b"caf\xe9", Some("latin1")).as_deref(), Ok("café"));
-        assert_eq!(text(&utf16(u16::to_le_bytes, false), Some("utf-16le")).as_deref(), Ok("é: 测"));
-        for (requested, want) in
+        assert_eq!(decode(b"\xb2\xe2", Some("GBK")).unwrap(), "测");
+        assert_eq!(decode(b"caf\xe9", Some("latin1")).unwrap(), "café");
+        assert_eq!(decode(&utf16(u16::to_le_bytes, false), Some("utf-16le")).unwrap(), "é: 测");
+        for (requested, expected) in
             [(b"os=64\xce\xbbLinux", "os=64位Linux"), (b"os=64\xc4\xa3Linux", "os=64模Linux")]
         {
-            assert_eq!(text(requested, Some("gbk")).as_deref(), Ok(want), "it could be UTF-8, too");
+            assert_eq!(decode(requested, Some("gbk")).unwrap(), expected, "it could be UTF-8, too");
             assert!(!is_likely_utf8(std::str::from_utf8(requested).unwrap()));
         }
         assert!(["书", "цена"].iter().all(|text| is_likely_utf8(text)));
         // A byte order mark overrides --encoding.
-        assert_eq!(text("\u{feff}é".as_bytes(), Some("gbk")).as_deref(), Ok("é"));
+        assert_eq!(decode("\u{feff}é".as_bytes(), Some("gbk")).unwrap(), "é");
     }
 
     #[test]
     fn undecodable_text_is_rejected_with_a_hint() {
         let plain: Vec<u8> = "a: 1".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for (bytes, encoding, want) in [
+        for (bytes, encoding, expected) in [
             (&b"\xb2\xe2"[..], None, "--encoding gbk"),
             (&plain, None, "--encoding UTF-16LE"),
             (b"a", Some("klingon"), "unknown encoding \"klingon\""),
             (b"\x7fELF\x02\x01\x01\0\xff\xfe\xfd", None, "not a text file"),
         ] {
-            let reason = text(bytes, encoding).unwrap_err();
-            assert!(reason.contains(want), "{reason}");
+            let reason = decode(bytes, encoding).unwrap_err().to_string();
+            assert!(reason.contains(expected), "{reason}");
         }
     }
 
     #[test]
     fn line_endings_follow_the_current_content() {
-        for (saved, current, want) in [
+        for (saved, current, expected) in [
             ("a\r\nb\r", None, "a\nb\n"),
             ("a\r\nb", Some("x\ny"), "a\nb"),
             ("a\nb\r\n", Some("x\r\ny\r\n"), "a\r\nb\r\n"),
@@ -245,7 +241,7 @@ mod tests {
             ("a\r\nb", Some("x"), "a\nb"),
             ("a\r\nb\n", Some("a\r\nb\n"), "a\r\nb\n"),
         ] {
-            assert_eq!(match_line_endings(saved, current), want, "{saved:?} {current:?}");
+            assert_eq!(match_line_endings(saved, current), expected, "{saved:?} {current:?}");
         }
     }
 }

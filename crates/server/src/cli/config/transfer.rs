@@ -7,6 +7,8 @@ pub(super) mod input;
 
 pub(crate) use self::apply::{ApplyMode, ApplyTask};
 pub(crate) use self::export::ExportTask;
+use anyhow::Result;
+
 use crate::cli::command_context::CommandContext;
 use crate::cli::outcome::CommandOutput;
 
@@ -18,19 +20,10 @@ pub(crate) enum TransferTask {
 }
 
 impl TransferTask {
-    pub(in crate::cli) async fn perform(
-        self,
-        ctx: &CommandContext,
-    ) -> Result<CommandOutput, String> {
-        let result = match self {
+    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+        match self {
             Self::Apply(task) => task.perform(ctx).await,
             Self::Export(task) => task.perform(ctx).await.map(CommandOutput::from),
-        };
-        result.map_err(|error| format!("{error:#}"))
+        }
     }
-}
-
-/// Formats a count with its noun, such as `1 change` or `2 changes`.
-pub(super) fn pluralize(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

@@ -1,57 +1,105 @@
-//! Defines `quorate config`, `service`, `namespace`, `apply` and `completion`, and parses the first
-//! four into a task.
+//! Turns the arguments of `quorate config`, `service`, `namespace` and `apply` into a task.
 
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::Args;
 
 use super::{DataCommand, DataTask};
-use crate::cli::client::args::connect_options;
-use crate::cli::config::args as config_args;
-use crate::cli::config::gray::args as gray_args;
-use crate::cli::config::transfer::args as transfer_args;
-use crate::cli::data_args::{default_group, global_flags, optional_text};
-use crate::cli::namespace::args as namespace_args;
-use crate::cli::service::args as service_args;
+use crate::cli::args::Nested;
+use crate::cli::client::args::ClientFlags;
+use crate::cli::config::ConfigTask;
+use crate::cli::config::args::{ConfigCommand, publish_task, rollback_task};
+use crate::cli::config::publishing::PublishTask;
+use crate::cli::config::transfer::args::ApplyArgs;
+use crate::cli::data_args::{GroupFlag, NamespaceFlag, NoteFlag};
+use crate::cli::namespace::args::NamespaceTask;
+use crate::cli::service::args::ServiceCommand;
 
-pub(in crate::cli) fn commands() -> Vec<Command> {
-    let apply = transfer_args::apply().args(global_flags()).arg(default_group());
-    let completion = Command::new("completion")
-        .about("Print a shell completion script")
-        .after_help("Example: source <(quorate completion bash)")
-        .arg(
-            Arg::new("shell")
-                .value_name("SHELL")
-                .required(true)
-                .value_parser(value_parser!(clap_complete::Shell))
-                .help("Shell to generate the script for"),
-        );
-    vec![
-        config_args::command(),
-        service_args::command(),
-        namespace_args::command(),
-        apply,
-        completion,
-    ]
+/// A command's own arguments, followed by `--namespace` and `--group`.
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct ScopedArgs<A: Args> {
+    #[command(flatten)]
+    args: A,
+    #[command(flatten)]
+    namespace: NamespaceFlag,
+    #[command(flatten)]
+    group: GroupFlag,
 }
 
-pub(in crate::cli) fn task(
-    name: &str,
-    flags: &ArgMatches,
-    environment: impl Fn(&str) -> Option<String>,
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct NamespaceArgs {
+    #[command(flatten)]
+    namespace: NamespaceFlag,
+    #[command(subcommand)]
+    command: NamespaceTask,
+}
+
+fn task(command: DataCommand, namespace: NamespaceFlag, flags: &ClientFlags<'_>) -> DataTask {
+    let (connect_options, namespace) = (flags.connect_options(), namespace.resolve(flags));
+    DataTask { connect_options, is_json: flags.is_json, namespace, note: None, command }
+}
+
+pub(in crate::cli) fn config(
+    scoped: ScopedArgs<Nested<ConfigCommand>>,
+    flags: &ClientFlags<'_>,
 ) -> DataTask {
-    let namespace = optional_text(flags, "namespace").or_else(|| environment("QUORATE_NAMESPACE"));
-    let namespace = namespace.filter(|text| !text.is_empty());
-    let (is_json, connection) = (flags.get_flag("json"), connect_options(flags, &environment));
-    // Only `apply` has no subcommand.
-    let (verb, inner) = flags.subcommand().unwrap_or(("", flags));
-    let command = match (name, verb) {
-        ("config", "import") => DataCommand::Transfer(transfer_args::import_task(inner)),
-        ("config", "export") => DataCommand::Transfer(transfer_args::export_task(inner)),
-        ("config", "rollback") => DataCommand::Rollback(config_args::rollback_task(inner)),
-        ("config", "gray") => DataCommand::Gray(gray_args::task(inner, environment)),
-        ("config", _) => DataCommand::Config(config_args::task(verb, inner)),
-        ("service", _) => DataCommand::Service(service_args::task(verb, inner, environment)),
-        ("namespace", _) => DataCommand::Namespace(namespace_args::task(verb, inner)),
-        _ => DataCommand::Transfer(transfer_args::apply_task(flags)),
-    };
-    DataTask { connect_options: connection, is_json, namespace, command }
+    let ScopedArgs { args: Nested { command }, namespace, group } = scoped;
+    let note = command.note().and_then(NoteFlag::text);
+    DataTask { note, ..task(config_command(command, &group, flags), namespace, flags) }
+}
+
+fn config_command(
+    command: ConfigCommand,
+    group: &GroupFlag,
+    flags: &ClientFlags<'_>,
+) -> DataCommand {
+    DataCommand::Config(match command {
+        ConfigCommand::List(args) => args.task(group),
+        ConfigCommand::Get { config, revision } => {
+            ConfigTask::Get { name: config.qualified(group), revision }
+        }
+        ConfigCommand::Publish(args) => ConfigTask::Publish(Box::new(publish_task(args, group))),
+        ConfigCommand::Create(args) => ConfigTask::Publish(Box::new(PublishTask {
+            must_be_new: true,
+            ..publish_task(args, group)
+        })),
+        ConfigCommand::Delete { names, .. } => {
+            ConfigTask::Delete { names: names.iter().map(|name| group.qualify(name)).collect() }
+        }
+        ConfigCommand::Edit { config, yes, .. } => {
+            ConfigTask::Edit { name: config.qualified(group), is_confirmed: yes }
+        }
+        ConfigCommand::Diff(args) => args.task(group),
+        ConfigCommand::History { config, removed, limit } => ConfigTask::History {
+            name: config.qualified(group),
+            group: group.selected(),
+            only_deleted: removed,
+            limit: limit.rows,
+        },
+        ConfigCommand::Search { text, limit } => {
+            ConfigTask::Search { text, group: group.selected(), limit: limit.rows }
+        }
+        ConfigCommand::Listeners(config) => ConfigTask::Listeners { name: config.qualified(group) },
+        ConfigCommand::Watch(config) => ConfigTask::Watch { name: config.qualified(group) },
+        ConfigCommand::Rollback(args) => return DataCommand::Rollback(rollback_task(&args, group)),
+        ConfigCommand::Gray(args) => return DataCommand::Gray(args.task(group, flags)),
+        ConfigCommand::Import(args) => return DataCommand::Transfer(args.task(group)),
+        ConfigCommand::Export(args) => return DataCommand::Transfer(args.task(group)),
+    })
+}
+
+pub(in crate::cli) fn service(
+    scoped: ScopedArgs<Nested<ServiceCommand>>,
+    flags: &ClientFlags<'_>,
+) -> DataTask {
+    let command = DataCommand::Service(scoped.args.command.task(&scoped.group, flags));
+    task(command, scoped.namespace, flags)
+}
+
+pub(in crate::cli) fn namespace(args: NamespaceArgs, flags: &ClientFlags<'_>) -> DataTask {
+    task(DataCommand::Namespace(args.command), args.namespace, flags)
+}
+
+pub(in crate::cli) fn apply(scoped: ScopedArgs<ApplyArgs>, flags: &ClientFlags<'_>) -> DataTask {
+    let note = scoped.args.common.note.text();
+    let command = DataCommand::Transfer(scoped.args.task(&scoped.group));
+    DataTask { note, ..task(command, scoped.namespace, flags) }
 }

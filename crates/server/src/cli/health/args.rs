@@ -2,51 +2,53 @@
 
 use std::time::Duration;
 
-use clap::{ArgMatches, Command};
+use clap::Args;
 
 use super::HealthCheck;
-use crate::cli::args::option;
-use crate::cli::client::args::{explicit_connect_options, local_node, server_flags};
-use crate::cli::output::args::json_flag;
+use crate::cli::args::RemoteArgs;
+use crate::cli::client::args::{ClientFlags, Environment, local_node};
+use crate::settings::probe_timeout;
 
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
-
-pub(in crate::cli) fn command() -> Command {
-    Command::new("health")
-        .about("Check whether a node is ready; exit with 1 if it is not")
-        .after_help(
-            "Without --server or --profile, the command checks the node in the data directory, and \
-             uses QUORATE_SERVER only if there is none. With several URLs, all nodes must be ready. \
-             No credentials are needed or sent.",
-        )
-        .arg(
-            option("http", "http", "HOST:PORT", "Same as --server")
-                .conflicts_with_all(["server", "node_data_dir"]),
-        )
-        .arg(
-            option("timeout", "timeout", "DURATION", "Timeout, from 1ms to 1h [default: 2s]")
-                .value_parser(crate::settings::probe_timeout),
-        )
-        .arg(json_flag())
-        .args(server_flags())
+#[derive(Debug, Clone, Args)]
+#[command(
+    after_help = "Without --server or --profile, the command checks the node in the data directory, \
+        and uses QUORATE_SERVER only if there is none. With several URLs, all nodes must be ready. \
+        No credentials are needed or sent."
+)]
+pub(in crate::cli) struct HealthArgs {
+    /// Same as --server
+    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["server", "node_data_dir"])]
+    http: Option<String>,
+    /// Timeout, from 1ms to 1h [default: 2s]
+    #[arg(long, value_name = "DURATION", value_parser = probe_timeout)]
+    #[arg(default_value = "2s", hide_default_value = true)]
+    timeout: Duration,
 }
 
 pub(in crate::cli) fn task(
-    flags: &ArgMatches,
-    environment: impl Fn(&str) -> Option<String>,
-) -> HealthCheck {
-    let has_data_dir = flags.contains_id("node_data_dir")
-        || environment("QUORATE_DATA_DIR").is_some_and(|path| !path.is_empty());
-    let connection = explicit_connect_options(flags, environment);
+    remote: RemoteArgs<HealthArgs>,
+    environment: Environment<'_>,
+) -> Result<HealthCheck, clap::Error> {
+    if remote.connection.profile.is_some() {
+        return remote.task(environment, check);
+    }
+    // A probe must not depend on the default profile.
+    let flags = ClientFlags::new(remote.connection, remote.output.is_json()?, environment);
+    Ok(check(remote.args, &flags))
+}
+
+fn check(args: HealthArgs, flags: &ClientFlags<'_>) -> HealthCheck {
+    let has_data_dir =
+        flags.connection.node_data_dir.is_some() || flags.variable("QUORATE_DATA_DIR").is_some();
+    let connect_options = flags.explicit_connect_options();
     // A container probe must check its own node even if QUORATE_SERVER names another.
-    let uses_server = flags.contains_id("server")
-        || flags.contains_id("profile")
-        || !has_data_dir && local_node(&connection.data_dir).is_none();
-    let server = Some(connection.server.clone()).filter(|server| uses_server && !server.is_empty());
+    let uses_server = flags.connection.names_server()
+        || !has_data_dir && local_node(&connect_options.data_dir).is_none();
+    let server = Some(connect_options.server.clone()).filter(|it| uses_server && !it.is_empty());
     HealthCheck {
-        server: flags.get_one::<String>("http").cloned().or(server),
-        connect_options: connection,
-        timeout: flags.get_one("timeout").copied().unwrap_or(DEFAULT_TIMEOUT),
-        is_json: flags.get_flag("json"),
+        server: args.http.or(server),
+        connect_options,
+        timeout: args.timeout,
+        is_json: flags.is_json,
     }
 }

@@ -8,13 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result, bail};
 use quorate_core::content::{MAX_CONTENT_UNITS, Md5};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::clusters::{PerSide, Side};
 use super::item::{Fingerprint, ItemKey};
 use crate::api::params::is_longer;
 use crate::auth::policy::{MIGRATION_DATA_ID, RULES_GROUP};
-use crate::cli::config::CurrentConfig;
+use crate::cli::config::current::CurrentConfig;
 use crate::cli::config::metadata::FileMetadata;
 use crate::cli::nacos_client::NacosClient;
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
@@ -236,9 +235,7 @@ impl Baseline {
             }
             let metadata =
                 FileMetadata { content_type: Some("json".to_owned()), ..FileMetadata::default() };
-            let stored = CurrentConfig::new(
-                self.md5.as_ref().map_or(Value::Null, |md5| json!({"md5": md5})),
-            );
+            let stored = CurrentConfig::with_md5(self.md5.clone());
             match quorate.publish(&state_name(), &text, &metadata, &stored).await {
                 Ok(()) => {
                     self.md5 = Some(Md5::compute(text.as_bytes()).to_string());

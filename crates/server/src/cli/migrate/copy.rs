@@ -11,7 +11,7 @@ use super::baseline::{Baseline, BaselineTooLarge};
 use super::clusters::PerSide;
 use super::inventory::Inventory;
 use super::item::{Fingerprint, HIDDEN_DATA_KEY, ItemKey};
-use super::progress::Progress;
+use super::progress::progress_bar;
 use super::report::{CopyReport, Tally};
 use super::services::{ServiceComparison, compare, copy_service};
 use crate::cli::client::ApiClient;
@@ -53,8 +53,8 @@ impl Copier<'_> {
         self.save().await?;
         report.kinds.push(("switches", self.switches(&source.switches).await?));
         if let Some((tables, admin)) = source.access.as_ref().zip(self.admin) {
-            let imported = tables.import_access(admin, self.replaces, self.is_dry_run).await;
-            report.access = Some(imported.map_err(anyhow::Error::msg)?);
+            let imported = tables.import_access(admin, self.replaces, self.is_dry_run).await?;
+            report.access = Some(imported);
         }
         Ok(report)
     }
@@ -181,10 +181,10 @@ impl Copier<'_> {
     async fn services(&mut self, source: &Inventory) -> Result<Tally> {
         let services: Vec<_> = source.services.iter().filter(|it| it.needs_copy()).collect();
         let mut tally = Tally { found: services.len(), ..Tally::default() };
-        let (this, progress) = (&*self, &Progress::new("copying services", services.len()));
+        let (this, progress) = (&*self, &progress_bar("copying services", services.len()));
         let copies = services.iter().map(|service| async move {
             let outcome = this.service(service).await;
-            progress.step();
+            progress.inc(1);
             outcome
         });
         let outcomes: Vec<_> = stream::iter(copies).buffered(CONCURRENCY).try_collect().await?;

@@ -8,7 +8,7 @@ use super::clusters::{PerSide, Side};
 const MAX_TRUSTED_LOSSES: usize = 10;
 
 /// The policy for an item that changed on both sides.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum SyncConflictPolicy {
     Nacos,
     Quorate,

@@ -50,7 +50,7 @@ pub(super) async fn follow(
 
     let mut baseline = Baseline::load(servers.quorate).await?;
     log_start(&baseline, url, options.sync);
-    let id = random_string(16).map_err(anyhow::Error::msg)?;
+    let id = random_string(16)?;
     baseline.claim(servers.quorate, url, id).await?;
 
     let mirrors = PerSide { nacos: Mirror::new(url), quorate: Mirror::new("quorate") };

@@ -5,17 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, bail};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_core::content::Md5;
-use serde_json::Value;
 
 use super::baseline::Baseline;
 use super::item::{DECRYPTED_CONFIG, Fingerprint, ItemKey, canonical_type};
-use super::progress::Progress;
+use super::progress::progress_bar;
 use super::services::read_source_services;
 use super::{CONCURRENCY, is_reserved, reserved_note};
 use crate::cli::access::import::AccessTables;
-use crate::cli::config::CurrentConfig;
+use crate::cli::config::current::CurrentConfig;
 use crate::cli::config::metadata::FileMetadata;
-use crate::cli::nacos_client::{GrayRelease, NacosApiError, NacosClient, NacosService, Namespace};
+use crate::cli::nacos_client::{
+    GrayRelease, NacosApiError, NacosClient, NacosService, Namespace, NamingSwitches,
+};
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 
 /// Describes the data that no Nacos API lists.
@@ -43,12 +44,8 @@ impl SourceConfig {
     }
 
     pub(super) fn fingerprint(&self) -> Fingerprint {
-        let FileMetadata { content_type, description, tags, app, .. } = &self.metadata;
         let md5 = Md5::compute(self.content.as_bytes()).to_string();
-        Fingerprint::from_metadata(
-            &md5,
-            [content_type, description, tags, app].map(Option::as_deref),
-        )
+        Fingerprint::from_metadata(&md5, &self.metadata)
     }
 }
 
@@ -67,8 +64,7 @@ pub(super) struct Inventory {
     /// The names of gray releases whose rule Quorate does not support. Each also has a note.
     pub(super) unsupported_releases: Vec<String>,
     pub(super) services: Vec<NacosService>,
-    /// Null if the source has no naming switches.
-    pub(super) switches: Value,
+    pub(super) switches: NamingSwitches,
     pub(super) access: Option<AccessTables>,
     /// Items that will not be copied, with the reasons.
     pub(super) notes: Vec<String>,
@@ -169,10 +165,10 @@ impl GrayReleases {
 
 /// Returns the metadata of a config without its empty fields.
 pub(super) fn metadata_of(live: &CurrentConfig, name: &ResourceName) -> FileMetadata {
-    let stored_type = live.text("type").filter(|it| !it.is_empty());
+    let stored_type = live.content_type.as_deref().filter(|it| !it.is_empty());
     FileMetadata {
         content_type: stored_type.map(|it| canonical_type(it).to_owned()),
-        ..FileMetadata::from_current(live, name)
+        ..live.explicit_metadata(name)
     }
 }
 
@@ -225,7 +221,7 @@ impl Inventory {
             }
             match AccessTables::from_nacos(nacos).await {
                 Ok(tables) => all.access = Some(tables),
-                Err(error) => all.notes.push(format!("users and roles: {error}")),
+                Err(error) => all.notes.push(format!("users and roles: {error:#}")),
             }
         } else {
             all.notes
@@ -241,7 +237,7 @@ impl Inventory {
         names: &BTreeSet<ResourceName>,
         limit: usize,
     ) -> Result<()> {
-        let progress = Progress::new("reading configurations", names.len());
+        let progress = progress_bar("reading configurations", names.len());
         let reads = names.iter().map(|name| async move {
             let live = match nacos.config(name).await {
                 // Nacos lists names that were stored before it began to check them, but does not serve them.
@@ -260,7 +256,7 @@ impl Inventory {
         let mut reads = stream::iter(reads).buffered(CONCURRENCY);
         let mut warnings = BTreeSet::new();
         while let Some((name, read)) = reads.try_next().await? {
-            progress.step();
+            progress.inc(1);
             let (live, versions, releases) = match read {
                 Ok(read) => read,
                 Err(error) => {

@@ -9,7 +9,7 @@ use quorate_core::content::{ContentType, Md5};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::cli::config::CurrentConfig;
+use crate::cli::config::current::CurrentConfig;
 use crate::cli::config::metadata::FileMetadata;
 use crate::cli::nacos_client::{
     Address, GrayRelease, GrayRule, Instance, NacosApiError, NacosClient, Namespace,
@@ -159,15 +159,16 @@ impl Fingerprint {
         self.0.split(':').next().unwrap_or_default()
     }
 
-    /// `metadata` is the type, the description, the tags and the application name.
-    pub(super) fn from_metadata(md5: &str, metadata: [Option<&str>; 4]) -> Self {
-        let [content_type, description, tags, app] = metadata.map(Option::unwrap_or_default);
+    /// Covers the metadata that every API version returns.
+    pub(super) fn from_metadata(md5: &str, metadata: &FileMetadata) -> Self {
+        let FileMetadata { content_type, description, tags, app, .. } = metadata;
+        let [content_type, description, tags, app] =
+            [content_type, description, tags, app].map(|it| it.as_deref().unwrap_or_default());
         Self::new(md5, &json!([comparable_type(content_type), description, tag_set(tags), app]))
     }
 
     pub(super) fn for_config(live: &CurrentConfig) -> Self {
-        let metadata = ["type", "desc", "configTags", "appName"].map(|key| live.text(key));
-        Self::from_metadata(&live.md5().unwrap_or_default(), metadata)
+        Self::from_metadata(&live.md5().unwrap_or_default(), &live.metadata())
     }
 
     pub(super) fn for_namespace(namespace: &Namespace) -> Self {
@@ -273,7 +274,7 @@ impl MigrationItem {
                 if source.is_decrypted() {
                     bail!(DECRYPTED_CONFIG);
                 }
-                let absent = CurrentConfig::new(Value::Null);
+                let absent = CurrentConfig::default();
                 let target = if let Some(Self::Config(target)) = old { target } else { &absent };
                 let content = source.content().context("the configuration has no content")?;
                 server.publish(name, content, &metadata_to_write(source, target), target).await?;
@@ -311,33 +312,37 @@ impl MigrationItem {
 /// Returns the metadata for publishing `source` over `target`. Empty fields are sent too, so that they are
 /// cleared. The fields that some API versions omit keep the target's value.
 fn metadata_to_write(source: &CurrentConfig, target: &CurrentConfig) -> FileMetadata {
-    let field = |key| Some(source.text(key).unwrap_or_default().to_owned());
-    let optional = |key| source.text(key).or(target.text(key)).map(str::to_owned);
-    let content_type = match (source.text("type").map(canonical_type), target.text("type")) {
+    let (source, target) = (source.metadata(), target.metadata());
+    let content_type = match (
+        source.content_type.as_deref().map(canonical_type),
+        target.content_type.as_deref(),
+    ) {
         (Some("text"), Some("toml")) => Some("toml"),
         (source_type, _) => source_type,
     };
     FileMetadata {
         content_type: content_type.map(str::to_owned),
-        description: field("desc"),
-        tags: field("configTags"),
-        app: field("appName"),
-        r#use: optional("use"),
-        effect: optional("effect"),
-        schema: optional("schema"),
-        encrypted_data_key: field("encryptedDataKey"),
+        description: Some(source.description.unwrap_or_default()),
+        tags: Some(source.tags.unwrap_or_default()),
+        app: Some(source.app.unwrap_or_default()),
+        r#use: source.r#use.or(target.r#use),
+        effect: source.effect.or(target.effect),
+        schema: source.schema.or(target.schema),
+        encrypted_data_key: Some(source.encrypted_data_key.unwrap_or_default()),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::lenient::from_object;
 
     #[test]
     fn metadata_keeps_fields_that_the_source_omits() {
-        let source = CurrentConfig::new(json!({"type": "yml", "desc": null, "configTags": "a"}));
-        let target = CurrentConfig::new(
-            json!({"type": "text", "desc": "old", "use": "u", "configTags": "b"}),
+        let source =
+            from_object::<CurrentConfig>(&json!({"type": "yml", "desc": null, "configTags": "a"}));
+        let target = from_object::<CurrentConfig>(
+            &json!({"type": "text", "desc": "old", "use": "u", "configTags": "b"}),
         );
         let FileMetadata { content_type, description, tags, r#use, .. } =
             metadata_to_write(&source, &target);
@@ -349,7 +354,9 @@ mod tests {
     fn fingerprint_ignores_tag_order_and_toml_stored_as_text() {
         let [text, toml, yaml] =
             [("text", "a,b"), ("toml", "b, a"), ("yaml", "a,b")].map(|(kind, tags)| {
-                CurrentConfig::new(json!({"content": "x", "type": kind, "configTags": tags}))
+                from_object::<CurrentConfig>(
+                    &json!({"content": "x", "type": kind, "configTags": tags}),
+                )
             });
         assert_eq!(Fingerprint::for_config(&text), Fingerprint::for_config(&toml));
         assert_ne!(Fingerprint::for_config(&text), Fingerprint::for_config(&yaml));

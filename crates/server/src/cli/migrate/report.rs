@@ -83,7 +83,7 @@ impl CopyReport {
         push_section(&mut text, "WARNINGS", &self.warnings);
         if let Some(access) = &self.access {
             text.push_str("\nUsers, roles and permissions:\n");
-            text.push_str(&import::shown(access, replaces, false));
+            text.push_str(&import::format_report(access, replaces, false));
         }
         if is_dry_run {
             text.push_str("nothing was written\n");

@@ -12,11 +12,11 @@ use super::clusters::PerSide;
 use super::ephemeral_instances::MIRROR_KEY;
 use super::inventory::{API_LIMITS, GrayReleases, MigrationScope, known_betas, namespace_ids};
 use super::item::{comparable_type, tag_set};
-use super::progress::Progress;
+use super::progress::progress_bar;
 use super::report::{CopyReport, push_section};
 use super::services::{self, ServiceComparison, read_services, read_source_services};
 use super::{CONCURRENCY, is_reserved, reserved_note};
-use crate::cli::config::CurrentConfig;
+use crate::cli::config::current::CurrentConfig;
 use crate::cli::nacos_client::{GrayRule, Instance, NacosApiError, NacosClient, NacosService};
 use crate::cli::outcome::CommandOutput;
 use crate::cli::output::{row, table};
@@ -136,7 +136,7 @@ impl Verification {
         self.warnings.extend(md5s.nacos.keys().filter_map(reserved_note));
         let names = md5s.nacos.keys().chain(md5s.quorate.keys()).chain(&betas);
         let names: BTreeSet<_> = names.filter(|name| !is_reserved(name)).collect();
-        let progress = Progress::new("comparing configurations", names.len());
+        let progress = progress_bar("comparing configurations", names.len());
         // Every config is checked, however long that takes: a missed listener would lose its server.
         let checks = names.iter().map(|name| check_config(servers, name));
         let mut checks = stream::iter(checks).buffered(CONCURRENCY);
@@ -144,7 +144,7 @@ impl Verification {
         while let Some(ConfigCheck { name, listeners, differences, warning }) =
             checks.try_next().await?
         {
-            progress.step();
+            progress.inc(1);
             self.nacos_configs += usize::from(md5s.nacos.contains_key(name));
             match (md5s.nacos.get(name), md5s.quorate.get(name)) {
                 (Some(nacos), Some(quorate)) if nacos == quorate => self.equal_configs += 1,
@@ -211,11 +211,11 @@ impl Verification {
     /// Returns a line for each client that still uses Nacos.
     fn nacos_clients(&self) -> Vec<String> {
         let describe = |verb: &str, (address, names): (&String, &BTreeSet<String>)| {
-            let shown: Vec<_> =
+            let listed: Vec<_> =
                 names.iter().take(MAX_NAMES_PER_CLIENT).map(String::as_str).collect();
-            let rest = names.len() - shown.len();
+            let rest = names.len() - listed.len();
             let more = if rest > 0 { format!(" and {rest} more") } else { String::new() };
-            format!("{address} {verb} {}{more}", shown.join(", "))
+            format!("{address} {verb} {}{more}", listed.join(", "))
         };
         let listeners = self.configs_by_listener.iter().map(|it| describe("listens to", it));
         let subscribers =
@@ -251,7 +251,7 @@ impl Verification {
     }
 
     /// Renders the result. A comparison with a database dump has no clients.
-    pub(super) fn printout(&self, is_json: bool, has_clients: bool) -> CommandOutput {
+    pub(super) fn output(&self, is_json: bool, has_clients: bool) -> CommandOutput {
         let text = if is_json { format!("{:#}\n", json!(self)) } else { self.to_text(has_clients) };
         CommandOutput { is_success: self.is_equal(), text }
     }
@@ -297,23 +297,22 @@ async fn check_config<'a>(
 
 /// Returns the metadata fields that are set in Nacos and have another value in Quorate.
 fn missing_metadata(configs: &PerSide<CurrentConfig>) -> Vec<&'static str> {
-    let fields = [
-        ("type", "type"),
-        ("desc", "description"),
-        ("configTags", "tags"),
-        ("appName", "application"),
-        ("encryptedDataKey", "data key"),
+    type Comparison = fn(&str, &str) -> bool;
+    let PerSide { nacos, quorate } = configs.map(CurrentConfig::metadata);
+    let fields: [(_, _, _, Comparison); 5] = [
+        ("type", nacos.content_type, quorate.content_type, |a, b| {
+            comparable_type(a) == comparable_type(b)
+        }),
+        ("description", nacos.description, quorate.description, |a, b| a == b),
+        ("tags", nacos.tags, quorate.tags, |a, b| tag_set(a) == tag_set(b)),
+        ("application", nacos.app, quorate.app, |a, b| a == b),
+        ("data key", nacos.encrypted_data_key, quorate.encrypted_data_key, |a, b| a == b),
     ];
-    let differs = |key: &str| {
-        let PerSide { nacos, quorate } = configs.map(|live| live.text(key).unwrap_or_default());
-        let is_equal = match key {
-            "type" => comparable_type(nacos) == comparable_type(quorate),
-            "configTags" => tag_set(nacos) == tag_set(quorate),
-            _ => nacos == quorate,
-        };
-        !nacos.trim().is_empty() && !is_equal
-    };
-    fields.into_iter().filter(|(key, _)| differs(key)).map(|(_, label)| label).collect()
+    let missing = fields.into_iter().filter_map(|(label, nacos, quorate, is_equal)| {
+        let (nacos, quorate) = (nacos.unwrap_or_default(), quorate.unwrap_or_default());
+        (!nacos.trim().is_empty() && !is_equal(&nacos, &quorate)).then_some(label)
+    });
+    missing.collect()
 }
 
 /// Returns the services of each subscriber.
@@ -346,7 +345,7 @@ pub(super) async fn verify(
     baseline: &Baseline,
     is_json: bool,
 ) -> Result<CommandOutput> {
-    Ok(Verification::run(servers, selection, baseline).await?.printout(is_json, true))
+    Ok(Verification::run(servers, selection, baseline).await?.output(is_json, true))
 }
 
 /// Deletes the migration state, which ends `follow`. Unless it is forced, it first checks that the clusters

@@ -1,30 +1,30 @@
 //! Configs and gray releases in the Nacos API.
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexing a JSON value returns null for a missing key"
-)]
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use hyper::Method;
 use quorate_core::content::Md5;
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
 
 use super::session::{Body, error_message};
 use super::{NacosApiError, NacosClient, form_body, is_not_found};
+use crate::api::native_types::config::{ConfigList, ConfigSummary};
 use crate::cli::client::{FORM, OutgoingRequest};
+use crate::cli::config::change::{CHANGES_PATH, ChangeBatch, ConfigChange, DryRunOutcome, publish};
+use crate::cli::config::current::CurrentConfig;
 use crate::cli::config::metadata::FileMetadata;
-use crate::cli::config::{CurrentConfig, publish};
-use crate::cli::output::text;
+use crate::cli::lenient::{from_object, or_default};
+use crate::cli::output::plain_text;
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
+use crate::cli::response::ErrorDetails;
 use crate::codec::form::encoded;
 
 /// Page size of config lists, whose rows include the content in API v1.
 pub(super) const PAGE_ROWS: usize = 200;
 /// Nacos and its SDKs encrypt configs whose data ID has this prefix.
 const CIPHER_PREFIX: &str = "cipher-";
-const CHANGES_PATH: &str = "/quorate/v1/changes";
 
 /// Selects the clients that receive a gray release.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,10 +71,65 @@ fn tenant(namespace: &str) -> &str {
     if namespace == DEFAULT_NAMESPACE { "" } else { namespace }
 }
 
-/// Returns the namespace of a row in a config list.
-pub(super) fn row_namespace(row: &Value) -> Option<&str> {
-    let id = row["namespaceId"].as_str().or(row["tenant"].as_str())?;
-    Some(if id.is_empty() { DEFAULT_NAMESPACE } else { id })
+/// A row of a config list. API v1 has `tenant`, `group` and `content`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct NacosConfigRow {
+    #[serde(deserialize_with = "or_default")]
+    namespace_id: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    tenant: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    group_name: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    group: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    data_id: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    md5: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    content: Option<String>,
+}
+
+impl NacosConfigRow {
+    pub(super) fn namespace(&self) -> Option<&str> {
+        let id = self.namespace_id.as_deref().or(self.tenant.as_deref())?;
+        Some(if id.is_empty() { DEFAULT_NAMESPACE } else { id })
+    }
+}
+
+/// A beta release. Nacos 2.5 and later have `grayRule` instead of `betaIps`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct NacosBeta {
+    #[serde(deserialize_with = "or_default")]
+    content: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    md5: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    encrypted_data_key: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    beta_ips: Option<String>,
+    /// A [`NacosGrayRule`], usually as a JSON string.
+    gray_rule: Value,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct NacosGrayRule {
+    #[serde(deserialize_with = "or_default")]
+    expr: Option<String>,
+}
+
+/// The listeners of a config, by address.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct NacosListeners {
+    #[serde(deserialize_with = "or_default")]
+    listeners_status: Option<Map<String, Value>>,
+    /// The name is misspelled in Nacos.
+    #[serde(deserialize_with = "or_default")]
+    lisenters_groupkey_status: Option<Map<String, Value>>,
 }
 
 fn md5_of(content: &str) -> String {
@@ -123,16 +178,16 @@ impl NacosClient {
         );
         let rows = self.namespace_pages(&path, PAGE_ROWS).await?;
         // Nacos 3.x matches the namespace with SQL LIKE, so `app_dev` also returns rows of `app-dev`.
-        let rows = rows.iter().filter(|row| row_namespace(row).is_none_or(|id| id == namespace));
-        let read = |row: &Value| {
-            let group = row["groupName"].as_str().or(row["group"].as_str());
-            let Some((group, data_id)) = group.zip(row["dataId"].as_str()) else {
+        let rows = rows.iter().map(from_object::<NacosConfigRow>);
+        let rows = rows.filter(|row| row.namespace().is_none_or(|id| id == namespace));
+        let read = |row: NacosConfigRow| {
+            let Some((group, data_id)) = row.group_name.or(row.group).zip(row.data_id) else {
                 return Err(self.malformed(&path, "a row has no group or data ID"));
             };
             // API v1 lists the content instead of its MD5.
-            let md5 = row["md5"].as_str().filter(|md5| !md5.is_empty()).map(str::to_owned);
-            let md5 = md5.unwrap_or_else(|| md5_of(row["content"].as_str().unwrap_or_default()));
-            Ok((ResourceName::new(namespace, group, data_id), md5))
+            let md5 = row.md5.filter(|md5| !md5.is_empty());
+            let md5 = md5.unwrap_or_else(|| md5_of(&row.content.unwrap_or_default()));
+            Ok((ResourceName::new(namespace, &group, &data_id), md5))
         };
         rows.map(read).collect()
     }
@@ -149,25 +204,23 @@ impl NacosClient {
         if is_not_found(&response)
             || (response.status == 200 && response.body.is_empty() && !self.is_v3)
         {
-            return Ok(CurrentConfig::new(Value::Null));
+            return Ok(CurrentConfig::default());
         }
-        let mut detail = self.payload(&path, &response)?;
-        if !detail.is_null() && !detail["content"].is_string() {
+        let payload = self.payload(&path, &response)?;
+        let mut config: CurrentConfig = from_object(&payload);
+        if !payload.is_null() && config.content.is_none() {
             return Err(self.malformed(&path, "the config has no content"));
         }
-        if detail["encryptedDataKey"].as_str().is_some_and(|key| !key.is_empty())
-            && CurrentConfig::new(detail.clone()).is_decrypted()
-            && !self.is_v3
-        {
+        if config.is_decrypted() && !self.is_v3 {
             // An encryption plugin decrypted the content. The list has the stored ciphertext.
             let path = format!("{}?search=accurate&{query}&", self.config_path());
             let rows = self.pages(&path, PAGE_ROWS).await?;
-            let mut contents = rows.iter().filter_map(|row| row["content"].as_str());
-            if let Some(ciphertext) = contents.find(|content| detail["md5"] == md5_of(content)) {
-                detail["content"] = ciphertext.into();
-            }
+            let mut contents =
+                rows.iter().filter_map(|row| from_object::<NacosConfigRow>(row).content);
+            let ciphertext = contents.find(|content| config.reported_md5 == Some(md5_of(content)));
+            config.content = ciphertext.or(config.content);
         }
-        Ok(CurrentConfig::new(detail))
+        Ok(config)
     }
 
     /// Returns the beta release of a config.
@@ -180,23 +233,21 @@ impl NacosClient {
         if beta.is_null() {
             return Ok(None);
         }
-        let rule: Value = serde_json::from_str(&text(&beta["grayRule"])).unwrap_or_default();
-        let addresses = beta["betaIps"].as_str().or(rule["expr"].as_str());
-        let Some((addresses, content)) = addresses.zip(beta["content"].as_str()) else {
+        let beta: NacosBeta = from_object(&beta);
+        let rule: NacosGrayRule =
+            serde_json::from_str(&plain_text(&beta.gray_rule)).unwrap_or_default();
+        let Some((addresses, content)) = beta.beta_ips.or(rule.expr).zip(beta.content) else {
             return Err(self.malformed(&path, "the beta release has no content or addresses"));
         };
-        let data_key = match beta["encryptedDataKey"].as_str() {
+        let data_key = match beta.encrypted_data_key.as_deref() {
             // Nacos with embedded storage omits the key.
             None if name.name.starts_with(CIPHER_PREFIX) => None,
             None | Some("") => Some(String::new()),
             // If the MD5 does not match, an encryption plugin decrypted the content.
-            Some(key) => beta["md5"]
-                .as_str()
-                .is_none_or(|md5| md5 == md5_of(content))
-                .then(|| key.to_owned()),
+            Some(key) => beta.md5.is_none_or(|md5| md5 == md5_of(&content)).then(|| key.to_owned()),
         };
-        let rule = GrayRule::Beta(addresses.to_owned());
-        Ok(Some(GrayRelease { rule, content: content.to_owned(), data_key }))
+        let rule = GrayRule::Beta(addresses);
+        Ok(Some(GrayRelease { rule, content, data_key }))
     }
 
     /// Returns the release of a config for one tag.
@@ -235,7 +286,7 @@ impl NacosClient {
         replaced: &CurrentConfig,
     ) -> Result<(), NacosApiError> {
         if self.is_quorate() {
-            return self.apply_one(publish(name, content, metadata, replaced)).await;
+            return self.apply_one(publish(name, content, metadata, replaced).into()).await;
         }
         let md5 = replaced.md5();
         let headers: Vec<_> = md5.as_deref().map(|md5| ("casMd5", md5)).into_iter().collect();
@@ -251,9 +302,9 @@ impl NacosClient {
     ) -> Vec<(&'static str, &'a str)> {
         let mut form = self.config_fields(name);
         form.push(("content", content));
-        for (value, _, key) in metadata.fields() {
+        for (key, value) in metadata.fields() {
             let key = if key == "configTags" && !self.is_v3 { "config_tags" } else { key };
-            form.extend(value.as_deref().map(|value| (key, value)));
+            form.extend(value.map(|value| (key, value)));
         }
         form
     }
@@ -265,9 +316,9 @@ impl NacosClient {
         expected_md5: Option<&str>,
     ) -> Result<(), NacosApiError> {
         if self.is_quorate() {
-            let remove = json!({"namespace": name.namespace, "group": name.group,
-                "dataId": name.name, "expectedMd5": expected_md5});
-            return self.apply_one(json!({"remove": remove})).await;
+            return self
+                .apply_one(ConfigChange::remove(name, expected_md5.map(str::to_owned)))
+                .await;
         }
         let path = format!("{}?{}", self.config_path(), self.config_query(name));
         self.send_form(Method::DELETE, &path, &[], &[]).await
@@ -277,13 +328,13 @@ impl NacosClient {
     /// and the error.
     pub(in crate::cli) async fn apply(
         &self,
-        changes: &[Value],
+        changes: &[ConfigChange],
     ) -> Result<Option<(usize, NacosApiError)>, NacosApiError> {
         let request = OutgoingRequest {
             method: Method::POST,
             path: CHANGES_PATH,
-            form: "application/json",
-            body: json!({"changes": changes}).to_string().into(),
+            content_type: "application/json",
+            body: json!(ChangeBatch { changes, ..ChangeBatch::default() }).to_string().into(),
             headers: &[],
         };
         let response = self.send(&request, Body::Json).await?;
@@ -291,15 +342,14 @@ impl NacosClient {
             return Ok(None);
         }
         let error = self.session.status_error(CHANGES_PATH, &response);
-        let page: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-        let number = page["change"].as_u64().and_then(|number| usize::try_from(number).ok());
+        let number = ErrorDetails::parse(&response.body).change;
         match number.and_then(|number| number.checked_sub(1)).filter(|at| *at < changes.len()) {
             Some(index) => Ok(Some((index, error))),
             None => Err(error),
         }
     }
 
-    async fn apply_one(&self, change: Value) -> Result<(), NacosApiError> {
+    async fn apply_one(&self, change: ConfigChange) -> Result<(), NacosApiError> {
         self.apply(&[change]).await?.map_or(Ok(()), |(_, error)| Err(error))
     }
 
@@ -313,16 +363,13 @@ impl NacosClient {
         let path = &format!("{}/v3/console/cs/config?dry-run=true", self.context);
         let body = form_body(&self.publish_form(name, content, metadata)).into();
         let request =
-            OutgoingRequest { method: Method::POST, path, form: FORM, body, headers: &[] };
+            OutgoingRequest { method: Method::POST, path, content_type: FORM, body, headers: &[] };
         let response = self.send(&request, Body::Json).await?;
         match response.status {
             // A user with read access can still see the rest of the plan.
             403 => Ok(None),
             400 | 413 => Ok(Some(error_message(&response.body))),
-            _ => {
-                let dry_run = self.payload(path, &response)?;
-                Ok((dry_run["outcome"] == "refuse").then(|| text(&dry_run["reason"])))
-            }
+            _ => Ok(from_object::<DryRunOutcome>(&self.payload(path, &response)?).rejection()),
         }
     }
 
@@ -330,18 +377,19 @@ impl NacosClient {
     pub(in crate::cli) async fn catalog(
         &self,
         namespace: &str,
-    ) -> Result<BTreeMap<ResourceName, Value>, NacosApiError> {
+    ) -> Result<BTreeMap<ResourceName, ConfigSummary>, NacosApiError> {
         let path =
             format!("/quorate/v1/configs?namespace={}&limit={PAGE_ROWS}", encoded(namespace));
         let (mut rows, mut after) = (BTreeMap::new(), String::new());
         loop {
             let page = self.get_json(&format!("{path}{after}")).await?;
-            for row in page["configs"].as_array().into_iter().flatten() {
-                let [group, data_id] = ["group", "dataId"].map(|key| text(&row[key]));
-                rows.insert(ResourceName::new(namespace, &group, &data_id), row.clone());
+            let page: ConfigList = serde_json::from_value(page)
+                .map_err(|error| self.malformed(&path, error.to_string()))?;
+            for row in page.configs {
+                rows.insert(ResourceName::new(namespace, &row.name.group, &row.name.data_id), row);
             }
-            let Some(next) = page["next"].as_str() else { return Ok(rows) };
-            after = format!("&after={}", encoded(next));
+            let Some(next) = page.next else { return Ok(rows) };
+            after = format!("&after={}", encoded(&next));
         }
     }
 
@@ -376,11 +424,8 @@ impl NacosClient {
             &format!("/v3/admin/cs/config/listener?{query}"),
             &format!("/v1/cs/configs/listener?{query}&sampleTime=1"),
         );
-        let found = self.find(&path).await?;
-        // The second key is misspelled in Nacos.
-        let listeners = ["listenersStatus", "lisentersGroupkeyStatus"]
-            .into_iter()
-            .find_map(|key| found[key].as_object());
-        Ok(listeners.into_iter().flat_map(|all| all.keys().cloned()).collect())
+        let found: NacosListeners = from_object(&self.find(&path).await?);
+        let listeners = found.listeners_status.or(found.lisenters_groupkey_status);
+        Ok(listeners.into_iter().flatten().map(|(address, _)| address).collect())
     }
 }

@@ -2,18 +2,17 @@
 //!
 //! The record of a creation holds the new content. The record of an update or a deletion holds the
 //! content that was replaced.
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexing a JSON value returns null for a missing key"
-)]
 
 use std::collections::BTreeSet;
 
 use quorate_core::content::Md5;
+use serde::Deserialize;
 use serde_json::Value;
 
+use super::paging::PagedRows;
 use super::{NacosApiError, NacosClient};
-use crate::cli::output::text;
+use crate::cli::lenient::{from_object, or_default};
+use crate::cli::output::plain_text;
 use crate::cli::resource_name::ResourceName;
 
 /// Nacos returns at most this many records per page.
@@ -28,20 +27,36 @@ struct NacosHistoryRow {
     gray_name: Option<String>,
 }
 
+/// A history record as Nacos sends it.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct NacosHistoryRecord {
+    /// A number, or a string of digits.
+    id: Value,
+    #[serde(deserialize_with = "or_default")]
+    op_type: String,
+    #[serde(deserialize_with = "or_default")]
+    publish_type: String,
+    #[serde(deserialize_with = "or_default")]
+    gray_name: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    content: Option<String>,
+}
+
 impl NacosClient {
     async fn history_page(
         &self,
         name: &ResourceName,
         page: usize,
         size: usize,
-    ) -> Result<Value, NacosApiError> {
+    ) -> Result<PagedRows, NacosApiError> {
         let query = format!("{}&pageNo={page}&pageSize={size}", self.config_query(name));
         let path = self.route(
             &format!("/v3/admin/cs/history/list?{query}"),
             &format!("/v1/cs/history?search=accurate&{query}"),
         );
-        let page = self.get_json(&path).await?;
-        if page["pageItems"].is_array() {
+        let page: PagedRows = from_object(&self.get_json(&path).await?);
+        if page.page_items.is_some() {
             Ok(page)
         } else {
             Err(self.malformed(&path, "expected a list"))
@@ -58,15 +73,15 @@ impl NacosClient {
         let mut records = Vec::new();
         for number in 1..=limit.div_ceil(MAX_PAGE_ROWS) {
             let page = self.history_page(name, number, size).await?;
-            for row in page["pageItems"].as_array().into_iter().flatten() {
-                let id = text(&row["id"]).parse();
+            for row in page.page_items.iter().flatten().map(from_object::<NacosHistoryRecord>) {
+                let id = plain_text(&row.id).parse();
                 let id = id.map_err(|_| self.malformed("the history", "a record has no ID"))?;
-                let gray_name = row["grayName"].as_str().filter(|name| !name.is_empty());
+                let gray_name = row.gray_name.filter(|name| !name.is_empty());
                 records.push(NacosHistoryRow {
                     id,
-                    is_deletion: row["opType"].as_str().is_some_and(|op| op.trim() == "D"),
-                    is_gray: row["publishType"] == "gray" || gray_name.is_some(),
-                    gray_name: gray_name.map(str::to_owned),
+                    is_deletion: row.op_type.trim() == "D",
+                    is_gray: row.publish_type == "gray" || gray_name.is_some(),
+                    gray_name,
                 });
             }
             if records.len() < number * size {
@@ -77,16 +92,15 @@ impl NacosClient {
         Ok(records)
     }
 
-    async fn record_field(
+    async fn record(
         &self,
         name: &ResourceName,
         id: u64,
-        key: &str,
-    ) -> Result<Option<String>, NacosApiError> {
+    ) -> Result<NacosHistoryRecord, NacosApiError> {
         let query = format!("{}&nid={id}", self.config_query(name));
         let path = self
             .route(&format!("/v3/admin/cs/history?{query}"), &format!("/v1/cs/history?{query}"));
-        Ok(self.find(&path).await?[key].as_str().map(str::to_owned))
+        Ok(from_object(&self.find(&path).await?))
     }
 
     /// Returns the number of retained history records of a config.
@@ -94,7 +108,7 @@ impl NacosClient {
         &self,
         name: &ResourceName,
     ) -> Result<u64, NacosApiError> {
-        Ok(self.history_page(name, 1, 1).await?["totalCount"].as_u64().unwrap_or_default())
+        Ok(self.history_page(name, 1, 1).await?.total_count.unwrap_or_default())
     }
 
     /// Returns the ID of the newest history record of a config, or 0 if it has none.
@@ -118,7 +132,7 @@ impl NacosClient {
             let is_match = match md5 {
                 None => record.is_deletion,
                 Some(md5) => {
-                    let content = self.record_field(name, record.id, "content").await?;
+                    let content = self.record(name, record.id).await?.content;
                     content
                         .is_some_and(|content| Md5::compute(content.as_bytes()).to_string() == md5)
                 }
@@ -138,7 +152,7 @@ impl NacosClient {
     ) -> Result<Vec<String>, NacosApiError> {
         let mut versions = Vec::new();
         for record in self.records(name, limit).await?.iter().rev().filter(|it| !it.is_gray) {
-            versions.extend(self.record_field(name, record.id, "content").await?);
+            versions.extend(self.record(name, record.id).await?.content);
         }
         versions.dedup();
         Ok(versions)
@@ -154,7 +168,7 @@ impl NacosClient {
         for record in self.records(name, MAX_PAGE_ROWS).await?.into_iter().filter(|it| it.is_gray) {
             let gray_name = match record.gray_name {
                 Some(gray_name) => Some(gray_name),
-                None => self.record_field(name, record.id, "grayName").await?,
+                None => self.record(name, record.id).await?.gray_name,
             };
             tags.extend(gray_name.and_then(|it| it.strip_prefix("tag_").map(str::to_owned)));
         }

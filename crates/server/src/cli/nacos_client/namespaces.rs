@@ -1,17 +1,17 @@
 //! Namespaces in the Nacos API.
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexing a JSON value returns null for a missing key"
-)]
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, stream};
 use hyper::Method;
+use serde::Deserialize;
 use serde_json::Value;
 
-use super::configs::{PAGE_ROWS, row_namespace};
+use super::configs::{NacosConfigRow, PAGE_ROWS};
 use super::{NAMESPACES, NacosApiError, NacosClient};
+use crate::api::native_types::access::CallerInfo;
+use crate::cli::lenient::{from_object, or_default};
+use crate::cli::namespace_check::NamespaceRow;
 use crate::cli::resource_name::DEFAULT_NAMESPACE;
 use crate::codec::form::encoded;
 
@@ -25,20 +25,35 @@ pub(in crate::cli) struct Namespace {
     pub(in crate::cli) description: String,
 }
 
+/// A service in which a client has registered. API v2 has `namespace`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct PublishedService {
+    #[serde(deserialize_with = "or_default")]
+    namespace_id: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    namespace: Option<String>,
+}
+
 impl NacosClient {
     /// Returns the namespaces that were created explicitly, by ID. `public` is not included.
     pub(in crate::cli) async fn namespaces(
         &self,
     ) -> Result<BTreeMap<String, Namespace>, NacosApiError> {
-        let path = self.route(NAMESPACES.0, NAMESPACES.1);
+        let path = self.route(NAMESPACES.v3, NAMESPACES.v1);
         let list = self.get_json(&path).await?;
         // A complete list contains at least the public namespace.
         let rows = list.as_array().filter(|rows| !rows.is_empty() || self.is_quorate());
         let rows = rows.ok_or_else(|| self.malformed(&path, "expected a list of namespaces"))?;
         let read = |row: &Value| {
-            let [id, name, description] = ["namespace", "namespaceShowName", "namespaceDesc"]
-                .map(|key| row[key].as_str().unwrap_or_default().to_owned());
-            (id, Namespace { name, description })
+            let row: NamespaceRow = from_object(row);
+            (
+                row.id,
+                Namespace {
+                    name: row.display_name,
+                    description: row.description.unwrap_or_default(),
+                },
+            )
         };
         Ok(rows
             .iter()
@@ -52,9 +67,8 @@ impl NacosClient {
         &self,
     ) -> Result<BTreeSet<String>, NacosApiError> {
         if self.is_quorate() {
-            let me = self.get_json("/quorate/v1/me").await?;
-            let ids = me["namespaces"].as_object().into_iter().flat_map(|all| all.keys());
-            return Ok(ids.cloned().collect());
+            let caller: CallerInfo = from_object(&self.get_json("/quorate/v1/me").await?);
+            return Ok(caller.namespaces.into_iter().map(|(id, _)| id).collect());
         }
         // A fuzzy search treats `*` in the namespace as a wildcard. Some servers allow it only in API v1.
         let v1 = "/v1/cs/configs?search=blur&dataId=&group=&tenant=*&";
@@ -65,7 +79,8 @@ impl NacosClient {
             }
             rows => rows?,
         };
-        Ok(rows.iter().filter_map(row_namespace).map(str::to_owned).collect())
+        let rows = rows.iter().map(from_object::<NacosConfigRow>);
+        Ok(rows.filter_map(|row| row.namespace().map(str::to_owned)).collect())
     }
 
     /// Returns the IDs of the namespaces in which instances are registered. Needs Nacos 2.2 or later,
@@ -84,8 +99,8 @@ impl NacosClient {
         let mut ids = BTreeSet::new();
         while let Some(services) = reads.next().await {
             for service in services?.as_array().into_iter().flatten() {
-                let id = service["namespaceId"].as_str().or(service["namespace"].as_str());
-                ids.extend(id.filter(|id| !id.is_empty()).map(str::to_owned));
+                let service: PublishedService = from_object(service);
+                ids.extend(service.namespace_id.or(service.namespace).filter(|id| !id.is_empty()));
             }
         }
         Ok(ids)
@@ -108,13 +123,13 @@ impl NacosClient {
         if self.is_v3 && !exists {
             form.push(("customNamespaceId", id));
         }
-        let path = self.route("/v3/admin/core/namespace", NAMESPACES.1);
+        let path = self.route("/v3/admin/core/namespace", NAMESPACES.v1);
         self.send_form(method, &path, &form, &[]).await
     }
 
     /// Deletes a namespace. Its configs and services remain, in Nacos and in Quorate.
     pub(in crate::cli) async fn delete_namespace(&self, id: &str) -> Result<(), NacosApiError> {
-        let path = self.route("/v3/admin/core/namespace", NAMESPACES.1);
+        let path = self.route("/v3/admin/core/namespace", NAMESPACES.v1);
         let path = format!("{path}?namespaceId={}&force=true", encoded(id));
         self.send_form(Method::DELETE, &path, &[], &[]).await
     }

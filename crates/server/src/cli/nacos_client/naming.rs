@@ -1,14 +1,18 @@
 //! Services, instances and naming switches in the Nacos API.
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexing a JSON value returns null for a missing key"
-)]
+
+mod rows;
 
 use hyper::Method;
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use self::rows::{
+    NacosClusterRow, NacosInstanceRow, NacosSelector, NacosServiceDetails, NacosServiceRow,
+    NacosSubscriberRow,
+};
 use super::{NacosApiError, NacosClient, form_body};
-use crate::cli::output::text;
+use crate::cli::lenient::from_object;
+use crate::cli::output::plain_text;
 use crate::cli::resource_name::ResourceName;
 use crate::codec::form::encoded;
 
@@ -72,21 +76,36 @@ pub(in crate::cli) struct Instance {
 
 impl Instance {
     fn read(row: &Value) -> Self {
+        let row: NacosInstanceRow = from_object(row);
         Self {
-            ip: text(&row["ip"]),
-            port: row["port"].as_u64().unwrap_or_default(),
-            cluster: row["clusterName"].as_str().unwrap_or("DEFAULT").to_owned(),
-            weight: row["weight"].as_f64().unwrap_or(1.0),
-            is_healthy: row["healthy"] != false,
-            is_enabled: row["enabled"] != false,
-            is_ephemeral: row["ephemeral"] != false,
-            metadata: row["metadata"].as_object().cloned().unwrap_or_default(),
+            ip: plain_text(&row.ip),
+            port: row.port,
+            cluster: row.cluster_name.unwrap_or_else(|| "DEFAULT".to_owned()),
+            weight: row.weight.unwrap_or(1.0),
+            is_healthy: row.healthy.unwrap_or(true),
+            is_enabled: row.enabled.unwrap_or(true),
+            is_ephemeral: row.ephemeral.unwrap_or(true),
+            metadata: row.metadata,
         }
     }
 
     pub(in crate::cli) fn address(&self) -> Address {
         Address { ip: self.ip.clone(), port: self.port, cluster: self.cluster.clone() }
     }
+}
+
+/// The naming switches that Quorate supports. A switch that the server lacks is null.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(in crate::cli) struct NamingSwitches {
+    pub(in crate::cli) client_beat_interval: Value,
+    pub(in crate::cli) default_push_cache_millis: Value,
+    pub(in crate::cli) health_check_enabled: Value,
+    pub(in crate::cli) push_enabled: Value,
+    pub(in crate::cli) check_times: Value,
+    pub(in crate::cli) light_beat_enabled: Value,
+    pub(in crate::cli) default_instance_ephemeral: Value,
+    pub(in crate::cli) tcp_health_params: Value,
 }
 
 /// Returns the `group@@service` form of API v1.
@@ -118,7 +137,8 @@ impl NacosClient {
         );
         let rows = self.namespace_pages(&path, PAGE_ROWS).await?;
         let name = |row: &Value| {
-            ResourceName::new(namespace, &text(&row["groupName"]), &text(&row["name"]))
+            let row: NacosServiceRow = from_object(row);
+            ResourceName::new(namespace, &plain_text(&row.group_name), &plain_text(&row.name))
         };
         Ok(rows.iter().map(name).collect())
     }
@@ -133,19 +153,18 @@ impl NacosClient {
             &format!("/v3/admin/ns/service?{key}"),
             &format!("/v1/ns/catalog/service?{key}"),
         );
-        let mut found = self.find(&path).await?;
+        let found = self.find(&path).await?;
         if found.is_null() {
             return Ok(None);
         }
-        if !found["clusterMap"].is_object()
-            && !found["service"].is_object()
-            && found["serviceName"].is_null()
+        let mut found: NacosServiceDetails = from_object(&found);
+        if found.cluster_map.is_none() && !found.service.is_object() && found.service_name.is_null()
         {
             return Err(self.malformed(&path, "expected a service"));
         }
         let clusters = clusters(&found);
-        if found["service"].is_object() {
-            found = found["service"].take();
+        if found.service.is_object() {
+            found = from_object(&found.service);
         }
         let mut instances = Vec::new();
         for cluster in &clusters {
@@ -153,10 +172,10 @@ impl NacosClient {
         }
         Ok(Some(NacosService {
             name: name.clone(),
-            threshold: found["protectThreshold"].as_f64().unwrap_or_default(),
-            metadata: found["metadata"].take(),
-            selector: found["selector"].take(),
-            is_ephemeral: found["ephemeral"].as_bool(),
+            threshold: found.protect_threshold,
+            metadata: found.metadata,
+            selector: found.selector,
+            is_ephemeral: found.ephemeral,
             clusters,
             instances,
         }))
@@ -166,7 +185,7 @@ impl NacosClient {
     /// not report it.
     pub(in crate::cli) async fn is_ephemeral_service(&self, name: &ResourceName) -> Option<bool> {
         let path = format!("{}/v2/ns/service?{}", self.context, query(name));
-        self.get_json(&path).await.ok()?["ephemeral"].as_bool()
+        from_object::<NacosServiceDetails>(&self.get_json(&path).await.ok()?).ephemeral
     }
 
     async fn instances_of(
@@ -204,8 +223,8 @@ impl NacosClient {
     ) -> Result<(), NacosApiError> {
         let NacosService { name, threshold, metadata, selector, .. } = service;
         let metadata = if has_entries(metadata) { metadata.to_string() } else { String::new() };
-        let selector = match selector["type"].as_str() {
-            Some("label") => selector.to_string(),
+        let selector = match from_object::<NacosSelector>(selector).r#type.as_str() {
+            "label" => selector.to_string(),
             _ => String::new(),
         };
         let threshold = threshold.to_string();
@@ -336,14 +355,14 @@ impl NacosClient {
         );
         let rows = self.pages(&path, PAGE_ROWS).await?;
         // API v1 also returns the subscribers of services with similar names.
-        let is_exact = |row: &&Value| self.is_v3 || row["serviceName"] == grouped(name);
-        let address = |row: &Value| text(row.get("address").unwrap_or(&row["addrStr"]));
-        Ok(rows.iter().filter(is_exact).map(address).collect())
+        let rows = rows.iter().map(from_object::<NacosSubscriberRow>);
+        let rows = rows.filter(|row| self.is_v3 || row.service_name == grouped(name));
+        Ok(rows.map(|row| plain_text(&row.address.or(row.addr_str))).collect())
     }
 
-    /// Returns the naming switches as a JSON object.
-    pub(in crate::cli) async fn switches(&self) -> Result<Value, NacosApiError> {
-        self.get_json(&self.route("/v3/admin/ns/ops/switches", "/v1/ns/operator/switches")).await
+    pub(in crate::cli) async fn switches(&self) -> Result<NamingSwitches, NacosApiError> {
+        let path = self.route("/v3/admin/ns/ops/switches", "/v1/ns/operator/switches");
+        Ok(from_object(&self.get_json(&path).await?))
     }
 
     pub(in crate::cli) async fn set_switch(
@@ -357,26 +376,24 @@ impl NacosClient {
 }
 
 /// Reads the clusters of a service, which are a list in API v1 and a map in API v3.
-fn clusters(found: &Value) -> Vec<NacosCluster> {
-    let by_name = found["clusterMap"].as_object().into_iter().flat_map(|all| all.values());
-    let listed = found["clusters"].as_array().into_iter().flatten();
+fn clusters(service: &NacosServiceDetails) -> Vec<NacosCluster> {
+    let by_name = service.cluster_map.iter().flat_map(Map::values);
     let read = |row: &Value| {
-        let name = row["clusterName"].as_str().or(row["name"].as_str()).unwrap_or("DEFAULT");
-        let uses_instance_port = ["useInstancePortForCheck", "useIPPort4Check", "useIpPort4Check"]
-            .iter()
-            .find_map(|key| row[*key].as_bool());
-        let port = row["healthyCheckPort"].as_u64().or(row["defaultCheckPort"].as_u64());
-        let mut checker = row["healthChecker"].clone();
+        let row: NacosClusterRow = from_object(row);
+        let uses_instance_port =
+            row.use_instance_port_for_check.or(row.use_ip_port_uppercase).or(row.use_ip_port);
+        let port = row.healthy_check_port.or(row.default_check_port);
+        let mut checker = row.health_checker;
         // A null field is equivalent to an absent one.
         if let Some(checker) = checker.as_object_mut() {
             checker.retain(|_, value| !value.is_null());
         }
         NacosCluster {
-            name: name.to_owned(),
+            name: row.cluster_name.or(row.name).unwrap_or_else(|| "DEFAULT".to_owned()),
             checker,
             port: port.filter(|_| uses_instance_port == Some(false)),
-            metadata: row["metadata"].clone(),
+            metadata: row.metadata,
         }
     };
-    by_name.chain(listed).map(read).collect()
+    by_name.chain(&service.clusters).map(read).collect()
 }

@@ -3,15 +3,16 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use anyhow::Result;
 use futures_util::future::LocalBoxFuture;
 use hyper::Method;
 use serde::Deserialize;
-use serde_json::Value;
 use tokio::sync::Mutex;
 
 use super::{NacosApiError, form_body, without_query};
 use crate::auth::PLACEHOLDER_TOKEN;
 use crate::cli::client::{ApiClient, ApiResponse, FORM, OutgoingRequest};
+use crate::cli::response::ErrorDetails;
 
 /// The pause before the first retry. It doubles with each retry.
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
@@ -30,7 +31,7 @@ pub(in crate::cli) trait NacosTransport {
     fn send<'a>(
         &'a self,
         request: &'a OutgoingRequest<'a>,
-    ) -> LocalBoxFuture<'a, Result<ApiResponse, String>>;
+    ) -> LocalBoxFuture<'a, Result<ApiResponse>>;
 
     /// Sends `token` with all later requests.
     fn set_token(&self, token: &str);
@@ -40,12 +41,12 @@ impl NacosTransport for ApiClient {
     fn send<'a>(
         &'a self,
         request: &'a OutgoingRequest<'a>,
-    ) -> LocalBoxFuture<'a, Result<ApiResponse, String>> {
+    ) -> LocalBoxFuture<'a, Result<ApiResponse>> {
         Box::pin(Self::send(self, request))
     }
 
     fn set_token(&self, token: &str) {
-        self.show(token);
+        Self::set_token(self, token);
     }
 }
 
@@ -114,7 +115,7 @@ impl NacosSession {
         &self,
         request: &OutgoingRequest<'_>,
     ) -> Result<ApiResponse, NacosApiError> {
-        self.transport.send(request).await.map_err(|reason| self.unreachable(&reason))
+        self.transport.send(request).await.map_err(|error| self.unreachable(&error))
     }
 
     /// Sends a request. An error code inside an HTTP 200 response becomes the status of the result.
@@ -150,7 +151,7 @@ impl NacosSession {
         let Some(NacosLogin { user, password, transport }) = &self.login else { return Ok(()) };
         let body = form_body(&[("username", user), ("password", password)]).into();
         let request =
-            OutgoingRequest { method: Method::POST, path, form: FORM, body, headers: &[] };
+            OutgoingRequest { method: Method::POST, path, content_type: FORM, body, headers: &[] };
         let response = self.send_with_backoff(&**transport, &request, Body::Json).await?;
         match response.status {
             200 => {}
@@ -178,7 +179,7 @@ impl NacosSession {
         let mut retries = 0;
         loop {
             let mut response =
-                transport.send(request).await.map_err(|reason| self.unreachable(&reason))?;
+                transport.send(request).await.map_err(|error| self.unreachable(&error))?;
             let is_object = response.body.trim_ascii_start().starts_with(b"{");
             let fields: ErrorFields = if is_object && (body == Body::Json || response.status != 200)
             {
@@ -222,9 +223,9 @@ impl NacosSession {
         }
     }
 
-    fn unreachable(&self, reason: &str) -> NacosApiError {
-        let reason =
-            if self.is_established { without_address_advice(reason) } else { reason.to_owned() };
+    fn unreachable(&self, error: &anyhow::Error) -> NacosApiError {
+        let reason = format!("{error:#}");
+        let reason = if self.is_established { without_address_advice(&reason) } else { reason };
         NacosApiError::Unreachable { server: self.server, reason }
     }
 }
@@ -251,10 +252,8 @@ fn without_address_advice(reason: &str) -> String {
 
 /// Returns the message of an error response, or the start of its body.
 pub(super) fn error_message(body: &[u8]) -> String {
-    let page: Value = serde_json::from_slice(body).unwrap_or_default();
-    let message = ["data", "message", "error"].iter().find_map(|key| page.get(*key)?.as_str());
     let start = || String::from_utf8_lossy(body).trim().chars().take(200).collect();
-    message.map_or_else(start, str::to_owned)
+    ErrorDetails::parse(body).into_message().unwrap_or_else(start)
 }
 
 #[cfg(test)]

@@ -1,56 +1,41 @@
-//! `-o/--output`, added to every command that has `--json`.
-//!
-//! Commands read only the `json` flag. For `-o json`, the arguments are parsed a second time with that
-//! flag on by default; clap's conditional defaults do not propagate between subcommand levels.
+//! `--json` and `-o/--output`.
 
-use std::ffi::OsString;
-
-use clap::builder::PossibleValue;
 use clap::error::ErrorKind;
-use clap::{Arg, ArgMatches, Command};
+use clap::{Arg, Args, ValueEnum};
 
-use crate::cli::args::{option, switch};
+/// The position of the output flags in `--help`: after a command's own flags.
+pub(in crate::cli) const OUTPUT_ORDER: usize = 100;
 
-/// Returns the `--json` flag for a command and its subcommands.
-pub(in crate::cli) fn json_flag() -> Arg {
-    switch("json", "json", "Print JSON; same as --output json").global(true)
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum OutputFormat {
+    Json,
+    #[value(alias = "text")]
+    Table,
 }
 
-/// Adds `--output` to `command` and its subcommands, wherever `--json` is defined.
-pub(in crate::cli) fn with_output_flag(command: Command) -> Command {
-    let command = command.mut_subcommands(with_output_flag);
-    let json = command.get_arguments().find(|arg| arg.get_id() == "json");
-    let Some(is_global) = json.map(Arg::is_global_set) else { return command };
-    command.arg(
-        option("output", "output", "FORMAT", "Output format [default: table]")
-            .short('o')
-            .value_parser([PossibleValue::new("json"), PossibleValue::new("table").alias("text")])
-            .global(is_global),
-    )
+/// The flags that select the output format.
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct OutputArgs {
+    /// Print JSON; same as --output json
+    #[arg(long, global = true)]
+    json: bool,
+    /// Output format [default: table]
+    #[arg(long, short, value_name = "FORMAT", global = true, display_order = OUTPUT_ORDER + 2)]
+    output: Option<OutputFormat>,
 }
 
-/// Parses the arguments, and sets the `json` flag if they contain `-o json`.
-pub(in crate::cli) fn parse(
-    command: Command,
-    arguments: &[OsString],
-) -> Result<ArgMatches, clap::Error> {
-    let matches = command.clone().try_get_matches_from(arguments)?;
-    let mut innermost = &matches;
-    while let Some((_, inner)) = innermost.subcommand() {
-        innermost = inner;
-    }
-    let format = innermost.try_get_one::<String>("output").ok().flatten();
-    match format.map(String::as_str) {
-        Some("json") => with_json_on(command).try_get_matches_from(arguments),
-        Some(format) if innermost.get_flag("json") => Err(clap::Error::raw(
-            ErrorKind::ArgumentConflict,
-            format!("--json cannot be used with --output {format}\n"),
-        )),
-        Some(_) | None => Ok(matches),
+impl OutputArgs {
+    /// Returns true if either flag selects JSON, and fails if the flags contradict each other.
+    pub(in crate::cli) fn is_json(&self) -> Result<bool, clap::Error> {
+        if self.json && self.output == Some(OutputFormat::Table) {
+            let message = "--json cannot be used with --output table";
+            return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
+        }
+        Ok(self.json || self.output == Some(OutputFormat::Json))
     }
 }
 
-fn with_json_on(command: Command) -> Command {
-    let turn_on = |arg: Arg| if arg.get_id() == "json" { arg.default_value("true") } else { arg };
-    command.mut_args(turn_on).mut_subcommands(with_json_on)
+/// Gives `--json` a help text for one command, and lists it after that command's own flags.
+pub(in crate::cli) fn json_help(help: &'static str) -> impl FnOnce(Arg) -> Arg {
+    move |json| json.help(help).display_order(OUTPUT_ORDER)
 }

@@ -1,152 +1,166 @@
 //! Arguments of `quorate service`.
 
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use clap::{Args, Subcommand};
 
 use super::{InstanceChange, Registration, ServiceTask};
-use crate::cli::args::{option, switch};
-use crate::cli::data_args::{
-    command_group, context_path, context_path_flag, default_group, group, limit, name_argument,
-    optional_text, query, row_limit, subcommand, text,
-};
+use crate::cli::client::args::ClientFlags;
+use crate::cli::data_args::{ContextPathFlag, GroupFlag, LimitFlag, parameter};
 
-pub(in crate::cli) fn command() -> Command {
-    let list = subcommand("list", "List services").visible_alias("ls").args([
-        Arg::new("text").value_name("TEXT").help("Text that the name or group must contain"),
-        option("address", "address", "IP[:PORT]", "List only services with an instance there"),
-        switch("unhealthy", "unhealthy-first", "List services with unhealthy instances first"),
-        limit(),
-    ]);
-    let get = subcommand("get", "List the instances of a service")
-        .visible_alias("show")
-        .aliases(["describe", "instances"]);
-    let delete = subcommand("delete", "Delete a service that has no instances")
-        .visible_aliases(["rm", "remove"])
-        .alias("del");
-    let deregister = subcommand("deregister", "Deregister instances").alias("unregister").args([
-        service_name(),
-        addresses(),
-        context_path_flag(),
-    ]);
-    command_group("service", "Manage services and their instances")
-        .aliases(["services", "svc"])
-        .arg(default_group())
-        .subcommands([
-            list,
-            get.arg(service_name()),
-            subcommand("watch", "List the instances of a service after each change")
-                .arg(service_name()),
-            subcommand("create", "Create a service without instances")
-                .visible_alias("add")
-                .arg(service_name()),
-            delete.arg(service_name()),
-            register(),
-            deregister,
-            subcommand("enable", "Resume routing traffic to instances")
-                .args([service_name(), addresses()]),
-            subcommand("disable", "Stop routing traffic to instances")
-                .args([service_name(), addresses()]),
-            subcommand("weight", "Set the load balancing weight of instances").args([
-                service_name(),
-                weight().required(true),
-                addresses(),
-            ]),
-        ])
+const WEIGHT_HELP: &str = "Weight from 0 (no traffic) to 10000; instances start with 1";
+
+#[derive(Debug, Clone, Subcommand)]
+pub(in crate::cli) enum ServiceCommand {
+    /// List services
+    #[command(visible_alias = "ls")]
+    List {
+        /// Text that the name or group must contain
+        text: Option<String>,
+        /// List only services with an instance there
+        #[arg(long, value_name = "IP[:PORT]")]
+        address: Option<String>,
+        /// List services with unhealthy instances first
+        #[arg(long)]
+        unhealthy_first: bool,
+        #[command(flatten)]
+        limit: LimitFlag,
+    },
+    /// List the instances of a service
+    #[command(visible_alias = "show", aliases = ["describe", "instances"])]
+    Get(ServiceNameArg),
+    /// List the instances of a service after each change
+    Watch(ServiceNameArg),
+    /// Create a service without instances
+    #[command(visible_alias = "add")]
+    Create(ServiceNameArg),
+    /// Delete a service that has no instances
+    #[command(visible_aliases = ["rm", "remove"], alias = "del")]
+    Delete(ServiceNameArg),
+    /// Register an instance, creating the service if needed
+    Register(RegisterArgs),
+    /// Deregister instances
+    #[command(alias = "unregister")]
+    Deregister {
+        #[command(flatten)]
+        service: ServiceNameArg,
+        #[command(flatten)]
+        instances: AddressesArg,
+        #[command(flatten)]
+        context_path: ContextPathFlag,
+    },
+    /// Resume routing traffic to instances
+    Enable {
+        #[command(flatten)]
+        service: ServiceNameArg,
+        #[command(flatten)]
+        instances: AddressesArg,
+    },
+    /// Stop routing traffic to instances
+    Disable {
+        #[command(flatten)]
+        service: ServiceNameArg,
+        #[command(flatten)]
+        instances: AddressesArg,
+    },
+    /// Set the load balancing weight of instances
+    Weight {
+        #[command(flatten)]
+        service: ServiceNameArg,
+        #[arg(help = WEIGHT_HELP)]
+        weight: f64,
+        #[command(flatten)]
+        instances: AddressesArg,
+    },
 }
 
-fn register() -> Command {
-    let parse_pair = |pair: &str| {
-        let pair = pair.split_once('=').filter(|(key, _)| !key.is_empty());
-        pair.map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("expected KEY=VALUE")
-    };
-    subcommand("register", "Register an instance, creating the service if needed")
-        .after_help(
-            "The instance is persistent by default: the server checks its health, and it stays \
-             registered until you deregister it. A service cannot have both persistent and \
-             ephemeral instances.",
-        )
-        .args([
-            service_name(),
-            Arg::new("address").value_name("IP:PORT").required(true).help("Instance address"),
-            weight().long("weight"),
-            option("cluster", "cluster", "NAME", "Cluster name [default: DEFAULT]"),
-            option("metadata", "metadata", "KEY=VALUE", "Instance metadata; can be repeated")
-                .action(ArgAction::Append)
-                .value_parser(parse_pair),
-            switch(
-                "ephemeral",
-                "ephemeral",
-                "Register an ephemeral instance. The CLI sends no heartbeats, so it expires after \
-                 30 seconds unless another program sends them",
-            ),
-            context_path_flag(),
-        ])
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct ServiceNameArg {
+    /// Service, as [[NAMESPACE/]GROUP/]SERVICE
+    name: String,
 }
 
-fn service_name() -> Arg {
-    Arg::new("name")
-        .value_name("NAME")
-        .required(true)
-        .help("Service, as [[NAMESPACE/]GROUP/]SERVICE")
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct AddressesArg {
+    /// Instance addresses, as `service get` prints them
+    #[arg(value_name = "IP:PORT", required = true)]
+    addresses: Vec<String>,
 }
 
-fn addresses() -> Arg {
-    Arg::new("addresses")
-        .value_name("IP:PORT")
-        .required(true)
-        .num_args(1..)
-        .help("Instance addresses, as `service get` prints them")
+#[derive(Debug, Clone, Args)]
+#[command(
+    after_help = "The instance is persistent by default: the server checks its health, and it stays \
+        registered until you deregister it. A service cannot have both persistent and ephemeral \
+        instances."
+)]
+pub(in crate::cli) struct RegisterArgs {
+    #[command(flatten)]
+    service: ServiceNameArg,
+    /// Instance address
+    #[arg(value_name = "IP:PORT")]
+    address: String,
+    #[arg(long, help = WEIGHT_HELP)]
+    weight: Option<f64>,
+    /// Cluster name [default: DEFAULT]
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<String>,
+    /// Instance metadata; can be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
+    metadata: Vec<(String, String)>,
+    /// Register an ephemeral instance. The CLI sends no heartbeats, so it expires after 30 seconds
+    /// unless another program sends them
+    #[arg(long)]
+    ephemeral: bool,
+    #[command(flatten)]
+    context_path: ContextPathFlag,
 }
 
-fn weight() -> Arg {
-    Arg::new("weight")
-        .value_name("WEIGHT")
-        .value_parser(value_parser!(f64))
-        .help("Weight from 0 (no traffic) to 10000; instances start with 1")
+fn parse_pair(pair: &str) -> Result<(String, String), &'static str> {
+    let pair = pair.split_once('=').filter(|(key, _)| !key.is_empty());
+    pair.map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("expected KEY=VALUE")
 }
 
-pub(in crate::cli) fn task(
-    verb: &str,
-    flags: &ArgMatches,
-    environment: impl Fn(&str) -> Option<String>,
-) -> ServiceTask {
-    let name = name_argument(flags, "name").unwrap_or_default();
-    let addresses =
-        || flags.get_many::<String>("addresses").into_iter().flatten().cloned().collect();
-    let weight = || flags.get_one("weight").copied().unwrap_or(1.0);
-    let context_path = context_path(flags, environment);
-    match verb {
-        "get" => ServiceTask::Get { name },
-        "watch" => ServiceTask::Watch { name },
-        "create" => ServiceTask::Create { name },
-        "delete" => ServiceTask::Delete { name },
-        "register" => {
-            let instance = Registration {
-                address: text(flags, "address"),
-                cluster: optional_text(flags, "cluster"),
-                weight: weight(),
-                metadata: flags
-                    .get_many::<(String, String)>("metadata")
-                    .into_iter()
-                    .flatten()
-                    .cloned()
-                    .collect(),
-                is_ephemeral: flags.get_flag("ephemeral"),
-            };
-            ServiceTask::Register { name, instance, context_path }
-        }
-        "deregister" => ServiceTask::Deregister { name, addresses: addresses(), context_path },
-        "enable" | "disable" => {
-            let change = InstanceChange::Enabled(verb == "enable");
-            ServiceTask::Change { name, addresses: addresses(), change }
-        }
-        "weight" => {
-            let change = InstanceChange::Weight(weight());
-            ServiceTask::Change { name, addresses: addresses(), change }
-        }
-        _ => {
-            let sort = if flags.get_flag("unhealthy") { "sort=health&" } else { "" };
-            let query = query(flags, &[("text", "name"), ("address", "address")]) + sort;
-            ServiceTask::List { query, group: group(flags), limit: row_limit(flags) }
+impl ServiceCommand {
+    pub(in crate::cli) fn task(self, group: &GroupFlag, flags: &ClientFlags<'_>) -> ServiceTask {
+        let name = |service: ServiceNameArg| group.qualify(&service.name);
+        let change = |service, instances: AddressesArg, change| ServiceTask::Change {
+            name: name(service),
+            addresses: instances.addresses,
+            change,
+        };
+        match self {
+            Self::List { text, address, unhealthy_first, limit } => {
+                let sort = if unhealthy_first { "sort=health&" } else { "" };
+                let query = parameter("name", text) + &parameter("address", address) + sort;
+                ServiceTask::List { query, group: group.selected(), limit: limit.rows }
+            }
+            Self::Get(service) => ServiceTask::Get { name: name(service) },
+            Self::Watch(service) => ServiceTask::Watch { name: name(service) },
+            Self::Create(service) => ServiceTask::Create { name: name(service) },
+            Self::Delete(service) => ServiceTask::Delete { name: name(service) },
+            Self::Register(args) => ServiceTask::Register {
+                name: name(args.service),
+                instance: Registration {
+                    address: args.address,
+                    cluster: args.cluster,
+                    weight: args.weight.unwrap_or(1.0),
+                    metadata: args.metadata.into_iter().collect(),
+                    is_ephemeral: args.ephemeral,
+                },
+                context_path: args.context_path.resolve(flags),
+            },
+            Self::Deregister { service, instances, context_path } => ServiceTask::Deregister {
+                name: name(service),
+                addresses: instances.addresses,
+                context_path: context_path.resolve(flags),
+            },
+            Self::Enable { service, instances } => {
+                change(service, instances, InstanceChange::Enabled(true))
+            }
+            Self::Disable { service, instances } => {
+                change(service, instances, InstanceChange::Enabled(false))
+            }
+            Self::Weight { service, weight, instances } => {
+                change(service, instances, InstanceChange::Weight(weight))
+            }
         }
     }
 }

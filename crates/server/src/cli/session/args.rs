@@ -1,64 +1,62 @@
 //! Arguments of `quorate login`, `logout`, `whoami` and `version`.
 
-use clap::{Arg, ArgMatches, Command};
+use clap::Args;
 
 use super::{SessionAction, SessionTask};
-use crate::cli::args::switch;
-use crate::cli::client::args::{connect_options, explicit_connect_options, server_flags};
-use crate::cli::output::args::json_flag;
+use crate::cli::client::args::ClientFlags;
 
-pub(in crate::cli) fn commands() -> [Command; 4] {
-    [
-        Command::new("login")
-            .about("Log in with a password and save the token for later commands")
-            .after_help(
-                "The token is saved in ~/.config/quorate/logins.json and is sent only to the server \
-                 URL that you logged in to.",
-            )
-            .arg(
-                Arg::new("user")
-                    .value_name("USER")
-                    .conflicts_with("username")
-                    .help("User name [default: --username, or a prompt]"),
-            )
-            .arg(password_stdin()),
-        Command::new("logout")
-            .about("Delete the saved login for a server")
-            .arg(switch("all", "all", "Delete the saved logins for all servers")),
-        Command::new("whoami").about("Show the current user and a summary of its permissions"),
-        Command::new("version")
-            .about("Print the CLI version, and with --server or --profile the server version"),
-    ]
-    .map(|command| command.arg(json_flag()).args(server_flags()))
+#[derive(Debug, Clone, Args)]
+#[command(
+    after_help = "The token is saved in ~/.config/quorate/logins.json and is sent only to the server \
+        URL that you logged in to."
+)]
+pub(in crate::cli) struct LoginArgs {
+    /// User name [default: --username, or a prompt]
+    #[arg(conflicts_with = "username")]
+    user: Option<String>,
+    // A password is always read from standard input if that is not a terminal. Scripts pass this flag
+    // to state their intent.
+    /// Read the password from standard input
+    #[arg(long)]
+    password_stdin: bool,
 }
 
-/// Returns `--password-stdin`. Nothing reads it, because a password is always taken from standard
-/// input if that is not a terminal; scripts pass it out of habit and to state their intent.
-pub(in crate::cli) fn password_stdin() -> Arg {
-    switch("password_stdin", "password-stdin", "Read the password from standard input")
+#[derive(Debug, Clone, Args)]
+pub(in crate::cli) struct LogoutArgs {
+    /// Delete the saved logins for all servers
+    #[arg(long)]
+    all: bool,
 }
 
-pub(in crate::cli) fn task(
-    name: &str,
-    flags: &ArgMatches,
-    environment: impl Fn(&str) -> Option<String>,
-) -> SessionTask {
-    let action = match name {
-        "login" => SessionAction::Login,
-        "logout" => SessionAction::Logout { all: flags.get_flag("all") },
-        "whoami" => SessionAction::WhoAmI,
-        _ => SessionAction::Version {
-            with_server: flags.contains_id("server") || flags.contains_id("profile"),
-        },
-    };
-    let is_offline = matches!(action, SessionAction::Version { with_server: false });
-    let mut connection = if is_offline {
-        explicit_connect_options(flags, environment)
-    } else {
-        connect_options(flags, environment)
-    };
-    if let Ok(Some(user)) = flags.try_get_one::<String>("user") {
-        connection.username = Some(user.clone());
+fn task(action: SessionAction, flags: &ClientFlags<'_>) -> SessionTask {
+    SessionTask { connect_options: flags.connect_options(), is_json: flags.is_json, action }
+}
+
+impl LoginArgs {
+    pub(in crate::cli) fn task(self, flags: &ClientFlags<'_>) -> SessionTask {
+        let mut task = task(SessionAction::Login, flags);
+        task.connect_options.username = self.user.or(task.connect_options.username);
+        task
     }
-    SessionTask { connect_options: connection, is_json: flags.get_flag("json"), action }
+}
+
+impl LogoutArgs {
+    pub(in crate::cli) fn task(self, flags: &ClientFlags<'_>) -> SessionTask {
+        task(SessionAction::Logout { all: self.all }, flags)
+    }
+}
+
+pub(in crate::cli) fn whoami((): (), flags: &ClientFlags<'_>) -> SessionTask {
+    task(SessionAction::WhoAmI, flags)
+}
+
+pub(in crate::cli) fn version((): (), flags: &ClientFlags<'_>) -> SessionTask {
+    let with_server = flags.connection.names_server();
+    let connect_options =
+        if with_server { flags.connect_options() } else { flags.explicit_connect_options() };
+    SessionTask {
+        connect_options,
+        is_json: flags.is_json,
+        action: SessionAction::Version { with_server },
+    }
 }

@@ -64,12 +64,12 @@ fn tree_reports_every_misplaced_file() {
 
 #[test]
 fn flat_directory_uses_given_namespace_and_group() {
-    let about = "['license.yml']\ntags = ['db', 'eu']\n['gone']\napp = 'x'\n";
+    let metadata = "['license.yml']\ntags = ['db', 'eu']\n['gone']\napp = 'x'\n";
     let files =
-        [("LICENSE", "1"), ("license.yml", "1"), ("old/b.yml", "1"), (METADATA_FILE, about)];
+        [("LICENSE", "1"), ("license.yml", "1"), ("old/b.yml", "1"), (METADATA_FILE, metadata)];
     let input = read(&files, Some("dev")).unwrap();
     assert_eq!(names(&input), ["dev/G/license.yml"]);
-    assert_eq!(input.configs.values().next().unwrap().about.tags.as_deref(), Some("db,eu"));
+    assert_eq!(input.configs.values().next().unwrap().metadata.tags.as_deref(), Some("db,eu"));
     assert_eq!(input.ignored, ["LICENSE", "old/b.yml"]);
     assert_eq!(input.invalid, ["about.toml: the section \"gone\" matches no file"]);
 }

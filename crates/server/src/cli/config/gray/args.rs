@@ -2,61 +2,87 @@
 
 use std::net::{AddrParseError, IpAddr};
 
-use clap::{ArgAction, ArgGroup, ArgMatches, Command};
+use clap::{ArgGroup, Args, Subcommand};
 
 use super::{GrayAction, GrayTarget, GrayTask};
 use crate::api::params;
-use crate::cli::args::{option, switch};
-use crate::cli::config::content_args::{config_name, source, source_arguments};
-use crate::cli::data_args::{
-    context_path, context_path_flag, group, limit, name_argument, optional_text, row_limit,
-    subcommand,
-};
+use crate::cli::client::args::ClientFlags;
+use crate::cli::config::content_args::{ConfigNameArg, OptionalConfigNameArg, SourceArgs};
+use crate::cli::data_args::{ContextPathFlag, GroupFlag, LimitFlag, NoteFlag};
 
-/// Defines `gray`, which inherits the global flags of `config`.
-pub(in crate::cli::config) fn command() -> Command {
-    let tag = |help| option("tag", "tag", "TAG", help).value_parser(parse_tag);
-    let selected = || tag("Select the release for this tag [default: the release by IP address]");
-    let ips = option("ips", "ips", "IP,...", "Release to the clients at these IP addresses")
-        .alias("ip")
-        .action(ArgAction::Append)
-        .value_delimiter(',')
-        .value_parser(parse_ip);
-    let start =
-        subcommand("start", "Publish content to selected clients only, or replace that release")
-            .visible_aliases(["create", "add"])
-            .alias("publish")
-            .arg(config_name())
-            .args(source_arguments())
-            .args([ips, tag("Release to the clients that send this tag")])
-            .group(ArgGroup::new("clients").args(["ips", "tag"]).required(true));
-    let list = subcommand("list", "List gray releases")
-        .visible_alias("ls")
-        .after_help(
-            "Tag releases are found through the history, so they are not listed after their \
-             history expires. Without NAME, only configurations that also have a regular version \
-             are listed.",
-        )
-        .args([config_name().required(false), limit()]);
-    let get = subcommand("get", "Print the content of a gray release")
-        .visible_alias("show")
-        .args([config_name(), selected()]);
-    let promote = subcommand("promote", "Publish a gray release to all clients, then stop it")
-        .args([
-            config_name(),
-            selected(),
-            switch("dry_run", "dry-run", "Show the diff without promoting"),
-        ]);
-    let stop =
-        subcommand("stop", "Stop a gray release and return its clients to the regular version")
-            .visible_aliases(["delete", "rm", "remove"])
-            .args([config_name(), selected()]);
-    subcommand("gray", "Manage gray (canary) releases")
-        .aliases(["canary", "beta"])
-        .subcommand_required(true)
-        .arg_required_else_help(true)
-        .arg(context_path_flag().global(true))
-        .subcommands([start, list, get, promote, stop])
+/// The arguments of `gray`, which inherits the global flags of `config`.
+#[derive(Debug, Clone, Args)]
+#[command(mut_arg("context_path", |flag| flag.global(true)))]
+pub(in crate::cli) struct GrayArgs {
+    #[command(flatten)]
+    context_path: ContextPathFlag,
+    #[command(subcommand)]
+    command: GrayCommand,
+}
+
+#[derive(Debug, Clone, Subcommand)]
+enum GrayCommand {
+    /// Publish content to selected clients only, or replace that release
+    #[command(visible_aliases = ["create", "add"], alias = "publish")]
+    #[command(group = ArgGroup::new("clients").args(["ips", "tag"]).required(true))]
+    Start {
+        #[command(flatten)]
+        config: ConfigNameArg,
+        #[command(flatten)]
+        source: SourceArgs,
+        /// Release to the clients at these IP addresses
+        #[arg(long, alias = "ip", value_name = "IP,...", value_delimiter = ',', value_parser = parse_ip)]
+        ips: Vec<String>,
+        /// Release to the clients that send this tag
+        #[arg(long, value_parser = parse_tag)]
+        tag: Option<String>,
+        #[command(flatten)]
+        note: NoteFlag,
+    },
+    /// List gray releases
+    #[command(
+        visible_alias = "ls",
+        after_help = "A server of an earlier release has no list of gray releases. With such a \
+            server, tag releases are not listed after their history expires, and without NAME, only \
+            configurations that also have a regular version are listed."
+    )]
+    List {
+        #[command(flatten)]
+        config: OptionalConfigNameArg,
+        #[command(flatten)]
+        limit: LimitFlag,
+    },
+    /// Print the content of a gray release
+    #[command(visible_alias = "show")]
+    Get(ReleaseArgs),
+    /// Publish a gray release to all clients, then stop it
+    Promote {
+        #[command(flatten)]
+        release: ReleaseArgs,
+        /// Show the diff without promoting
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        note: NoteFlag,
+    },
+    /// Stop a gray release and return its clients to the regular version
+    #[command(visible_aliases = ["delete", "rm", "remove"])]
+    Stop {
+        #[command(flatten)]
+        release: ReleaseArgs,
+        #[command(flatten)]
+        note: NoteFlag,
+    },
+}
+
+/// The arguments that select one gray release.
+#[derive(Debug, Clone, Args)]
+struct ReleaseArgs {
+    #[command(flatten)]
+    config: ConfigNameArg,
+    /// Select the release for this tag [default: the release by IP address]
+    #[arg(long, value_parser = parse_tag)]
+    tag: Option<String>,
 }
 
 /// Validates an IP address but keeps its spelling, because the server compares addresses as text.
@@ -73,25 +99,39 @@ fn parse_tag(text: &str) -> Result<String, &'static str> {
     Ok(tag.to_owned())
 }
 
-/// Builds the task from the matches of `gray`.
-pub(in crate::cli) fn task(
-    flags: &ArgMatches,
-    environment: impl Fn(&str) -> Option<String>,
-) -> GrayTask {
-    let (verb, flags) = flags.subcommand().unwrap_or(("list", flags));
-    let (name, tag) = (name_argument(flags, "name"), optional_text(flags, "tag"));
-    let action = match (verb, name) {
-        ("start", Some(name)) => {
-            let ips = || flags.get_many::<String>("ips").into_iter().flatten().cloned().collect();
-            let rule = tag.map_or_else(|| GrayTarget::Ips(ips()), GrayTarget::Tag);
-            GrayAction::Start { name, source: source(flags), rule }
+impl GrayArgs {
+    /// Returns the `--note` flag, if the command changes a release.
+    pub(in crate::cli::config) const fn note(&self) -> Option<&NoteFlag> {
+        match &self.command {
+            GrayCommand::Start { note, .. }
+            | GrayCommand::Promote { note, .. }
+            | GrayCommand::Stop { note, .. } => Some(note),
+            GrayCommand::List { .. } | GrayCommand::Get(_) => None,
         }
-        ("get", Some(name)) => GrayAction::Get { name, tag },
-        ("promote", Some(name)) => {
-            GrayAction::Promote { name, tag, is_dry_run: flags.get_flag("dry_run") }
-        }
-        ("stop", Some(name)) => GrayAction::Stop { name, tag },
-        (_, name) => GrayAction::List { name, group: group(flags), limit: row_limit(flags) },
-    };
-    GrayTask { action, context_path: context_path(flags, environment) }
+    }
+
+    pub(in crate::cli) fn task(self, group: &GroupFlag, flags: &ClientFlags<'_>) -> GrayTask {
+        let action = match self.command {
+            GrayCommand::Start { config, source, ips, tag, .. } => GrayAction::Start {
+                name: config.qualified(group),
+                source: source.into(),
+                rule: tag.map_or(GrayTarget::Ips(ips), GrayTarget::Tag),
+            },
+            GrayCommand::List { config, limit } => GrayAction::List {
+                name: config.qualified(group),
+                group: group.selected(),
+                limit: limit.rows,
+            },
+            GrayCommand::Get(ReleaseArgs { config, tag }) => {
+                GrayAction::Get { name: config.qualified(group), tag }
+            }
+            GrayCommand::Promote { release: ReleaseArgs { config, tag }, dry_run, .. } => {
+                GrayAction::Promote { name: config.qualified(group), tag, is_dry_run: dry_run }
+            }
+            GrayCommand::Stop { release: ReleaseArgs { config, tag }, .. } => {
+                GrayAction::Stop { name: config.qualified(group), tag }
+            }
+        };
+        GrayTask { action, context_path: self.context_path.resolve(flags) }
+    }
 }

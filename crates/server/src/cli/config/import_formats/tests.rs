@@ -93,7 +93,7 @@ fn apollo_comment_becomes_description_if_it_fits() {
     );
     let input = parse("a.json", &text).unwrap();
     let descriptions: Vec<_> =
-        input.configs.values().map(|config| config.about.description.as_deref()).collect();
+        input.configs.values().map(|config| config.metadata.description.as_deref()).collect();
     assert_eq!(descriptions, [Some("short"), None]);
     assert!(input.notes[1].starts_with("key \"b\" (entry 2): comment not imported"));
 }

@@ -1,18 +1,19 @@
 //! Computes the changes of a rollback from the history and the current configurations.
 
-use anyhow::{Error, Result, ensure};
-use serde::Deserialize;
+use anyhow::{Result, ensure};
 use serde::de::IgnoredAny;
 
 use super::{RollbackSelector, RollbackTask};
-use crate::cli::command_context::{CommandContext, PAGE_SIZE};
-use crate::cli::config::history::{self, HistoryEntry, HistoryOperation};
+use crate::api::native_types::config::{ConfigList, HistoryList, HistoryOperation, HistoryRow};
+use crate::cli::command_context::CommandContext;
+use crate::cli::config::history;
+use crate::cli::paging::PAGE_SIZE;
 use crate::cli::resource_name::ResourceName;
 use crate::codec::form::encoded;
 
 /// The changes of a rollback. Two plans are equal only if no affected configuration changed between
 /// them.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub(super) struct RollbackPlan {
     /// The target in words, such as "revision 13".
     pub(super) subject: String,
@@ -24,9 +25,9 @@ pub(super) struct RollbackPlan {
 }
 
 /// The rollback of one configuration.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub(super) struct RollbackStep {
-    pub(super) entry: HistoryEntry,
+    pub(super) entry: HistoryRow,
     pub(super) action: RollbackAction,
     pub(super) current: Option<CurrentVersion>,
     /// True if the configuration changed after the change that is being reverted.
@@ -50,53 +51,39 @@ impl RollbackAction {
     }
 }
 
-/// A row of `GET /quorate/v1/configs`.
-#[derive(Debug, PartialEq, Eq, Deserialize)]
+/// The version of a configuration when the plan was made.
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct CurrentVersion {
     pub(super) md5: String,
     revision: u64,
 }
 
-#[derive(Deserialize)]
-struct ConfigPage {
-    configs: Vec<CurrentVersion>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct HistoryPage {
-    records: Vec<HistoryEntry>,
-    next: Option<String>,
-    /// The number of changes in the requested revision. Servers before 0.3.0 omit it.
-    revision_changes: Option<usize>,
-}
-
 impl RollbackPlan {
     pub(super) async fn build(ctx: &CommandContext, task: &RollbackTask) -> Result<Self> {
         // The change may have just been made through another node. This read makes the node catch up.
-        ctx.fetch::<IgnoredAny>("/quorate/v1/me?consistency=linearizable").await?;
+        ctx.server.get_json::<IgnoredAny>("/quorate/v1/me?consistency=linearizable").await?;
         let (subject, entries, is_complete) = match &task.target {
             RollbackSelector::LastChange(name) => {
-                let name = ctx.name(name).map_err(Error::msg)?;
-                let mut entries = history::entries(ctx, &name).await.map_err(Error::msg)?;
+                let name = ctx.name(name)?;
+                let mut entries = history::entries(ctx, &name).await?;
                 entries.truncate(1);
                 (format!("the last change to {name}"), entries, true)
             }
             RollbackSelector::Version { name, revision } => {
-                let name = ctx.name(name).map_err(Error::msg)?;
-                let entry = history::entry_at(ctx, &name, *revision).await.map_err(Error::msg)?;
+                let name = ctx.name(name)?;
+                let entry = history::entry_at(ctx, &name, *revision).await?;
                 (format!("{name} as of revision {revision}"), Vec::from_iter(entry), true)
             }
             RollbackSelector::Entry(id) => {
                 let path = format!("/quorate/v1/history?limit=1&after={}", id.saturating_add(1));
-                let mut entries = ctx.fetch::<HistoryPage>(&path).await?.records;
+                let mut entries = ctx.server.get_json::<HistoryList>(&path).await?.records;
                 entries.retain(|entry| entry.id == *id);
                 let is_complete = !entries.is_empty();
                 (format!("history entry {id}"), entries, is_complete)
             }
             RollbackSelector::Revision(revision) => {
                 let (entries, total) = entries_of(ctx, *revision).await?;
-                let is_complete = entries.len() >= total.max(1);
+                let is_complete = entries.len() as u64 >= total.max(1);
                 (format!("revision {revision}"), entries, is_complete)
             }
         };
@@ -111,7 +98,7 @@ impl RollbackPlan {
         &mut self,
         ctx: &CommandContext,
         task: &RollbackTask,
-        entry: HistoryEntry,
+        entry: HistoryRow,
     ) -> Result<()> {
         let name = entry.name();
         ensure!(
@@ -130,7 +117,8 @@ impl RollbackPlan {
             return Ok(());
         }
         let path = format!("/quorate/v1/configs?{}", name.query("dataId"));
-        let current = ctx.fetch::<ConfigPage>(&path).await?.configs.pop();
+        let current = ctx.server.get_json::<ConfigList>(&path).await?.configs.pop();
+        let current = current.map(|it| CurrentVersion { md5: it.md5, revision: it.revision });
         let is_version = matches!(task.target, RollbackSelector::Version { .. });
         if is_version && current.as_ref().is_some_and(|it| entry.md5.as_ref() == Some(&it.md5)) {
             return Ok(());
@@ -152,11 +140,11 @@ impl RollbackPlan {
 
 /// Returns the readable history entries of a revision, oldest first, and the number of changes that
 /// the revision made (0 if unknown).
-async fn entries_of(ctx: &CommandContext, revision: u64) -> Result<(Vec<HistoryEntry>, usize)> {
+async fn entries_of(ctx: &CommandContext, revision: u64) -> Result<(Vec<HistoryRow>, u64)> {
     let (mut entries, mut total, mut after) = (Vec::new(), 0, String::new());
     loop {
         let path = format!("/quorate/v1/history?revision={revision}&limit={PAGE_SIZE}{after}");
-        let page: HistoryPage = ctx.fetch(&path).await?;
+        let page: HistoryList = ctx.server.get_json(&path).await?;
         total = total.max(page.revision_changes.unwrap_or_default());
         // Servers before 0.3.0 ignore the filter and return every entry, newest first.
         let is_past = page.records.last().is_some_and(|entry| entry.revision < revision);

@@ -5,21 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Error, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use quorate_core::content::Md5;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::input::{InputConfig, Layout, TransferInput};
-use super::pluralize;
+use crate::api::native_types::config::ConfigSummary;
 use crate::auth::policy::RULES_GROUP;
 use crate::cli::command_context::CommandContext;
-use crate::cli::config::diff::unified_diff;
+use crate::cli::config::change::{ConfigChange, is_up_to_date, publish};
+use crate::cli::config::diff::{DiffSide, unified_diff};
 use crate::cli::config::directory::{Folder, can_be_file};
 use crate::cli::config::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
 use crate::cli::config::metadata::FileMetadata;
-use crate::cli::config::{is_up_to_date, publish, text_file};
+use crate::cli::config::text_file;
 use crate::cli::outcome::CommandOutput;
-use crate::cli::output::{escape_control_chars, print_error, text};
+use crate::cli::output::{escape_control_chars, pluralize, pretty_json, print_error};
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::codec::form::encoded;
 
@@ -30,11 +31,14 @@ const MAX_CHANGES: usize = 1000;
 const MAX_BATCH_BYTES: usize = 16 << 20;
 
 /// Splits changes into batches that each fit in one request. An atomic list is never split.
-pub(in crate::cli) fn split_batches(changes: &[Value], is_atomic: bool) -> Vec<&[Value]> {
+pub(in crate::cli) fn split_batches(
+    changes: &[ConfigChange],
+    is_atomic: bool,
+) -> Vec<&[ConfigChange]> {
     let mut batches = Vec::new();
     let (mut start, mut bytes) = (0, 0);
     for (at, change) in changes.iter().enumerate() {
-        let size = change["publish"]["content"].as_str().map_or(0, str::len);
+        let size = change.as_publish().map_or(0, |publish| publish.content.len());
         if !is_atomic && at > start && (at - start == MAX_CHANGES || bytes + size > MAX_BATCH_BYTES)
         {
             batches.extend(changes.get(start..at));
@@ -69,13 +73,21 @@ pub(crate) enum ApplyMode {
 /// The changes to make, and their description.
 #[derive(Default)]
 struct ApplyPlan {
-    changes: Vec<Value>,
+    changes: Vec<ConfigChange>,
     /// The text output.
     text: String,
     /// The `--json` output: entries by outcome.
     outcomes: BTreeMap<&'static str, Vec<String>>,
     /// Whether a node failed to report its listeners. Every further query would wait for that node.
     has_unreachable_node: bool,
+}
+
+/// The `--json` output.
+#[derive(Serialize)]
+struct ApplyReport<'a> {
+    #[serde(flatten)]
+    outcomes: &'a BTreeMap<&'static str, Vec<String>>,
+    revisions: &'a [u64],
 }
 
 impl ApplyPlan {
@@ -94,9 +106,9 @@ impl ApplyPlan {
     ) -> Result<()> {
         let mut clients = 0;
         if !self.has_unreachable_node {
-            let response = ctx.listeners(name).await.map_err(Error::msg)?;
-            clients = response["total"].as_u64().unwrap_or_default();
-            self.has_unreachable_node = response["silentNodes"].as_u64().is_some_and(|it| it > 0);
+            let response = ctx.listeners(name).await?;
+            clients = response.total;
+            self.has_unreachable_node = response.silent_nodes > 0;
         }
         let listeners = match clients {
             0 => String::new(),
@@ -110,7 +122,10 @@ impl ApplyPlan {
         };
         self.record(outcome, name, &format!("{sign} {name}{listeners}"));
         let [before, after] = [before, after].map(Option::unwrap_or_default);
-        self.text.push_str(&unified_diff(("server", before), ("local", after)));
+        self.text.push_str(&unified_diff(
+            DiffSide::new("server", before),
+            DiffSide::new("local", after),
+        ));
         Ok(())
     }
 
@@ -119,7 +134,7 @@ impl ApplyPlan {
         &mut self,
         ctx: &CommandContext,
         input: &TransferInput,
-        unmatched: BTreeMap<ResourceName, Value>,
+        unmatched: BTreeMap<ResourceName, ConfigSummary>,
     ) -> Result<()> {
         let ignored: BTreeSet<_> =
             input.ignored.iter().filter_map(|path| path.rsplit('/').next()).collect();
@@ -134,21 +149,19 @@ impl ApplyPlan {
                 self.record("kept", &name, &line);
                 continue;
             }
-            let live = ctx.fetch_current(&name).await.map_err(Error::msg)?;
+            let live = ctx.fetch_current(&name).await?;
             self.record_diff(ctx, &name, Some(live.content().unwrap_or_default()), None).await?;
-            self.changes.push(json!({"remove": {"namespace": name.namespace, "group": name.group,
-                "dataId": name.name, "expectedMd5": row["md5"]}}));
+            self.changes.push(ConfigChange::remove(&name, Some(row.md5)));
         }
         Ok(())
     }
 
-    fn report(&self, ctx: &CommandContext, revisions: &[Value]) -> CommandOutput {
+    fn report(&self, ctx: &CommandContext, revisions: &[u64]) -> CommandOutput {
         let rejected = self.outcomes.get("refused");
-        let healthy = rejected.is_none();
+        let is_success = rejected.is_none();
         if ctx.is_json {
-            let mut report = json!(self.outcomes);
-            report["revisions"] = json!(revisions);
-            return CommandOutput { is_success: healthy, text: format!("{report:#}\n") };
+            let report = ApplyReport { outcomes: &self.outcomes, revisions };
+            return CommandOutput { is_success, text: pretty_json(&report) };
         }
         let changes = pluralize(self.changes.len(), "change");
         let summary = match (rejected, revisions) {
@@ -169,12 +182,12 @@ impl ApplyPlan {
         } else {
             ""
         };
-        CommandOutput { is_success: healthy, text: format!("{}{warning}{summary}\n", self.text) }
+        CommandOutput { is_success, text: format!("{}{warning}{summary}\n", self.text) }
     }
 }
 
-fn joined(revisions: &[Value]) -> String {
-    revisions.iter().map(Value::to_string).collect::<Vec<_>>().join(", ")
+fn joined(revisions: &[u64]) -> String {
+    revisions.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }
 
 impl ApplyTask {
@@ -197,10 +210,10 @@ impl ApplyTask {
         if !self.is_dry_run {
             for batch in split_batches(&plan.changes, is_atomic) {
                 match ctx.commit_changes(batch, false).await {
-                    Ok(mut response) => revisions.push(response["revision"].take()),
-                    Err(error) if revisions.is_empty() => bail!("{error}"),
+                    Ok(result) => revisions.extend(result.revision),
+                    Err(error) if revisions.is_empty() => return Err(error),
                     Err(error) => bail!(
-                        "{error}; earlier batches were committed at revisions {}",
+                        "{error:#}; earlier batches were committed at revisions {}",
                         joined(&revisions)
                     ),
                 }
@@ -211,19 +224,19 @@ impl ApplyTask {
 
     fn read(&self, namespace: Option<&str>) -> Result<TransferInput> {
         let (path, encoding, names) = (self.path.as_path(), self.encoding.as_deref(), &self.names);
-        let shown = path.display();
-        let metadata = fs::metadata(path).with_context(|| format!("cannot read {shown}"))?;
+        let label = path.display();
+        let metadata = fs::metadata(path).with_context(|| format!("cannot read {label}"))?;
         let folder = Folder { path, encoding, namespace, group: names.group() };
         match self.mode {
             ApplyMode::Apply { .. } if metadata.is_dir() => folder.read(),
             ApplyMode::Apply { .. } if has_extension(path, "zip") => {
-                bail!("cannot apply a ZIP archive; run `quorate config import {shown}`")
+                bail!("cannot apply a ZIP archive; run `quorate config import {label}`")
             }
             ApplyMode::Apply { .. } => folder.read_file(),
             ApplyMode::Import { format, .. } if metadata.is_dir() => {
                 ensure!(
                     format.is_none() && names.prefix.is_empty(),
-                    "--format and --prefix apply only to files, but {shown} is a directory"
+                    "--format and --prefix apply only to files, but {label} is a directory"
                 );
                 folder.read()
             }
@@ -294,15 +307,14 @@ impl ApplyTask {
                 continue;
             }
             let path = format!("/quorate/v1/configs?namespace={}&", encoded(namespace));
-            for row in ctx.rows(&path, "configs", usize::MAX).await.map_err(Error::msg)?.0 {
-                let [group, data_id] = ["group", "dataId"].map(|key| text(&row[key]));
-                rows.insert(ResourceName::new(namespace, &group, &data_id), row);
+            for row in ctx.all_rows::<ConfigSummary>(&path).await? {
+                rows.insert(ResourceName::new(namespace, &row.name.group, &row.name.data_id), row);
             }
         }
         for (name, config) in &input.configs {
             let content = content_for(&input.layout, config, None);
-            if !rows.remove(name).is_some_and(|row| row_matches(&row, &content, &config.about)) {
-                self.plan_publish(ctx, &mut plan, &input.layout, (name, config)).await?;
+            if !rows.remove(name).is_some_and(|row| row_matches(&row, &content, &config.metadata)) {
+                self.plan_publish(ctx, &mut plan, &input.layout, name, config).await?;
             }
         }
         if prune {
@@ -317,11 +329,12 @@ impl ApplyTask {
         ctx: &CommandContext,
         plan: &mut ApplyPlan,
         layout: &Layout,
-        (name, config): (&ResourceName, &InputConfig),
+        name: &ResourceName,
+        config: &InputConfig,
     ) -> Result<()> {
-        let live = ctx.fetch_current(name).await.map_err(Error::msg)?;
+        let live = ctx.fetch_current(name).await?;
         let content = content_for(layout, config, live.content());
-        if is_up_to_date(&content, &config.about, &live) {
+        if is_up_to_date(&content, &config.metadata, &live) {
             return Ok(());
         }
         match (self.mode, live.content()) {
@@ -334,17 +347,17 @@ impl ApplyTask {
             (ApplyMode::Import { .. }, None) => plan.record("created", name, &format!("+ {name}")),
             (_, before) => plan.record_diff(ctx, name, before, Some(&content)).await?,
         }
-        let change = publish(name, &content, &config.about, &live);
-        let content_type = text(&change["publish"]["type"]);
-        if let Some(error) = ctx.check_syntax(&content_type, &content).await.map_err(Error::msg)? {
+        let change = publish(name, &content, &config.metadata, &live);
+
+        if let Some(error) = ctx.check_syntax(change.content_type(), &content).await? {
             print_error(&format!("{name}: {error}"));
         }
         if self.is_dry_run
-            && let Some(reason) = ctx.rejection_reason(&change).await.map_err(Error::msg)?
+            && let Some(reason) = ctx.rejection_reason(&change).await?
         {
             plan.outcomes.entry("refused").or_default().push(format!("{name}: {reason}"));
         }
-        plan.changes.push(change);
+        plan.changes.push(change.into());
         Ok(())
     }
 }
@@ -361,25 +374,33 @@ fn content_for(layout: &Layout, config: &InputConfig, stored: Option<&str>) -> S
 
 /// Returns whether a row of the configuration list proves that a publish would change nothing. Rows
 /// omit some metadata, so `false` is inconclusive.
-pub(in crate::cli) fn row_matches(row: &Value, content: &str, about: &FileMetadata) -> bool {
-    row["md5"] == Md5::compute(content.as_bytes()).to_string()
-        && about.fields().iter().all(|(value, key, _)| {
-            value.as_deref().is_none_or(|value| row[*key].as_str() == Some(value))
-        })
+pub(in crate::cli) fn row_matches(
+    row: &ConfigSummary,
+    content: &str,
+    metadata: &FileMetadata,
+) -> bool {
+    let listed = FileMetadata::from_summary(row);
+    let mut fields = metadata.fields().into_iter().zip(listed.fields());
+    row.md5 == Md5::compute(content.as_bytes()).to_string()
+        && fields.all(|((_, new), (_, listed))| new.is_none() || new == listed)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::config::change::ConfigPublish;
 
     #[test]
     fn split_batches_respects_count_and_size_limits() {
-        let changes = |sizes: &[usize]| -> Vec<Value> {
-            let change = |size: &usize| json!({"publish": {"content": "x".repeat(*size)}});
+        let changes = |sizes: &[usize]| -> Vec<ConfigChange> {
+            let name = ResourceName::new("public", "G", "a");
+            let change = |size: &usize| {
+                ConfigPublish::new(&name, "x".repeat(*size), FileMetadata::default(), None).into()
+            };
             sizes.iter().map(change).collect()
         };
-        let lengths = |sizes: &[usize], is_whole| {
-            split_batches(&changes(sizes), is_whole)
+        let lengths = |sizes: &[usize], is_atomic| {
+            split_batches(&changes(sizes), is_atomic)
                 .iter()
                 .map(|part| part.len())
                 .collect::<Vec<_>>()

@@ -5,17 +5,16 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Error, Result, bail, ensure};
-use serde::Deserialize;
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::json;
 
 use super::super::directory::can_be_file;
 use super::super::import_formats::{MAX_FILE_BYTES, has_extension, read_archive};
 use super::super::metadata::{FileMetadata, MetadataFile, content_type_for};
 use super::input::is_migration_state;
-use super::pluralize;
+use crate::api::native_types::config::ConfigSummary;
 use crate::cli::command_context::CommandContext;
-use crate::cli::output::print_error;
+use crate::cli::output::{pluralize, print_error};
 use crate::cli::resource_name::ResourceName;
 use crate::codec::archive::{self, ArchiveItem, Format};
 use crate::codec::date::zip_time;
@@ -31,15 +30,6 @@ pub(crate) struct ExportTask {
     pub(crate) text: Option<String>,
     /// Selects one group.
     pub(crate) group: Option<String>,
-}
-
-/// A row of the configuration list.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ListedConfig {
-    namespace: String,
-    group: String,
-    data_id: String,
 }
 
 impl ExportTask {
@@ -61,11 +51,9 @@ impl ExportTask {
         let path =
             format!("/quorate/v1/configs?{}{}", ctx.namespace_query(), filter.unwrap_or_default());
         let mut names = Vec::new();
-        for row in ctx.rows(&path, "configs", usize::MAX).await.map_err(Error::msg)?.0 {
-            let row: ListedConfig =
-                serde_json::from_value(row).context("invalid configuration list")?;
-            if self.group.as_ref().is_none_or(|group| *group == row.group) {
-                names.push(ResourceName::new(&row.namespace, &row.group, &row.data_id));
+        for row in ctx.all_rows::<ConfigSummary>(&path).await? {
+            if self.group.as_ref().is_none_or(|group| *group == row.name.group) {
+                names.push(ResourceName::from(&row.name));
             }
         }
         names.retain(|name| !is_migration_state(name));
@@ -78,12 +66,12 @@ async fn fetch(
     ctx: &CommandContext,
     name: &ResourceName,
 ) -> Result<Option<(String, FileMetadata)>> {
-    let live = ctx.fetch_current(name).await.map_err(Error::msg)?;
-    Ok(live.content().map(|content| (content.to_owned(), FileMetadata::from_current(&live, name))))
+    let live = ctx.fetch_current(name).await?;
+    Ok(live.content().map(|content| (content.to_owned(), live.explicit_metadata(name))))
 }
 
 async fn write_tree(ctx: &CommandContext, root: &Path, names: &[ResourceName]) -> Result<usize> {
-    let mut about_file = MetadataFile::read(root)?;
+    let mut metadata_file = MetadataFile::read(root)?;
     // Two names can refer to one file, for example on a case-insensitive file system.
     let mut written = BTreeMap::new();
     let file_id = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino()));
@@ -94,7 +82,7 @@ async fn write_tree(ctx: &CommandContext, root: &Path, names: &[ResourceName]) -
             ));
             continue;
         }
-        let Some((content, about)) = fetch(ctx, name).await? else { continue };
+        let Some((content, metadata)) = fetch(ctx, name).await? else { continue };
         let directory = root.join(&name.namespace).join(&name.group);
         let path = directory.join(&name.name);
         if let Some(other) = file_id(&path).ok().and_then(|id| written.get(&id)) {
@@ -107,9 +95,9 @@ async fn write_tree(ctx: &CommandContext, root: &Path, names: &[ResourceName]) -
             .and_then(|()| fs::write(&path, content))
             .and_then(|()| file_id(&path));
         written.insert(id.with_context(|| format!("cannot write {}", path.display()))?, name);
-        about_file.set(name, about);
+        metadata_file.set(name, metadata);
     }
-    about_file.write(root)?;
+    metadata_file.write(root)?;
     Ok(written.len())
 }
 
@@ -122,8 +110,8 @@ async fn write_archive(ctx: &CommandContext, path: &Path, names: &[ResourceName]
     );
     let mut items = Vec::new();
     for name in names {
-        let Some((content, about)) = fetch(ctx, name).await? else { continue };
-        if about.r#use.is_some() || about.effect.is_some() || about.schema.is_some() {
+        let Some((content, metadata)) = fetch(ctx, name).await? else { continue };
+        if metadata.r#use.is_some() || metadata.effect.is_some() || metadata.schema.is_some() {
             print_error(&format!(
                 "{name}: a ZIP archive cannot store the use, effect and schema fields; export to a \
                  directory to keep them"
@@ -133,11 +121,11 @@ async fn write_archive(ctx: &CommandContext, path: &Path, names: &[ResourceName]
             group: name.group.clone(),
             data_id: name.name.clone(),
             content: content.into(),
-            kind: about.content_type.unwrap_or_else(|| content_type_for(&name.name).to_owned()),
-            app: about.app,
-            tags: about.tags,
-            description: about.description.unwrap_or_default(),
-            encrypted_data_key: about.encrypted_data_key.unwrap_or_default(),
+            kind: metadata.content_type.unwrap_or_else(|| content_type_for(&name.name).to_owned()),
+            app: metadata.app,
+            tags: metadata.tags,
+            description: metadata.description.unwrap_or_default(),
+            encrypted_data_key: metadata.encrypted_data_key.unwrap_or_default(),
         });
     }
     let count = items.len();

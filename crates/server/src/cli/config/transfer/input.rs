@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Error, Result};
+use anyhow::Result;
 use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{DataId, Group, InvalidKey, NamespaceId};
 
@@ -18,7 +18,7 @@ use crate::codec::form::encoded;
 #[derive(Debug)]
 pub(in crate::cli) struct InputConfig {
     pub(in crate::cli) content: String,
-    pub(in crate::cli) about: FileMetadata,
+    pub(in crate::cli) metadata: FileMetadata,
     /// The file or key that it came from, for messages.
     pub(in crate::cli) source: String,
 }
@@ -138,7 +138,7 @@ async fn name_problem(ctx: &CommandContext, name: &ResourceName) -> Result<Optio
     let [namespace, group, data_id] = [namespace, group, data_id].map(|part| encoded(part));
     let path =
         format!("/v3/console/cs/config?namespaceId={namespace}&groupName={group}&dataId={data_id}");
-    let response = ctx.server.get(&path).await.map_err(Error::msg)?;
+    let response = ctx.server.get(&path).await?;
     Ok((response.status == 400).then(|| {
         format!(
             "the server rejects the name {name}: use only ASCII letters, digits and _ - . : \

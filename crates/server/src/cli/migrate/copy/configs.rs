@@ -4,19 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use indicatif::ProgressBar;
 use quorate_core::content::Md5;
-use serde_json::{Value, json};
 
 use super::{Copier, deleted_in_quorate};
+use crate::api::native_types::config::ConfigSummary;
+use crate::cli::config::change::{ConfigChange, ConfigPublish, is_up_to_date, publish};
+use crate::cli::config::current::CurrentConfig;
 use crate::cli::config::metadata::FileMetadata;
 use crate::cli::config::transfer::apply::{row_matches, split_batches};
-use crate::cli::config::{CurrentConfig, is_up_to_date, publish};
 use crate::cli::migrate::CONCURRENCY;
 use crate::cli::migrate::baseline::PendingWrite;
 use crate::cli::migrate::clusters::Side;
 use crate::cli::migrate::inventory::{Inventory, SourceConfig};
 use crate::cli::migrate::item::{Fingerprint, ItemKey};
-use crate::cli::migrate::progress::Progress;
+use crate::cli::migrate::progress::progress_bar;
 use crate::cli::migrate::report::Tally;
 use crate::cli::nacos_client::NacosApiError;
 use crate::cli::resource_name::{ResourceName, check_content};
@@ -42,7 +44,7 @@ impl Copier<'_> {
         let (mut planned, mut agreed) = (Vec::new(), Vec::new());
         for (name, config) in &source.configs {
             if let Err(reason) = check_content(name, &config.content) {
-                tally.refused.push(reason);
+                tally.refused.push(reason.to_string());
                 continue;
             }
             let Some(row) = rows.get(name) else {
@@ -109,7 +111,7 @@ impl Copier<'_> {
     fn record_configs(
         &mut self,
         configs: &[(&ResourceName, &SourceConfig)],
-        rows: &BTreeMap<ResourceName, Value>,
+        rows: &BTreeMap<ResourceName, ConfigSummary>,
     ) {
         for &(name, config) in configs {
             let nacos = config.fingerprint();
@@ -121,7 +123,7 @@ impl Copier<'_> {
     }
 
     /// Lists Quorate's configs in the namespaces of the source.
-    async fn catalog(&self, source: &Inventory) -> Result<BTreeMap<ResourceName, Value>> {
+    async fn catalog(&self, source: &Inventory) -> Result<BTreeMap<ResourceName, ConfigSummary>> {
         let namespaces: BTreeSet<_> = source.configs.keys().map(|name| &name.namespace).collect();
         let mut rows = BTreeMap::new();
         for namespace in namespaces {
@@ -158,10 +160,10 @@ impl Copier<'_> {
     }
 
     async fn write<'a>(&self, planned: &[PlannedWrite<'a>]) -> Result<Rejections<'a>> {
-        let progress = Progress::new("copying configurations", planned.len());
+        let progress = progress_bar("copying configurations", planned.len());
         let (with_history, plain): (Vec<_>, Vec<_>) =
             planned.iter().partition(|it| it.replaced.is_none() && !it.source.versions.is_empty());
-        let absent = CurrentConfig::new(Value::Null);
+        let absent = CurrentConfig::default();
         let changes = plain.iter().map(|it| {
             let replaced = it.replaced.as_ref().unwrap_or(&absent);
             (it.name, publish(it.name, &it.source.content, &it.source.metadata, replaced))
@@ -194,7 +196,7 @@ impl Copier<'_> {
                 ));
             }
             rejections.extend(self.apply(changes, None).await?);
-            progress.steps(batch.len());
+            progress.inc(batch.len() as u64);
         }
         Ok(rejections)
     }
@@ -202,10 +204,11 @@ impl Copier<'_> {
     /// Applies changes in batches. A rejected change does not prevent the others.
     async fn apply<'a>(
         &self,
-        changes: Vec<(&'a ResourceName, Value)>,
-        progress: Option<&Progress>,
+        changes: Vec<(&'a ResourceName, ConfigPublish)>,
+        progress: Option<&ProgressBar>,
     ) -> Result<Rejections<'a>> {
-        let (names, changes): (Vec<_>, Vec<_>) = changes.into_iter().unzip();
+        let (names, changes): (Vec<_>, Vec<_>) =
+            changes.into_iter().map(|(name, it)| (name, ConfigChange::from(it))).unzip();
         let (mut names, mut rejections) = (names.into_iter(), Rejections::new());
         for part in split_batches(&changes, false) {
             let mut names: Vec<_> = names.by_ref().take(part.len()).collect();
@@ -217,27 +220,29 @@ impl Copier<'_> {
                 rejections.insert(names.remove(index), error.reason());
             }
             if let Some(progress) = progress {
-                progress.steps(part.len());
+                progress.inc(part.len() as u64);
             }
         }
         Ok(rejections)
     }
 }
 
-fn row_fingerprint(row: &Value) -> Fingerprint {
-    let field = |key| row.get(key).and_then(Value::as_str);
-    let metadata = ["type", "description", "tags", "app"].map(field);
-    Fingerprint::from_metadata(field("md5").unwrap_or_default(), metadata)
+fn row_fingerprint(row: &ConfigSummary) -> Fingerprint {
+    Fingerprint::from_metadata(&row.md5, &FileMetadata::from_summary(row))
 }
 
 /// Returns write number `step` for a new config: first its earlier versions, then the current one.
-fn version_change(name: &ResourceName, source: &SourceConfig, step: usize) -> Option<Value> {
+fn version_change(
+    name: &ResourceName,
+    source: &SourceConfig,
+    step: usize,
+) -> Option<ConfigPublish> {
     let SourceConfig { content, metadata, versions } = source;
     let previous = match step.checked_sub(1) {
-        None => CurrentConfig::new(Value::Null),
-        Some(at) => CurrentConfig::new(
-            json!({"md5": Md5::compute(versions.get(at)?.as_bytes()).to_string()}),
-        ),
+        None => CurrentConfig::default(),
+        Some(at) => {
+            CurrentConfig::with_md5(Some(Md5::compute(versions.get(at)?.as_bytes()).to_string()))
+        }
     };
     Some(match versions.get(step) {
         Some(version) => {
@@ -256,7 +261,6 @@ fn version_change(name: &ResourceName, source: &SourceConfig, step: usize) -> Op
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::output::text;
 
     #[test]
     fn versions_are_written_oldest_first_with_compare_and_set() {
@@ -264,11 +268,9 @@ mod tests {
         let versions = ["1", "2"].map(str::to_owned).to_vec();
         let source = SourceConfig { content: "3".to_owned(), versions, ..SourceConfig::default() };
         let steps: Vec<_> = (0..).map_while(|step| version_change(&name, &source, step)).collect();
-        let field =
-            |key: &str| steps.iter().map(|it| text(&it["publish"][key])).collect::<Vec<_>>();
-        assert_eq!(field("content"), ["1", "2", "3"]);
-        assert_eq!(field("only"), ["new", "-", "-"]);
-        let md5 = |text: &str| Md5::compute(text.as_bytes()).to_string();
-        assert_eq!(field("expectedMd5"), ["-".to_owned(), md5("1"), md5("2")]);
+        let md5 = |text: &str| Some(Md5::compute(text.as_bytes()).to_string());
+        let steps: Vec<_> =
+            steps.iter().map(|it| (&*it.content, it.only, it.expected_md5.clone())).collect();
+        assert_eq!(steps, [("1", Some("new"), None), ("2", None, md5("1")), ("3", None, md5("2"))]);
     }
 }

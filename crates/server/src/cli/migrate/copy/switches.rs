@@ -1,46 +1,64 @@
 //! Copies the naming switches that Quorate supports.
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexing a JSON value returns null for a missing key"
-)]
 
 use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::Copier;
+use crate::cli::lenient::from_object;
 use crate::cli::migrate::report::Tally;
-use crate::cli::output::text;
+use crate::cli::nacos_client::NamingSwitches;
+use crate::cli::output::plain_text;
 use crate::domain::naming::switches::Switches;
 
-/// The name of each switch in responses, and its name in updates.
-const SWITCHES: [(&str, &str); 8] = [
-    ("clientBeatInterval", "clientBeatInterval"),
-    ("defaultPushCacheMillis", "pushCacheMillis"),
-    ("healthCheckEnabled", "check"),
-    ("pushEnabled", "pushEnabled"),
-    ("checkTimes", "healthCheckTimes"),
-    ("lightBeatEnabled", "lightBeatEnabled"),
-    ("defaultInstanceEphemeral", "defaultInstanceEphemeral"),
-    ("tcpHealthParams", "tcpHealthParams"),
-];
+/// One naming switch.
+struct NamingSwitch<'a> {
+    /// The name in responses.
+    name: &'static str,
+    /// The name in updates.
+    entry: &'static str,
+    value: &'a Value,
+}
+
+fn list(switches: &NamingSwitches) -> [NamingSwitch<'_>; 8] {
+    [
+        ("clientBeatInterval", "clientBeatInterval", &switches.client_beat_interval),
+        ("defaultPushCacheMillis", "pushCacheMillis", &switches.default_push_cache_millis),
+        ("healthCheckEnabled", "check", &switches.health_check_enabled),
+        ("pushEnabled", "pushEnabled", &switches.push_enabled),
+        ("checkTimes", "healthCheckTimes", &switches.check_times),
+        ("lightBeatEnabled", "lightBeatEnabled", &switches.light_beat_enabled),
+        (
+            "defaultInstanceEphemeral",
+            "defaultInstanceEphemeral",
+            &switches.default_instance_ephemeral,
+        ),
+        ("tcpHealthParams", "tcpHealthParams", &switches.tcp_health_params),
+    ]
+    .map(|(name, entry, value)| NamingSwitch { name, entry, value })
+}
 
 impl Copier<'_> {
-    pub(super) async fn switches(&self, source: &Value) -> Result<Tally> {
+    pub(super) async fn switches(&self, source: &NamingSwitches) -> Result<Tally> {
         let mut tally = Tally::default();
-        if source.is_null() {
+        if list(source).iter().all(|switch| switch.value.is_null()) {
             return Ok(tally);
         }
-        let (target, defaults) = (self.quorate.switches().await?, json!(Switches::default()));
-        for (name, entry) in SWITCHES.into_iter().filter(|(name, _)| !source[*name].is_null()) {
+        let target = self.quorate.switches().await?;
+        let defaults: NamingSwitches = from_object(&json!(Switches::default()));
+        let switches = list(source).into_iter().zip(list(&target)).zip(list(&defaults));
+        for ((NamingSwitch { name, entry, value }, target), default) in switches {
+            if value.is_null() {
+                continue;
+            }
             tally.found += 1;
-            if is_equal(&source[name], &target[name]) {
+            if is_equal(value, target.value) {
                 tally.same += 1;
-            } else if !is_equal(&target[name], &defaults[name]) && !self.replaces {
+            } else if !is_equal(target.value, default.value) && !self.replaces {
                 tally.different.push(name.to_owned());
             } else if self.is_dry_run {
                 tally.add_copied(name.to_owned());
             } else {
-                let result = self.quorate.set_switch(entry, &text(&source[name])).await;
+                let result = self.quorate.set_switch(entry, &plain_text(value)).await;
                 tally.add_result(name.to_owned(), &result);
             }
         }

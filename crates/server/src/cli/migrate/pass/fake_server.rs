@@ -214,7 +214,7 @@ impl NacosTransport for FakeConnection {
     fn send<'a>(
         &'a self,
         request: &'a OutgoingRequest<'a>,
-    ) -> LocalBoxFuture<'a, Result<ApiResponse, String>> {
+    ) -> LocalBoxFuture<'a, anyhow::Result<ApiResponse>> {
         Box::pin(async move {
             let handle =
                 || self.network.cluster(self.side).borrow_mut().handle(request, self.token.get());
@@ -224,7 +224,7 @@ impl NacosTransport for FakeConnection {
                     InjectedFault::Respond(status, body) => (status, body),
                     InjectedFault::LoseResponse => {
                         handle();
-                        return Err("connection reset".to_owned());
+                        anyhow::bail!("connection reset");
                     }
                     InjectedFault::Kill { is_handled } => {
                         if is_handled {

@@ -1,0 +1,134 @@
+//! `quorate config gray list`.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use serde::Deserialize;
+
+use super::{GRAY_LIST, GrayTarget, Release, ReleaseRow, Releases};
+use crate::api::native_types::config::{ConfigName, ConfigSummary};
+use crate::cli::output::{print_error, row, table, truncation_note};
+use crate::cli::paging::ListRow;
+use crate::cli::resource_name::ResourceName;
+use crate::cli::response::{Received, error_status};
+use crate::codec::form::encoded;
+
+/// A row of `GET /quorate/v1/gray`.
+#[derive(Deserialize)]
+struct ListedRelease {
+    #[serde(flatten)]
+    config: ConfigName,
+    name: String,
+    addresses: Option<Vec<String>>,
+    tag: Option<String>,
+    md5: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct ListedReleases {
+    releases: Vec<Received<ListedRelease>>,
+    next: Option<String>,
+}
+
+impl ListRow for ListedRelease {
+    type Page = ListedReleases;
+
+    fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>) {
+        (page.releases, page.next)
+    }
+
+    fn group(&self) -> Option<&str> {
+        Some(&self.config.group)
+    }
+}
+
+impl From<ListedRelease> for ReleaseRow {
+    fn from(row: ListedRelease) -> Self {
+        let ConfigName { namespace, group, data_id } = row.config;
+        let addresses = GrayTarget::Ips(row.addresses.unwrap_or_default());
+        let rule = row.tag.map_or(addresses, GrayTarget::Tag);
+        Self { namespace, group, data_id, release: row.name, rule, md5: row.md5 }
+    }
+}
+
+impl ReleaseRow {
+    fn config(&self) -> ResourceName {
+        ResourceName::new(&self.namespace, &self.group, &self.data_id)
+    }
+}
+
+impl Releases<'_> {
+    pub(super) async fn list(
+        &self,
+        name: Option<ResourceName>,
+        group: Option<&str>,
+        limit: usize,
+    ) -> Result<String> {
+        let query = match &name {
+            Some(name) => name.query("dataId"),
+            None => format!(
+                "{}group={}",
+                self.ctx.namespace_query(),
+                encoded(group.unwrap_or_default())
+            ),
+        };
+        let mut rows =
+            match self.ctx.all_rows::<ListedRelease>(&format!("{GRAY_LIST}?{query}&")).await {
+                // A server of an earlier release lacks the route, and may deny it for that reason.
+                Err(error) if matches!(error_status(&error), Some(403 | 404)) => {
+                    self.search(name, &query, limit).await?
+                }
+                listed => {
+                    let mut rows: Vec<_> = listed?.into_iter().map(ReleaseRow::from).collect();
+                    rows.sort_by_cached_key(|row| (row.config(), row.release.clone()));
+                    rows
+                }
+            };
+        let note = truncation_note(rows.len() > limit);
+        rows.truncate(limit);
+        if self.ctx.is_json && !note.is_empty() {
+            print_error(note.trim_end());
+        }
+        let mut lines = vec![row(["NAME", "RELEASE", "CLIENTS"])];
+        lines.extend(
+            rows.iter()
+                .map(|it| row([it.config().to_string(), it.release.clone(), it.rule.clients()])),
+        );
+        Ok(self.ctx.format_result(&rows, table(&lines) + note))
+    }
+
+    /// Finds releases through the configuration list and the history, until there are more than `limit`.
+    async fn search(
+        &self,
+        name: Option<ResourceName>,
+        query: &str,
+        limit: usize,
+    ) -> Result<Vec<ReleaseRow>> {
+        let configs: Vec<ConfigSummary> =
+            self.ctx.all_rows(&format!("/quorate/v1/configs?{query}&")).await?;
+        let flagged = configs.iter().filter(|it| it.has_gray);
+        let flagged: BTreeSet<_> = flagged.map(|it| ResourceName::from(&it.name)).collect();
+        let mut rows = Vec::new();
+        for name in flagged.iter().chain(name.iter().filter(|name| !flagged.contains(name))) {
+            let releases = self.all(name).await?;
+            if releases.is_empty() && flagged.contains(name) {
+                print_error(&format!(
+                    "warning: {name} has a tag release that is no longer in the history"
+                ));
+            }
+            rows.extend(releases.iter().map(|release| ReleaseRow::new(name, release)));
+            if rows.len() > limit {
+                break;
+            }
+        }
+        Ok(rows)
+    }
+
+    async fn all(&self, name: &ResourceName) -> Result<Vec<Release>> {
+        let (beta, mut tagged) = (self.beta(name).await?, Vec::new());
+        for tag in self.tags(name).await? {
+            tagged.extend(self.tagged(name, &tag, beta.as_ref()).await?);
+        }
+        Ok(beta.into_iter().chain(tagged).collect())
+    }
+}

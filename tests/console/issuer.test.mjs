@@ -86,17 +86,18 @@ test("the authorization request uses the form's redirect URIs and scopes", async
   const mock = await startMock();
   context.after(mock.stop);
   const { page, close } = await open(browser, server.address);
-  await page.goto("/console/access");
+  await page.goto("/console/access?tab=providers");
   await logIn(page, NAME, PASSWORD);
-  await page.getByRole("button", { name: "New issuer" }).click();
-  const form = page.getByRole("dialog", { name: "New issuer" });
+  await page.getByRole("button", { name: "Add identity provider" }).click();
+  const form = page.getByRole("dialog", { name: "Add identity provider" });
   await form.getByLabel("Name", { exact: true }).fill("shop's(2)");
-  await form.getByLabel("URL", { exact: true }).fill(`${mock.url}/formed`);
-  await form.getByLabel("Client id").fill(CLIENT);
-  await form.getByLabel("More scopes").fill(" offline_access  shop:read ");
-  await form.getByLabel("What its token must say").fill("groups=shop");
+  await form.getByLabel("Issuer URL").fill(`${mock.url}/formed`);
+  await form.getByLabel("Client ID").fill(CLIENT);
+  await form.getByLabel("Additional scopes").fill(" offline_access  shop:read ");
+  await form.getByLabel("Key 1").fill("groups");
+  await form.getByLabel("Value 1").fill("shop");
   await form.getByLabel("keepers").check();
-  const told = await form.getByRole("group", { name: "Redirect URIs" }).locator("code").allTextContents();
+  const shown = await form.getByRole("group", { name: "Redirect URIs" }).locator("code").allTextContents();
   assert.deepEqual(await barriers(page), []);
   await form.getByRole("button", { name: "Create" }).click();
   await page.getByRole("row", { name: "shop's(2)" }).waitFor();
@@ -105,9 +106,13 @@ test("the authorization request uses the form's redirect URIs and scopes", async
   assert.match(alone.get("scope"), /^openid .*\boffline_access shop:read$/);
   await addIssuer("another", `${mock.url}/another`);
   const addresses = [alone, await begin()].map((it) => it.get("redirect_uri"));
-  assert.deepEqual(addresses, told);
+  assert.deepEqual(addresses, shown);
+  await page.getByRole("row", { name: "another" }).getByRole("button", { name: "Delete" }).click();
+  const confirmation = page.getByRole("dialog", { name: "Delete identity provider another?" });
+  await confirmation.getByRole("button", { name: "Delete identity provider" }).click();
+  await page.getByRole("row", { name: "another" }).waitFor({ state: "detached" });
   await close();
-  for (const name of ["another", "shop's(2)"]) await server.run("issuer", "remove", name);
+  await server.run("issuer", "remove", "shop's(2)");
 });
 
 /** Performs the console's login requests with the given origin. */

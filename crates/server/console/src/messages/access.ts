@@ -314,4 +314,5 @@ export const ACCESS = {
   ],
   authModeIntro: ["Applies to all nodes, without a restart.", "对所有节点生效，无需重启。"],
   noTokensOf: ["{name} has no API tokens", "{name} 没有 API 令牌"],
+  roleBuiltIn: ["This built-in role cannot be deleted. Revoke its permissions instead.", "内置角色无法删除，可撤销其权限。"],
 } as const;

@@ -99,8 +99,7 @@ export function Roles({ access, onChange }: AccessProps): JSX.Element {
       {
         label: t("deleteRole"),
         isDanger: true,
-        // The server never deletes this role.
-        isHidden: role === ANONYMOUS_ROLE,
+        deniedReason: role === ANONYMOUS_ROLE ? t("roleBuiltIn") : undefined,
         onSelect: () => setDialog({ kind: "delete", role }),
       },
     ];

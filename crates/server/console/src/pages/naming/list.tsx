@@ -79,6 +79,7 @@ function ServiceList(): JSX.Element {
   return (
     <Page
       title={t("navServices")}
+      class="service-list"
       description={t("servicesIntro")}
       actions={
         can("w", { namespace: namespace.value, kind: "services" }) && (

@@ -20,7 +20,7 @@ const VARIANTS = {
 };
 const ORDERS = "config?ns=prod&group=DEFAULT_GROUP&id=orders.yaml";
 const LIST_PAGES =
-  "overview configs gray listeners changes services locks namespaces cluster backup access tokens audit help new";
+  "overview configs gray changes services locks namespaces cluster backup access tokens audit help new";
 
 /** Edits the open configuration and opens the review dialog. */
 async function openReview(page) {
@@ -41,7 +41,9 @@ async function openReview(page) {
 /** The name, path and optional action of each screenshot. */
 const SHOTS = [
   ...LIST_PAGES.split(" ").map((name) => [name, `${name}?ns=prod`]),
+  ["listeners", "listeners?ns=prod&address=10.0.1.11"],
   ["config", ORDERS],
+  ["config-listeners", `${ORDERS}&tab=listeners`],
   ["config-history", `${ORDERS}&tab=history`],
   ["config-gray", "config?ns=prod&group=DEFAULT_GROUP&id=payments.yaml"],
   ["compare", "compare?ns=prod&with=staging"],

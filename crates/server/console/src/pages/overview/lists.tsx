@@ -109,7 +109,14 @@ export function ActiveGrayReleases(): JSX.Element {
     <Card
       title={t("overviewGray")}
       isFlush
-      actions={query.data && <Total shown={query.data.releases.length} total={query.data.total} />}
+      actions={
+        <>
+          {query.data && <Total shown={query.data.releases.length} total={query.data.total} />}
+          <a class="link" href={href("gray", { all: "1" })}>
+            {t("overviewViewAll")}
+          </a>
+        </>
+      }
     >
       <LoadState query={query}>
         {({ releases }) =>
@@ -144,7 +151,7 @@ export function RecentChanges(): JSX.Element {
       title={t("overviewChanges")}
       isFlush
       actions={
-        <a class="link" href={href("changes")}>
+        <a class="link" href={href("changes", { all: "1" })}>
           {t("overviewViewAll")}
         </a>
       }

@@ -92,7 +92,7 @@ test("search finds content in all namespaces and opens it in one click", async (
   await namespace("archive");
   await server.publish("found.yaml", "a: 1\nurl: JDBC:mysql://db\n", { type: "yaml", namespaceId: "archive" });
   const { page, close } = await world.enter("/console/");
-  await page.getByRole("searchbox", { name: "Data ID" }).waitFor();
+  await page.getByRole("heading", { name: "Overview" }).waitFor();
   const clicks = await countClicks(page);
   await page.keyboard.press("Control+k");
   await page.getByRole("searchbox").fill("jdbc:my");
@@ -257,31 +257,36 @@ test("markup is escaped, and pages are accessible by phone, keyboard and screen 
   await server.ask("POST", "/nacos/v3/admin/ns/instance", { ...service, metadata: JSON.stringify({ note: markup }) });
   // axe is an injected script, which the Content Security Policy would block.
   const { page, close } = await world.enter("/console/configs?q=markup", { viewport: NARROW, bypassCSP: true });
-  const look = async (name) => {
+  const openPage = async (name) => {
+    await page.getByRole("button", { name: "Menu", exact: true }).click();
+    await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name }).click();
+    await page.getByRole("heading", { level: 1, name }).waitFor();
+  };
+  const check = async (name) => {
     assert.equal(await page.locator("img, i, b").count(), 0, name);
     assert.deepEqual(await barriers(page), [], name);
     const [inner, outer] = await page.evaluate(() => [document.body.scrollWidth, innerWidth]);
     assert.ok(inner <= outer, `${name}: ${inner} px wide on a screen of ${outer}`);
   };
   await page.getByRole("link", { name: "markup.html" }).waitFor();
-  await look("list");
+  await check("list");
   await page.getByRole("link", { name: "markup.html" }).click();
   await editor(page, "markup.html").getByText("onerror").waitFor();
-  await look("content");
+  await check("content");
   await write(page, editor(page, "markup.html"), `${markup}<i>more</i>`);
   await page.getByRole("button", { name: "Review and publish" }).click();
   await review(page).getByText("<i>more</i>").waitFor();
-  await look("difference");
+  await check("difference");
   await review(page).getByRole("button", { name: "Publish" }).click();
   await page.getByText(/^Published \S+ to /).waitFor();
-  await page.getByRole("link", { name: "Services" }).click();
+  await openPage("Services");
   await page.getByRole("link", { name: "<b>shop</b>" }).click();
   await page.getByText(`note=${markup}`).waitFor();
-  await look("service");
-  for (const name of ["Changes", "Namespaces", "Cluster", "Access"]) {
-    await page.getByRole("link", { name, exact: true }).click();
+  await check("service");
+  for (const name of ["Overview", "Changes", "Namespaces", "Cluster", "Users and roles"]) {
+    await openPage(name);
     await page.getByRole("table").first().waitFor();
-    await look(name);
+    await check(name);
   }
   assert.match(await page.title(), /Quorate$/);
   await close();

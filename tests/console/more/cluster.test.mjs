@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { logIn, open } from "../browser.mjs";
+import { loggedInAs, logIn, loginForm, logOut, open } from "../browser.mjs";
 import { begin, editor, write } from "../person.mjs";
 import { PASSWORD } from "../server.mjs";
 
@@ -93,52 +93,39 @@ test("namespace deletion keeps configs written after the confirmation opened", a
 });
 
 test("a read-only user sees a notice and cannot make changes", async () => {
-  await world.server.publish("read.txt", "for all", { type: "text" });
-  const { page, close } = await world.enter("/console/access");
-  await page.getByRole("button", { name: "New user" }).click();
-  const dialog = page.getByRole("dialog");
-  await dialog.getByLabel("User").fill("reader");
-  await dialog.getByLabel("Password").fill(PASSWORD);
-  await dialog.getByRole("button", { name: "Create" }).click();
-  await page.getByRole("button", { name: "New role" }).click();
-  await dialog.getByLabel("Role").fill("readers");
-  await dialog.getByLabel("Resource").fill("public:*:*");
-  await dialog.getByRole("button", { name: "Save" }).click();
-  await page.getByRole("row", { name: "reader" }).first().getByRole("button", { name: "Roles" }).click();
-  await dialog.getByLabel("readers").check();
-  await dialog.getByRole("button", { name: "Save" }).click();
-  await page.getByRole("row", { name: "reader" }).first().getByText("readers").waitFor();
-  await page.getByRole("button", { name: "reader", exact: true }).click();
-  await page.getByRole("dialog", { name: "What reader may do" }).getByText("public:*:*").waitFor();
-  await close();
-
-  const reader = await open(world.browser, world.server.address);
-  await reader.page.goto("/console/config?group=DEFAULT_GROUP&id=read.txt");
-  await logIn(reader.page, "reader", PASSWORD);
-  await editor(reader.page, "read.txt").getByText("for all").waitFor();
-  await reader.page.getByText("Your user may read this, and not change it.").waitFor();
-  assert.equal(await reader.page.getByRole("button", { name: "Delete" }).count(), 0);
-  await reader.page.getByRole("link", { name: "Access" }).click();
-  await reader.page.getByText("Only administrators may do this.").waitFor();
-  await reader.page.getByRole("link", { name: "Cluster" }).click();
-  await reader.page.getByText("it has no right to read cluster/members").waitFor();
-  await reader.page.goto("/console/new");
-  await logIn(reader.page, "reader", PASSWORD);
-  await reader.page.getByText("it has no right to write public:*:*").waitFor();
-  const publish = reader.page.getByRole("button", { name: "Publish" });
-  assert.ok(await publish.isDisabled());
+  const { server } = world;
+  await server.publish("read.txt", "for all", { type: "text" });
+  await server.ask("POST", "/v3/auth/user", { username: "reader", password: PASSWORD });
+  await server.ask("POST", "/v3/auth/role", { role: "readers", username: "reader" });
+  const grant = (action) =>
+    server.ask("POST", "/v3/auth/permission", { role: "readers", resource: "public:*:*", action });
+  await grant("r");
+  const { page, close } = await open(world.browser, server.address);
+  await page.goto("/console/config?group=DEFAULT_GROUP&id=read.txt");
+  await logIn(page, "reader", PASSWORD);
+  await editor(page, "read.txt").getByText("for all").waitFor();
+  await page.getByText("Read-only: no write permission").waitFor();
+  assert.equal(await page.getByRole("button", { name: "Delete" }).count(), 0);
+  await page.goto("/console/namespaces");
+  await page.getByRole("row", { name: "public" }).waitFor();
+  assert.equal(await page.getByRole("button", { name: "New namespace" }).count(), 0);
+  await page.goto("/console/access");
+  await page.getByRole("heading", { name: "Permission denied" }).waitFor();
+  await page.goto("/console/new");
+  const denial = page.getByText("write access to public:");
+  await denial.waitFor();
   // A new permission takes effect without a reload.
-  await world.server.ask("POST", "/v3/auth/permission", { role: "readers", resource: "public:*:*", action: "w" });
-  await reader.page.getByText("it has no right to write").waitFor({ state: "detached" });
-  await reader.page.getByLabel("Data id").fill("rule");
-  await reader.page.getByLabel("Group").fill("QUORATE");
-  await write(reader.page, reader.page.getByRole("textbox", { name: "Content", exact: true }), "a: 1\n");
-  await publish.click();
-  await reader.page.getByText("it has no right to administer public:QUORATE:config/rule").waitFor();
-  await reader.page.getByRole("group").getByText("reader", { exact: true }).click();
-  await reader.page.getByRole("button", { name: "What may I do?" }).click();
-  await reader.page.getByRole("dialog", { name: "What reader may do" }).getByText("public", { exact: true }).waitFor();
-  await reader.close();
+  await grant("w");
+  await denial.waitFor({ state: "detached" });
+  await page.getByLabel("Data ID").fill("rule");
+  await page.getByLabel("Group", { exact: true }).fill("QUORATE");
+  await write(page, page.getByRole("textbox", { name: "Content", exact: true }), "a: 1\n");
+  await page.getByRole("button", { name: "Publish" }).click();
+  await page.getByText("administer access to public:QUORATE:config/rule is required").waitFor();
+  await loggedInAs(page, "reader").click();
+  await page.getByRole("button", { name: "My permissions" }).click();
+  await page.getByRole("dialog", { name: "Permissions of reader" }).getByText("public").first().waitFor();
+  await close();
 });
 
 test("a user without permissions sees a notice and can change the password", async () => {
@@ -147,18 +134,29 @@ test("a user without permissions sees a notice and can change the password", asy
   const { page, close } = await open(world.browser, server.address);
   await page.goto("/console/configs");
   await logIn(page, "newcomer", PASSWORD);
-  await page.getByText("Your user has no rights here yet").waitFor();
-  await page.getByRole("group").getByText("newcomer", { exact: true }).click();
+  const notice = page.getByText("Your account cannot read any namespace.");
+  await notice.waitFor();
+  assert.deepEqual(await page.getByRole("navigation", { name: "Main" }).getByRole("link").allInnerTexts(), [
+    "Overview",
+  ]);
+  await loggedInAs(page, "newcomer").click();
   await page.getByRole("button", { name: "Change password" }).click();
+  const save = page.getByRole("dialog").getByRole("button", { name: "Save" });
+  const type = async (password) => {
+    await page.getByLabel("New password", { exact: true }).fill(password);
+    await page.getByLabel("Confirm new password").fill(password);
+  };
+  await type("1");
+  await page.getByText("The password must have at least 8 characters.").waitFor();
+  assert.ok(await save.isDisabled());
   const changed = "An0ther!password";
-  await page.getByLabel("New password", { exact: true }).fill(changed);
-  await page.getByLabel("New password once more").fill(changed);
-  await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
-  await page.getByText("The password is changed.").waitFor();
-  await page.reload();
+  await type(changed);
+  await save.click();
+  await page.getByText("Password changed.").waitFor();
+  await logOut(page);
   await logIn(page, "newcomer", PASSWORD);
-  await page.getByText("User or password is wrong.").waitFor();
+  await loginForm(page).getByRole("alert").waitFor();
   await logIn(page, "newcomer", changed);
-  await page.getByText("Your user has no rights here yet").waitFor();
+  await notice.waitFor();
   await close();
 });

@@ -13,17 +13,17 @@ after(() => world?.end());
 const CONFIG = "/console/config?group=DEFAULT_GROUP&id=";
 
 test("switching language and theme keeps the draft without a reload", async () => {
-  await world.server.publish("looks.yaml", "a: 1\n", { type: "yaml" });
-  const { page, close } = await world.enter(`${CONFIG}looks.yaml`, { bypassCSP: true });
-  await write(page, editor(page, "looks.yaml"), "a: 2\n");
+  await world.server.publish("theme.yaml", "a: 1\n", { type: "yaml" });
+  const { page, close } = await world.enter(`${CONFIG}theme.yaml`, { bypassCSP: true });
+  await write(page, editor(page, "theme.yaml"), "a: 2\n");
   const ground = () => page.evaluate(() => getComputedStyle(document.body).backgroundColor);
   const light = await ground();
-  await page.getByRole("button", { name: "Dark colours" }).click();
+  await page.getByRole("button", { name: "Dark mode" }).click();
   assert.notEqual(await ground(), light);
   assert.deepEqual(await barriers(page), []);
   await page.getByRole("button", { name: "中文" }).click();
   await page.getByRole("button", { name: "检查并发布" }).waitFor();
-  await page.getByRole("textbox", { name: "looks.yaml 的内容" }).getByText("a: 2").waitFor();
+  await page.getByRole("textbox", { name: "theme.yaml 的内容" }).getByText("a: 2").waitFor();
   assert.equal(await page.evaluate(() => document.documentElement.lang), "zh-CN");
   await close();
 });
@@ -55,7 +55,7 @@ test("a configuration is found, changed and published with the keyboard alone", 
   await page.keyboard.press("Control+s");
   await tabTo(page, review(page).getByRole("button", { name: "Publish" }));
   await page.keyboard.press("Enter");
-  await page.getByText("Published.").waitFor();
+  await page.getByText("Published keys.txt to").waitFor();
   assert.equal((await world.live("keys.txt")).content, "new");
   await close();
 });

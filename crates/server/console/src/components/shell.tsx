@@ -68,10 +68,10 @@ export function Shell({ account, children }: { account: JSX.Element; children: C
             <Icon name="menu" />
           </button>
           <NamespaceSwitcher key={`of ${user.value}`} />
-          <a class="search-link" href={href("search")} aria-label={t("search")}>
+          <a class="search-link" href={href("search")} aria-keyshortcuts="Control+K">
             <Icon name="search" />
             <span>{t("search")}</span>
-            <kbd>Ctrl K</kbd>
+            <kbd aria-hidden="true">Ctrl K</kbd>
           </a>
           <a class="quiet square" href={href("help")} aria-label={t("help")} title={t("help")}>
             <Icon name="help" />

@@ -87,11 +87,11 @@ export const COMMON = {
   address: ["Address", "地址"],
   application: ["Application", "应用"],
   noResponse: ["The server is unreachable.", "服务器没有响应。"],
-  forbidden: ["Permission denied.", "当前用户没有此权限。"],
-  forbiddenAdmin: ["Permission denied: administrator access is required.", "仅管理员可执行此操作。"],
+  forbidden: ["Permission denied.", "权限不足。"],
+  forbiddenAdmin: ["Permission denied: administrator access is required.", "权限不足：需要管理员权限。"],
   lacks: [
     "Permission denied: {action} access to {resource} is required.",
-    "当前用户没有此权限：无权{action} {resource}。",
+    "权限不足：需要 {resource} 的{action}权限。",
   ],
   noPermissions: [
     "Permission denied: your account has no permissions. Ask an administrator to assign a role.",
@@ -116,13 +116,11 @@ export const COMMON = {
   dataId: ["Data ID", "Data ID"],
   role: ["Role", "角色"],
   node: ["Node", "节点"],
-  by: ["Modified by", "操作人"],
   more: ["More", "更多"],
   pickAll: ["Select all", "全选"],
   picked: ["{n} selected", "已选 {n} 项"],
   clearPicked: ["Clear selection", "取消选择"],
   firstOnes: ["Showing the first {n}.", "仅显示前 {n} 项。"],
-  undone: ["Change reverted.", "变更已撤销。"],
 
   onlyIn: ["Only in {name}", "仅在 {name} 中"],
   searchDescription: [

@@ -49,6 +49,8 @@ const SHOTS = [
   ["compare", "compare?ns=prod&with=staging"],
   ["service", "service?ns=prod&group=DEFAULT_GROUP&name=orders"],
   ["service-unhealthy", "service?ns=prod&group=DEFAULT_GROUP&name=legacy-billing"],
+  ["service-settings", "service?ns=prod&group=DEFAULT_GROUP&name=legacy-billing&tab=settings"],
+  ...["roles", "providers", "mode"].map((tab) => [`access-${tab}`, `access?tab=${tab}`]),
   ["search", "search?ns=prod&q=orders"],
   ["configs-empty", "configs"],
   ["unknown-namespace", "configs?ns=prdo"],

@@ -133,9 +133,22 @@ async fn wiped_node_waits_for_operator_without_auto_replace() {
     })
     .await;
     assert!(members(&cluster, other).await.iter().any(|it| it.0 == old));
+    let readiness = async |query: &str| {
+        let path = format!("/v1/console/health/readiness{query}");
+        cluster.client(lost).get_path(&path).await.unwrap().status
+    };
+    wait_until("a ready learner", READY_TIMEOUT, async || {
+        (readiness("").await == 200).then_some(())
+    })
+    .await;
+    assert_eq!(readiness("?voter=true").await, 500);
     let args: Vec<_> = command.split(' ').collect();
     let output = cluster_command(cluster.client(other), &args).await.expect_success();
     assert!(output.contains("replaced"), "{output}");
+    wait_until("a ready voter", READY_TIMEOUT, async || {
+        (readiness("?voter=true").await == 200).then_some(())
+    })
+    .await;
     cluster.wait_ready().await;
     let after = members(&cluster, other).await;
     assert!(after.len() == 3 && after.iter().all(|it| it.2 && it.0 != old), "{after:?}");

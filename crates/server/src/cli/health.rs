@@ -31,6 +31,8 @@ pub(crate) struct HealthCheck {
     pub(crate) connect_options: ConnectOptions,
     /// Timeout for each node.
     pub(crate) timeout: Duration,
+    /// Whether a learner counts as not ready.
+    pub(crate) requires_voter: bool,
     pub(crate) is_json: bool,
 }
 
@@ -83,7 +85,8 @@ impl HealthCheck {
             let Some(server) = &self.server else { return Ok(vec![self.check_local().await?]) };
             let endpoints = ServerEndpoints::parse(server)?;
             let tls = self.connect_options.tls(&endpoints)?;
-            let checks = endpoints.nodes.iter().map(|node| check(node, tls.clone(), self.timeout));
+            let checks =
+                endpoints.nodes.iter().map(|node| self.check(node, tls.clone(), self.timeout));
             Ok(futures_util::future::join_all(checks).await)
         });
         // A DNS lookup that timed out must not delay the exit.
@@ -98,7 +101,7 @@ impl HealthCheck {
         for address in node_addresses(&self.connect_options.data_dir)? {
             for node in ServerEndpoints::parse(&address.to_string())?.nodes {
                 let health =
-                    check(&node, None, self.timeout.saturating_sub(started.elapsed())).await;
+                    self.check(&node, None, self.timeout.saturating_sub(started.elapsed())).await;
                 if health.ready {
                     return Ok(health);
                 }
@@ -107,26 +110,43 @@ impl HealthCheck {
         }
         Ok(first_failure.unwrap_or_default())
     }
-}
 
-async fn check(node: &ServerEndpoint, tls: Option<ClientConfig>, timeout: Duration) -> NodeHealth {
-    let response = request_readiness(node, tls, timeout).await;
-    let error = match response.as_ref().map(|response| response.status().as_u16()) {
-        Ok(200) => None,
-        Ok(404) => Some("HTTP status 404 (check the path in the server URL)".to_owned()),
-        Ok(500) => Some("HTTP status 500 (the node has no leader or has not caught up)".to_owned()),
-        Ok(status) => Some(format!("HTTP status {status}")),
-        Err(HttpError::Timeout(_)) => Some("timed out".to_owned()),
-        Err(error @ HttpError::Connect(_)) => {
-            Some(format!("{error} (start the node, or select another with --server)"))
+    async fn check(
+        &self,
+        node: &ServerEndpoint,
+        tls: Option<ClientConfig>,
+        timeout: Duration,
+    ) -> NodeHealth {
+        let response = request_readiness(
+            node,
+            tls,
+            timeout,
+            if self.requires_voter { "?voter=true" } else { "" },
+        )
+        .await;
+        let error = match response.as_ref().map(|response| response.status().as_u16()) {
+            Ok(200) => None,
+            Ok(404) => Some("HTTP status 404 (check the path in the server URL)".to_owned()),
+            Ok(500) if self.requires_voter => Some(
+                "HTTP status 500 (the node is not a voter, has no leader or has not caught up)"
+                    .to_owned(),
+            ),
+            Ok(500) => {
+                Some("HTTP status 500 (the node has no leader or has not caught up)".to_owned())
+            }
+            Ok(status) => Some(format!("HTTP status {status}")),
+            Err(HttpError::Timeout(_)) => Some("timed out".to_owned()),
+            Err(error @ HttpError::Connect(_)) => {
+                Some(format!("{error} (start the node, or select another with --server)"))
+            }
+            Err(error) => Some(error.to_string()),
+        };
+        NodeHealth {
+            address: Some(format!("{}{}", node.address, node.prefix)),
+            ready: error.is_none(),
+            error,
+            problems: response.as_ref().map(problems).unwrap_or_default(),
         }
-        Err(error) => Some(error.to_string()),
-    };
-    NodeHealth {
-        address: Some(format!("{}{}", node.address, node.prefix)),
-        ready: error.is_none(),
-        error,
-        problems: response.as_ref().map(problems).unwrap_or_default(),
     }
 }
 
@@ -134,9 +154,10 @@ async fn request_readiness(
     node: &ServerEndpoint,
     tls: Option<ClientConfig>,
     timeout: Duration,
+    query: &str,
 ) -> Result<HttpResponse, HttpError> {
     // This route is served both at the root and below the context path.
-    let url = Url::parse(&format!("{}/v1/console/health/readiness", node.url()))
+    let url = Url::parse(&format!("{}/v1/console/health/readiness{query}", node.url()))
         .map_err(|error| HttpError::Setup(error.to_string()))?;
     let proxies = ProxySettings::default();
     let client = HttpClient::new(HttpClientOptions { tls, proxies, connect_timeout: timeout })?;
@@ -202,6 +223,7 @@ mod tests {
             server,
             connect_options,
             timeout: Duration::from_secs(3),
+            requires_voter: false,
             is_json: false,
         };
         let node = check.check_all().map_err(|error| error.to_string())?.remove(0);

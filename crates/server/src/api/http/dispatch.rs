@@ -153,7 +153,7 @@ where
 fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) -> Response {
     let (path, query) = (parts.uri.path(), parts.uri.query().unwrap_or_default());
     match route {
-        HandlerId::Readiness(form) => health::readiness(app, form),
+        HandlerId::Readiness(form) => health::readiness(app, form, query),
         HandlerId::Liveness(form) => health::liveness(form),
         HandlerId::ServerState(is_enveloped) => health::state(app, &client.caller, is_enveloped),
         HandlerId::Welcome => console::welcome(&parts.headers, &app.http.context_path, path),

@@ -33,8 +33,17 @@ static ALARM_HEADER: HeaderName = HeaderName::from_static("quorate-problem");
 /// Handles a readiness probe. A node is ready when it is serving, knows the access control mode,
 /// and has nearly caught up with the leader. Alarms are reported in headers, and also in the body
 /// if the node is not ready.
-pub(crate) fn readiness(app: &App, form: ProbeFormat) -> Response {
-    readiness_response(app.is_ready(), &app.node.alarms(), form)
+///
+/// With `voter=true`, a learner is not ready. Kubernetes counts ready pods toward the disruption
+/// budget, and would otherwise evict a second voter while a lost one is being replaced.
+pub(crate) fn readiness(app: &App, form: ProbeFormat, query: &str) -> Response {
+    let requires_voter = query.split('&').any(|pair| pair == "voter=true");
+    let is_voter = || {
+        let status = app.node.status();
+        status.members.iter().any(|member| member.id == status.id && member.is_voter)
+    };
+    let is_ready = app.is_ready() && (!requires_voter || is_voter());
+    readiness_response(is_ready, &app.node.alarms(), form)
 }
 
 fn readiness_response(is_ready: bool, problems: &[Alarm], form: ProbeFormat) -> Response {

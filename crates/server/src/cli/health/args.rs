@@ -23,6 +23,9 @@ pub(in crate::cli) struct HealthArgs {
     #[arg(long, value_name = "DURATION", value_parser = probe_timeout)]
     #[arg(default_value = "2s", hide_default_value = true)]
     timeout: Duration,
+    /// Also require the node to be a voter
+    #[arg(long)]
+    voter: bool,
 }
 
 pub(in crate::cli) fn task(
@@ -49,6 +52,7 @@ fn check(args: HealthArgs, flags: &ClientFlags<'_>) -> HealthCheck {
         server: args.http.or(server),
         connect_options,
         timeout: args.timeout,
+        requires_voter: args.voter,
         is_json: flags.is_json,
     }
 }

@@ -6,6 +6,7 @@
 //!   [`data_args`], [`command_context`], [`paging`], [`watch`], [`resource_name`],
 //!   [`seen_namespaces`] and [`namespace_check`].
 //! - Administration: [`cluster`], [`backup`], [`health`], [`access`], [`audit`] and [`session`].
+//! - [`kubernetes`]: the upgrade hooks of the Helm chart.
 //! - Migration: [`migrate`], which reads Nacos through [`nacos_client`] or [`mysql_dump`].
 //! - [`serve`]: the flags of `quorate serve`. [`crate::settings`] validates them later, so that all
 //!   invalid values are reported together.
@@ -24,6 +25,7 @@ mod config;
 mod data_args;
 pub(crate) mod data_command;
 mod health;
+mod kubernetes;
 mod lenient;
 pub(crate) mod migrate;
 mod mysql_dump;
@@ -67,6 +69,7 @@ use self::data_command::DataTask;
 use self::data_command::args::{self as data, NamespaceArgs, ScopedArgs};
 use self::health::HealthCheck;
 use self::health::args::HealthArgs;
+use self::kubernetes::{KubernetesAction, KubernetesCommand};
 use self::migrate::MigrateTask;
 use self::migrate::args::MigrateCommand;
 use self::output::args::json_help;
@@ -151,6 +154,8 @@ enum RootCommand {
     /// Import access control data from Nacos
     #[command(mut_arg("json", json_help("Print the output as JSON")))]
     Access(RemoteArgs<Nested<AccessImportCommand>>),
+    /// Run an upgrade hook of the Helm chart inside a Kubernetes pod
+    Kubernetes(RemoteArgs<Nested<KubernetesAction>>),
     /// Log in with a password and save the token for later commands
     Login(RemoteArgs<LoginArgs>),
     /// Delete the saved login for a server
@@ -170,6 +175,8 @@ pub(crate) enum Invocation {
     Health(HealthCheck),
     /// Inspect the cluster or change its membership.
     Cluster(ClusterCommand),
+    /// Run an upgrade hook in a Kubernetes pod.
+    Kubernetes(KubernetesCommand),
     /// Manage access control or read the audit log.
     Access(AccessTask),
     /// Manage configurations, services and namespaces.
@@ -219,6 +226,9 @@ impl RootCommand {
             ),
             Self::Cluster(args) => Invocation::Cluster(
                 args.task(env, |args, flags| ClusterCommand::new(args.command, flags))?,
+            ),
+            Self::Kubernetes(args) => Invocation::Kubernetes(
+                args.task(env, |args, flags| KubernetesCommand::new(args.command, flags))?,
             ),
             Self::Backup(args) => Invocation::Files(args.task(env, BackupArgs::task)?),
             Self::Restore(args) => Invocation::Files(args.task()?),

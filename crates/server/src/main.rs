@@ -43,6 +43,7 @@ fn main() -> ExitCode {
         Invocation::Health(check) => check.run(),
         Invocation::Session(task) => task.run(),
         Invocation::Cluster(command) => command.run(),
+        Invocation::Kubernetes(command) => command.run(),
         Invocation::Access(task) => task.run(),
         Invocation::Data(task) => task.run(),
         Invocation::Migrate(task) => task.run(),

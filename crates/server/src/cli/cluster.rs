@@ -154,7 +154,7 @@ fn find_member(status: &ClusterStatus, name: &str) -> Result<HexId> {
     }
 }
 
-async fn remove_members(
+pub(super) async fn remove_members(
     server: &ApiClient,
     members: &[String],
     if_present: bool,

@@ -6,7 +6,7 @@
 #   deploy/kubernetes/check.sh
 #
 # The last line is "kubernetes: N passed, N failed, N skipped". Exits with 1 if a check failed, and
-# with 77 if a tool could not be installed. tests/pods/run tests the lifecycle of pods.
+# with 77 if a tool could not be installed. tests/kubernetes/run tests them on a real cluster.
 set -uo pipefail
 cd "$(dirname "$0")" || exit 1
 . ./tools.sh
@@ -46,16 +46,16 @@ valid() {
   shift
   "$python" -m kubernetes_validate --strict --no-warn -k "$api" "$@" || return
 }
-refused() {
+rejected() {
   local pattern=$1
   shift
-  if "$@" >"$scratch/refused" 2>&1; then echo 'it was accepted'; return 1; fi
-  grep -q -e "$pattern" "$scratch/refused" || { cat "$scratch/refused"; return 1; }
+  if "$@" >"$scratch/rejected" 2>&1; then echo 'it was accepted'; return 1; fi
+  grep -q -e "$pattern" "$scratch/rejected" || { cat "$scratch/rejected"; return 1; }
 }
 # Proves that validation can fail, using one misspelled field in a valid file.
 misspelled() {
   sed 's/podManagementPolicy/podManagmentPolicy/' quorate.yaml >"$scratch/misspelled.yaml"
-  refused podManagmentPolicy valid "${APIS[0]}" "$scratch/misspelled.yaml"
+  rejected podManagmentPolicy valid "${APIS[0]}" "$scratch/misspelled.yaml"
 }
 
 for api in "${APIS[@]}"; do
@@ -109,9 +109,14 @@ check 'chart: default rendering = plain manifests' same "$scratch/default.yaml" 
 check 'chart: with network policy' renders policy "${SECRET[@]}" --set networkPolicy.enabled=true
 check 'chart: with network policy = both plain files' \
   same "$scratch/policy.yaml" quorate.yaml network-policy.yaml
+reused_values() {
+  render reused "${SECRET[@]}" --set upgrade=null,tls=null,ingress=null,podMonitor=null,prometheusRule=null &&
+    diff "$scratch/reused.yaml" "$scratch/default.yaml"
+}
+check 'chart: the values of chart 0.2 give the default rendering' reused_values
 difference() {
   render five "${SECRET[@]}" --set replicas=5 &&
-    refused 'StatefulSet/quorate spec.replicas' same "$scratch/five.yaml" quorate.yaml
+    rejected 'StatefulSet/quorate spec.replicas' same "$scratch/five.yaml" quorate.yaml
 }
 check 'chart: the comparison finds a difference' difference
 
@@ -130,33 +135,44 @@ podAnnotations: {prometheus.io/scrape: "true"}
 nodeSelector: {disk: ssd}
 tolerations: [{key: dedicated, operator: Exists}]
 priorityClassName: important
+upgrade: {timeoutSeconds: 600, minReadySeconds: 10, podAnnotations: {sidecar.istio.io/inject: "false"}}
+tls: {existingSecret: certificate}
+extraVolumes: [{name: ldap, secret: {secretName: ldap}}]
+extraVolumeMounts: [{name: ldap, mountPath: /run/secrets/ldap}]
+ingress: {enabled: true, host: "*.example.invalid", className: nginx, tlsSecret: console, annotations: {a: b}}
 VALUES
 check 'chart: every value set' renders all --values "$scratch/values.yaml"
 check 'chart: a number stays a whole number' contains '^    max_held_polls = 200000$' all
 check 'chart: three initial members with five replicas' \
   contains 'value: quorate-0.quorate-peers:7848,quorate-1.quorate-peers:7848,quorate-2.quorate-peers:7848$' all
-check 'chart: the job removes 6 and 5 of seven' contains '- quorate-5.quorate-peers:7848$' all
-check 'chart: the job keeps the remaining members' lacks '- quorate-4.quorate-peers:7848$' all
+check 'chart: TLS switches the probes to HTTPS' contains 'voter=true", port: http, scheme: HTTPS' all
+check 'chart: TLS switches the scale-down job to HTTPS' contains '--server=https://quorate.default.svc:8848$' all
+check 'chart: with monitoring' render monitoring "${SECRET[@]}" --set podMonitor.enabled=true,prometheusRule.enabled=true
+check 'chart: the PrometheusRule has the alerts' contains 'alert: QuorateNoLeader' monitoring
+check 'chart: its alerts = deploy/prometheus/alerts.yaml' diff chart/files/alerts.yaml ../prometheus/alerts.yaml
 release=blue
 check 'chart: under another name' renders other "${SECRET[@]}"
 release=quorate
-no_job() { lacks 'kind: Job' default; }
-check 'chart: no job without a reason' no_job
+no_hooks() { render manual "${SECRET[@]}" --set upgrade.automatic=false,scaleDown.job=never && lacks helm.sh/hook manual; }
+check 'chart: the hooks can be disabled' no_hooks
 no_fixed_names() {
   grep -v helm.sh/chart "$scratch/other.yaml" | grep -n -e ' quorate-[0-9p]' && return 1
   contains 'blue-quorate-2.blue-quorate-peers:7848' other
 }
 check 'chart: no name of another release in it' no_fixed_names
 
-must_refuse() { check "chart: rejects $1" refused "$2" render refused "${@:3}"; }
-must_refuse 'no secret' 'clusterSecret: required'
-must_refuse 'two secrets' 'not both' "${SECRET[@]}" --set clusterSecret.value=0123456789abcdef
-must_refuse 'a short secret' 'clusterSecret.value' --set clusterSecret.value=short
-must_refuse 'two replicas' 'replicas' "${SECRET[@]}" --set replicas=2
-must_refuse 'nine replicas' 'replicas' "${SECRET[@]}" --set replicas=9
+must_reject() { check "chart: rejects $1" rejected "$2" render rejected "${@:3}"; }
+must_reject 'no secret' 'clusterSecret: required'
+must_reject 'two secrets' 'not both' "${SECRET[@]}" --set clusterSecret.value=0123456789abcdef
+must_reject 'a short secret' 'clusterSecret.value' --set clusterSecret.value=short
+must_reject 'two replicas' 'replicas' "${SECRET[@]}" --set replicas=2
+must_reject 'nine replicas' 'replicas' "${SECRET[@]}" --set replicas=9
 # Helm reports the wrong path for this error, so match only the property name.
-must_refuse 'a setting that the chart gives' "'peers'" "${SECRET[@]}" --set settings.peers=a:1
-must_refuse 'an unknown value' 'replica' "${SECRET[@]}" --set replica=3
+must_reject 'a setting that the chart manages' "'peers'" "${SECRET[@]}" --set settings.peers=a:1
+must_reject 'an Ingress without a host' 'ingress.host' "${SECRET[@]}" --set ingress.enabled=true
+must_reject 'required TLS with plaintext probes' 'tls.existingSecret' "${SECRET[@]}" --set settings.tls=required
+must_reject 'two certificates' 'cannot be combined' "${SECRET[@]}" --set tls.existingSecret=a,settings.tls_key_file=b
+must_reject 'an unknown value' 'replica' "${SECRET[@]}" --set replica=3
 release=$(printf 'a%.0s' {1..45})
-must_refuse 'a long name' 'longer than 40' "${SECRET[@]}"
+must_reject 'a long name' 'longer than 40' "${SECRET[@]}"
 end

@@ -2,8 +2,8 @@
 
     compare.py RENDERED PLAIN...
 
-Prints every field that differs, and exits with 1 if there is any. Ignores only the labels that
-identify the chart and the settings checksum annotation.
+Prints every field that differs, and exits with 1 if there is any. Ignores only the hooks, the
+labels that identify the chart and the settings checksum annotation.
 """
 
 import sys
@@ -37,6 +37,8 @@ def read(paths):
     for path in paths:
         with open(path, encoding="utf-8") as file:
             for resource in filter(None, yaml.safe_load_all(file)):
+                if "helm.sh/hook" in resource["metadata"].get("annotations", {}):
+                    continue
                 name = f"{resource['kind']}/{resource['metadata']['name']}"
                 if name in found:
                     sys.exit(f"{path}: {name} is defined twice")

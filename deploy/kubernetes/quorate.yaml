@@ -136,6 +136,7 @@ spec:
         - name: quorate
           image: quorate:local
           imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
           args: [serve]
           env:
             - name: POD_NAME
@@ -193,10 +194,11 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Ready means that the node has a leader and has caught up. Three failures take longer than
-          # an election, so a leader change does not remove all endpoints.
+          # Ready means that the node is a voter, has a leader and has caught up. A node that is still
+          # replacing a lost one must not count toward the disruption budget. Three failures take
+          # longer than an election, so a leader change does not remove all endpoints.
           readinessProbe:
-            httpGet: {path: /v1/console/health/readiness, port: http}
+            httpGet: {path: "/v1/console/health/readiness?voter=true", port: http}
             periodSeconds: 5
             timeoutSeconds: 2
             failureThreshold: 3

@@ -27,7 +27,7 @@ clusterSecret:
   firstPassword: ""
 
 # Server settings, named as in deploy/quorate.toml. Settings that the chart manages (addresses, peers,
-# data_dir and secret files) are rejected. Run deploy/kubernetes/restart.sh to apply a change.
+# data_dir and secret files) are rejected. An upgrade restarts the pods to apply a change.
 settings:
   log_format: json
 
@@ -59,13 +59,59 @@ networkPolicy:
   # Restricts the peer port to Quorate pods. Requires a network plugin that enforces NetworkPolicy.
   enabled: false
 
+upgrade:
+  # Replace outdated pods one at a time after each upgrade and rollback, with a hook Job. If false,
+  # pods keep their image and settings until you evict them.
+  automatic: true
+  # Time limit for replacing all pods. Give Helm's --timeout at least one minute per replica.
+  timeoutSeconds: 1800
+  # How long all pods must be ready before the next one is replaced. It must cover the time for
+  # which DNS records are cached, so that peers find a new pod.
+  minReadySeconds: 30
+  # Annotations of the hook Jobs' pods, for example to disable a service mesh's sidecar.
+  podAnnotations: {}
+
 scaleDown:
-  # When to run the Job that removes members before a scale-down:
-  #   auto:   when the running StatefulSet has more replicas than requested.
-  #   always: before every upgrade and rollback, for tools that render the chart offline. The Job
-  #           does nothing if there are no members to remove.
-  #   never:  you remove the members manually before the upgrade.
+  # auto:  a hook Job removes members before a scale-down. "always" means the same.
+  # never: you remove the members manually before the upgrade.
   job: auto
+  # The URL at which the Job reaches the cluster. The default is the client Service,
+  # NAME.NAMESPACE.svc. With TLS, the certificate must be valid for this host.
+  server: ""
+
+tls:
+  # Name of a Secret with the keys tls.crt and tls.key, such as one from cert-manager. It enables TLS
+  # on the HTTP and gRPC ports, and switches the probes and the hook Jobs to HTTPS.
+  existingSecret: ""
+  # Reject plaintext connections. Set it to false while you migrate clients.
+  required: true
+  # The key of the CA certificate in that Secret. Use tls.crt for a self-signed certificate, and ""
+  # for a public CA.
+  caKey: ca.crt
+
+# Additional volumes for settings that name a file, such as issuer_ca_file or ldap_password_file.
+extraVolumes: []
+extraVolumeMounts: []
+
+# Exposes the console and the HTTP API. gRPC clients need the Service.
+ingress:
+  enabled: false
+  host: ""
+  className: ""
+  # Name of the Secret with the certificate for the host.
+  tlsSecret: ""
+  annotations: {}
+
+# These two require the Prometheus Operator. Set labels that your Prometheus selects.
+podMonitor:
+  enabled: false
+  labels: {}
+  # With TLS, a name in the certificate. The default is NAME.NAMESPACE.svc.
+  serverName: ""
+prometheusRule:
+  # The rules cover every Quorate cluster that Prometheus scrapes, so enable them in one release.
+  enabled: false
+  labels: {}
 
 podAnnotations: {}
 nodeSelector: {}

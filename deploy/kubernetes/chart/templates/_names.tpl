@@ -1,6 +1,7 @@
 {{/* Base name of all objects: the release name, plus the chart name if the release name lacks it.
 Limited to 40 characters so that suffixes (-peers, -scale-down, an ordinal) fit in a DNS label. */}}
 {{- define "quorate.name" -}}
+{{- include "quorate.addDefaults" . -}}
 {{- $chart := default .Chart.Name .Values.nameOverride -}}
 {{- $name := ternary .Release.Name (printf "%s-%s" .Release.Name $chart) (contains $chart .Release.Name) -}}
 {{- if gt (len $name) 40 -}}
@@ -41,7 +42,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 
 {{/* Peer addresses of the three bootstrap nodes, regardless of the replica count. */}}
-{{- define "quorate.founders" -}}
+{{- define "quorate.bootstrapPeers" -}}
 {{- $name := include "quorate.name" . -}}
 {{- range $ordinal := until 3 -}}
 {{- if $ordinal }},{{ end -}}
@@ -87,4 +88,27 @@ secret:
   defaultMode: 0440
   items:
     - {key: cluster-secret, path: cluster-secret}
+{{- end -}}
+
+{{- define "quorate.tlsVolume" -}}
+name: tls
+secret:
+  secretName: {{ .Values.tls.existingSecret | quote }}
+  defaultMode: 0440
+{{- end -}}
+
+{{/* Not empty if clients must present a certificate, which the kubelet's HTTP probes cannot do. */}}
+{{- define "quorate.mutualTls" -}}
+{{- if and .Values.tls.existingSecret .Values.settings.tls_client_ca_file }}true{{ end -}}
+{{- end -}}
+
+{{/* The action of a probe. Takes root and a check, which is liveness or readiness. */}}
+{{- define "quorate.probe" -}}
+{{- if not (include "quorate.mutualTls" .root) -}}
+httpGet: {path: "/v1/console/health/{{ ternary "readiness?voter=true" "liveness" (eq .check "readiness") }}", port: http{{ if .root.Values.tls.existingSecret }}, scheme: HTTPS{{ end }}}
+{{- else if eq .check "readiness" -}}
+exec: {command: [/quorate, health, --voter]}
+{{- else -}}
+tcpSocket: {port: http}
+{{- end -}}
 {{- end -}}

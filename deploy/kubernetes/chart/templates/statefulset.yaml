@@ -10,11 +10,11 @@ spec:
   serviceName: {{ $name }}-peers
   # Bootstrap and recovery from a full outage require the pods to start together.
   podManagementPolicy: Parallel
-  # Use restart.sh to replace pods. A built-in rolling update could take down a second pod and lose quorum.
+  # The restart hook replaces the pods. A built-in rolling update could take down a second pod and lose quorum.
   updateStrategy:
     type: OnDelete
   # Lets cached DNS records expire, so that peers find a new pod before the next one is replaced.
-  minReadySeconds: 30
+  minReadySeconds: {{ .Values.upgrade.minReadySeconds }}
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     # The ID of a removed node can never rejoin, so a later scale-up needs an empty volume.
@@ -29,6 +29,9 @@ spec:
       annotations:
         # Nodes read settings only at startup. The checksum marks pods as outdated when settings change.
         checksum/settings: {{ include "quorate.settings" . | sha256sum }}
+        {{- with .Values.clusterSecret.value }}
+        checksum/cluster-secret: {{ list . $.Values.clusterSecret.other | toJson | sha256sum }}
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -75,6 +78,7 @@ spec:
         - name: quorate
           image: {{ include "quorate.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
+          terminationMessagePolicy: FallbackToLogsOnError
           args: [serve]
           env:
             - name: POD_NAME
@@ -104,7 +108,7 @@ spec:
               value: $(POD_NAME).{{ $name }}-peers.$(POD_NAMESPACE).svc:9848
             # The three bootstrap nodes, regardless of the replica count. Additional pods join the cluster.
             - name: QUORATE_PEERS
-              value: {{ include "quorate.founders" . }}
+              value: {{ include "quorate.bootstrapPeers" . }}
             - name: QUORATE_JOIN_ONLY
               value: unlisted
             # A pod that restarts with an empty volume replaces its previous member automatically.
@@ -116,26 +120,44 @@ spec:
               value: /run/secrets/quorate-optional/first-password
             - name: QUORATE_OTHER_CLUSTER_SECRET_FILE
               value: /run/secrets/quorate-optional/other-cluster-secret
+            {{- if .Values.tls.existingSecret }}
+            {{- range list "tls" "tls_certificate_file" "tls_key_file" }}
+            {{- if hasKey $.Values.settings . }}
+            {{- fail (printf "settings.%s: cannot be combined with tls.existingSecret; use the tls values" .) }}
+            {{- end }}
+            {{- end }}
+            - name: QUORATE_TLS_CERTIFICATE_FILE
+              value: /run/secrets/quorate-tls/tls.crt
+            - name: QUORATE_TLS_KEY_FILE
+              value: /run/secrets/quorate-tls/tls.key
+            {{- if .Values.tls.required }}
+            - name: QUORATE_TLS
+              value: required
+            {{- end }}
+            {{- else if eq (toString .Values.settings.tls) "required" }}
+            {{- fail "settings.tls: the probes would fail; set tls.existingSecret instead" }}
+            {{- end }}
           ports:
             - {name: http, containerPort: 8848}
             - {name: grpc, containerPort: 9848}
             - {name: peer, containerPort: 7848}
           # Allows up to 10 minutes to open a large data directory.
           startupProbe:
-            httpGet: {path: /v1/console/health/liveness, port: http}
+            {{- include "quorate.probe" (dict "root" . "check" "liveness") | nindent 12 }}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
           # Checks only that the process responds. A restart would not fix a loss of quorum.
           livenessProbe:
-            httpGet: {path: /v1/console/health/liveness, port: http}
+            {{- include "quorate.probe" (dict "root" . "check" "liveness") | nindent 12 }}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Ready means that the node has a leader and has caught up. Three failures take longer than
-          # an election, so a leader change does not remove all endpoints.
+          # Ready means that the node is a voter, has a leader and has caught up. A node that is still
+          # replacing a lost one must not count toward the disruption budget. Three failures take
+          # longer than an election, so a leader change does not remove all endpoints.
           readinessProbe:
-            httpGet: {path: /v1/console/health/readiness, port: http}
+            {{- include "quorate.probe" (dict "root" . "check" "readiness") | nindent 12 }}
             periodSeconds: 5
             timeoutSeconds: 2
             failureThreshold: 3
@@ -155,6 +177,12 @@ spec:
             - {name: settings, mountPath: /etc/quorate, readOnly: true}
             - {name: cluster-secret, mountPath: /run/secrets/quorate, readOnly: true}
             - {name: optional-secrets, mountPath: /run/secrets/quorate-optional, readOnly: true}
+            {{- if .Values.tls.existingSecret }}
+            - {name: tls, mountPath: /run/secrets/quorate-tls, readOnly: true}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: settings
           configMap:
@@ -170,6 +198,12 @@ spec:
             items:
               - {key: first-password, path: first-password}
               - {key: other-cluster-secret, path: other-cluster-secret}
+        {{- if .Values.tls.existingSecret }}
+        - {{- include "quorate.tlsVolume" . | nindent 10 }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

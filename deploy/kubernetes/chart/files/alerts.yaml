@@ -1,0 +1,133 @@
+# Prometheus alert rules. Each scrape job whose name contains "quorate" is treated as one cluster:
+#
+#   scrape_configs:
+#     - job_name: quorate
+#       static_configs: [{targets: ["node-1:8848", "node-2:8848", "node-3:8848"]}]
+#   rule_files: [alerts.yaml]
+#
+# See docs/metrics.md for the metrics and docs/operations/troubleshooting.md for remedies.
+groups:
+  - name: quorate
+    rules:
+      - alert: QuorateNodeDown
+        expr: up{job=~".*quorate.*"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is unreachable"
+          description: Restart the node. The cluster accepts writes while it has a quorum.
+
+      - alert: QuorateNoLeader
+        expr: max by (job) (quorate_raft_is_leader) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has no leader, so writes fail"
+          description: Restore a majority of the voters. Reads and long polls still work.
+
+      - alert: QuorateSeveralLeaders
+        expr: sum by (job) (quorate_raft_is_leader) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has {{ $value }} leaders"
+          description: >-
+            The nodes form separate clusters, and their data is diverging.
+            Compare the output of `quorate cluster status` on each node.
+
+      - alert: QuorateNotReady
+        expr: quorate_ready == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not ready"
+          description: The node has no leader or is far behind. Check its log for the cause.
+
+      - alert: QuorateProblem
+        expr: quorate_problems > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} active alarms"
+          description: Run `quorate cluster status` to see each alarm and the recommended action.
+
+      - alert: QuorateApplyBehind
+        expr: quorate_raft_commit_index - quorate_raft_applied_index > 1000
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} committed log entries that are not applied"
+          description: Reads from this node are stale. Check its CPU and memory usage.
+
+      - alert: QuorateSlowDisk
+        expr: >-
+          histogram_quantile(0.99,
+          sum by (job, instance, le) (rate(quorate_log_fsync_seconds_bucket[5m]))) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a p99 fsync latency of {{ $value | humanizeDuration }}"
+          description: Every write waits for a majority to fsync. Use a faster or dedicated disk.
+
+      - alert: QuorateDiskFull
+        expr: quorate_log_full > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no disk space for the Raft log"
+          description: Free up space on the volume of the data directory.
+
+      - alert: QuorateStoreSuspended
+        expr: quorate_disk_suspended > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write to its store"
+          description: No data is lost, but the next startup will be slower. Check the node's log.
+
+      - alert: QuorateUnavailable
+        expr: sum by (job, instance) (rate(quorate_requests_total{answer="Unavailable"}[5m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is returning status 503"
+          description: The cluster has no quorum, or the node has reached a client limit.
+
+      - alert: QuorateClientsTurnedAway
+        expr: >-
+          increase(quorate_http_connections_refused_total[5m])
+          + increase(quorate_grpc_connections_refused_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is rejecting new connections"
+          description: Raise the hard open-file limit or max_grpc_connections.
+
+      - alert: QuorateInstancesHeldBack
+        expr: quorate_naming_held_back > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} still lists {{ $value }} instances that registered through a failed node"
+          description: They are removed after 3 minutes unless their clients reconnect. See held_back_percent.
+
+      - alert: QuorateWrongSecret
+        expr: increase(quorate_peer_calls_refused_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is rejecting peer requests with a wrong cluster secret"
+          description: >-
+            Use the same cluster_secret_file on all nodes and restart them. If the nodes use
+            certificates, check that peer_ca_file trusts all of them.
+
+      - alert: QuorateCertificateEnds
+        expr: quorate_certificate_expires_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a certificate in {{ $labels.setting }} expires in {{ $value | humanizeDuration }}"
+          description: Renew the certificate. Server and peer certificates are reloaded without a restart.
+
+      - alert: QuoratePanic
+        expr: increase(quorate_http_panics_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} panicked while handling a request"
+          description: Report the bug, with the panic message from the node's log.

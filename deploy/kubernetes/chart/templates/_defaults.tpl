@@ -1,0 +1,19 @@
+{{/* Defaults of the values that chart 0.2 lacks. `helm upgrade --reuse-values` does not read values.yaml. */}}
+{{- define "quorate.newerDefaults" -}}
+upgrade: {automatic: true, timeoutSeconds: 1800, minReadySeconds: 30}
+tls: {existingSecret: "", required: true, caKey: ca.crt}
+ingress: {enabled: false}
+podMonitor: {enabled: false}
+prometheusRule: {enabled: false}
+{{- end -}}
+
+{{/* Adds the missing ones to .Values. `merge` would also overwrite false and "". */}}
+{{- define "quorate.addDefaults" -}}
+{{- range $section, $defaults := include "quorate.newerDefaults" . | fromYaml -}}
+{{- $values := get $.Values $section | default dict -}}
+{{- range $key, $value := $defaults -}}
+{{- if not (hasKey $values $key) }}{{ $_ := set $values $key $value }}{{ end -}}
+{{- end -}}
+{{- $_ := set $.Values $section $values -}}
+{{- end -}}
+{{- end -}}

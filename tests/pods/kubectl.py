@@ -16,11 +16,11 @@ with open(path, encoding="utf-8") as file:
 command = [word for word in command if not word.startswith("--")]
 
 
-def end(said="", code=0):
+def end(error_text="", code=0):
     """Saves the state, prints the output and exits."""
     with open(path, "w", encoding="utf-8") as kept:
         json.dump(pods, kept)
-    print(said, end="")
+    print(error_text, end="")
     sys.exit(code)
 
 

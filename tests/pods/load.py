@@ -17,7 +17,7 @@ DEADLINE_SECONDS = 5.0
 CONNECT_SECONDS = 1.0
 # Long-poll timeout. A node holds a poll for 10 s, and a lost machine never responds.
 POLL_SECONDS = 15.0
-HEAR_SECONDS = POLL_SECONDS + DEADLINE_SECONDS
+NOTIFY_SECONDS = POLL_SECONDS + DEADLINE_SECONDS
 CONFIGS = "/nacos/v1/cs/configs"
 
 
@@ -25,7 +25,7 @@ CONFIGS = "/nacos/v1/cs/configs"
 IDENTITY = {}
 
 
-def ask(address, method, path, pairs, timeout, headers=None):
+def request(address, method, path, pairs, timeout, headers=None):
     """Sends one request on a new connection and returns (status, body)."""
     connection = http.client.HTTPConnection(address, 8848, timeout=min(timeout, CONNECT_SECONDS))
     try:
@@ -37,8 +37,8 @@ def ask(address, method, path, pairs, timeout, headers=None):
             connection.request(method, path, text, form | IDENTITY | (headers or {}))
         else:
             connection.request(method, f"{path}?{text}", headers=IDENTITY | (headers or {}))
-        answer = connection.getresponse()
-        return answer.status, answer.read().decode()
+        response = connection.getresponse()
+        return response.status, response.read().decode()
     finally:
         connection.close()
 
@@ -58,9 +58,9 @@ class Load:
         self.acknowledged = {}
         self.failures = []
         self.latencies = []
-        self.repeats = {}
-        self.heard = {}
-        self._has_heard = threading.Condition()
+        self.retries = {}
+        self.received = {}
+        self._has_received = threading.Condition()
         self._stop_listening = threading.Event()
         self._writers = [
             threading.Thread(target=self._write, args=(f"writer-{n}", pause)) for n in range(writers)
@@ -80,18 +80,18 @@ class Load:
         self._stop.set()
         for thread in self._writers:
             thread.join(40)
-        with self._has_heard:
-            self._has_heard.wait_for(lambda: self.acknowledged.get("slow") in self.heard, HEAR_SECONDS)
+        with self._has_received:
+            self._has_received.wait_for(lambda: self.acknowledged.get("slow") in self.received, NOTIFY_SECONDS)
         self._stop_listening.set()
 
-    def _some_endpoint(self, but=None):
+    def _some_endpoint(self, excluded=None):
         endpoints = self.network.endpoints()
-        others = [it for it in endpoints if it != but] or endpoints
+        others = [it for it in endpoints if it != excluded] or endpoints
         return random.choice(others) if others else None
 
-    def _note(self, why):
+    def _count_retry(self, reason):
         with self._lock:
-            self.repeats[why] = self.repeats.get(why, 0) + 1
+            self.retries[reason] = self.retries.get(reason, 0) + 1
 
     def _write(self, data_id, pause):
         """Publishes 1, 2, 3 and so on, each within the deadline."""
@@ -101,29 +101,29 @@ class Load:
             content = f"{data_id} {number}"
             started = time.monotonic()
             last = self._publish(data_id, content, started + DEADLINE_SECONDS)
-            took = time.monotonic() - started
+            elapsed = time.monotonic() - started
             with self._lock:
-                self.latencies.append(took)
+                self.latencies.append(elapsed)
                 if last is None:
                     self.acknowledged[data_id] = content
                 else:
-                    self.failures.append(f"{content} after {took:.2f}s: {last}")
+                    self.failures.append(f"{content} after {elapsed:.2f}s: {last}")
 
     def _publish(self, data_id, content, deadline):
         """Returns None on success, or the last error once the deadline has passed."""
-        address, why = None, "no endpoint"
+        address, reason = None, "no endpoint"
         while (left := deadline - time.monotonic()) > 0:
-            address = self._some_endpoint(but=address)
+            address = self._some_endpoint(excluded=address)
             if address is None:
                 time.sleep(0.05)
                 continue
-            outcome, why = self._try(address, data_id, content, left)
+            outcome, reason = self._try(address, data_id, content, left)
             if outcome == "done":
                 return None
-            self._note(why)
+            self._count_retry(reason)
             if outcome == "unknown" and self._reads(data_id, content, deadline):
                 return None
-        return why
+        return reason
 
     @staticmethod
     def _try(address, data_id, content, left):
@@ -139,16 +139,16 @@ class Load:
             connection.sock.settimeout(min(left, 2.5))
             form = {"Content-Type": "application/x-www-form-urlencoded"}
             connection.request("POST", CONFIGS, urllib.parse.urlencode(pairs), form | IDENTITY)
-            answer = connection.getresponse()
-            status, body = answer.status, answer.read().decode()
+            response = connection.getresponse()
+            status, body = response.status, response.read().decode()
         except (OSError, http.client.HTTPException) as error:
             return "unknown", f"aborted: {type(error).__name__}"
         finally:
             connection.close()
         if (status, body) == (200, "true"):
             return "done", ""
-        said = f"{status} {body.split(', key=')[0]}"
-        return ("unwritten" if "no leader" in body else "unknown"), said
+        error_text = f"{status} {body.split(', key=')[0]}"
+        return ("unwritten" if "no leader" in body else "unknown"), error_text
 
     def _reads(self, data_id, content, deadline):
         """Returns whether a linearizable read returns the content."""
@@ -159,7 +159,7 @@ class Load:
                 continue
             try:
                 pairs = key(data_id) | {"consistency": "linearizable"}
-                status, body = ask(address, "GET", CONFIGS, pairs, min(left, 1.0))
+                status, body = request(address, "GET", CONFIGS, pairs, min(left, 1.0))
             except (OSError, http.client.HTTPException):
                 continue
             if status in (200, 404):
@@ -175,27 +175,27 @@ class Load:
                 time.sleep(0.05)
                 continue
             md5 = hashlib.md5(content.encode()).hexdigest() if content else ""
-            asked = {"Listening-Configs": f"slow\x02DEFAULT_GROUP\x02{md5}\x01"}
+            form = {"Listening-Configs": f"slow\x02DEFAULT_GROUP\x02{md5}\x01"}
             try:
                 wait = {"Long-Pulling-Timeout": "10000"}
-                status, body = ask(address, "POST", f"{CONFIGS}/listener", asked, POLL_SECONDS, wait)
+                status, body = request(address, "POST", f"{CONFIGS}/listener", form, POLL_SECONDS, wait)
                 if status == 200 and body.strip():
-                    status, body = ask(address, "GET", CONFIGS, key("slow"), 5)
+                    status, body = request(address, "GET", CONFIGS, key("slow"), 5)
                     if status == 200:
                         content = body
-                        with self._has_heard:
-                            self.heard[content] = time.monotonic()
-                            self._has_heard.notify_all()
+                        with self._has_received:
+                            self.received[content] = time.monotonic()
+                            self._has_received.notify_all()
             except (OSError, http.client.HTTPException) as error:
-                self._note(f"poll: {type(error).__name__}")
+                self._count_retry(f"poll: {type(error).__name__}")
                 time.sleep(0.05)
 
     def report(self):
         """Returns a one-line summary of the load."""
         times = sorted(self.latencies)
-        at = lambda share: times[min(len(times) - 1, int(share * len(times)))] if times else 0.0
+        at = lambda quantile: times[min(len(times) - 1, int(quantile * len(times)))] if times else 0.0
         return (
             f"{len(times)} writes, p50 {at(0.5) * 1000:.1f} ms, p99 {at(0.99) * 1000:.0f} ms, "
-            f"max {at(1.0) * 1000:.0f} ms; {len(self.heard)} changes received; "
-            f"retries: {json.dumps(self.repeats, sort_keys=True)}"
+            f"max {at(1.0) * 1000:.0f} ms; {len(self.received)} changes received; "
+            f"retries: {json.dumps(self.retries, sort_keys=True)}"
         )

@@ -8,7 +8,7 @@ import secrets
 import sys
 import time
 
-from load import CONFIGS, IDENTITY, Load, ask, key
+from load import CONFIGS, IDENTITY, Load, request, key
 from manifest import Manifest
 from names import KEPT_SECONDS, Names
 from pod import BRIDGE, Network, Pod
@@ -67,8 +67,8 @@ class Set:
 
     def stop(self, pod, hands_over=True):
         """Stops a pod and checks for a clean exit. Returns the seconds of preStop and SIGTERM."""
-        pre_stop, term, code, said = pod.stop()
-        expect(not said or not hands_over, f"{pod.name}: preStop: {said}")
+        pre_stop, term, code, error_text = pod.stop()
+        expect(not error_text or not hands_over, f"{pod.name}: preStop: {error_text}")
         expect(code == 0, f"{pod.name} exited with {code} after {term:.1f} s")
         expect(term < 10.5, f"{pod.name} took {term:.1f} s to exit")
         return pre_stop, term
@@ -85,7 +85,7 @@ class Set:
 
     def state(self, pod):
         """Returns the Raft state that the pod reports."""
-        status, body = ask(pod.address, "GET", STATE, {}, 3)
+        status, body = request(pod.address, "GET", STATE, {}, 3)
         expect(status == 200, f"{pod.name}: the Raft state request returned {status}")
         return json.loads(body)
 
@@ -106,11 +106,11 @@ class Set:
 
     def voters_are(self, pods):
         """Returns whether each pod lists exactly these pods as voters, and no learners."""
-        wanted = sorted(self.manifest.address(pod.name) for pod in pods)
+        expected = sorted(self.manifest.address(pod.name) for pod in pods)
         for pod in pods:
             members = self.members(pod)
             roles = sorted(it["peer"] for it in members.values() if it["isVoter"])
-            if roles != wanted or len(members) != len(wanted):
+            if roles != expected or len(members) != len(expected):
                 return False
         return True
 
@@ -145,10 +145,10 @@ def load_on(cluster):
     for pod in cluster.replicas:
         for data_id, content in load.acknowledged.items():
             pairs = key(data_id) | {"consistency": "linearizable"}
-            answer = ask(pod.address, "GET", CONFIGS, pairs, 6)
-            expect(answer == (200, content), f"{pod.name}: {data_id} is {answer}, not {content}")
+            response = request(pod.address, "GET", CONFIGS, pairs, 6)
+            expect(response == (200, content), f"{pod.name}: {data_id} is {response}, not {content}")
     last = load.acknowledged["slow"]
-    expect(last in load.heard, f"the listener did not receive {last!r}")
+    expect(last in load.received, f"the listener did not receive {last!r}")
     cluster.check_alike()
 
 
@@ -160,8 +160,8 @@ def founding(cluster):
     for late, pod in enumerate(cluster.replicas):
         time.sleep(late)
         pod.start()
-    took = cluster.wait_ready(cluster.replicas, 60)
-    status, _ = ask(cluster.pods[0].address, "GET", CONFIGS, key("any"), 5)
+    elapsed = cluster.wait_ready(cluster.replicas, 60)
+    status, _ = request(cluster.pods[0].address, "GET", CONFIGS, key("any"), 5)
     expect(status == 403, f"an anonymous read returned {status}, expected 403")
     code, token, err = cluster.pods[0].exec("/quorate", "user", "add", "tester", "--admin", "--generate")
     expect(code == 0, f"cannot create an administrator: {err}")
@@ -175,7 +175,7 @@ def founding(cluster):
     expect(code == 0, f"cannot reach a pod by its cross-namespace name: {err}")
     code, _, _ = cluster.pods[0].exec("/quorate", "health", "--http", "quorate-9.quorate-peers:8848")
     expect(code != 0, "a nonexistent name resolved")
-    say(f"ready {took:.1f} s after the last pod started")
+    say(f"ready {elapsed:.1f} s after the last pod started")
 
 
 def rolling(cluster):
@@ -188,11 +188,11 @@ def rolling(cluster):
             pre_stop, term = cluster.stop(pod)
             pod.start()
             expect(pod.address != before, "the pod's address did not change")
-            took = cluster.wait_ready([pod], 60)
+            elapsed = cluster.wait_ready([pod], 60)
             expect(cluster.state(pod)["nodeId"] == id_before, "the node ID changed")
             say(
                 f"{pod.name} {'led' if led else 'followed'}: preStop {pre_stop:.2f} s, SIGTERM "
-                f"{term:.2f} s, {before} -> {pod.address}, ready after {took:.1f} s"
+                f"{term:.2f} s, {before} -> {pod.address}, ready after {elapsed:.1f} s"
             )
             time.sleep(KEPT_SECONDS)
 
@@ -200,7 +200,7 @@ def rolling(cluster):
 def majority(cluster):
     """With two of three pods down, liveness passes, readiness fails and reads still work."""
     within(10, "a leader", cluster.leader)
-    ask(cluster.pods[0].address, "POST", CONFIGS, key("kept") | {"content": "kept"}, 5)
+    request(cluster.pods[0].address, "POST", CONFIGS, key("kept") | {"content": "kept"}, 5)
     survivor, *others = cluster.replicas
     within(5, "the write everywhere", cluster.agreed)
     for pod in others:
@@ -213,13 +213,13 @@ def majority(cluster):
     while time.monotonic() < ended:
         expect(survivor.probe("liveness") == 200, "liveness fails without a quorum")
         time.sleep(0.5)
-    answer = ask(survivor.address, "GET", CONFIGS, key("kept"), 5)
-    expect(answer == (200, "kept"), f"a read without a quorum: {answer}")
+    response = request(survivor.address, "GET", CONFIGS, key("kept"), 5)
+    expect(response == (200, "kept"), f"a read without a quorum: {response}")
     for pod in others:
         pod.start()
-    took = cluster.wait_ready(cluster.replicas, 60)
+    elapsed = cluster.wait_ready(cluster.replicas, 60)
     cluster.check_alike()
-    say(f"not ready {fell:.1f} s after quorum loss; all ready {took:.1f} s after restart")
+    say(f"not ready {fell:.1f} s after quorum loss; all ready {elapsed:.1f} s after restart")
 
 
 def volume(cluster):
@@ -239,13 +239,13 @@ def volume(cluster):
             "three voters again",
             lambda: cluster.voters_are(cluster.replicas) and cluster.state(lost)["nodeId"] != old,
         )
-        took = time.monotonic() - gone
-        expect(took >= REPLACE_SECONDS, f"replaced after {took:.1f} s, before the replacement delay")
+        elapsed = time.monotonic() - gone
+        expect(elapsed >= REPLACE_SECONDS, f"replaced after {elapsed:.1f} s, before the replacement delay")
         cluster.wait_ready([lost], 30)
         new = cluster.state(lost)["nodeId"]
         listed = {it["id"] for it in cluster.members(cluster.replicas[0]).values()}
         expect(new in listed and old not in listed, f"members {listed}, old {old}, new {new}")
-        say(f"{lost.name} {'led' if led else 'followed'}; three voters again after {took:.1f} s")
+        say(f"{lost.name} {'led' if led else 'followed'}; three voters again after {elapsed:.1f} s")
 
 
 def scaling(cluster):
@@ -314,7 +314,7 @@ def prepare(scratch, manifest):
 
 def main():
     manifest, scratch = Manifest(sys.argv[1]), sys.argv[2]
-    wanted = sys.argv[3:] or [step.__name__ for step in STEPS]
+    expected = sys.argv[3:] or [step.__name__ for step in STEPS]
     prepare(scratch, manifest)
     Network.make_bridge()
     network = Network(Names(BRIDGE), FOUNDERS + 1)
@@ -322,7 +322,7 @@ def main():
     passed = failed = 0
     for step in STEPS:
         # All other steps need the cluster that `founding` creates.
-        if step.__name__ not in wanted and step is not founding:
+        if step.__name__ not in expected and step is not founding:
             continue
         started = time.monotonic()
         try:

@@ -256,17 +256,17 @@ class Pod:
         started = time.monotonic()
         self._leave()
         code, out, err = self.exec(*self.manifest.pre_stop, timeout=self.manifest.grace)
-        said = "" if code == 0 else f"exit {code}: {out}{err}".strip()
-        asked = time.monotonic()
+        error_text = "" if code == 0 else f"exit {code}: {out}{err}".strip()
+        form = time.monotonic()
         self.process.terminate()
         try:
-            code = self.process.wait(self.manifest.grace - (asked - started))
+            code = self.process.wait(self.manifest.grace - (form - started))
         except subprocess.TimeoutExpired:
             self.process.kill()
             code = self.process.wait()
         ended = time.monotonic()
         self._clean()
-        return asked - started, ended - asked, code, said
+        return form - started, ended - form, code, error_text
 
     def lose_machine(self):
         """Disconnects and kills the pod, as if its machine had failed."""

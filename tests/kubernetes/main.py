@@ -1,0 +1,42 @@
+"""Starts Kubernetes and runs the scenarios. tests/kubernetes/run provides the namespaces.
+
+    main.py SCRATCH CGROUP [SCENARIO...]
+"""
+
+import sys
+import traceback
+from pathlib import Path
+
+import scenarios
+from cluster import Cluster
+from commands import run
+from images import import_image
+
+SCENARIOS = {"chart": scenarios.chart, "tls": scenarios.tls, "manifests": scenarios.manifests}
+
+
+def main() -> int:
+    """Returns the exit code."""
+    scratch, cgroup, *names = sys.argv[1:]
+    if unknown := set(names) - set(SCENARIOS):
+        print(f"unknown scenarios {sorted(unknown)}; choose from {list(SCENARIOS)}")
+        return 2
+    cluster = Cluster(Path(scratch), cgroup)
+    cluster.start()
+    tags = [f"docker.io/library/quorate:{tag}" for tag in ("local", "next")]
+    import_image(cluster.scratch / "stage" / "image", tags, "/quorate")
+    names = names or list(SCENARIOS)
+    failed = 0
+    for name in names:
+        try:
+            SCENARIOS[name](cluster)
+        except Exception:  # The remaining scenarios use other namespaces and can still run.
+            failed += 1
+            print(f"FAIL {name}\n{traceback.format_exc()}")
+            print(run("kubectl", "get", "pods,pvc", f"--namespace={name}"))
+            print(run("kubectl", "events", f"--namespace={name}", "--types=Warning")[-3000:])
+    print(f"kubernetes scenarios: {len(names) - failed} passed, {failed} failed")
+    return 1 if failed else 0
+
+
+sys.exit(main())

@@ -370,7 +370,7 @@ mod tests {
             Node::start(settings, listener, limiter, &mut Registry::default()).await.unwrap();
         // Raft publishes its metrics shortly after it is created.
         let has_applied = |metrics: &openraft::RaftMetrics<_>| metrics.last_applied.is_some();
-        let wait = node.inner.raft.wait(Some(Duration::from_secs(10)));
+        let wait = node.inner.context.raft.wait(Some(Duration::from_secs(10)));
         wait.metrics(has_applied, "an entry is applied").await.unwrap();
         let status = node.status();
         assert_eq!((status.applied_index, status.last_index), (Some(1), Some(1)));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use serde::Deserialize;
@@ -115,7 +115,8 @@ impl KubernetesApi {
         let server = Url::parse(&format!("https://{host}:{port}"))
             .with_context(|| format!("invalid Kubernetes API address {host}:{port}"))?;
         let namespace = read_service_account("namespace")?;
-        let authorities = authorities(&Path::new(SERVICE_ACCOUNT).join("ca.crt"))?;
+        let authorities = authorities(&Path::new(SERVICE_ACCOUNT).join("ca.crt"))
+            .map_err(|error| anyhow!(error.reason))?;
         let tls = client_config(&authorities).map_err(anyhow::Error::msg)?;
         let client = HttpClient::new(HttpClientOptions {
             tls: Some(tls),

@@ -11,6 +11,46 @@ use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{GroupKey, KeyPart, NamespaceId, is_key_character};
 use quorate_core::model::gray::TAG_PREFIX;
 
+/// The reason a parameter is invalid, with the text that Nacos uses.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ParamError {
+    #[error("Param '{name}' is illegal, the param length should not exceed {limit}.")]
+    TooLong { name: &'static str, limit: usize },
+    #[error("Param '{name}' is illegal, illegal characters should not appear in the param.")]
+    IllegalCharacters { name: &'static str },
+    #[error("Param 'port' is illegal, the value should be between 0 and 65535.")]
+    InvalidPort,
+    #[error("too long tenant, over {}", NamespaceId::MAX_CHARS)]
+    NamespaceTooLong,
+    #[error("invalid tenant")]
+    InvalidNamespace,
+    #[error("invalid dataId : {0}")]
+    InvalidDataId(String),
+    #[error("invalid group : {0}")]
+    InvalidGroup(String),
+    #[error("content is blank : {0}")]
+    BlankContent(String),
+    #[error("invalid content, over {MAX_CONTENT_UNITS}")]
+    ContentTooLong,
+    #[error("invalid tag : {0}")]
+    InvalidTag(String),
+    #[error("too long tag, over {MAX_TAG_UNITS}")]
+    TagTooLong,
+    /// Another error, followed by the valid characters if it is about an illegal one.
+    #[error("{}", with_valid_characters(.0.to_string()))]
+    Explained(Box<Self>),
+}
+
+impl ParamError {
+    /// Adds the valid characters, for responses whose text is not fixed by Nacos.
+    pub(crate) fn explained(self) -> Self {
+        Self::Explained(Box::new(self))
+    }
+}
+
+/// Maximum length of a gray release's tag, in UTF-16 units.
+const MAX_TAG_UNITS: usize = 16;
+
 /// A parameter check: the name in error texts, the limit in UTF-16 units, and the valid characters.
 pub(crate) struct ParamRule {
     name: &'static str,
@@ -56,12 +96,12 @@ pub(crate) fn allowed(message: &str) -> Option<&'static str> {
         message.starts_with("namespaceId [") && message.ends_with("mismatch the pattern");
     let all = all.into_iter();
     all.into_iter()
-        .find(|rule| rule.illegal() == message)
+        .find(|rule| rule.illegal().to_string() == message)
         .or(is_namespace_id.then_some(&NAMESPACE))
         .map(|rule| rule.allowed)
 }
 
-/// Appends the valid characters to an error, for responses whose text is not fixed by Nacos.
+/// Appends the valid characters to the text of an error, which may come from another node or from Nacos.
 pub(crate) fn with_valid_characters(message: String) -> String {
     match allowed(&message) {
         Some(PLAIN) if ASCII_NAMES_ONLY.load(Ordering::Relaxed) => format!(
@@ -87,25 +127,21 @@ fn is_plain(c: char) -> bool {
 
 impl ParamRule {
     /// Checks a value. Blank values pass.
-    pub(crate) fn check(&self, value: &str) -> Result<(), String> {
+    pub(crate) fn check(&self, value: &str) -> Result<(), ParamError> {
         if value.trim().is_empty() {
             return Ok(());
         }
         let Self { name, limit, allows, allowed: _ } = self;
         if is_longer(value, *limit) {
-            return Err(format!(
-                "Param '{name}' is illegal, the param length should not exceed {limit}."
-            ));
+            return Err(ParamError::TooLong { name, limit: *limit });
         }
         // Clients use these names as directory names in their local cache.
         let is_dot_segment = matches!(value, "." | "..");
         if !is_dot_segment && value.chars().all(allows) { Ok(()) } else { Err(self.illegal()) }
     }
 
-    /// Returns the Nacos error text for an invalid character.
-    fn illegal(&self) -> String {
-        let name = self.name;
-        format!("Param '{name}' is illegal, illegal characters should not appear in the param.")
+    const fn illegal(&self) -> ParamError {
+        ParamError::IllegalCharacters { name: self.name }
     }
 }
 
@@ -116,54 +152,57 @@ pub(crate) fn is_longer(text: &str, limit: usize) -> bool {
 }
 
 /// Runs the parameter check on the parts of a key.
-pub(crate) fn check_key_parts(tenant: &str, data_id: &str, group: &str) -> Result<(), String> {
+pub(crate) fn check_key_parts(tenant: &str, data_id: &str, group: &str) -> Result<(), ParamError> {
     NAMESPACE.check(tenant)?;
     DATA_ID.check(data_id)?;
     GROUP.check(group)
 }
 
 /// Validates the parts of a key, starting with the namespace.
-pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, String> {
+pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, ParamError> {
     GroupKey::parse(tenant, group, data_id.trim()).map_err(|reason| match reason.part() {
         KeyPart::Namespace if tenant.trim().chars().all(is_key_character) => {
-            format!("too long tenant, over {}", NamespaceId::MAX_CHARS)
+            ParamError::NamespaceTooLong
         }
-        KeyPart::Namespace => "invalid tenant".to_owned(),
-        KeyPart::DataId => format!("invalid dataId : {data_id}"),
-        KeyPart::Group => format!("invalid group : {group}"),
+        KeyPart::Namespace => ParamError::InvalidNamespace,
+        KeyPart::DataId => ParamError::InvalidDataId(data_id.to_owned()),
+        KeyPart::Group => ParamError::InvalidGroup(group.to_owned()),
     })
 }
 
 /// Runs both stages for a key that appears in a request body.
-pub(crate) fn checked_key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, String> {
-    check_key_parts(tenant, data_id, group).map_err(with_valid_characters)?;
+pub(crate) fn checked_key(
+    tenant: &str,
+    data_id: &str,
+    group: &str,
+) -> Result<GroupKey, ParamError> {
+    check_key_parts(tenant, data_id, group).map_err(ParamError::explained)?;
     key(tenant, data_id, group)
 }
 
 /// Validates that the content is neither blank nor too large.
-pub(crate) fn content(content: &str) -> Result<(), String> {
+pub(crate) fn content(content: &str) -> Result<(), ParamError> {
     if content.trim().is_empty() {
-        return Err(format!("content is blank : {content}"));
+        return Err(ParamError::BlankContent(content.to_owned()));
     }
     if is_longer(content, MAX_CONTENT_UNITS) {
-        return Err(format!("invalid content, over {MAX_CONTENT_UNITS}"));
+        return Err(ParamError::ContentTooLong);
     }
     Ok(())
 }
 
 /// Validates the name of a gray release, which contains its tag.
-pub(crate) fn gray_name(name: &str) -> Result<(), String> {
+pub(crate) fn gray_name(name: &str) -> Result<(), ParamError> {
     tag(name.trim_start().strip_prefix(TAG_PREFIX).unwrap_or(name))
 }
 
 /// Validates the tag of a gray release.
-pub(crate) fn tag(tag: &str) -> Result<(), String> {
-    const LIMIT: usize = 16;
+pub(crate) fn tag(tag: &str) -> Result<(), ParamError> {
     if !tag.trim().chars().all(is_key_character) {
-        return Err(format!("invalid tag : {tag}"));
+        return Err(ParamError::InvalidTag(tag.to_owned()));
     }
-    if is_longer(tag, LIMIT) {
-        return Err(format!("too long tag, over {LIMIT}"));
+    if is_longer(tag, MAX_TAG_UNITS) {
+        return Err(ParamError::TagTooLong);
     }
     Ok(())
 }

@@ -62,7 +62,7 @@ impl SentKey {
         params::check_key_parts(tenant, &self.data_id, &self.group)
             .map_err(|reason| GrpcError::new(INVALID, format!("Param check invalid:{reason}")))?;
         params::key(tenant, &self.data_id, &self.group)
-            .map_err(|reason| GrpcError::new(INVALID, reason))
+            .map_err(|reason| GrpcError::new(INVALID, reason.to_string()))
     }
 }
 
@@ -216,9 +216,9 @@ fn read_publish(
         write_source(connection, caller, text("src_user")?, text("note")?.as_deref());
     let checked = || {
         let key = sent_key.key()?;
-        params::content(&content).map_err(|reason| GrpcError::new(INVALID, reason))?;
+        params::content(&content).map_err(|reason| GrpcError::new(INVALID, reason.to_string()))?;
         if let Some(tag) = &tag {
-            params::tag(tag).map_err(|reason| GrpcError::new(FAILED, reason))?;
+            params::tag(tag).map_err(|reason| GrpcError::new(FAILED, reason.to_string()))?;
         }
         Ok(caller.authorize(key)?)
     };

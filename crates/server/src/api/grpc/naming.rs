@@ -13,7 +13,7 @@ use super::Server;
 use super::connection::Connection;
 use super::payload::{GrpcError, JsonObject};
 use super::request::{HandlerOutput, RequestContext, truncate};
-use crate::api::params::naming as check;
+use crate::api::params::{ParamError, naming as check};
 use crate::auth::{Allowed, Write};
 use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::naming::instances::{self, StaleOverrides};
@@ -58,7 +58,7 @@ impl<'a> SentService<'a> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "map_err passes the error by value")]
-fn invalid(reason: String) -> GrpcError {
+fn invalid(reason: ParamError) -> GrpcError {
     GrpcError::new(400, format!("Param check invalid:{reason}"))
 }
 

@@ -2,7 +2,7 @@
 
 use quorate_core::naming::Metadata;
 
-use super::{GROUP, IP, NAMESPACE, ParamRule, is_longer};
+use super::{GROUP, IP, NAMESPACE, ParamError, ParamRule, is_longer};
 
 pub(super) const SERVICE: ParamRule = ParamRule {
     name: "serviceName",
@@ -31,7 +31,7 @@ pub(crate) const METADATA_OVER_HTTP: usize = 1024;
 pub(crate) const METADATA_OVER_GRPC: usize = 16 * 1024;
 
 /// Checks the namespace, group and name of a service. Blank values pass.
-pub(crate) fn names(namespace: &str, group: &str, service: &str) -> Result<(), String> {
+pub(crate) fn names(namespace: &str, group: &str, service: &str) -> Result<(), ParamError> {
     NAMESPACE.check(namespace)?;
     SERVICE.check(service)?;
     if service.starts_with('@') || service.contains("@@") {
@@ -41,35 +41,32 @@ pub(crate) fn names(namespace: &str, group: &str, service: &str) -> Result<(), S
 }
 
 /// Checks a comma-separated list of cluster names.
-pub(crate) fn clusters(names: &str) -> Result<(), String> {
+pub(crate) fn clusters(names: &str) -> Result<(), ParamError> {
     CLUSTERS.check(names)?;
     names.split(',').try_for_each(|name| CLUSTER.check(name))
 }
 
-pub(crate) fn instance_id(id: &str) -> Result<(), String> {
+pub(crate) fn instance_id(id: &str) -> Result<(), ParamError> {
     INSTANCE_ID.check(id)
 }
 
 /// Checks the IP address and cluster name of an instance.
-pub(crate) fn address(ip: &str, cluster: &str) -> Result<(), String> {
+pub(crate) fn address(ip: &str, cluster: &str) -> Result<(), ParamError> {
     CLUSTER.check(cluster)?;
     IP.check(ip)
 }
 
 /// Parses a port. A blank value is 0.
-pub(crate) fn port(text: &str) -> Result<u16, String> {
+pub(crate) fn port(text: &str) -> Result<u16, ParamError> {
     let text = text.trim();
-    let illegal = || "Param 'port' is illegal, the value should be between 0 and 65535.".to_owned();
-    if text.is_empty() { Ok(0) } else { text.parse().map_err(|_| illegal()) }
+    if text.is_empty() { Ok(0) } else { text.parse().map_err(|_| ParamError::InvalidPort) }
 }
 
 /// Checks the total length of the metadata.
-pub(crate) fn metadata(metadata: &Metadata, max: usize) -> Result<(), String> {
+pub(crate) fn metadata(metadata: &Metadata, max: usize) -> Result<(), ParamError> {
     let text: String = metadata.iter().flat_map(|(name, value)| [name, value]).collect();
     if is_longer(&text, max) {
-        return Err(format!(
-            "Param 'Metadata' is illegal, the param length should not exceed {max}."
-        ));
+        return Err(ParamError::TooLong { name: "Metadata", limit: max });
     }
     Ok(())
 }

@@ -303,8 +303,9 @@ impl AdminRequest {
         if self.version == ApiVersion::V1 {
             return Ok(param_check::key(&namespace, &data_id, &group)?);
         }
-        params::key(&namespace, &data_id, &group)
-            .map_err(|reason| ApiError::invalid(reason.replace("tenant", "namespaceId")))
+        params::key(&namespace, &data_id, &group).map_err(|reason| {
+            ApiError::invalid(reason.to_string().replace("tenant", "namespaceId"))
+        })
     }
 
     /// Returns the key of the requested config, authorized for action `A`.

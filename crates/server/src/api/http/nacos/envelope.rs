@@ -8,6 +8,7 @@ use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{
     JSON, PLAIN_JSON, Response, failed, json, respond, set_allowed_header, with_cause,
 };
+use crate::api::params::ParamError;
 use crate::api::state::ScanError;
 use crate::auth::Denied;
 use crate::domain::Page;
@@ -125,6 +126,12 @@ impl From<Denied> for ApiError {
 impl From<OperationError> for ApiError {
     fn from(failure: OperationError) -> Self {
         Self::Failed(failure)
+    }
+}
+
+impl From<ParamError> for ApiError {
+    fn from(error: ParamError) -> Self {
+        Self::invalid(error.to_string())
     }
 }
 

@@ -9,7 +9,7 @@ use hyper::header::CONTENT_TYPE;
 use quorate_core::key::GroupKey;
 
 use crate::api::http::response::{EarlyResponse, check_failed, invalid, malformed};
-use crate::api::params::{self, DATA_ID, GROUP, IP, NAMESPACE, ParamRule};
+use crate::api::params::{self, DATA_ID, GROUP, IP, NAMESPACE, ParamError, ParamRule};
 use crate::codec::form::FormParams;
 
 /// Runs the parameter check for a request about one config.
@@ -31,8 +31,7 @@ fn untyped(mut rejection: EarlyResponse) -> EarlyResponse {
 pub(crate) fn parameters_explained(params: &FormParams<'_>) -> Result<(), EarlyResponse> {
     SOURCES.into_iter().try_for_each(|(rule, names)| {
         let value = params.first_non_blank(names).map_err(malformed)?;
-        rule.check(&value)
-            .map_err(|reason| untyped(check_failed(&params::with_valid_characters(reason))))
+        rule.check(&value).map_err(|reason| untyped(check_failed(&reason.explained().to_string())))
     })
 }
 
@@ -45,7 +44,7 @@ pub(crate) fn namespace(params: &FormParams<'_>) -> Result<(), EarlyResponse> {
 
 fn check_rule(params: &FormParams<'_>, (rule, names): ParameterRule) -> Result<(), EarlyResponse> {
     let value = params.first_non_blank(names).map_err(malformed)?;
-    rule.check(&value).map_err(|reason| check_failed(&reason))
+    rule.check(&value).map_err(|reason| check_failed(&reason.to_string()))
 }
 
 /// A rule and its parameter names. The rule applies to the first of them that is not blank.
@@ -60,17 +59,18 @@ const SOURCES: [ParameterRule; 4] = [
 
 /// Runs the parameter check on one line of a long poll.
 pub(crate) fn listen_line(data_id: &str, group: &str, tenant: &str) -> Result<(), EarlyResponse> {
-    params::check_key_parts(tenant, data_id, group).map_err(|reason| check_failed(&reason))
+    params::check_key_parts(tenant, data_id, group)
+        .map_err(|reason| check_failed(&reason.to_string()))
 }
 
 /// Validates the three parts of a key, starting with the namespace.
 pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, EarlyResponse> {
-    params::key(tenant, data_id, group).map_err(|reason| invalid(&reason))
+    params::key(tenant, data_id, group).map_err(|reason| invalid(&reason.to_string()))
 }
 
 /// Validates that the content is not blank and not too large.
 pub(crate) fn content(content: &str) -> Result<(), EarlyResponse> {
-    params::content(content).map_err(|reason| invalid(&reason))
+    params::content(content).map_err(|reason| invalid(&reason.to_string()))
 }
 
 /// An optional string, `None` if blank.
@@ -88,10 +88,10 @@ pub(crate) fn gray_name(name: Filled<'_>) -> Result<Filled<'_>, EarlyResponse> {
 
 fn filled(
     text: Filled<'_>,
-    check: fn(&str) -> Result<(), String>,
+    check: fn(&str) -> Result<(), ParamError>,
 ) -> Result<Filled<'_>, EarlyResponse> {
     let text = text.filter(|text| !text.trim().is_empty());
-    text.as_deref().map_or(Ok(()), check).map_err(|reason| invalid(&reason))?;
+    text.as_deref().map_or(Ok(()), check).map_err(|reason| invalid(&reason.to_string()))?;
     Ok(text)
 }
 

@@ -207,15 +207,33 @@ fn done(revision: Revision, count: usize, delivery: Option<DeliveryReport>) -> R
     answer_json(StatusCode::OK, &PLAIN_JSON, &body)
 }
 
-fn read_wait(fraction: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, String> {
+/// The reason a field of a change request is invalid.
+#[derive(Debug, thiserror::Error)]
+enum ChangeFieldError {
+    #[error(transparent)]
+    Param(#[from] params::ParamError),
+    #[error(transparent)]
+    Metadata(#[from] OperationError),
+    #[error("invalid waitForListeners {0:?}: expected all or a percentage such as 50%")]
+    Wait(String),
+    #[error("waitTimeoutMs must be between 1 and {max}")]
+    WaitTimeout { max: u64 },
+    #[error("invalid expectedMd5 {0:?}: expected 32 hexadecimal digits")]
+    Md5(String),
+    #[error("unknown config type {0:?}")]
+    ContentType(String),
+    #[error("only=new is not valid for a remove; use old or any")]
+    RemoveNew,
+}
+
+fn read_wait(fraction: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, ChangeFieldError> {
     let (default, max) = WAIT_MS;
     let Some(text) = fraction else { return Ok(None) };
-    let fraction = ListenerPercent::parse(text).ok_or_else(|| {
-        format!("invalid waitForListeners {text:?}: expected all or a percentage such as 50%")
-    })?;
+    let fraction =
+        ListenerPercent::parse(text).ok_or_else(|| ChangeFieldError::Wait(text.to_owned()))?;
     let ms = ms.unwrap_or(default);
     if !(1..=max).contains(&ms) {
-        return Err(format!("waitTimeoutMs must be between 1 and {max}"));
+        return Err(ChangeFieldError::WaitTimeout { max });
     }
     Ok(Some(Wait { percent: fraction, timeout: Duration::from_millis(ms) }))
 }
@@ -236,14 +254,15 @@ fn parse_changes(
         )));
     }
     let wait = read_wait(request.wait_for_listeners.as_deref(), request.wait_timeout_ms)
-        .map_err(invalid_request)?;
+        .map_err(|error| invalid_request(error.to_string()))?;
     let (user, note) = (caller.author_name(Some(request.user)), read_note(request.note.as_deref()));
     let write_source = WriteSource { user, ip, note };
     check_author(&write_source).map_err(|failure| invalid_request(failure.to_string()))?;
     let mut items = Vec::with_capacity(request.changes.len());
     let mut keys = BTreeSet::new();
     for (part, change) in (1..).zip(request.changes) {
-        let item = read_part(change, &write_source).map_err(|text| InvalidChange { part, text })?;
+        let item = read_part(change, &write_source)
+            .map_err(|error| InvalidChange { part, text: error.to_string() })?;
         if !keys.insert(item.key().clone()) {
             return Err(InvalidChange {
                 part,
@@ -255,10 +274,9 @@ fn parse_changes(
     Ok((items, wait))
 }
 
-fn expected(md5: Option<String>) -> Result<Option<ExpectedMd5>, String> {
+fn expected(md5: Option<String>) -> Result<Option<ExpectedMd5>, ChangeFieldError> {
     let Some(text) = md5 else { return Ok(None) };
-    let md5 = Md5::parse(&text)
-        .ok_or_else(|| format!("invalid expectedMd5 {text:?}: expected 32 hexadecimal digits"))?;
+    let md5 = Md5::parse(&text).ok_or(ChangeFieldError::Md5(text))?;
     Ok(Some(ExpectedMd5::Digest(md5)))
 }
 
@@ -271,7 +289,7 @@ const fn presence(only: Existence, expected: Option<ExpectedMd5>) -> Presence {
     }
 }
 
-fn read_part(part: ChangePart, write_source: &WriteSource) -> Result<ChangeItem, String> {
+fn read_part(part: ChangePart, write_source: &WriteSource) -> Result<ChangeItem, ChangeFieldError> {
     match part {
         ChangePart::Publish(publish) => {
             let publish = *publish;
@@ -287,11 +305,11 @@ fn read_part(part: ChangePart, write_source: &WriteSource) -> Result<ChangeItem,
                 encrypted_data_key: publish.encrypted_data_key,
                 keeps_type: publish.r#type.is_empty(),
             };
-            check_fields(&metadata, write_source).map_err(|failure| failure.to_string())?;
+            check_fields(&metadata, write_source)?;
             let expected = expected(publish.expected_md5)?;
             let content_type = ContentType::parse_or_text(&publish.r#type);
             if !publish.r#type.is_empty() && content_type.as_str() != publish.r#type {
-                return Err(format!("unknown config type {:?}", publish.r#type));
+                return Err(ChangeFieldError::ContentType(publish.r#type));
             }
             let content = Bytes::from(publish.content.into_bytes().into_boxed_slice());
             Ok(ChangeItem::Publish(Publish {
@@ -311,7 +329,7 @@ fn read_part(part: ChangePart, write_source: &WriteSource) -> Result<ChangeItem,
             let expected = expected(removed.expected_md5)?;
             let presence = presence(removed.only, expected);
             if presence == Presence::MustNotExist {
-                return Err("only=new is not valid for a remove; use old or any".to_owned());
+                return Err(ChangeFieldError::RemoveNew);
             }
             Ok(ChangeItem::Remove(Remove {
                 key,

@@ -265,7 +265,7 @@ impl<'a> ViewParameters<'a> {
             ["namespace", "group", "dataId"].map(|name| self.text(name));
         let (namespace, group) = (namespace?.unwrap_or_default(), group?.unwrap_or_default());
         params::checked_key(&namespace, &data_id?.unwrap_or_default(), &group)
-            .map_err(|reason| bad_request(&reason))
+            .map_err(|reason| bad_request(&reason.to_string()))
     }
 
     /// Returns the key of the requested service, if the request names one.
@@ -285,7 +285,7 @@ impl<'a> ViewParameters<'a> {
 /// Validates and builds a service key. A blank namespace means `public`.
 fn service(namespace: &str, group: &str, name: &str) -> Result<ServiceKey, EarlyResponse> {
     let named = params::naming::names(namespace, group, name);
-    named.map_err(|reason| bad_request(&params::with_valid_characters(reason)))?;
+    named.map_err(|reason| bad_request(&reason.explained().to_string()))?;
     let namespace = if namespace.trim().is_empty() { PUBLIC_NAMESPACE } else { namespace };
     ServiceKey::new(namespace, group, name).map_err(|reason| bad_request(&reason.to_string()))
 }

@@ -259,7 +259,7 @@ fn read_clone(
         };
         let (data_id, group) = (or(item.data_id, key.data_id()), or(item.group, key.group()));
         let key = params::checked_key(namespace.as_str(), &data_id, &group);
-        let key = request.client.caller.authorize(key.map_err(ApiError::invalid)?);
+        let key = request.client.caller.authorize(key?);
         let key = key.map_err(Denied::redacted)?;
         copies.push(clone_request(key, &entry, write_source.clone(), policy));
     }

@@ -94,10 +94,10 @@ pub(super) async fn get(request: &AdminRequest) -> Result<Response, ApiError> {
 fn tag(
     request: &AdminRequest,
     params: &FormParams<'_>,
-    check: fn(&str) -> Result<(), String>,
+    check: fn(&str) -> Result<(), params::ParamError>,
 ) -> Result<Option<String>, ApiError> {
     let tag = request.non_blank(params, "tag")?;
-    tag.as_deref().map_or(Ok(()), check).map_err(ApiError::invalid)?;
+    tag.as_deref().map_or(Ok(()), check)?;
     Ok(tag)
 }
 
@@ -125,7 +125,7 @@ fn read_publish(request: &AdminRequest) -> Result<(PublishRequest, PublishOption
     let key = request.authorized_key(&params)?;
     request.required(&params, "content")?;
     let content = params.first("content").map_err(malformed)?.unwrap_or_default();
-    params::content(&content).map_err(ApiError::invalid)?;
+    params::content(&content)?;
     let tag = tag(request, &params, params::tag)?;
     let headers = &request.parts.headers;
     let (rule, expected) = publish_options::conditions(headers, tag.as_deref());

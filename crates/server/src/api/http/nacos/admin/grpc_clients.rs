@@ -39,7 +39,7 @@ pub(super) async fn metrics(request: AdminRequest) -> Result<Response, ApiError>
         let key = if is_all {
             None
         } else {
-            params::key("", &data_id, &group).map_err(ApiError::invalid)?;
+            params::key("", &data_id, &group)?;
             Some(request.key(&params)?.to_string())
         };
         (ip.trim().to_owned(), key)

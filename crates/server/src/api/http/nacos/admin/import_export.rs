@@ -240,6 +240,17 @@ fn read_import(request: AdminRequest) -> Result<ArchiveUpload, ApiError> {
     Ok(ArchiveUpload { request, policy, copies, unrecognized, permit })
 }
 
+/// The reason an entry of an archive cannot be imported.
+#[derive(Debug, thiserror::Error)]
+enum ArchiveItemError {
+    #[error(transparent)]
+    Param(#[from] params::ParamError),
+    #[error(transparent)]
+    Metadata(#[from] OperationError),
+    #[error("another entry has the same group and data ID")]
+    Duplicate,
+}
+
 /// Converts archive entries to publish requests. The error lists the invalid entries.
 fn publish_requests(
     caller: &Caller,
@@ -253,12 +264,12 @@ fn publish_requests(
         let name = format!("{}/{}", item.group, item.data_id);
         let key = params::checked_key(namespace.as_str(), &item.data_id, &item.group);
         let (content, content_type, describe) = from_archive_item(item);
-        let key = key.and_then(|key| {
+        let key = key.map_err(ArchiveItemError::from).and_then(|key| {
             params::content(&String::from_utf8_lossy(&content))?;
-            check_fields(&describe, writer).map_err(|failure| failure.to_string())?;
+            check_fields(&describe, writer)?;
             // Names that differ only in surrounding whitespace have the same key.
             if !keys.insert(key.clone()) {
-                return Err("another entry has the same group and data ID".to_owned());
+                return Err(ArchiveItemError::Duplicate);
             }
             Ok(key)
         });
@@ -270,7 +281,7 @@ fn publish_requests(
                 cause: Cause::Import,
                 ..PublishRequest::new(caller.authorize(key)?, content, writer.clone())
             }),
-            Err(reason) => problems.push(format!("{name}: {}", reason.trim_end())),
+            Err(reason) => problems.push(format!("{name}: {}", reason.to_string().trim_end())),
         }
     }
     if problems.len() > MAX_LISTED {

@@ -126,7 +126,7 @@ impl NamespaceForm {
         };
         let name = request.non_blank(params, name_param)?.ok_or_else(|| missing(name_param))?;
         if request.version == ApiVersion::Console {
-            NAMESPACE_NAME.check(&name).map_err(|reason| check_failed(&reason))?;
+            NAMESPACE_NAME.check(&name).map_err(|reason| check_failed(&reason.to_string()))?;
         }
         let description = request.non_blank(params, "namespaceDesc")?.unwrap_or_default();
         if name.chars().any(|c| "@#$%^&*".contains(c)) {
@@ -205,7 +205,7 @@ fn read_new(request: &AdminRequest) -> Result<NamespaceForm, ApiError> {
     // A longer ID could be created, but the parameter check would reject every request that uses
     // it.
     if let Some(Err(reason)) = id.as_deref().filter(|_| !is_admin).map(|id| NAMESPACE.check(id)) {
-        let is_v1 = request.version == ApiVersion::V1;
+        let (is_v1, reason) = (request.version == ApiVersion::V1, reason.to_string());
         return Err(if is_v1 { illegal(reason) } else { check_failed(&reason).into() });
     }
     NamespaceForm::read(request, &params, id)

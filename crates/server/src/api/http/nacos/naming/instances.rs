@@ -123,19 +123,19 @@ pub(super) fn beat(request: &NamingRequest) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
     let key = request.authorized_key(&parameters)?;
     let info = parameters.text("beat")?.unwrap_or_default();
-    let info = BeatInfo::parse(&info).map_err(ApiError::invalid)?;
+    let info = BeatInfo::parse(&info)?;
     let switches = request.app.naming.switches();
     let (ip, port) = match &info {
         Some(BeatInfo { ip: Some(ip), port, .. }) => (Cow::Borrowed(ip.as_str()), *port),
         // Require `ip`, or the instance would be registered without an address.
         Some(BeatInfo { port, .. }) => {
             let sent = parameters.text("port")?.map(|sent| check::port(&sent));
-            let port = sent.transpose().map_err(ApiError::invalid)?.unwrap_or(*port);
+            let port = sent.transpose()?.unwrap_or(*port);
             (parameters.required("ip", "String")?, port)
         }
         None => {
             let port = parameters.text("port")?.unwrap_or_default();
-            let port = check::port(&port).map_err(ApiError::invalid)?;
+            let port = check::port(&port)?;
             (parameters.text("ip")?.unwrap_or_default(), port)
         }
     };
@@ -170,7 +170,7 @@ fn instance_from_beat(
     let metadata = info.metadata.clone();
     check::address(ip, cluster.as_deref().unwrap_or_default())
         .and_then(|()| check::metadata(&metadata, max_metadata))
-        .map_err(|reason| ApiError::from(check_failed(&reason)))?;
+        .map_err(|reason| ApiError::from(check_failed(&reason.to_string())))?;
     let id = InstanceId::Simple;
     let weight = info.weight;
     let (enabled, healthy) = (true, true);
@@ -182,7 +182,7 @@ pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, A
         let parameters = request.parameters()?;
         parameters.required("metadata", "String")?;
         let addresses = parameters.text("instances")?.unwrap_or_default();
-        let addresses = param_values::parse_addresses(&addresses).map_err(ApiError::invalid)?;
+        let addresses = param_values::parse_addresses(&addresses)?;
         (request.authorized_key(&parameters)?, parameters.metadata()?, addresses)
     };
     let edit = if request.route.operation == NamingOperation::PutMetadata {

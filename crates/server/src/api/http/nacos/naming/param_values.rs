@@ -9,8 +9,32 @@ use quorate_core::naming::{DEFAULT_CLUSTER, InstanceAddress, Metadata};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::api::params::naming as check;
+use super::super::envelope::ApiError;
+use crate::api::params::{ParamError, naming as check};
 use crate::codec::lenient_json::JsonFields;
+
+/// The reason a naming parameter is malformed.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum NamingValueError {
+    #[error("invalid instances {0:?}: expected a JSON array of objects with ip and port")]
+    Instances(String),
+    #[error("invalid beat {0:?}: expected a JSON object")]
+    Beat(String),
+    #[error("metadata format incorrect:{0}")]
+    Metadata(String),
+    #[error("Param 'serviceName' is illegal, it should be format as 'groupName@@serviceName'")]
+    NotGrouped,
+    #[error("Param 'serviceName' is illegal, groupName can't be empty")]
+    EmptyGroup,
+    #[error(transparent)]
+    Port(#[from] ParamError),
+}
+
+impl From<NamingValueError> for ApiError {
+    fn from(error: NamingValueError) -> Self {
+        Self::invalid(error.to_string())
+    }
+}
 
 /// Parses most v1 instance flags. Unlike in [`flag`](crate::codec::boolean), `1` is false.
 pub(super) fn parse_v1_flag(text: &str) -> bool {
@@ -45,18 +69,17 @@ fn pair(part: &str) -> Option<(&str, &str)> {
 }
 
 /// Parses a port from JSON, where an integer may have a fraction of zeros, as in `80.0`.
-fn port_in_json(text: &str) -> Result<u16, String> {
+fn port_in_json(text: &str) -> Result<u16, ParamError> {
     let whole = text.split_once('.').filter(|(_, rest)| rest.bytes().all(|digit| digit == b'0'));
     check::port(whole.map_or(text, |(whole, _)| whole))
 }
 
 /// Parses the IP, port and cluster of each instance in a JSON array.
-pub(super) fn parse_addresses(text: &str) -> Result<Vec<InstanceAddress>, String> {
+pub(super) fn parse_addresses(text: &str) -> Result<Vec<InstanceAddress>, NamingValueError> {
     if text.is_empty() {
         return Ok(Vec::new());
     }
-    let invalid =
-        || format!("invalid instances {text:?}: expected a JSON array of objects with ip and port");
+    let invalid = || NamingValueError::Instances(text.to_owned());
     // The parser requires an object at the top level.
     let json = Bytes::from(format!("{{\"instances\":{text}}}"));
     let fields = JsonFields::parse(&json).map_err(|_| invalid())?;
@@ -73,7 +96,7 @@ pub(super) fn parse_addresses(text: &str) -> Result<Vec<InstanceAddress>, String
 }
 
 /// Parses metadata from a JSON object or from comma-separated `name=value` pairs.
-pub(super) fn metadata(text: &str) -> Result<Metadata, String> {
+pub(super) fn metadata(text: &str) -> Result<Metadata, NamingValueError> {
     if text.trim().is_empty() {
         return Ok(Metadata::default());
     }
@@ -88,7 +111,7 @@ pub(super) fn metadata(text: &str) -> Result<Metadata, String> {
     // Like Java's `split`, ignore trailing empty parts.
     let parts = text.trim_end_matches(',').split(',');
     let params: Option<Vec<_>> = parts.map(pair).collect();
-    let params = params.ok_or_else(|| format!("metadata format incorrect:{text}"))?;
+    let params = params.ok_or_else(|| NamingValueError::Metadata(text.to_owned()))?;
     Ok(params.into_iter().collect())
 }
 
@@ -105,11 +128,11 @@ pub(super) struct BeatInfo {
 impl BeatInfo {
     /// Parses the `beat` parameter, accepting numbers and strings interchangeably. Returns `None`
     /// if it is blank.
-    pub(super) fn parse(text: &str) -> Result<Option<Self>, String> {
+    pub(super) fn parse(text: &str) -> Result<Option<Self>, NamingValueError> {
         if text.trim().is_empty() {
             return Ok(None);
         }
-        let invalid = |_| format!("invalid beat {text:?}: expected a JSON object");
+        let invalid = |_| NamingValueError::Beat(text.to_owned());
         let fields =
             JsonFields::parse(&Bytes::copy_from_slice(text.as_bytes())).map_err(invalid)?;
         let weight = fields.text("weight").map_err(invalid)?;
@@ -128,13 +151,12 @@ impl BeatInfo {
 }
 
 /// Splits `group@@name`. Anything after a second `@@` is ignored.
-pub(super) fn grouped(text: &str) -> Result<(&str, &str), &'static str> {
-    let format = "Param 'serviceName' is illegal, it should be format as 'groupName@@serviceName'";
+pub(super) fn grouped(text: &str) -> Result<(&str, &str), NamingValueError> {
     let mut parts = text.split("@@");
     let (group, name) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     match (group.is_empty(), name.is_empty()) {
-        (_, true) => Err(format),
-        (true, false) => Err("Param 'serviceName' is illegal, groupName can't be empty"),
+        (_, true) => Err(NamingValueError::NotGrouped),
+        (true, false) => Err(NamingValueError::EmptyGroup),
         (false, false) => Ok((group, name)),
     }
 }
@@ -221,9 +243,9 @@ mod tests {
     fn grouped_name_requires_both_parts() {
         assert_eq!(grouped("a@@b@@c"), Ok(("a", "b")));
         for (text, expected) in [("s", "format as"), ("", "format as"), ("g@@", "format as")] {
-            assert!(grouped(text).unwrap_err().contains(expected), "{text}");
+            assert!(grouped(text).unwrap_err().to_string().contains(expected), "{text}");
         }
-        assert!(grouped("@@s").unwrap_err().contains("can't be empty"));
+        assert!(grouped("@@s").unwrap_err().to_string().contains("can't be empty"));
     }
 
     proptest! {

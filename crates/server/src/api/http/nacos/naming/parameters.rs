@@ -10,7 +10,7 @@ use quorate_core::naming::{DEFAULT_CLUSTER, Instance, InstanceId, Metadata, Serv
 use super::super::envelope::ApiError;
 use super::{NamingOperation, NamingRequest, param_values};
 use crate::api::http::response::{check_failed, error_page, malformed};
-use crate::api::params::{naming as check, with_valid_characters};
+use crate::api::params::naming as check;
 use crate::codec::boolean;
 use crate::codec::form::FormParams;
 use crate::domain::naming::{NamingCode, NamingError};
@@ -63,9 +63,9 @@ impl<'a> NamingParams<'a> {
         match fits() {
             Ok(_) => Ok(parameters),
             Err(reason) if request.route.version.is_v3() => {
-                Err(check_failed(&with_valid_characters(reason)).into())
+                Err(check_failed(&reason.explained().to_string()).into())
             }
-            Err(reason) => Err(check_failed(&reason).into()),
+            Err(reason) => Err(check_failed(&reason.to_string()).into()),
         }
     }
 
@@ -183,7 +183,8 @@ impl<'a> NamingParams<'a> {
         };
         let group;
         let (group, name) = if name.contains("@@") || self.request.route.requires_grouped_name() {
-            param_values::grouped(&name).map_err(|reason| self.invalid_service_name(reason))?
+            param_values::grouped(&name)
+                .map_err(|reason| self.invalid_service_name(&reason.to_string()))?
         } else {
             group = self.group()?;
             (&*group, &*name)
@@ -207,9 +208,10 @@ impl<'a> NamingParams<'a> {
     pub(super) fn metadata(&self) -> Result<Metadata, ApiError> {
         let text = self.text("metadata")?.unwrap_or_default();
         let metadata = param_values::metadata(&text)
-            .map_err(|reason| NamingError::new(NamingCode::Metadata, reason))?;
+            .map_err(|reason| NamingError::new(NamingCode::Metadata, reason.to_string()))?;
         let max = self.request.max_metadata();
-        check::metadata(&metadata, max).map_err(|reason| ApiError::from(check_failed(&reason)))?;
+        check::metadata(&metadata, max)
+            .map_err(|reason| ApiError::from(check_failed(&reason.to_string())))?;
         Ok(metadata)
     }
 
@@ -221,7 +223,7 @@ impl<'a> NamingParams<'a> {
     /// Returns the IP, port and cluster of an instance.
     pub(super) fn address(&self) -> Result<(Cow<'a, str>, u16, Cow<'a, str>), ApiError> {
         let ip = self.required("ip", "String")?;
-        let port = check::port(&self.required("port", "Integer")?).map_err(ApiError::invalid)?;
+        let port = check::port(&self.required("port", "Integer")?)?;
         let cluster = self.any_text(&["clusterName", "cluster"])?;
         Ok((ip, port, cluster.unwrap_or(Cow::Borrowed(DEFAULT_CLUSTER))))
     }

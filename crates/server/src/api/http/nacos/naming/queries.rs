@@ -142,7 +142,7 @@ pub(super) fn statuses(request: &NamingRequest) -> Result<Response, ApiError> {
         decode(last.as_bytes()).map_err(malformed)?
     };
     let (namespace, grouped) = named.split_once("##").unwrap_or(("public", &named));
-    let (group, name) = param_values::grouped(grouped).map_err(ApiError::invalid)?;
+    let (group, name) = param_values::grouped(grouped)?;
     let key = ServiceKey::new(namespace, group, name)
         .map_err(|_| ApiError::invalid("Param 'key' is illegal"))?;
     let service = services::snapshot(&request.app.node, &request.client.caller.authorize(key)?);

@@ -218,7 +218,7 @@ pub(super) async fn change(
     // Use the larger gRPC limit, so that any metadata that a client can register can also be
     // overridden.
     let max = app.limits.metadata.unwrap_or(check::METADATA_OVER_GRPC);
-    check::metadata(&put, max).map_err(|reason| bad_request(&reason))?;
+    check::metadata(&put, max).map_err(|reason| bad_request(&reason.to_string()))?;
     let update = InstanceUpdate { weight, enabled: is_enabled, put, removed };
     let changed = batch_update::change(&app.node, &key, &addresses, &update, app.deadline()).await;
     let revision = changed.map_err(|invalid| match invalid {

@@ -2,6 +2,7 @@
 //!
 //! [`list_local`] and [`check_local`] are blocking.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,9 +58,8 @@ pub(crate) struct AuditPage {
 pub(crate) fn list_local(
     audit: &AuditLog,
     filter: &AuditFilter,
-) -> Result<(Vec<AuditRecord>, bool), String> {
-    let (found, is_truncated) =
-        reader::newest(&audit.directory, filter, MAX_RECORDS).map_err(|error| error.to_string())?;
+) -> io::Result<(Vec<AuditRecord>, bool)> {
+    let (found, is_truncated) = reader::newest(&audit.directory, filter, MAX_RECORDS)?;
     Ok((found.into(), is_truncated))
 }
 
@@ -132,7 +132,10 @@ pub(crate) async fn replicate(node: &Node, audit: &AuditLog, event: &AuditEvent)
                 | OperationError::Exists { .. }
                 | OperationError::NotFound { .. },
             ) if Instant::now() < until => {}
-            Err(_) => return false,
+            Err(error) => {
+                tracing::debug!(%error, "cannot replicate an audit record");
+                return false;
+            }
         }
     }
 }
@@ -188,10 +191,9 @@ pub(crate) struct NodeAuditCheck {
 }
 
 /// Verifies this node's audit files.
-pub(crate) fn check_local(node: &Node, audit: &AuditLog) -> Result<NodeAuditCheck, String> {
+pub(crate) fn check_local(node: &Node, audit: &AuditLog) -> io::Result<NodeAuditCheck> {
     let checkpoint = node.store().with_state(|state| replicated::checkpoint(state, &audit.node));
-    let checked = reader::check(&audit.directory, checkpoint.as_ref());
-    let checked = checked.map_err(|error| error.to_string())?;
+    let checked = reader::check(&audit.directory, checkpoint.as_ref())?;
     Ok(NodeAuditCheck { node: audit.node.clone(), checked })
 }
 
@@ -231,7 +233,7 @@ async fn is_whole(node: &Node, audit: &Arc<AuditLog>) -> bool {
     let checked = tokio::task::spawn_blocking(move || check_local(&node, &audit)).await;
     let cause = match checked {
         Ok(Ok(node_check)) => node_check.checked.fault,
-        Ok(Err(reason)) => Some(reason),
+        Ok(Err(error)) => Some(error.to_string()),
         Err(error) => Some(error.to_string()),
     };
     if let Some(cause) = &cause {

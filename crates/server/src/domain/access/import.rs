@@ -116,7 +116,7 @@ pub(crate) async fn import(
     let matched = matched.await.unwrap_or_default();
     let what = format!("{} users, {} roles", users.len(), roles.len());
     transaction
-        .commit(("access import", &what), |state| {
+        .commit("access import", &what, |state| {
             let (writes, report) = plan(state, request, &ids, &matched);
             Ok((if *dry_run { Vec::new() } else { writes }, report))
         })
@@ -132,19 +132,20 @@ fn plan(
     let AccessImport { users, roles, replace, dry_run: _ } = request;
     let (mut writes, mut report) = (Vec::new(), ImportReport::default());
     for role in roles {
-        plan_role(state, (role, matched), *replace, &mut writes, &mut report);
+        plan_role(state, role, matched, *replace, &mut writes, &mut report);
     }
     let admins = records::all::<User>(state, Table::User);
     let mut admins = admins.filter(|(_, it, _)| it.is_admin && !it.is_disabled).count();
     for (user, id) in users.iter().zip(ids) {
-        plan_user(state, (user, id), (*replace, &mut admins), &mut writes, &mut report);
+        plan_user(state, user, id, *replace, &mut admins, &mut writes, &mut report);
     }
     (writes, report)
 }
 
 fn plan_role(
     state: &State,
-    (NewRole { name, permissions }, matched): (&NewRole, &BTreeMap<String, String>),
+    NewRole { name, permissions }: &NewRole,
+    matched: &BTreeMap<String, String>,
     replace: bool,
     writes: &mut Vec<KvOp>,
     report: &mut ImportReport,
@@ -198,9 +199,11 @@ fn plan_role(
 
 fn plan_user(
     state: &State,
-    (request, id): (&NewUser, &str),
+    request: &NewUser,
+    id: &str,
+    replace: bool,
     // `admins` counts the enabled administrators that remain after the writes planned so far.
-    (replace, admins): (bool, &mut usize),
+    admins: &mut usize,
     writes: &mut Vec<KvOp>,
     report: &mut ImportReport,
 ) {

@@ -132,7 +132,7 @@ pub(crate) async fn add(
     // A slow provider must not use up the time for the write.
     let transaction =
         AccessTransaction { deadline: transaction.deadline + started.elapsed(), ..transaction };
-    transaction.commit(("issuer add", &format!("{name}: {}", issuer.url)), |state| {
+    transaction.commit("issuer add", &format!("{name}: {}", issuer.url), |state| {
         if state.kv_entry(&issuer_key(name)).is_some() {
             return Err(AccessChangeError::exists("issuer", name, format!("issuer '{name}' already exists")));
         }
@@ -161,7 +161,7 @@ pub(crate) async fn remove(
     name: &str,
 ) -> Result<bool, AccessChangeError> {
     transaction
-        .commit(("issuer remove", name), |state| {
+        .commit("issuer remove", name, |state| {
             let entry = state.kv_entry(&issuer_key(name));
             let writes = entry.map(|entry| delete_op(issuer_key(name), entry.modify_revision));
             Ok((writes.into_iter().collect(), entry.is_some()))

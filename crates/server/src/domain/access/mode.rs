@@ -27,7 +27,7 @@ pub(crate) async fn set_mode(
     only_if_unset: bool,
 ) -> Result<(), AccessChangeError> {
     transaction
-        .commit(("auth mode", mode.as_str()), |state| {
+        .commit("auth mode", mode.as_str(), |state| {
             let existing = read_versioned::<ModeRecord>(state, &mode_key());
             let (before, revision) = existing
                 .map_or((ModeRecord::default(), None), |(it, revision)| (it, Some(revision)));
@@ -60,7 +60,7 @@ pub(crate) async fn rotate_keys(
     let life_ms = u64::try_from(transaction.access.token_ttl().as_millis()).unwrap_or(u64::MAX);
     let until_ms = now.saturating_add(life_ms.saturating_mul(2));
     transaction
-        .commit(("auth rotate-keys", ""), |state| {
+        .commit("auth rotate-keys", "", |state| {
             let existing = read_versioned::<Salts>(state, &salts_key());
             let (Salts { current, mut older }, revision) =
                 existing.map_or((Salts::default(), None), |(it, revision)| (it, Some(revision)));

@@ -141,7 +141,7 @@ async fn revalidate(
     let actor = Actor { client: "the issuer".to_owned(), ..Actor::default() };
     let transaction =
         AccessTransaction { node, access, actor: &actor, deadline: Instant::now() + WRITE_TIMEOUT };
-    let ended = transaction.commit(("login end", &next.name), |state| {
+    let ended = transaction.commit("login end", &next.name, |state| {
         let (now, token_ttl) = (node.monotonic_time(), access.token_ttl());
         let writes = revocation_writes(state, user_id.as_str(), at, &next, now, token_ttl);
         let is_over = !writes.is_empty();

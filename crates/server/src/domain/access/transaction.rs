@@ -92,7 +92,8 @@ impl AccessTransaction<'_> {
     /// Commits the writes from `decide` atomically with an audit record. Retries on a conflict.
     pub(super) async fn commit<T>(
         self,
-        (action, resource): (&str, &str),
+        action: &str,
+        resource: &str,
         decide: impl Fn(&State) -> Result<(Vec<KvOp>, T), AccessChangeError>,
     ) -> Result<T, AccessChangeError> {
         let Self { node, actor, deadline, access: _ } = self;

@@ -75,7 +75,7 @@ pub(crate) async fn create_user(
         None => Vec::new(),
     };
     transaction
-        .commit(("user add", name), |state| {
+        .commit("user add", name, |state| {
             let key = user_key(name);
             if state.kv_entry(&key).is_some() {
                 return Err(AccessChangeError::exists(
@@ -103,7 +103,7 @@ pub(crate) async fn create_first_admin(
         return Ok(false);
     }
     let credential = credential(transaction.access, password).await?;
-    transaction.commit(("user add", FIRST_ADMIN), |state| {
+    transaction.commit("user add", FIRST_ADMIN, |state| {
         if has_enabled_admin(state) {
             return Ok((Vec::new(), false));
         }
@@ -152,7 +152,7 @@ pub(crate) async fn set_password(
     let overlap_ms = u64::try_from(overlap.as_millis()).unwrap_or(u64::MAX);
     let cluster_time = transaction.node.monotonic_time();
     transaction
-        .commit(("user password", name), |state| {
+        .commit("user password", name, |state| {
             let key = user_key(name);
             let Some((mut user, revision)) = read_versioned::<User>(state, &key) else {
                 return Err(AccessChangeError::user_not_found(
@@ -232,7 +232,7 @@ pub(crate) async fn set_disabled(
     let ids = (0..MAX_PASSWORDS).map(|_| random_id());
     let ids = ids.collect::<Result<Vec<_>, _>>()?;
     transaction
-        .commit((if is_disabled { "user disable" } else { "user enable" }, name), |state| {
+        .commit(if is_disabled { "user disable" } else { "user enable" }, name, |state| {
             let Some((mut user, revision)) = read_versioned::<User>(state, &user_key(name)) else {
                 return Err(AccessChangeError::user_not_found(
                     name,
@@ -264,7 +264,7 @@ pub(crate) async fn remove_user(
     name: &str,
 ) -> Result<bool, AccessChangeError> {
     transaction
-        .commit(("user remove", name), |state| {
+        .commit("user remove", name, |state| {
             let key = user_key(name);
             let Some((user, revision)) = read_versioned::<User>(state, &key) else {
                 return Ok((Vec::new(), false));
@@ -301,7 +301,7 @@ pub(crate) async fn bind(
         return invalid(format!("role '{ADMIN_ROLE}' is not permitted to create!"));
     }
     transaction
-        .commit(("role bind", &format!("{role} to {name}")), |state| {
+        .commit("role bind", &format!("{role} to {name}"), |state| {
             let Some((mut user, revision)) = read_versioned::<User>(state, &user_key(name)) else {
                 return Err(AccessChangeError::user_not_found(
                     name,
@@ -339,7 +339,7 @@ pub(crate) async fn unbind(
         return invalid(format!("role '{ADMIN_ROLE}' is not permitted to delete!"));
     }
     transaction
-        .commit(("role unbind", &format!("{role} from {}", name.unwrap_or("all"))), |state| {
+        .commit("role unbind", &format!("{role} from {}", name.unwrap_or("all")), |state| {
             let bound = records::all::<User>(state, Table::User).filter(|(user, record, _)| {
                 record.roles.contains(role) && name.is_none_or(|name| name == *user)
             });
@@ -395,7 +395,7 @@ pub(crate) async fn grant(
         ));
     }
     transaction
-        .commit(("role grant", &format!("{role}: {resource} {action}")), |state| {
+        .commit("role grant", &format!("{role}: {resource} {action}"), |state| {
             let (mut record, revision) = match read_versioned::<Role>(state, &role_key(role)) {
                 Some((record, revision)) => (record, Some(revision)),
                 None => (Role::default(), None),
@@ -421,7 +421,8 @@ pub(crate) async fn revoke(
 ) -> Result<bool, AccessChangeError> {
     transaction
         .commit(
-            ("role revoke", &format!("{role}: {} {}", permission.resource, permission.action)),
+            "role revoke",
+            &format!("{role}: {} {}", permission.resource, permission.action),
             |state| {
                 let Some((mut record, revision)) = read_versioned::<Role>(state, &role_key(role))
                 else {
@@ -453,7 +454,7 @@ pub(crate) async fn create_token(
     let token = NewToken::generate()?;
     let lifetime_ms = lifetime.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
     transaction
-        .commit(("token add", &format!("{} of {name}", token.id)), |state| {
+        .commit("token add", &format!("{} of {name}", token.id), |state| {
             if state.kv_entry(&user_key(name)).is_none() {
                 return Err(AccessChangeError::user_not_found(
                     name,
@@ -475,7 +476,7 @@ pub(crate) async fn revoke_token(
     id: &str,
 ) -> Result<bool, AccessChangeError> {
     transaction
-        .commit(("token revoke", id), |state| {
+        .commit("token revoke", id, |state| {
             let entry = state.kv_entry(&token_key(id));
             let writes = entry.map(|entry| delete_op(token_key(id), entry.modify_revision));
             Ok((writes.into_iter().collect(), entry.is_some()))

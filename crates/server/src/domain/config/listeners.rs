@@ -91,16 +91,28 @@ pub(crate) fn count_local(node: &Node, keys: &[GroupKey]) -> Vec<ListenerCounts>
     keys.iter().map(count_key).collect()
 }
 
+/// The reason this node cannot confirm that its listeners were notified.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotifyWaitError {
+    #[error(transparent)]
+    NotApplied(#[from] quorate_raft::error::ReadError),
+    #[error("timed out waiting for listeners to be notified")]
+    NotNotified,
+}
+
 /// Waits until this node has applied a revision and notified its listeners. Before that, some
 /// outdated listeners still appear up to date.
 ///
 /// # Errors
 /// The wait timed out.
-pub(crate) async fn wait_until_notified(node: &Node, revision: Revision) -> Result<(), String> {
+pub(crate) async fn wait_until_notified(
+    node: &Node,
+    revision: Revision,
+) -> Result<(), NotifyWaitError> {
     let deadline = Instant::now() + COUNT_TIMEOUT;
-    node.wait_revision(revision, deadline).await.map_err(|error| error.to_string())?;
+    node.wait_revision(revision, deadline).await?;
     let settled = timeout_at(deadline, node.notify_queue().flush()).await;
-    settled.map_err(|_| "timed out waiting for listeners to be notified".to_owned())
+    settled.map_err(|_| NotifyWaitError::NotNotified)
 }
 
 /// Counts this node's listeners of a key, and those that satisfy `is_current`.

@@ -23,12 +23,6 @@ pub(crate) enum TextFileError {
     Encoding { path: PathBuf, line: Option<usize> },
 }
 
-impl From<TextFileError> for String {
-    fn from(error: TextFileError) -> Self {
-        error.to_string()
-    }
-}
-
 /// Reads a password file, without its byte order mark and trailing line breaks.
 ///
 /// # Errors

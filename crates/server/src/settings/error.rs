@@ -62,9 +62,3 @@ impl SettingPathError {
         Self::Io { path: path.to_owned(), cause }
     }
 }
-
-impl From<SettingPathError> for String {
-    fn from(error: SettingPathError) -> Self {
-        error.to_string()
-    }
-}

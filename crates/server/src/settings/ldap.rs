@@ -81,7 +81,7 @@ impl SettingsReader {
                 })
             }
             Err(reason) => {
-                self.reject(URL, &reason);
+                self.reject(URL, &reason.to_string());
                 None
             }
         }

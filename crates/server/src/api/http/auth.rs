@@ -88,7 +88,7 @@ where
     }
     let auth_state = app.auth.auth_state();
     if auth_state == AuthState::Off {
-        return serve(app, (peer, Caller::unrestricted()), route_spec, request);
+        return serve(app, peer, Caller::unrestricted(), route_spec, request);
     }
     // Clients discard their cached data on 403, so return 503 until the node knows the permissions.
     if auth_state == AuthState::Pending && route_spec.route.serves_data() {
@@ -260,8 +260,8 @@ where
             dispatch::respond_now(app, route_spec, rate_limited(app))
         }
         Ok(caller) => {
-            let mut future = serve(app, (peer, caller), route_spec, request);
-            future.map_in_place((app, &uri), render_denial);
+            let mut future = serve(app, peer, caller, route_spec, request);
+            future.map_in_place(app, &uri, render_denial);
             future
         }
         Err(denied) => {
@@ -278,7 +278,8 @@ where
 #[inline]
 fn serve<B>(
     app: &App,
-    (peer, caller): (IpAddr, Caller),
+    peer: IpAddr,
+    caller: Caller,
     route_spec: &'static RouteSpec,
     request: Request<RequestBody<B>>,
 ) -> ResponseFuture

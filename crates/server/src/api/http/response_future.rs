@@ -43,7 +43,8 @@ impl ResponseFuture {
     #[inline]
     pub(super) fn map_in_place(
         &mut self,
-        (app, uri): (&App, &Uri),
+        app: &App,
+        uri: &Uri,
         change: fn(&App, &mut Response, &str),
     ) {
         match &mut self.0 {

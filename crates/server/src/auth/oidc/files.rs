@@ -110,7 +110,8 @@ impl IssuerFiles {
         let create = || async {
             let authorities = current.authorities.clone();
             let created = spawn_blocking(move || {
-                let tls = Some(client_config(&authorities).map_err(HttpError::Setup)?);
+                let tls = client_config(&authorities);
+                let tls = Some(tls.map_err(|error| HttpError::Setup(error.to_string()))?);
                 let proxies = ProxySettings::from_env();
                 HttpClient::new(HttpClientOptions {
                     tls,

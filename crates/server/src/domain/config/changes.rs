@@ -165,7 +165,8 @@ pub(crate) async fn find(
 /// releases. Other failures are possible.
 pub(crate) async fn build_rollback(
     node: &Node,
-    (target, records): (RollbackTarget, Allowed<Write, Vec<Arc<HistoryEntry>>>),
+    target: RollbackTarget,
+    records: Allowed<Write, Vec<Arc<HistoryEntry>>>,
     force: bool,
     write_source: &WriteSource,
 ) -> Result<Vec<ChangeItem>, OperationError> {

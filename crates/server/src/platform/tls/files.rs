@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustls::client::VerifierBuilderError;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::CertificateDer;
 use rustls::server::danger::ClientCertVerifier;
@@ -20,6 +21,17 @@ use super::verifier::{ClientVerifier, ServerVerifier};
 pub(crate) struct TlsFileError {
     pub(crate) setting: &'static str,
     pub(crate) reason: String,
+}
+
+/// The reason a TLS client configuration cannot be built.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ClientTlsError {
+    #[error(transparent)]
+    Verifier(#[from] VerifierBuilderError),
+    #[error(transparent)]
+    Protocol(#[from] rustls::Error),
+    #[error("{}: {}", .0.setting, .0.reason)]
+    File(TlsFileError),
 }
 
 const ISSUER_CA: &str = "issuer_ca_file";
@@ -126,11 +138,10 @@ pub(crate) fn authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, T
 /// The TLS library rejects the configuration.
 pub(crate) fn client_config(
     authorities: &[CertificateDer<'static>],
-) -> Result<ClientConfig, String> {
-    let verifier = ServerVerifier::new(authorities).map_err(|error| error.to_string())?;
+) -> Result<ClientConfig, ClientTlsError> {
+    let verifier = ServerVerifier::new(authorities)?;
     let config = ClientConfig::builder_with_provider(default_provider().into())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?;
+        .with_safe_default_protocol_versions()?;
     let config = config.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     Ok(config.with_no_client_auth())
 }
@@ -143,7 +154,7 @@ pub(crate) fn with_client_certificate(
     client: &ClientConfig,
     certificate: PathBuf,
     key: Option<PathBuf>,
-) -> Result<ClientConfig, String> {
+) -> Result<ClientConfig, ClientTlsError> {
     const FLAGS: &TlsSettingNames = &TlsSettingNames {
         certificate: "--certificate-file",
         key: "--key-file",
@@ -151,7 +162,7 @@ pub(crate) fn with_client_certificate(
     };
     let content = TlsPaths { names: FLAGS, certificate, key, authorities: None }.read();
     let pair = content.and_then(|content| content.certified_key());
-    let pair = pair.map_err(|TlsFileError { setting, reason }| format!("{setting}: {reason}"))?;
+    let pair = pair.map_err(ClientTlsError::File)?;
     let mut client = client.clone();
     client.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(pair));
     Ok(client)

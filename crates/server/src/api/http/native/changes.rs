@@ -383,7 +383,7 @@ async fn rollback(
     let (node, deadline) = (&app.node, app.deadline());
     let records = changes::find(node, undo, deadline).await.map_err(to_response)?;
     let records = caller.authorize_all(records).map_err(Denied::redacted)?;
-    let undone = changes::build_rollback(node, (undo, records), request.force, &write_source);
+    let undone = changes::build_rollback(node, undo, records, request.force, &write_source);
     let items = undone.await.map_err(to_response)?;
     let (count, items) = (items.len(), caller.authorize_all(items).map_err(Denied::redacted)?);
     let reply = changes::change(node, items, deadline).await.map_err(to_response)?;

@@ -33,6 +33,7 @@ use crate::api::native_types::cluster::{
 };
 use crate::api::state::App;
 use crate::auth::request_signing;
+use crate::codec::format::hex;
 
 /// The cluster administration routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -283,7 +284,6 @@ fn summarize_comparison(comparison: &HashComparison, status: &Status) -> Cluster
         .members
         .iter()
         .map(|(id, member, compared)| {
-            let hex = |hash: &[u8]| hash.iter().map(|byte| format!("{byte:02x}")).collect();
             let (state_hash, problem) = match compared {
                 MemberHash::Hash(hash) => (Some(hex(hash)), None),
                 MemberHash::Behind(at) => {

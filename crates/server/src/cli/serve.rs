@@ -35,9 +35,9 @@ pub(super) struct ServeArgs {
 impl ServeArgs {
     /// Merges the flags with the environment and the settings file.
     pub(super) fn settings(self, environment: Environment<'_>) -> RawSettings {
-        let file = schema::file_path(self.config, &environment);
+        let file = schema::file_path(self.config, environment);
         let flag = |setting: &Setting| self.values.get(setting.key).cloned();
-        RawSettings::collect(flag, &environment, file.as_deref())
+        RawSettings::collect(flag, environment, file.as_deref())
     }
 }
 

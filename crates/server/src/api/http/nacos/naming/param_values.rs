@@ -199,7 +199,10 @@ mod tests {
             assert_eq!(read(text).as_deref(), Ok(expected), "{text}");
         }
         for text in ["a", "a=", "a=b=c", "{\"a\":{}}", "[1]", "{"] {
-            assert_eq!(read(text), Err(format!("metadata format incorrect:{text}")));
+            assert_eq!(
+                read(text).unwrap_err().to_string(),
+                format!("metadata format incorrect:{text}")
+            );
         }
     }
 

@@ -102,7 +102,7 @@ impl RollbackTask {
         }
     }
 
-    /// Rejects a plan that cannot be text in full, is out of scope, or has conflicts.
+    /// Rejects a plan that cannot be shown in full, is out of scope, or has conflicts.
     fn check(&self, ctx: &CommandContext, plan: &RollbackPlan, should_prompt: bool) -> Result<()> {
         let subject = &plan.subject;
         let scope = [("namespace", &ctx.namespace), ("group", &self.group)];

@@ -1,6 +1,7 @@
 //! CLI commands for configurations, gray releases, services and namespaces.
 
 mod gray;
+mod notes;
 mod rollback;
 
 use std::net::TcpListener;

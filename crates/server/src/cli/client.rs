@@ -16,7 +16,7 @@ pub(super) mod saved_logins;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use anyhow::{Error, Result};
+use anyhow::Result;
 use bytes::Bytes;
 use hyper::Method;
 use parking_lot::Mutex;
@@ -120,8 +120,7 @@ impl ApiClient {
             server.key_file = Some(data_dir.join(OPERATOR_KEY));
             server.reload_operator_key();
         }
-        let secret =
-            secret_file.as_deref().map(ClusterSecret::read).transpose().map_err(Error::msg)?;
+        let secret = secret_file.as_deref().map(ClusterSecret::read).transpose()?;
         let secret = secret.map(|secret| ClientCredentials::Secret(secret.header_text()));
         server.credentials = Mutex::new(token.or(secret));
         Ok(server)

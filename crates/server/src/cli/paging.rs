@@ -8,7 +8,7 @@ use super::output::{print_error, truncation_note};
 use super::response::Received;
 use super::seen_namespaces;
 use crate::api::native_types::config::{
-    ConfigList, ConfigSummary, HistoryList, HistoryRow, MatchList, SearchMatch,
+    ConfigList, ConfigSummary, GrayPage, GrayRow, HistoryList, HistoryRow, MatchList, SearchMatch,
 };
 use crate::api::native_types::service::{InstanceList, InstanceRow, ServiceList, ServiceRow};
 use crate::codec::form::encoded;
@@ -60,6 +60,18 @@ impl ListRow for SearchMatch {
 
     fn group(&self) -> Option<&str> {
         Some(&self.name.group)
+    }
+}
+
+impl ListRow for GrayRow {
+    type Page = GrayPage<Received<Self>>;
+
+    fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>) {
+        (page.releases, page.next)
+    }
+
+    fn group(&self) -> Option<&str> {
+        Some(&self.config.group)
     }
 }
 

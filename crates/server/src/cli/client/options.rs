@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Error, Result, anyhow};
+use anyhow::{Result, anyhow};
 use rustls::ClientConfig;
 
 use super::endpoints::ServerEndpoints;
@@ -42,9 +42,7 @@ impl ConnectOptions {
     pub(crate) fn tls(&self, endpoints: &ServerEndpoints) -> Result<Option<ClientConfig>> {
         match (server_trust(endpoints, self.ca_file.as_deref())?, self.certificate_file.clone()) {
             (Some(tls), Some(certificate)) => {
-                with_client_certificate(&tls, certificate, self.key_file.clone())
-                    .map(Some)
-                    .map_err(Error::msg)
+                Ok(Some(with_client_certificate(&tls, certificate, self.key_file.clone())?))
             }
             (tls, _) => Ok(tls),
         }
@@ -60,5 +58,5 @@ pub(super) fn server_trust(
         return Ok(None);
     }
     let additional = ca_file.map(authorities).transpose().map_err(|error| anyhow!(error.reason))?;
-    client_config(&additional.unwrap_or_default()).map(Some).map_err(Error::msg)
+    Ok(Some(client_config(&additional.unwrap_or_default())?))
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Error, Result, bail};
+use anyhow::{Context as _, Result, bail};
 
 /// The profile that is used when none is selected.
 const DEFAULT_PROFILE: &str = "default";
@@ -47,7 +47,7 @@ pub(super) fn load_selected(
     let read = file.as_ref().map(std::fs::read);
     let path = file.unwrap_or_default();
     let text = match read {
-        Some(Ok(bytes)) => crate::codec::encoding::text(&path, bytes).map_err(Error::msg)?,
+        Some(Ok(bytes)) => crate::codec::encoding::text(&path, bytes)?,
         Some(Err(error)) if error.kind() != std::io::ErrorKind::NotFound => {
             bail!("cannot read {}: {error}", path.display());
         }

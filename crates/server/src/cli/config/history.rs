@@ -181,7 +181,7 @@ pub(super) async fn history(ctx: &CommandContext, query: &str, limit: usize) -> 
             let gray = it.gray_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
             let [user, address] = [&it.user, &it.address]
                 .map(|text| or_dash(text.as_deref().unwrap_or_default()).to_owned());
-            let note = String::new();
+            let note = it.note.clone().unwrap_or_default();
             row([
                 it.id.to_string(),
                 it.revision.to_string(),

@@ -3,51 +3,20 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use serde::Deserialize;
 
 use super::{GRAY_LIST, GrayTarget, Release, ReleaseRow, Releases};
-use crate::api::native_types::config::{ConfigName, ConfigSummary};
+use crate::api::native_types::config::{ConfigName, ConfigSummary, GrayRow};
 use crate::cli::output::{print_error, row, table, truncation_note};
-use crate::cli::paging::ListRow;
 use crate::cli::resource_name::ResourceName;
-use crate::cli::response::{Received, error_status};
+use crate::cli::response::error_status;
 use crate::codec::form::encoded;
 
-/// A row of `GET /quorate/v1/gray`.
-#[derive(Deserialize)]
-struct ListedRelease {
-    #[serde(flatten)]
-    config: ConfigName,
-    name: String,
-    addresses: Option<Vec<String>>,
-    tag: Option<String>,
-    md5: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct ListedReleases {
-    releases: Vec<Received<ListedRelease>>,
-    next: Option<String>,
-}
-
-impl ListRow for ListedRelease {
-    type Page = ListedReleases;
-
-    fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>) {
-        (page.releases, page.next)
-    }
-
-    fn group(&self) -> Option<&str> {
-        Some(&self.config.group)
-    }
-}
-
-impl From<ListedRelease> for ReleaseRow {
-    fn from(row: ListedRelease) -> Self {
+impl From<GrayRow> for ReleaseRow {
+    fn from(row: GrayRow) -> Self {
         let ConfigName { namespace, group, data_id } = row.config;
         let addresses = GrayTarget::Ips(row.addresses.unwrap_or_default());
         let rule = row.tag.map_or(addresses, GrayTarget::Tag);
-        Self { namespace, group, data_id, release: row.name, rule, md5: row.md5 }
+        Self { namespace, group, data_id, release: row.name, rule, md5: Some(row.md5) }
     }
 }
 
@@ -72,18 +41,17 @@ impl Releases<'_> {
                 encoded(group.unwrap_or_default())
             ),
         };
-        let mut rows =
-            match self.ctx.all_rows::<ListedRelease>(&format!("{GRAY_LIST}?{query}&")).await {
-                // A server of an earlier release lacks the route, and may deny it for that reason.
-                Err(error) if matches!(error_status(&error), Some(403 | 404)) => {
-                    self.search(name, &query, limit).await?
-                }
-                listed => {
-                    let mut rows: Vec<_> = listed?.into_iter().map(ReleaseRow::from).collect();
-                    rows.sort_by_cached_key(|row| (row.config(), row.release.clone()));
-                    rows
-                }
-            };
+        let mut rows = match self.ctx.all_rows::<GrayRow>(&format!("{GRAY_LIST}?{query}&")).await {
+            // A server of an earlier release lacks the route.
+            Err(error) if error_status(&error) == Some(404) => {
+                self.search(name, &query, limit).await?
+            }
+            listed => {
+                let mut rows: Vec<_> = listed?.into_iter().map(ReleaseRow::from).collect();
+                rows.sort_by_cached_key(|row| (row.config(), row.release.clone()));
+                rows
+            }
+        };
         let note = truncation_note(rows.len() > limit);
         rows.truncate(limit);
         if self.ctx.is_json && !note.is_empty() {

@@ -40,7 +40,7 @@ test("search links to further matches when many lines match", async () => {
   const { page, close } = await world.enter("/console/search?q=needle");
   await page.getByRole("link", { name: "key-4=needle" }).waitFor();
   assert.equal(await page.getByRole("link", { name: "key-5=needle" }).count(), 0);
-  await page.getByRole("link", { name: "more lines" }).click();
+  await page.getByRole("link", { name: "More matches" }).click();
   await editor(page, "haystack.properties").waitFor();
   assert.match(page.url(), /line=6/);
   await close();

@@ -172,7 +172,7 @@ export const ACCESS = {
   tokenExpired: ["Expired", "已过期"],
   tokenNeverExpires: ["Never", "永不过期"],
   tokenLastUsed: ["Last used", "最近使用"],
-  tokenNotUsed: ["Not since node start", "节点启动后未使用"],
+  tokenNotUsed: ["No use since the nodes started", "节点启动后未使用"],
   tokenLifetime: ["Lifetime in days", "有效期（天）"],
   tokenLifetimeRule: ["Enter a whole number from 1 to {n}.", "请输入 1 到 {n} 之间的整数。"],
   tokenAdminWarning: [

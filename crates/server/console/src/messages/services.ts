@@ -187,9 +187,6 @@ export const SERVICES = {
   zeroWeight: ["Weight 0", "权重为 0"],
   oneService: ["{n} service", "{n} 个服务"],
   serviceStatusProblems: ["Down or degraded", "不可用或部分可用"],
-  servicesIntro: [
-    "An instance is available when clients send traffic to it: it is online, healthy and has a weight above 0.",
-    "可用实例指会接收客户端流量的实例：已上线、健康且权重大于 0。",
-  ],
+  servicesIntro: ["Registered services, and how many of their instances receive traffic.", "已注册的服务及其正在接收流量的实例数。"],
   serviceStatusUnknown: ["Unknown", "未知"],
 } as const;

@@ -1,6 +1,6 @@
 //! Administration of access control. [`crate::auth`] enforces the result.
 //!
-//! - [`users`], [`issuers`], [`mode`]: users, roles, tokens, OIDC providers and the auth mode.
+//! - [`users`], [`roles`], [`issuers`], [`mode`]: users, tokens, roles, OIDC providers and the auth mode.
 //! - [`names`]: the rules for user and role names.
 //! - [`transaction`], [`audit`]: commit a change with its audit record, and query the audit log.
 //! - [`import`], [`warnings`]: import from Nacos, and warnings about likely mistakes.
@@ -15,6 +15,7 @@ pub(crate) mod maintenance;
 pub(crate) mod mode;
 pub(crate) mod names;
 pub(crate) mod oidc_refresh;
+pub(crate) mod roles;
 pub(crate) mod transaction;
 pub(crate) mod users;
 pub(crate) mod warnings;

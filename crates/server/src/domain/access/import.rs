@@ -11,10 +11,11 @@ use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
 use super::names::{ADMIN_ROLE, check_name};
+use super::roles::MAX_RESOURCE_BYTES;
 use super::transaction::{
     AccessChangeError, AccessTransaction, delete_op, invalid, read_versioned,
 };
-use super::users::{MAX_RESOURCE_BYTES, check_user_name};
+use super::users::check_user_name;
 use crate::auth::policy::is_valid_resource;
 use crate::auth::records::{
     self, ApiToken, Credential, Permission, Role, User, role_key, token_key, user_key,

@@ -21,6 +21,7 @@ use crate::codec::form::FormParams;
 use crate::codec::glob::matches;
 use crate::domain::Page;
 use crate::domain::access::names::ADMIN_ROLE;
+use crate::domain::access::roles;
 use crate::domain::access::transaction::AccessChangeError;
 use crate::domain::access::users::{self, AccessRecords, FIRST_ADMIN};
 
@@ -161,21 +162,21 @@ async fn run(
             return create_first_admin(app, client, version, parts, &params).await;
         }
         UsersOperation::Bind => {
-            users::bind(transaction, &required("role")?, &required("username")?).await?;
+            roles::bind(transaction, &required("role")?, &required("username")?).await?;
             "add role ok!".to_owned()
         }
         UsersOperation::Unbind => {
             let (role, name) = (required("role")?, optional("username")?);
             let user = Some(&*name).filter(|name| !name.is_empty());
-            users::unbind(transaction, &role, user).await?;
+            roles::unbind(transaction, &role, user).await?;
             format!("delete role of user {name} ok!")
         }
         UsersOperation::Grant => {
-            users::grant(transaction, &required("role")?, &permission()?).await?;
+            roles::grant(transaction, &required("role")?, &permission()?).await?;
             "add permission ok!".to_owned()
         }
         UsersOperation::Revoke => {
-            users::revoke(transaction, &required("role")?, &permission()?, Role::remove).await?;
+            roles::revoke(transaction, &required("role")?, &permission()?, Role::remove).await?;
             "delete permission ok!".to_owned()
         }
         UsersOperation::HasPermission => {

@@ -30,7 +30,7 @@ use crate::auth::{AuthState, AuthUnavailable, DenialSummary, RECENT_MS};
 use crate::codec::date::iso8601;
 use crate::domain::access::import;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
-use crate::domain::access::{issuers, mode, users, warnings};
+use crate::domain::access::{issuers, mode, roles, users, warnings};
 use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failures};
 use crate::platform::clock;
 
@@ -221,18 +221,18 @@ async fn change(
             users::set_disabled(transaction, &name, is_disabled).await?;
         }
         AccessChange::Bind { role, name } => {
-            users::bind(transaction, &role, &name).await?;
+            roles::bind(transaction, &role, &name).await?;
             warnings.extend(warnings::for_bound_role(&app.node, &role));
         }
         AccessChange::Unbind { role, name } => {
-            is_done = users::unbind(transaction, &role, name.as_deref()).await?;
+            is_done = roles::unbind(transaction, &role, name.as_deref()).await?;
         }
         AccessChange::Grant { role, resource, action } => {
             warnings = grant(transaction, &role, &Permission { resource, action }).await?;
         }
         AccessChange::Revoke { role, resource, action } => {
             let revoked = Permission { resource, action };
-            is_done = users::revoke(transaction, &role, &revoked, Role::remove_actions).await?;
+            is_done = roles::revoke(transaction, &role, &revoked, Role::remove_actions).await?;
             warnings.extend(warnings::for_revoke(&app.node, &role, &revoked));
         }
         AccessChange::AddToken { name, roles, seconds } => {
@@ -298,7 +298,7 @@ async fn grant(
              config, naming or lock and * matches any characters, or cluster/AREA"
         )));
     }
-    users::grant(transaction, role, permission).await?;
+    roles::grant(transaction, role, permission).await?;
     Ok(warnings::for_grant(transaction.node, role, permission))
 }
 

@@ -1,0 +1,166 @@
+//! Management of role bindings and permissions. Each change is one optimistic transaction.
+
+use quorate_core::model::kv::Table;
+
+use super::issuers;
+use super::names::{ADMIN_ROLE, check_name};
+use super::transaction::{
+    AccessChangeError, AccessTransaction, delete_op, invalid, read_versioned,
+};
+use crate::auth::ANONYMOUS_ROLE;
+use crate::auth::policy::is_unmatchable_lock;
+use crate::auth::records::{self, Permission, Role, User, role_key, user_key};
+use crate::domain::kv::put;
+
+/// Maximum length of a permission's resource, in bytes.
+pub(super) const MAX_RESOURCE_BYTES: usize = 512;
+
+/// Binds a role to a user.
+///
+/// # Errors
+/// [`AccessChangeError`].
+pub(crate) async fn bind(
+    transaction: AccessTransaction<'_>,
+    role: &str,
+    name: &str,
+) -> Result<(), AccessChangeError> {
+    check_name("role", role)?;
+    if role == ADMIN_ROLE {
+        return invalid(format!("role '{ADMIN_ROLE}' is not permitted to create!"));
+    }
+    transaction
+        .commit("role bind", &format!("{role} to {name}"), |state| {
+            let Some((mut user, revision)) = read_versioned::<User>(state, &user_key(name)) else {
+                return Err(AccessChangeError::user_not_found(
+                    name,
+                    format!("user '{name}' not found!"),
+                ));
+            };
+            if !user.roles.insert(role.to_owned()) {
+                return Err(AccessChangeError::exists(
+                    "role_binding",
+                    role,
+                    format!("user '{name}' already bound to the role '{role}'!"),
+                ));
+            }
+            let mut writes = vec![put(user_key(name), &user, Some(revision))];
+            // Create a missing role, so that it appears in listings.
+            if state.kv_entry(&role_key(role)).is_none() {
+                writes.push(put(role_key(role), &Role::default(), None));
+            }
+            Ok((writes, ()))
+        })
+        .await
+}
+
+/// Unbinds a role from a user or, if `name` is `None`, deletes the role and its permissions.
+/// Returns false if nothing changed.
+///
+/// # Errors
+/// [`AccessChangeError`].
+pub(crate) async fn unbind(
+    transaction: AccessTransaction<'_>,
+    role: &str,
+    name: Option<&str>,
+) -> Result<bool, AccessChangeError> {
+    if role == ADMIN_ROLE {
+        return invalid(format!("role '{ADMIN_ROLE}' is not permitted to delete!"));
+    }
+    transaction
+        .commit("role unbind", &format!("{role} from {}", name.unwrap_or("all")), |state| {
+            let bound = records::all::<User>(state, Table::User).filter(|(user, record, _)| {
+                record.roles.contains(role) && name.is_none_or(|name| name == *user)
+            });
+            let mut writes: Vec<_> = bound
+                .map(|(user, mut record, revision)| {
+                    record.roles.remove(role);
+                    put(user_key(user), &record, Some(revision))
+                })
+                .collect();
+            if name.is_none() {
+                writes.extend(issuers::remove_role(state, role));
+            }
+            let entry = read_versioned::<Role>(state, &role_key(role)).filter(|_| name.is_none());
+            writes.extend(entry.and_then(|(record, revision)| match role {
+                // Keep the role but empty it. Otherwise the next mode change would restore its
+                // defaults.
+                ANONYMOUS_ROLE if record.permissions.is_empty() => None,
+                ANONYMOUS_ROLE => Some(put(role_key(role), &Role::default(), Some(revision))),
+                _ => Some(delete_op(role_key(role), revision)),
+            }));
+            let exists = !writes.is_empty();
+            Ok((writes, exists))
+        })
+        .await
+}
+
+/// Grants a permission to a role.
+///
+/// # Errors
+/// [`AccessChangeError`].
+pub(crate) async fn grant(
+    transaction: AccessTransaction<'_>,
+    role: &str,
+    permission: &Permission,
+) -> Result<(), AccessChangeError> {
+    check_name("role", role)?;
+    let Permission { resource, action } = permission;
+    let resource = resource.trim();
+    let permission = &Permission { resource: resource.to_owned(), action: action.clone() };
+    let is_action = |character: char| records::ACTIONS.contains(character);
+    if action.is_empty() || !action.chars().all(is_action) {
+        return invalid(format!(
+            "invalid action {action:?}: use r, w, a or a combination such as rw"
+        ));
+    }
+    if resource.is_empty() || resource.len() > MAX_RESOURCE_BYTES {
+        return invalid(format!("resource must be 1 to {MAX_RESOURCE_BYTES} bytes long"));
+    }
+    if is_unmatchable_lock(resource) {
+        return invalid(format!(
+            "resource {resource} can never match a lock: locks have no namespace or group; use \
+             public:*:lock/NAME"
+        ));
+    }
+    transaction
+        .commit("role grant", &format!("{role}: {resource} {action}"), |state| {
+            let (mut record, revision) = match read_versioned::<Role>(state, &role_key(role)) {
+                Some((record, revision)) => (record, Some(revision)),
+                None => (Role::default(), None),
+            };
+            if !record.permissions.insert(permission.clone()) {
+                return Ok((Vec::new(), ()));
+            }
+            Ok((vec![put(role_key(role), &record, revision)], ()))
+        })
+        .await
+}
+
+/// Revokes a permission with [`Role::remove`] or [`Role::remove_actions`]. Returns false if the
+/// role does not have it.
+///
+/// # Errors
+/// [`AccessChangeError`].
+pub(crate) async fn revoke(
+    transaction: AccessTransaction<'_>,
+    role: &str,
+    permission: &Permission,
+    remove: fn(&mut Role, &Permission) -> bool,
+) -> Result<bool, AccessChangeError> {
+    transaction
+        .commit(
+            "role revoke",
+            &format!("{role}: {} {}", permission.resource, permission.action),
+            |state| {
+                let Some((mut record, revision)) = read_versioned::<Role>(state, &role_key(role))
+                else {
+                    return Ok((Vec::new(), false));
+                };
+                if !remove(&mut record, permission) {
+                    return Ok((Vec::new(), false));
+                }
+                Ok((vec![put(role_key(role), &record, Some(revision))], true))
+            },
+        )
+        .await
+}

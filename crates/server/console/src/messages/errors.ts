@@ -19,8 +19,8 @@ export const ERRORS = {
   errorOidcProvider: ["The request to the identity provider failed: {reason}", "请求身份提供方失败：{reason}"],
   errorStarting: ["The node is starting. Try again in a moment.", "节点正在启动，请稍后重试。"],
   errorNoLeader: [
-    "The cluster has no leader, so nothing was changed. Check that a majority of the nodes is running.",
-    "集群当前没有 Leader，未做任何变更。请确认多数节点正在运行。",
+    "The cluster has no leader, so the request was not processed. Check that a majority of the nodes is running.",
+    "集群当前没有 Leader，请求未被处理。请确认多数节点正在运行。",
   ],
   errorNoQuorum: [
     "Quorum lost: a majority of the nodes did not confirm the change. Check the result after the cluster recovers.",

@@ -228,8 +228,9 @@ pub(super) async fn remove_many(request: AdminRequest) -> Result<Response, ApiEr
         return Ok(match request.version {
             ApiVersion::V1 => rest(500, Some(&text), false),
             ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {
-                result(error.failure.status(), ResultCode::SERVER, text)
-                    .with_code_of(&error.failure)
+                let response = result(error.failure.status(), ResultCode::SERVER, text);
+                // A code such as `no_leader` would wrongly say that nothing was deleted.
+                if error.done == 0 { response.with_code_of(&error.failure) } else { response }
             }
         });
     }

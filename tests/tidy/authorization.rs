@@ -14,7 +14,11 @@ const BY_SERVER: &[(&str, usize, &str)] = &[
         "authorized just above: an empty response would be distinguishable from a denial",
     ),
     ("api/grpc/config.rs", 1, "keys that the caller was authorized to listen to"),
-    ("api/grpc/naming.rs", 3, "instances and subscriptions that are removed with their connection"),
+    (
+        "api/grpc/naming_lifecycle.rs",
+        3,
+        "instances and subscriptions that are removed with their connection",
+    ),
     ("api/http/nacos/config/v1/listen.rs", 1, "the request has no key"),
     ("domain/naming/udp_push.rs", 1, "a subscription that the caller was authorized to make"),
     ("domain/config/listeners.rs", 1, "a peer query about a key that is already authorized"),

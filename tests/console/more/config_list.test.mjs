@@ -34,7 +34,7 @@ test("a list of 100,000 configs renders only the visible rows", async () => {
   await page.getByRole("link", { name: "item-042429" }).waitFor();
   await page.getByRole("searchbox", { name: "Data ID" }).fill("");
   await page.getByRole("button", { name: "Modified", exact: true }).click();
-  await page.getByRole("columnheader", { name: "Modified", exact: true }).and(page.locator("[aria-sort]")).waitFor();
+  await page.getByRole("columnheader", { name: "Modified" }).and(page.locator("[aria-sort]")).waitFor();
   assert.match(page.url(), /sort=time/);
   await close();
 });

@@ -149,8 +149,8 @@ impl CommandContext {
             // A user with read permission only can still preview the diff.
             return Ok(None);
         }
-        let dry_run: DataEnvelope<Value> = parse_response(&response)?;
-        Ok(from_object::<DryRunOutcome>(&dry_run.data).rejection())
+        let dry_run: DataEnvelope<Option<Value>> = parse_response(&response)?;
+        Ok(from_object::<DryRunOutcome>(&dry_run.data.unwrap_or_default()).rejection())
     }
 
     /// Returns the first syntax error in `content`, with its position.

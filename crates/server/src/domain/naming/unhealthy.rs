@@ -1,6 +1,7 @@
 //! Explains why instances are unhealthy. The cause is not replicated: only the node that checks an
 //! instance or receives its heartbeats knows it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_core::naming::{ClientId, Instance, InstanceAddress, ServiceKey};
@@ -87,13 +88,21 @@ pub(crate) fn local_causes(
     instances: &[InstanceAddress],
 ) -> Vec<Option<UnhealthyCause>> {
     let node = naming.node.status().local_member.http;
-    let causes = instances.iter().map(|InstanceAddress { ip, port, .. }| {
-        let key = records::instance_key(service, ip, *port);
+    let current = records::snapshot(&naming.node, service).instances;
+    let timeouts: BTreeMap<InstanceAddress, Duration> =
+        current.iter().map(|it| (it.instance_address(), it.metadata.heartbeat_timeout())).collect();
+    let causes = instances.iter().map(|address| {
+        let key = records::instance_key(service, &address.ip, address.port);
         let failed_check = naming.health_checks.lock().last_failure(&key);
         let cause = failed_check.map(UnhealthyCause::from_check).or_else(|| {
-            let client = ClientId::for_address(ip, *port);
-            let last_heartbeat = naming.node.naming().last_heartbeat(service, &client)?;
-            Some(UnhealthyCause::from_silence(last_heartbeat.elapsed()))
+            let client = ClientId::for_address(&address.ip, address.port);
+            let silence = naming.node.naming().last_heartbeat(service, &client)?.elapsed();
+            // The owner decides, because the clock of the requesting node may differ.
+            Some(if silence >= *timeouts.get(address)? {
+                UnhealthyCause::from_silence(silence)
+            } else {
+                UnhealthyCause::new(UnhealthyReason::RegisteredUnhealthy)
+            })
         })?;
         Some(UnhealthyCause { node: Some(node.clone()), ..cause })
     });
@@ -134,21 +143,14 @@ fn resolve(
     reported: Option<UnhealthyCause>,
     unreachable_nodes: usize,
 ) -> UnhealthyCause {
-    let unknown = UnhealthyCause::new(UnhealthyReason::Unknown);
-    if !service.is_ephemeral {
-        if service.cluster(instance.cluster()).checker == Checker::None {
-            return UnhealthyCause::new(UnhealthyReason::SetManually);
-        }
-        return reported.unwrap_or(unknown);
+    if !service.is_ephemeral && service.cluster(instance.cluster()).checker == Checker::None {
+        return UnhealthyCause::new(UnhealthyReason::SetManually);
     }
-    let is_overdue = |last_ms: u64| {
-        let silence = Duration::from_millis(clock::unix_ms().saturating_sub(last_ms));
-        silence >= instance.metadata.heartbeat_timeout()
+    // No node reports an instance that was registered over gRPC, because it has no heartbeats.
+    let unreported = if service.is_ephemeral && unreachable_nodes == 0 {
+        UnhealthyReason::RegisteredUnhealthy
+    } else {
+        UnhealthyReason::Unknown
     };
-    match reported {
-        Some(cause) if cause.time.is_some_and(is_overdue) => cause,
-        None if unreachable_nodes > 0 => unknown,
-        // An instance that was registered over gRPC has no heartbeats.
-        Some(_) | None => UnhealthyCause::new(UnhealthyReason::RegisteredUnhealthy),
-    }
+    reported.unwrap_or_else(|| UnhealthyCause::new(unreported))
 }

@@ -32,6 +32,21 @@ impl AuthCluster {
         (response.status, serde_json::from_str(response.text()).expect("JSON"))
     }
 
+    /// Waits until every node has applied all acknowledged writes.
+    async fn catch_up(&self) {
+        for at in 0..self.cluster.nodes().len() {
+            // A node accepts the token only once it has applied the user's creation.
+            let path = format!(
+                "/quorate/v1/me?consistency=linearizable&accessToken={}",
+                self.token("nacos")
+            );
+            wait_until("a linearizable read", READY_TIMEOUT, async || {
+                self.cluster.client(at).get_path(&path).await.ok().filter(|it| it.status == 200)
+            })
+            .await;
+        }
+    }
+
     /// Sends a request as the administrator, and expects it to succeed.
     async fn expect_ok(&self, method: &str, path: &str) {
         let (status, text) = self.request_as("nacos", method, path).await;

@@ -47,7 +47,7 @@ async fn audit_log_is_filtered_and_paged() {
     let change = json!({"changes": [part("p1"), part("p2"), part("p3")]});
     assert_eq!(auth_cluster.post_json("dev", "changes", change).await.0, 200);
     assert_eq!(auth_cluster.request_as("dev", "GET", "/quorate/v1/access").await.0, 403);
-    auth_cluster.cluster.wait_converged().await;
+    auth_cluster.catch_up().await;
     let records = async |at, query: &str| {
         let page = auth_cluster.get_json("nacos", at, &format!("audit?{query}")).await;
         (page["records"].as_array().unwrap().clone(), page["next"].as_str().map(str::to_owned))

@@ -79,7 +79,7 @@ async fn grpc_listener_is_current_only_after_fetch() {
 #[tokio::test]
 async fn listeners_by_address_span_nodes_and_respect_permissions() {
     let auth_cluster = AuthCluster::start(3).await;
-    auth_cluster.cluster.wait_converged().await;
+    auth_cluster.catch_up().await;
     // Dropping the set cancels the polls.
     let mut polls = JoinSet::new();
     for (at, data_id, group, namespace) in [(1, "a", "g", "dev"), (2, "app.yml", "orders", "prod")]

@@ -9,7 +9,6 @@ use crate::harness::{Cluster, GrpcClient, Key, Options, READY_TIMEOUT, wait_unti
 #[tokio::test]
 async fn history_shows_note_of_every_kind_of_write() {
     let auth_cluster = AuthCluster::start(1).await;
-    auth_cluster.cluster.wait_for_feature_level().await;
     let v1 = "/nacos/v1/cs/configs?dataId=n&group=g&tenant=dev";
     let v3 = "/v3/console/cs/config?dataId=n&groupName=g&namespaceId=dev";
     for (method, path) in [

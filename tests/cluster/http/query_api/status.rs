@@ -17,10 +17,15 @@ async fn status_with(auth_cluster: &AuthCluster, at: usize, reachable: u64) -> V
 #[tokio::test]
 async fn status_and_local_reads_work_without_quorum() {
     let mut auth_cluster = AuthCluster::start(3).await;
-    auth_cluster.cluster.wait_converged().await;
-    let (leader, followers) =
-        (auth_cluster.cluster.leader().await, auth_cluster.cluster.followers().await);
+    auth_cluster.catch_up().await;
+    let mut followers = Vec::new();
+    for at in 0..3 {
+        if auth_cluster.get_json("nacos", at, "cluster").await["role"] != "LEADER" {
+            followers.push(at);
+        }
+    }
     let (survivor, other) = (followers[0], followers[1]);
+    let leader = (0..3).find(|at| ![survivor, other].contains(at)).unwrap();
     let address = |at| auth_cluster.cluster.client(at).address().to_string();
     let (leader_address, other_address) = (address(leader), address(other));
     assert_eq!(
@@ -86,17 +91,23 @@ async fn status_and_local_reads_work_without_quorum() {
 #[tokio::test]
 async fn series_counts_requests_and_publishes() {
     let auth_cluster = AuthCluster::start(1).await;
-    let sum_after = async |skip: usize, field: &str| {
-        let series = auth_cluster.get_json("nacos", 0, "series").await;
-        let points = series["points"].as_array().unwrap().iter().skip(skip);
-        points.map(|point| point[field].as_u64().unwrap()).reduce(|sum, value| sum + value)
+    let points = async || {
+        auth_cluster.get_json("nacos", 0, "series").await["points"].as_array().unwrap().clone()
     };
-    // The first point can include the fixture's publishes.
-    wait_until("the first point", READY_TIMEOUT, async || sum_after(0, "time").await).await;
+    // Returns the points once one has been added, which then covers all earlier requests.
+    let after_next_point = async || {
+        let before = points().await.len();
+        wait_until("a new point", READY_TIMEOUT, async || {
+            Some(points().await).filter(|points| points.len() > before)
+        })
+        .await
+    };
+    let earlier = after_next_point().await.len();
     auth_cluster.publish("dev", "a", "1").await;
     auth_cluster.publish("dev", "a", "2").await;
-    let publishes = wait_until("a point", READY_TIMEOUT, async || sum_after(1, "publishes").await);
-    assert_eq!(publishes.await, 2);
-    assert!(sum_after(1, "httpRequests").await >= Some(2));
-    assert!(sum_after(1, "connections").await >= Some(1));
+    let all = after_next_point().await;
+    let sum =
+        |field: &str| all[earlier..].iter().map(|it| it[field].as_u64().unwrap()).sum::<u64>();
+    assert_eq!(sum("publishes"), 2);
+    assert!(sum("httpRequests") >= 2 && sum("connections") >= 1, "{all:?}");
 }

@@ -5,8 +5,6 @@ import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 
-import { emulateSessions } from "./older_server.mjs";
-
 const installed = createRequire(new URL("../../crates/server/console/package.json", import.meta.url));
 const { chromium } = installed("playwright-core");
 
@@ -39,10 +37,6 @@ async function overlay(context, folder) {
 export async function open(browser, address, { others = [], ...options } = {}) {
   const context = await browser.newContext({ baseURL: address, viewport: WIDE, locale: "en-US", ...options });
   if (process.env.CONSOLE_FILES) await overlay(context, process.env.CONSOLE_FILES);
-  if (process.env.CONSOLE_FILES) {
-    const probe = await context.request.get("/quorate/v1/session", { timeout: 60_000 });
-    if (probe.status() === 404 && !probe.headers()["server"]) await context.addInitScript(emulateSessions);
-  }
   context.setDefaultTimeout(10_000);
   const page = await context.newPage();
   const errors = [];

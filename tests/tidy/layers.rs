@@ -17,6 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("domain basics", &["domain"]),
     ("domain data", &["domain::config", "domain::lock", "domain::namespace", "domain::naming"]),
     ("domain administration", &["domain::access", "domain::overview"]),
+    ("domain format tests", &["domain::released_queries", "domain::released_records"]),
     ("api basics", &["api"]),
     ("api state", &["api::state"]),
     ("api protocols", &["api::dns", "api::grpc", "api::http"]),

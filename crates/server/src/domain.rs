@@ -22,6 +22,8 @@ pub(crate) mod overview;
 pub(crate) mod peer_query;
 pub(crate) mod propose;
 #[cfg(test)]
+mod released_queries;
+#[cfg(test)]
 mod released_records;
 pub(crate) mod traffic;
 

@@ -1,9 +1,6 @@
 //! JSON queries between nodes, outside Raft. A node returns an error for a query that it does not
 //! know, and the requester continues without that node's response.
 
-#[cfg(test)]
-mod tests;
-
 use bytes::Bytes;
 use quorate_core::naming::{InstanceAddress, ServiceKey};
 use quorate_raft::node::Node;

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Load, PeerQuery};
+use super::peer_query::{Load, PeerQuery};
 use crate::audit::AuditRecord;
 use crate::auth::DenialSummary;
 use crate::codec::golden::assert_round_trip;

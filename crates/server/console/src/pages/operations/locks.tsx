@@ -45,7 +45,9 @@ export function LocksPage(): JSX.Element {
         <td>
           {t(`lockType_${kind}`)} {holds > 1 && <span class="muted">{t("lockHolds", { n: holds })}</span>}
         </td>
-        <td class="mono">{token}</td>
+        <td class="mono" data-label={t("lockToken")}>
+          {token}
+        </td>
         <td data-label={t("lockExpires")}>{t("lockSeconds", { n: Math.ceil(remainingMs / 1000) })}</td>
         <td class="actions">
           <RowActions name={name} actions={[writeAction(action)]} />

@@ -19,7 +19,13 @@ use crate::time::{LogTime, MonotonicTime, Timestamp};
 pub fn encode_command(command: &Command) -> Bytes {
     use crate::proto::proposal::Command as Wire;
     let body = match command {
+        Command::Publish(publish) if publish.source.has_note() => {
+            Wire::PublishConfigWithNote(publish.to_wire())
+        }
         Command::Publish(publish) => Wire::PublishConfig(publish.to_wire()),
+        Command::Remove(remove) if remove.source.has_note() => {
+            Wire::RemoveConfigWithNote(remove.to_wire())
+        }
         Command::Remove(remove) => Wire::RemoveConfig(remove.to_wire()),
         Command::RaiseLevel { level } => Wire::RaiseLevel(proto::RaiseLevel { level: *level }),
         Command::Bootstrap { level } => Wire::Found(proto::Found { level: *level }),
@@ -27,13 +33,24 @@ pub fn encode_command(command: &Command) -> Bytes {
             Wire::RetireNodes(proto::RetireNodes { nodes: nodes.clone() })
         }
         Command::Checkpoint => Wire::Checkpoint(proto::Checkpoint {}),
+        Command::PublishGray(publish) if publish.source.has_note() => {
+            Wire::PublishGrayWithNote(publish.to_wire())
+        }
         Command::PublishGray(publish) => Wire::PublishGray(publish.to_wire()),
+        Command::RemoveGray(remove) if remove.source.has_note() => {
+            Wire::RemoveGrayWithNote(remove.to_wire())
+        }
         Command::RemoveGray(remove) => Wire::RemoveGray(remove.to_wire()),
         Command::SetNamespace(set) => Wire::SetNamespace(set.to_wire()),
         Command::RemoveNamespace(remove) => Wire::RemoveNamespace(remove.to_wire()),
         Command::TrimHistory(trim) => Wire::TrimHistory(trim.to_wire()),
         Command::Changes(items) => {
-            Wire::Changes(proto::Changes { items: items.iter().map(ChangeItem::to_wire).collect() })
+            let changes = proto::Changes { items: items.iter().map(ChangeItem::to_wire).collect() };
+            if items.iter().any(|item| item.source().has_note()) {
+                Wire::ChangesWithNote(changes)
+            } else {
+                Wire::Changes(changes)
+            }
         }
         Command::KvTransaction(writes) => Wire::WriteCells(proto::WriteCells {
             writes: writes.iter().map(kv::write_to_wire).collect(),
@@ -72,20 +89,28 @@ pub fn decode_proposal(bytes: Bytes) -> Result<Proposal, RecordError> {
 fn command_from_wire(command: proto::proposal::Command) -> Result<Command, RecordError> {
     use crate::proto::proposal::Command as Wire;
     Ok(match command {
-        Wire::PublishConfig(publish) => Command::Publish(Publish::from_wire(publish)?),
-        Wire::RemoveConfig(remove) => Command::Remove(Remove::from_wire(remove)?),
+        Wire::PublishConfig(publish) | Wire::PublishConfigWithNote(publish) => {
+            Command::Publish(Publish::from_wire(publish)?)
+        }
+        Wire::RemoveConfig(remove) | Wire::RemoveConfigWithNote(remove) => {
+            Command::Remove(Remove::from_wire(remove)?)
+        }
         Wire::RaiseLevel(raise) => Command::RaiseLevel { level: raise.level },
         Wire::Found(found) => Command::Bootstrap { level: found.level },
         Wire::RetireNodes(retire) => Command::RetireNodes { nodes: retire.nodes },
         Wire::Checkpoint(proto::Checkpoint {}) => Command::Checkpoint,
-        Wire::PublishGray(publish) => Command::PublishGray(PublishGray::from_wire(publish)?),
-        Wire::RemoveGray(remove) => Command::RemoveGray(RemoveGray::from_wire(remove)?),
+        Wire::PublishGray(publish) | Wire::PublishGrayWithNote(publish) => {
+            Command::PublishGray(PublishGray::from_wire(publish)?)
+        }
+        Wire::RemoveGray(remove) | Wire::RemoveGrayWithNote(remove) => {
+            Command::RemoveGray(RemoveGray::from_wire(remove)?)
+        }
         Wire::SetNamespace(set) => Command::SetNamespace(SetNamespace::from_wire(set)?),
         Wire::RemoveNamespace(remove) => {
             Command::RemoveNamespace(RemoveNamespace::from_wire(remove)?)
         }
         Wire::TrimHistory(trim) => Command::TrimHistory(TrimHistory::from_wire(trim)),
-        Wire::Changes(changes) => {
+        Wire::Changes(changes) | Wire::ChangesWithNote(changes) => {
             let items = changes.items.into_iter().map(ChangeItem::from_wire);
             Command::Changes(items.collect::<Result<_, _>>()?)
         }

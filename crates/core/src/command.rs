@@ -70,19 +70,16 @@ impl Command {
             ChangeItem::Publish(publish) => publish.metadata.keeps_type,
             ChangeItem::Remove(_) => false,
         };
-        let has_note = |source: &WriteSource| !source.note.is_empty();
         match self {
             Self::Publish(Publish { source, .. })
             | Self::Remove(Remove { source, .. })
             | Self::PublishGray(PublishGray { source, .. })
             | Self::RemoveGray(RemoveGray { source, .. })
-                if has_note(source) =>
+                if source.has_note() =>
             {
                 NOTE_LEVEL
             }
-            Self::Changes(items) if items.iter().map(ChangeItem::source).any(has_note) => {
-                NOTE_LEVEL
-            }
+            Self::Changes(items) if items.iter().any(|item| item.source().has_note()) => NOTE_LEVEL,
             Self::Publish(publish) if publish.metadata.keeps_type => KEEP_TYPE_LEVEL,
             Self::Changes(items) if items.iter().any(keeps_type) => KEEP_TYPE_LEVEL,
             Self::Publish(publish) => level_for(publish.presence, publish.cause),

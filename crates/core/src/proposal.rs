@@ -23,6 +23,10 @@ impl WriteSource {
     pub const fn new(user: String, ip: String) -> Self {
         Self { user, ip, note: String::new() }
     }
+
+    pub(crate) const fn has_note(&self) -> bool {
+        !self.note.is_empty()
+    }
 }
 
 /// The MD5 that a compare-and-set write expects.

@@ -67,8 +67,8 @@ pub enum ClientMd5 {
     /// The server responded that the client's MD5 is outdated, and the client has not sent a new
     /// one.
     Outdated,
-    /// The client was told of a change and then read this version, or found no config, but has not
-    /// sent a new MD5. It matches nothing, because the read may not have updated the client's
+    /// The client was notified of a change and then read this version, or found no config, but has
+    /// not sent a new MD5. It matches nothing, because the read may not have updated the client's
     /// listener.
     Fetched(Option<Md5>),
 }
@@ -198,7 +198,7 @@ impl WatchIndex {
     }
 
     /// Records the version that a listener's client has read, unless the client has sent its MD5
-    /// since it was last told of a change.
+    /// since it was last notified of a change.
     pub fn record_fetch(&self, id: &ListenerId, md5: Option<Md5>) {
         let mut shard = self.shard(id.0 >> LISTENER_BITS).lock();
         shard.record_fetch(id.0 & ((1 << LISTENER_BITS) - 1), md5);

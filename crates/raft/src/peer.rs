@@ -69,7 +69,7 @@ pub(crate) const FROM_KEY: &str = "quorate-from";
 pub(crate) const TO_KEY: &str = "quorate-to";
 /// Metadata key of the sender's peer address, for a node that knows no members yet.
 pub(crate) const ADDRESS_KEY: &str = "quorate-address";
-/// Metadata key of the sender's incarnation ([`crate::membership::incarnations::Incarnation`]). Release 0.1 omits it.
+/// Metadata key of the sender's incarnation. Release 0.1 omits it.
 pub(crate) const INCARNATION_KEY: &str = "quorate-run";
 /// Metadata key of the cluster ID, hexadecimal; absent on hello.
 pub(crate) const CLUSTER_KEY: &str = "quorate-cluster";

@@ -25,6 +25,7 @@ use quorate_core::watch::NotifyQueue;
 use tokio::time::Instant;
 
 use super::clock::{ClusterClock, StampedEntry};
+use super::version::FEATURE_LEVEL;
 use crate::host::Host;
 use crate::membership::format;
 use crate::read::applied_index::AppliedIndex;
@@ -93,12 +94,28 @@ enum PreparedEntry {
     Apply(Box<PreparedProposal>),
 }
 
+/// Rejects a command that raises the feature level above this release's. Startup checks only the
+/// snapshot and the store, so a downgraded node may first see the level in the log.
+fn check_supported(command: &Command) -> io::Result<()> {
+    if let Command::RaiseLevel { level } | Command::Bootstrap { level } = command
+        && *level > FEATURE_LEVEL
+    {
+        let message = format!(
+            "the Raft log raises the feature level to {level}, but this release supports levels \
+             up to {FEATURE_LEVEL}: run the release that the other members run"
+        );
+        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+    }
+    Ok(())
+}
+
 fn prepare(store: &Store, entry: Entry) -> io::Result<(LogId, PreparedEntry)> {
     let prepared = match entry.payload {
         EntryPayload::Blank => PreparedEntry::Nothing,
         EntryPayload::Normal(Record(bytes)) => {
             let proposal = decode_proposal(bytes)
                 .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+            check_supported(&proposal.command)?;
             PreparedEntry::Apply(Box::new(store.prepare(proposal)))
         }
         EntryPayload::Membership(membership) => {
@@ -345,4 +362,22 @@ pub(crate) async fn build(
         snapshots.build(&inner, &state, SnapshotMeta { last_log_id, last_membership })
     })
     .await?
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::codec::encode_command;
+
+    use super::*;
+
+    #[test]
+    fn prepare_rejects_unsupported_feature_level() {
+        for (level, is_supported) in [(FEATURE_LEVEL, true), (FEATURE_LEVEL + 1, false)] {
+            for command in [Command::RaiseLevel { level }, Command::Bootstrap { level }] {
+                let payload = EntryPayload::Normal(Record(encode_command(&command)));
+                let prepared = prepare(&Store::default(), Entry { log_id: log_id(1, 1), payload });
+                assert_eq!(prepared.is_ok(), is_supported, "{command:?}");
+            }
+        }
+    }
 }

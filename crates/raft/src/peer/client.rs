@@ -49,6 +49,7 @@ impl Credentials {
 /// An interceptor that adds this node's metadata to each call.
 #[derive(Debug, Clone)]
 pub(crate) struct MetadataInterceptor(Vec<(&'static str, MetadataValue<Ascii>)>);
+
 impl MetadataInterceptor {
     fn new(credentials: &Credentials, cluster: Option<u64>, to: Option<NodeId>) -> Self {
         let mut pairs = Vec::with_capacity(6);

@@ -94,6 +94,12 @@ fn event_count(applied: &crate::store::Applied) -> usize {
     applied.events.len()
 }
 
+/// Returns whether a release with feature level 7 knows the command's record type.
+fn is_known_at_level_7(command: &Command) -> bool {
+    let (field, _) = prost::encoding::decode_key(&mut encode_command(command)).unwrap();
+    field <= 28
+}
+
 #[test]
 fn note_requires_level_8_and_is_hashed() {
     let with_note = |mut command: Command| {
@@ -110,10 +116,10 @@ fn note_requires_level_8_and_is_hashed() {
     for command in [publish(1, "a", None), gray(1, rule(0), "b"), remove_gray(1, "beta"), remove(1)]
     {
         let mut plain = HistoryFixture { state: noted.state.clone(), last: noted.last };
-        assert!(command.level() < 8);
+        assert!(command.level() < 8 && is_known_at_level_7(&command));
         plain.apply(command.clone());
         let command = with_note(command);
-        assert_eq!(command.level(), 8);
+        assert_eq!((command.level(), is_known_at_level_7(&command)), (8, false));
         let encoded =
             encode_proposal(ProposalId::default(), Timestamp::at(1), &encode_command(&command));
         noted.apply(decode_proposal(encoded).unwrap().command);
@@ -123,7 +129,9 @@ fn note_requires_level_8_and_is_hashed() {
         assert_eq!((&*stored.source.note, &stored), ("why", &*entry.read().unwrap()));
     }
     let Command::Remove(part) = with_note(remove(1)) else { unreachable!() };
-    assert_eq!(Command::Changes(vec![ChangeItem::Remove(part)]).level(), 8);
+    let changes = Command::Changes(vec![ChangeItem::Remove(part)]);
+    assert_eq!((changes.level(), is_known_at_level_7(&changes)), (8, false));
+    assert_eq!(decode_proposal(encode_command(&changes)).unwrap().command, changes);
 }
 
 #[test]

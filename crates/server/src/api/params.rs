@@ -94,14 +94,13 @@ pub(crate) fn allowed(message: &str) -> Option<&'static str> {
     // Nacos uses this text for the ID of a new namespace.
     let is_namespace_id =
         message.starts_with("namespaceId [") && message.ends_with("mismatch the pattern");
-    let all = all.into_iter();
     all.into_iter()
         .find(|rule| rule.illegal().to_string() == message)
         .or(is_namespace_id.then_some(&NAMESPACE))
         .map(|rule| rule.allowed)
 }
 
-/// Appends the valid characters to the text of an error, which may come from another node or from Nacos.
+/// Appends the valid characters to an "illegal characters" error text. Other texts are unchanged.
 pub(crate) fn with_valid_characters(message: String) -> String {
     match allowed(&message) {
         Some(PLAIN) if ASCII_NAMES_ONLY.load(Ordering::Relaxed) => format!(

@@ -1,4 +1,4 @@
-//! Handlers for the peer queries that other nodes send to this node ([`ask`](crate::domain::peer_query)).
+//! Handlers for the peer queries that other nodes send to this node ([`crate::domain::peer_query`]).
 
 use std::error::Error;
 use std::sync::Arc;

@@ -334,7 +334,8 @@ fn ignore_not_found(
 /// the encrypted data key and the author are limited only by their column widths.
 ///
 /// # Errors
-/// [`OperationError::FieldTooLong`], [`OperationError::FieldDoesNotFit`].
+/// [`OperationError::FieldTooLong`], [`OperationError::FieldDoesNotFit`], and those of
+/// [`check_author`].
 pub(crate) fn check_fields(
     metadata: &ConfigMetadata,
     write_source: &WriteSource,
@@ -382,13 +383,11 @@ pub(crate) fn read_note(note: Option<&str>) -> String {
 /// Checks the author's name and note, which every history entry stores.
 ///
 /// # Errors
-/// [`OperationError::FieldTooLong`] for the note, [`OperationError::FieldDoesNotFit`] for the name.
+/// [`OperationError::InvalidNote`], or [`OperationError::FieldDoesNotFit`] for the name.
 pub(crate) fn check_author(write_source: &WriteSource) -> Result<(), OperationError> {
     let note = &write_source.note;
     if note.chars().nth(MAX_NOTE_CHARS).is_some() || note.contains(char::is_control) {
-        return Err(OperationError::FieldTooLong(format!(
-            "invalid note: expected one line of at most {MAX_NOTE_CHARS} characters"
-        )));
+        return Err(OperationError::InvalidNote);
     }
     if exceeds(&write_source.user, MAX_AUTHOR_UNITS) {
         Err(OperationError::FieldDoesNotFit)

@@ -5,6 +5,7 @@ use std::fmt;
 use hyper::StatusCode;
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::gray::MAX_GRAY_RELEASES;
+use quorate_core::model::history::MAX_NOTE_CHARS;
 use quorate_core::naming::ServiceKey;
 use quorate_core::time::Revision;
 use quorate_raft::error::{ProposeError, ReadError};
@@ -130,6 +131,9 @@ pub(crate) enum OperationError {
     /// A field without an explicit limit exceeds the width of Nacos's database column.
     #[error("a field exceeds its maximum length")]
     FieldDoesNotFit,
+    /// The note is too long or contains a control character.
+    #[error("invalid note: expected one line of at most {MAX_NOTE_CHARS} characters")]
+    InvalidNote,
     /// A retry arrived after its deduplication record was evicted. The first attempt may have been
     /// applied.
     #[error("outcome unknown: a retried write of {subject} is too old to be deduplicated")]
@@ -168,6 +172,7 @@ impl OperationError {
             | Self::FieldDoesNotFit
             | Self::History => StatusCode::INTERNAL_SERVER_ERROR,
             Self::FieldTooLong(_)
+            | Self::InvalidNote
             | Self::TooManyGrayReleases
             | Self::InUse
             | Self::Invalid { .. } => StatusCode::BAD_REQUEST,
@@ -200,6 +205,7 @@ impl OperationError {
             | Self::FeatureLevel { .. }
             | Self::FieldTooLong(_)
             | Self::FieldDoesNotFit
+            | Self::InvalidNote
             | Self::Superseded { .. }
             | Self::Propose { .. }
             | Self::History
@@ -221,6 +227,7 @@ impl OperationError {
             | Self::NotFound { .. }
             | Self::InUse
             | Self::Invalid { .. }
+            | Self::InvalidNote
             | Self::OverCapacity { .. }
             | Self::History => self.to_string(),
             Self::FeatureLevel { .. } => format!("{self}; upgrade all members first"),

@@ -1,4 +1,4 @@
-//! This node's traffic during the last hour, sampled from counters that exist anyway.
+//! This node's traffic during the last hour, sampled from the metrics and the history.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -35,6 +35,7 @@ async fn history_shows_note_of_every_kind_of_write() {
     }
     for (method, path) in [
         ("POST", format!("{v1}&content=5&note=a%0Ab")),
+        ("DELETE", format!("{v1}&note=a%0Ab")),
         ("DELETE", format!("{v3}&note=a%0Ab")),
         ("DELETE", format!("{v1}&beta=true&note=a%0Ab")),
     ] {

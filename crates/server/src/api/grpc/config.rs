@@ -286,7 +286,9 @@ fn to_grpc_error(failure: &OperationError) -> GrpcError {
             "Cas publish fail, server md5 may have changed.".to_owned()
         }
         OperationError::GrayCasMismatch => failure.to_string(),
-        OperationError::TooManyGrayReleases | OperationError::Invalid { .. } => {
+        OperationError::TooManyGrayReleases
+        | OperationError::Invalid { .. }
+        | OperationError::InvalidNote => {
             return GrpcError::new(INVALID, failure.to_string());
         }
         OperationError::OverCapacity { limit: what, .. } => {

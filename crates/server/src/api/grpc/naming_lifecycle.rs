@@ -1,5 +1,5 @@
-//! The life of a connection's registrations and subscriptions after the request that made them: pushes,
-//! lost permissions and disconnects.
+//! Maintains a connection's registrations and subscriptions: pushes changes, and removes them when
+//! a permission is revoked or the client disconnects.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -108,6 +108,7 @@ impl ApiErrorCode {
             OperationError::TooManyGrayReleases => Self::TooManyGrayReleases,
             OperationError::InUse => Self::InUse,
             OperationError::Invalid { .. } => Self::InvalidContent,
+            OperationError::InvalidNote => Self::InvalidRequest,
             OperationError::OverCapacity { .. } => Self::QuotaExceeded,
             OperationError::FeatureLevel { .. } => Self::FeatureLevel,
             OperationError::FieldTooLong(_) | OperationError::FieldDoesNotFit => Self::TooLarge,

@@ -192,9 +192,9 @@ fn render_failure(failure: &OperationError) -> Response {
         OperationError::TooManyGrayReleases => {
             (ResultCode::TOO_MANY_GRAY_RELEASES, failure.to_string())
         }
-        OperationError::FieldTooLong(_) | OperationError::Invalid { .. } => {
-            (ResultCode::INVALID, failure.to_string())
-        }
+        OperationError::FieldTooLong(_)
+        | OperationError::InvalidNote
+        | OperationError::Invalid { .. } => (ResultCode::INVALID, failure.to_string()),
         OperationError::OverCapacity { limit: what, .. } => {
             let (code, text) = what.code_and_message();
             (ResultCode(code, text), failure.to_string())

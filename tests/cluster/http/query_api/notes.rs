@@ -39,12 +39,8 @@ async fn history_shows_note_of_every_kind_of_write() {
         ("DELETE", format!("{v3}&note=a%0Ab")),
         ("DELETE", format!("{v1}&beta=true&note=a%0Ab")),
     ] {
-        let headers = [("accessToken", auth_cluster.token("dev"))];
-        let response =
-            auth_cluster.cluster.client(0).call_with(method, &path, &headers).await.unwrap();
-        // The body of a failed v1 publish is `false`.
-        let reason = response.header("quorate-reason").unwrap_or(response.text());
-        assert!(response.status == 400 && reason.contains("256"), "{path}: {response:?}");
+        let (status, text) = auth_cluster.request_as("dev", method, &path).await;
+        assert!(status == 400 && text.contains("invalid note"), "{path}: {status} {text}");
     }
     let history = auth_cluster.get_json("dev", 0, "history?dataId=n*").await;
     assert_eq!(

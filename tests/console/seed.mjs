@@ -6,7 +6,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { NAME, PASSWORD } from "./server.mjs";
 
 const GROUP = "DEFAULT_GROUP";
-const HEARTBEAT_INTERVAL_MS = 4000;
+const HEARTBEAT_INTERVAL_MS = 5000;
 const NAMESPACES = [
   ["prod", "Production", "Customer-facing workloads"],
   ["staging", "Staging", "Release candidates and load tests"],

@@ -107,3 +107,26 @@ async fn console_and_its_api_are_served_below_any_prefix() {
         assert_eq!(client.get_path("/tools/quorate/v1/me").await.unwrap().status, 404);
     }
 }
+
+#[tokio::test]
+async fn request_below_prefix_is_not_local() {
+    let mut cluster = Cluster::prepare_standalone(&Options::default()).await;
+    cluster.start_all();
+    let client = cluster.client(0);
+    wait_until("readiness", READY_TIMEOUT, async || {
+        client.get_path("/v3/console/health/readiness").await.ok().filter(|it| it.status == 200)
+    })
+    .await;
+    let header = [("Quorate-Console", "prefix=")];
+    for (method, path, expected) in [
+        ("GET", "/quorate/v1/access", None),
+        ("GET", "/v3/auth/user/list?pageNo=1&pageSize=1", None),
+        ("GET", "/nacos/v3/auth/user/list?pageNo=1&pageSize=1", None),
+        ("GET", "/nacos/quorate/v1/access", Some("local_only")),
+        ("POST", "/nacos/quorate/v1/backup", Some("local_only")),
+        ("GET", "/console/v3/auth/user/list?pageNo=1&pageSize=1", Some("local_only")),
+    ] {
+        let response = client.call_with(method, path, &header).await.unwrap();
+        assert_eq!(response.header("quorate-error"), expected, "{method} {path}");
+    }
+}

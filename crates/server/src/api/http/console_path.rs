@@ -44,6 +44,14 @@ pub(super) fn api_path(context: &str, path: &str) -> Option<String> {
     Some(if route.starts_with(V3_API) { format!("/nacos{route}") } else { route.to_owned() })
 }
 
+/// Returns whether `path` has a prefix that the console uses only behind a proxy. `route` is its [`api_path`].
+pub(super) fn has_proxy_prefix(context: &str, path: &str, route: &str) -> bool {
+    match route.strip_prefix("/nacos") {
+        Some(v3) => path != route && path != v3 && path.strip_prefix(context) != Some(v3),
+        None => path != route,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -60,6 +68,23 @@ mod tests {
             ("/consoles", None),
         ] {
             assert_eq!(page_path(path), expected, "{path}");
+        }
+    }
+
+    #[test]
+    fn paths_of_console_at_root_have_no_proxy_prefix() {
+        for (context, path, expected) in [
+            ("/a", "/quorate/v1/me", false),
+            ("/a", "/v3/console/x", false),
+            ("/a", "/nacos/v3/admin/x", false),
+            ("/a", "/a/v3/admin/x", false),
+            ("", "/quorate/v1/me", false),
+            ("/nacos", "/nacos/quorate/v1/me", true),
+            ("/nacos", "/console/v3/auth/x", true),
+            ("", "/tools/v3/admin/x", true),
+        ] {
+            let route = api_path(context, path).unwrap();
+            assert_eq!(has_proxy_prefix(context, path, &route), expected, "{context} {path}");
         }
     }
 

@@ -11,7 +11,7 @@ use super::console_request::CONSOLE;
 use super::response::{ErrorPageMark, Response, body_bytes};
 use super::routes::handler::HandlerId;
 use super::routes::{self, DEFAULT_CONTEXT_PATH};
-use super::{console, console_path};
+use super::{console, console_path, forwarded};
 
 /// Maps a path below `context` to the same path below [`DEFAULT_CONTEXT_PATH`]. Returns `None` if the path stays
 /// unchanged.
@@ -53,7 +53,14 @@ pub(super) fn needs_rewrite<B>(context: &str, request: &Request<B>) -> bool {
 pub(super) fn rewrite_request<B>(context: &str, request: &mut Request<B>) {
     let (path, is_console) = (request.uri().path(), request.headers().contains_key(&CONSOLE));
     let from_console = if is_console { console_path::api_path(context, path) } else { None };
+    let is_proxied = from_console
+        .as_deref()
+        .is_some_and(|route| console_path::has_proxy_prefix(context, path, route));
     let Some(path) = from_console.or_else(|| canonical_path(context, path)) else { return };
+    // A proxy on this host that forwards only the prefix must not expose the routes for local requests.
+    if is_proxied {
+        forwarded::mark_forwarded(request.headers_mut());
+    }
     let text = match request.uri().query() {
         Some(query) => format!("{path}?{query}"),
         None => path,

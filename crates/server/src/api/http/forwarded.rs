@@ -26,12 +26,17 @@ pub(super) fn is_forwarded(headers: &HeaderMap) -> bool {
     })
 }
 
+/// Marks a request as coming through a proxy that added no header, so that it is not local.
+pub(super) fn mark_forwarded(headers: &mut HeaderMap) {
+    headers.append(VIA, HeaderValue::from_static("1.0 unknown"));
+}
+
 /// Prepares the forwarding headers of a request. Runs before anything else reads them.
 pub(super) fn normalize<B>(request: &mut Request<B>, peer: IpAddr, settings: &HttpSettings) {
     // A bare `proxy_pass` in nginx adds no header and rewrites `Host`. It differs from a local client only in
     // its use of HTTP/1.0.
     if request.version() == Version::HTTP_10 {
-        request.headers_mut().append(VIA, HeaderValue::from_static("1.0 unknown"));
+        mark_forwarded(request.headers_mut());
     }
     if !settings.trusted_proxies.is_empty() {
         resolve(

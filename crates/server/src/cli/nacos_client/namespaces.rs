@@ -67,7 +67,9 @@ impl NacosClient {
         &self,
     ) -> Result<BTreeSet<String>, NacosApiError> {
         if self.is_quorate() {
-            let caller: CallerInfo = from_object(&self.get_json("/quorate/v1/me").await?);
+            let path = "/quorate/v1/me";
+            let caller: CallerInfo = serde_json::from_value(self.get_json(path).await?)
+                .map_err(|error| self.malformed(path, error.to_string()))?;
             return Ok(caller.namespaces.into_iter().map(|(id, _)| id).collect());
         }
         // A fuzzy search treats `*` in the namespace as a wildcard. Some servers allow it only in API v1.

@@ -2,7 +2,7 @@
 #
 # Each node has its own volume, and the nodes can be stopped and started in any order. Clients connect
 # to 127.0.0.1 on ports 8848, 8858 and 8868 (gRPC: 9848, 9858 and 9868). The peer port is not published.
-# Sign in as nacos with the password in deploy/first-password. See docs/deployment/docker.md.
+# Log in as nacos with the password in deploy/first-password. See docs/deployment/docker.md.
 
 x-node: &node
   image: ${QUORATE_IMAGE:-quorate:local}

@@ -63,7 +63,6 @@ export const COMMON = {
   ],
   goTo: ["Go to {name}", "前往 {name}"],
 
-  configurations: ["Configurations", "配置"],
   services: ["Services", "服务"],
   cluster: ["Cluster", "集群"],
   namespaces: ["Namespaces", "命名空间"],

@@ -76,6 +76,19 @@ for (const [title, location, entry, prefix, isTls] of [
   });
 }
 
+test("links and requests stay on the host when the URL starts with two slashes", async (context) => {
+  const nginx = await startNginx("location /ops/ { proxy_pass http://quorate/; }", { upstream: cluster.addresses });
+  context.after(nginx.stop);
+  const { page, close } = await open(browser, nginx.address);
+  await page.goto(`${nginx.address}//ops/console/configs`);
+  await loginForm(page).waitFor();
+  await logIn(page, NAME, PASSWORD);
+  const link = await page.getByRole("link", { name: "app.yaml" }).getAttribute("href");
+  assert.match(link, /^\/ops\/console\/config\?/);
+  assert.equal(page.url(), `${nginx.address}/ops/console/configs`);
+  await close();
+});
+
 test("the console works with another context path, directly and behind a proxy", async (context) => {
   const nginx = await startNginx(`location /config/center/ { proxy_pass ${other.address}; }`);
   context.after(nginx.stop);

@@ -1,7 +1,7 @@
 // Translates the URLs of Nacos's console, such as `/nacos/#/configdetail?dataId=a&group=G`, to this console's pages.
 // Runs on load, before the router reads the URL.
 
-import { BASE } from "./base_path.ts";
+import { BASE, withOneLeadingSlash } from "./base_path.ts";
 
 interface Target {
   page: string;
@@ -73,3 +73,6 @@ export const isFromContextRoot = location.search === "?entry";
 
 if (location.hash.startsWith("#/")) history.replaceState(null, "", translate(location.hash));
 else if (isFromContextRoot) history.replaceState(null, "", BASE);
+else if (location.pathname.startsWith("//")) {
+  history.replaceState(null, "", withOneLeadingSlash(location.pathname) + location.search + location.hash);
+}

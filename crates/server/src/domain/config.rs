@@ -380,25 +380,15 @@ pub(crate) fn read_note(note: Option<&str>) -> String {
     note.unwrap_or_default().trim().to_owned()
 }
 
-/// Checks that a note is one line of limited length.
-///
-/// # Errors
-/// [`OperationError::FieldTooLong`].
-pub(crate) fn check_note(note: &str) -> Result<(), OperationError> {
-    if note.chars().nth(MAX_NOTE_CHARS).is_some() || note.contains(char::is_control) {
-        return Err(OperationError::FieldTooLong(format!(
-            "invalid note: expected one line of at most {MAX_NOTE_CHARS} characters"
-        )));
-    }
-    Ok(())
-}
-
 /// Checks the author's name and note, which every history entry stores.
 ///
 /// # Errors
 /// [`OperationError::InvalidNote`], or [`OperationError::FieldDoesNotFit`] for the name.
 pub(crate) fn check_author(write_source: &WriteSource) -> Result<(), OperationError> {
-    check_note(&write_source.note)?;
+    let note = &write_source.note;
+    if note.chars().nth(MAX_NOTE_CHARS).is_some() || note.contains(char::is_control) {
+        return Err(OperationError::InvalidNote);
+    }
     if exceeds(&write_source.user, MAX_AUTHOR_UNITS) {
         Err(OperationError::FieldDoesNotFit)
     } else {

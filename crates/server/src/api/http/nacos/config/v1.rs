@@ -298,8 +298,6 @@ fn write_source(
     };
     let user = client.caller.author_name(reported.map(Cow::into_owned));
     let note = config::read_note(optional(params, "note")?.as_deref());
-    // If the operation rejected the note, the response would be only `false`.
-    config::check_note(&note).map_err(|failure| invalid(&failure.to_string()))?;
     Ok(WriteSource { user, ip: client_address::author_address(client, headers), note })
 }
 

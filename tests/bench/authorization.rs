@@ -4,10 +4,9 @@
 //! The cost is smaller than the variation between identical nodes, or on one node over time. Each
 //! trial therefore compares short consecutive windows, and the median of many trials is printed.
 
-use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Kind};
@@ -19,7 +18,7 @@ use crate::measure::{median, median_confidence_interval};
 use crate::options::Options;
 use crate::publish::wait_until_idle;
 use crate::report::{self, Table};
-use crate::{echo, get, http, nodes, policy};
+use crate::{access, echo, get, http, policy};
 
 /// Number of connections, each with one request in flight.
 const CLIENTS: usize = 64;
@@ -29,7 +28,6 @@ const WINDOW: Duration = Duration::from_millis(150);
 const WARM_UP: Duration = Duration::from_millis(20);
 /// Number of trials for each of `--rounds`.
 const TRIALS_PER_ROUND: usize = 30;
-const PASSWORD: &str = "of the benchmark";
 /// Size of the large data set: users, roles, and permissions per role.
 const USERS: usize = 10_000;
 const ROLES: usize = 1000;
@@ -58,17 +56,21 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         "vs off, no token",
         "95% CI",
     ]);
-    for (name, is_large) in [("1 permission", false), ("100 000 permissions", true)] {
-        let cluster = Cluster::start(Kind::Quorate, 1, options)?;
+    let kinds = options.select(&[Kind::Quorate]);
+    let sizes = [("1 permission", false), ("100 000 permissions", true)];
+    for ((name, is_large), &kind) in
+        sizes.into_iter().flat_map(|size| std::iter::repeat(size).zip(&kinds))
+    {
+        let cluster = Cluster::start(kind, 1, options)?;
         get::fill(&cluster, 0..options.keys, echo::BODY_BYTES)?;
         if is_large {
             report::progress(&format!("{USERS} users, {ROLES} roles"));
             import_large_policy(&cluster)?;
         }
-        let token = enforce_and_log_in(&cluster)?;
+        let token = access::enforce_and_log_in(&cluster, options, &[("config", "r")])?;
         wait_until_idle(std::slice::from_ref(&cluster));
         for protocol in ["HTTP", "gRPC"] {
-            let load = format!("{protocol}, {name}");
+            let load = format!("{protocol}, {name}, {}", kind.name());
             if options.includes_workload(&load) {
                 report::progress(&load);
                 table.row(row(load, &run_trials(&cluster, protocol, &token, options)?));
@@ -116,8 +118,8 @@ fn run_trials(
         for (found, mode, token) in windows {
             // A mode change causes work on the node, so force one before every window, including
             // consecutive `off` windows.
-            run_cli(cluster, "auth", &["observe"])?;
-            run_cli(cluster, "auth", mode)?;
+            access::run_cli(cluster, options, "auth", &["observe"])?;
+            access::run_cli(cluster, options, "auth", mode)?;
             *found = rate(cluster, protocol, token, options)?;
         }
         Ok(trial)
@@ -141,21 +143,10 @@ fn rate(cluster: &Cluster, protocol: &str, token: &str, options: &Options) -> an
     Ok(window.stats().rate)
 }
 
-/// Runs a CLI command with the node's operator key.
-fn run_cli(cluster: &Cluster, group: &str, args: &[&str]) -> anyhow::Result<()> {
-    let mut command = Command::new(nodes::program());
-    command.args([group, "--server", &format!("http://{}", cluster.address(0)?), "--data-dir"]);
-    let output = command.arg(cluster.data_dir(0)).args(args).output()?;
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "quorate {group} {args:?}: {stderr}");
-    Ok(())
-}
-
 /// Imports many users, roles and permissions that are unrelated to the benchmark's user.
 fn import_large_policy(cluster: &Cluster) -> anyhow::Result<()> {
     let address = cluster.address(0)?;
-    let key = std::fs::read_to_string(cluster.data_dir(0).join("operator.key"))?;
-    let header = format!("Authorization: Bearer {}\r\n", key.trim());
+    let header = access::operator_header(cluster, 0)?;
     let send = |all: Vec<Value>, kind: &str| -> anyhow::Result<()> {
         for some in all.chunks(IMPORT_BATCH_SIZE) {
             let body = json!({"import": {kind: some}}).to_string();
@@ -177,24 +168,4 @@ fn import_large_policy(cluster: &Cluster) -> anyhow::Result<()> {
         json!({"name": format!("user-{at}"), "hash": HASH, "roles": roles})
     };
     send((0..USERS).map(user).collect(), "users")
-}
-
-/// Enforces authorization and returns the access token of a user with read permission.
-fn enforce_and_log_in(cluster: &Cluster) -> anyhow::Result<String> {
-    let address = cluster.address(0)?;
-    let file = cluster.data_dir(0).join("password-of-the-benchmark");
-    std::fs::write(&file, PASSWORD)?;
-    let run = |group, args: &[&str]| run_cli(cluster, group, args);
-    let path = file.to_str().context("the password file path is not UTF-8")?;
-    run("user", &["add", "keeper", "--admin", "--generate"])?;
-    run("user", &["add", "bench", "--password-file", path])?;
-    run("role", &["grant", "reader", &format!("public:{}:config/*", http::GROUP), "r"])?;
-    run("role", &["bind", "reader", "bench"])?;
-    run("auth", &["enforce", "--anyway"])?;
-    let form = format!("username=bench&password={}", PASSWORD.replace(' ', "+"));
-    let request = http::post(address, "/nacos/v1/auth/users/login", "", &form);
-    let (status, text) = exchange(address, &request, Duration::from_secs(5))?;
-    let token = text.split_once("\"accessToken\":\"").and_then(|(_, rest)| rest.split_once('"'));
-    let (token, _) = token.with_context(|| format!("login returned HTTP {status}: {text}"))?;
-    Ok(token.to_owned())
 }

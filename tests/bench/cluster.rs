@@ -25,8 +25,11 @@ const NACOS_GRPC_PORT_OFFSET: u16 = 1000;
 /// The systems that can be measured.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Kind {
-    /// Quorate, as built by cargo or at the path in `QUORATE_BIN`.
+    /// Quorate, as built by cargo or at the path in `--binary`.
     Quorate,
+    /// The Quorate binary at the path in `--baseline`.
+    #[value(skip)]
+    Baseline,
     /// etcd, from `PATH` or at the path in `ETCD_BIN`.
     Etcd,
     /// r-nacos, at the path in `RNACOS_BIN`.
@@ -43,6 +46,7 @@ impl Kind {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Quorate => "quorate",
+            Self::Baseline => "baseline",
             Self::Etcd => "etcd",
             Self::Rnacos => "r-nacos",
             Self::Nacos => "nacos",
@@ -60,7 +64,7 @@ impl Kind {
     /// Returns the name of the metric that counts write-ahead log fsyncs.
     const fn fsync_metric(self) -> Option<&'static str> {
         match self {
-            Self::Quorate => Some("quorate_log_fsyncs_total"),
+            Self::Quorate | Self::Baseline => Some("quorate_log_fsyncs_total"),
             Self::Etcd => Some("etcd_disk_wal_fsync_duration_seconds_count"),
             Self::Rnacos | Self::Nacos | Self::Echo | Self::Sends => None,
         }
@@ -98,7 +102,9 @@ impl Cluster {
             None => builder.tempdir()?,
         };
         let (addresses, launches) = match kind {
-            Kind::Quorate => nodes::launches(count, directory.path())?,
+            Kind::Quorate | Kind::Baseline => {
+                nodes::launches(&options.quorate_binary(kind), count, directory.path())?
+            }
             Kind::Etcd => etcd::launches(count, directory.path())?,
             Kind::Rnacos => rnacos::launches(count, directory.path())?,
             Kind::Nacos => (vec![options.nacos.context("--nacos is not set")?], Vec::new()),
@@ -113,6 +119,20 @@ impl Cluster {
         let launches = launches.into_iter().map(pinned).collect();
         let external_pid = options.nacos_pid.filter(|_| kind == Kind::Nacos);
         Ok(Self { kind, addresses, launches, servers: Vec::new(), external_pid, directory })
+    }
+
+    /// Sets an environment variable for future starts of all nodes.
+    pub(crate) fn set_variable(&mut self, name: &'static str, value: &str) {
+        for launch in &mut self.launches {
+            launch.environment.push((name, value.to_owned()));
+        }
+    }
+
+    /// Writes a file beside the data directories and returns its path.
+    pub(crate) fn write_file(&self, name: &str, content: &str) -> anyhow::Result<String> {
+        let path = self.directory.path().join(name);
+        std::fs::write(&path, content)?;
+        Ok(path.to_str().context("the directory's path is not UTF-8")?.to_owned())
     }
 
     /// Starts all nodes without waiting for readiness. It waits only for r-nacos nodes, which join
@@ -157,7 +177,7 @@ impl Cluster {
     pub(crate) fn write(&self, address: SocketAddr, key: u64, content: &str) -> bool {
         match self.kind {
             Kind::Etcd => etcd::put_once(address, &data_id(key), content).is_ok(),
-            Kind::Quorate | Kind::Rnacos | Kind::Nacos => {
+            Kind::Quorate | Kind::Baseline | Kind::Rnacos | Kind::Nacos => {
                 control::publish(address, &data_id(key), content)
             }
             Kind::Echo | Kind::Sends => true,
@@ -254,6 +274,8 @@ impl Cluster {
 
     /// Kills all nodes with SIGKILL.
     pub(crate) fn kill_all(&mut self) -> anyhow::Result<()> {
+        // Signal all nodes first, so that none keeps running while another one exits.
+        self.servers.iter_mut().try_for_each(Server::send_kill)?;
         self.servers.drain(..).try_for_each(Server::kill)
     }
 

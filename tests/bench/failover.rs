@@ -5,14 +5,11 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
-use serde::Deserialize;
-
 use crate::cluster::{Cluster, Kind};
 use crate::control;
-use crate::http;
 use crate::measure::median;
 use crate::options::Options;
+use crate::raft_state;
 use crate::report::{self, Table, at_most};
 use crate::wait;
 
@@ -34,6 +31,10 @@ struct StopMethod {
 
 /// Prints one row for SIGTERM and one for SIGKILL.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+    options.select(&[Kind::Quorate]).into_iter().try_for_each(|kind| run_system(kind, options))
+}
+
+fn run_system(kind: Kind, options: &Options) -> anyhow::Result<()> {
     let methods = [
         StopMethod { name: "SIGTERM", runs: 20, is_graceful: true, median: 100.0, max: None },
         StopMethod {
@@ -45,7 +46,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         },
     ];
     let mut table = Table::new(&["signal to leader", "runs", "median ms", "max ms", "deposed"]);
-    let mut cluster = Cluster::start(Kind::Quorate, NODES, options)?;
+    let mut cluster = Cluster::start(kind, NODES, options)?;
     for method in methods {
         report::progress(&format!("handover, {} runs of {}", method.runs, method.name));
         let mut gaps = Vec::new();
@@ -57,7 +58,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         }
         let longest = gaps.iter().copied().fold(0.0, f64::max);
         table.row(vec![
-            method.name.to_owned(),
+            format!("{}, {}", kind.name(), method.name),
             method.runs.to_string(),
             at_most(median(gaps.into_iter()), 0, Some(method.median)),
             at_most(longest, 0, method.max),
@@ -68,42 +69,12 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-#[derive(Deserialize)]
-struct RaftState {
-    term: u64,
-    role: String,
-}
-
-/// Returns a node's term and whether it is the leader.
-fn raft_state(address: SocketAddr) -> anyhow::Result<(u64, bool)> {
-    let request = http::get(address, "/nacos/v1/ns/raft/state");
-    let (status, text) = control::exchange(address, &request, Duration::from_secs(2))?;
-    ensure!(status == 200, "the Raft state request returned HTTP {status}");
-    let RaftState { term, role } = serde_json::from_str(&text)?;
-    Ok((term, role == "LEADER"))
-}
-
-fn leader(cluster: &Cluster) -> anyhow::Result<usize> {
-    wait::until("one leader", TIMEOUT, || {
-        let mut found = None;
-        let mut terms = Vec::new();
-        for node in 0..NODES {
-            let Ok((term, leads)) = raft_state(cluster.address(node)?) else { return Ok(None) };
-            terms.push(term);
-            if leads {
-                found = Some(node);
-            }
-        }
-        terms.dedup();
-        Ok(found.filter(|_| terms.len() == 1))
-    })
-}
-
 /// Stops and restarts the leader once. Returns the write gap and whether the restart caused another
 /// election.
 fn measure_failover(cluster: &mut Cluster, method: StopMethod) -> anyhow::Result<(Duration, bool)> {
-    let leader = leader(cluster)?;
-    let client = cluster.address((leader + 1) % NODES)?;
+    let leader = raft_state::await_leader(cluster)?;
+    let follower = (leader + 1) % NODES;
+    let client = cluster.address(follower)?;
     let stop = AtomicBool::new(false);
     let gap = std::thread::scope(|scope| {
         let writer = scope.spawn(|| write(client, &stop));
@@ -117,11 +88,11 @@ fn measure_failover(cluster: &mut Cluster, method: StopMethod) -> anyhow::Result
         let gap = writer.join().map_err(|_| anyhow::anyhow!("the writer panicked"))?;
         stopped.and(resumed).map(|()| gap)
     })?;
-    let (term, _) = raft_state(client)?;
+    let term = raft_state::read(cluster, follower)?.term;
     cluster.restart_node(leader)?;
     cluster.await_writes()?;
     std::thread::sleep(WRITE_PERIOD);
-    let (after, _) = raft_state(client)?;
+    let after = raft_state::read(cluster, follower)?.term;
     Ok((gap, after != term))
 }
 

@@ -23,7 +23,9 @@ use crate::report::{self, LOAD_HEADER, Table, at_most};
 use crate::{get, wait};
 
 mod client;
+mod decoder;
 mod raw_connection;
+pub(crate) mod session;
 
 /// Value size in bytes.
 pub(crate) const SIZE: usize = 128;

@@ -107,7 +107,7 @@ pub(crate) fn listen(host: SocketAddr, data_id: &str, content: Option<&str>) -> 
     post(host, "/nacos/v1/cs/configs/listener", headers, &body)
 }
 
-fn hex_md5(content: &str) -> String {
+pub(crate) fn hex_md5(content: &str) -> String {
     Md5::digest(content).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -1,11 +1,13 @@
 //! Benchmarks. Each result is printed with a baseline that was measured in the same run.
 //!
 //! `cargo bench -p quorate-server --bench bench -- SCENARIO` starts the servers, alternates the
-//! load between them and prints the median of several rounds. The baselines are Nacos (`--nacos`),
-//! etcd (if installed), r-nacos (`RNACOS_BIN`), a bare hyper server and a loop of `send` calls. A
-//! missed target is printed but does not fail the run, because the machine may have been busy.
+//! load between them and prints the median of several rounds. The baselines are another Quorate
+//! binary (`--baseline`), Nacos (`--nacos`), etcd (if installed), r-nacos (`RNACOS_BIN`), a bare
+//! hyper server and a loop of `send` calls. A missed target is printed but does not fail the run,
+//! because the machine may have been busy.
 #![expect(clippy::print_stdout, reason = "the benchmark prints its results to stdout")]
 
+mod access;
 mod authorization;
 mod chart;
 mod cluster;
@@ -18,6 +20,7 @@ mod fleet;
 mod get;
 mod grpc;
 mod http;
+mod large_service;
 mod load;
 mod measure;
 mod naming;
@@ -28,7 +31,10 @@ mod policy;
 mod poll;
 mod process;
 mod publish;
+mod raft_state;
+mod reconnect;
 mod report;
+mod restart;
 mod rnacos;
 mod send_baseline;
 mod snapshot;
@@ -46,9 +52,7 @@ use clap::Parser;
 fn main() -> anyhow::Result<()> {
     let options = Options::parse();
     let Some(scenario) = options.scenario_to_run() else {
-        println!(
-            "nothing measured: name a scenario (compare, publish, get, rights, poll, grpc, naming, start, snapshot, handover, all)"
-        );
+        println!("nothing measured: name a scenario (--help lists them)");
         return Ok(());
     };
     if scenario == Scenario::Echo {
@@ -95,6 +99,15 @@ fn main() -> anyhow::Result<()> {
     }
     if all || scenario == Scenario::Handover {
         failover::run(&options)?;
+    }
+    if all || scenario == Scenario::Restart {
+        restart::run(&options)?;
+    }
+    if all || scenario == Scenario::LargeService {
+        large_service::run(&options, limit)?;
+    }
+    if all || scenario == Scenario::Reconnect {
+        reconnect::run(&options, limit)?;
     }
     Ok(())
 }

@@ -368,9 +368,7 @@ fn register_all(address: SocketAddr, progress: &SubscriberProgress) -> anyhow::R
 /// Prints the memory per instance. Each instance is registered separately over HTTP.
 fn memory_table(options: &Options) -> anyhow::Result<()> {
     let mut table = Table::new(&["system", "instances", "RSS before MiB", "RSS MiB", "B each"]);
-    for kind in
-        [Kind::Quorate, Kind::Rnacos].into_iter().filter(|kind| options.includes_system(*kind))
-    {
+    for kind in options.select(&[Kind::Quorate, Kind::Rnacos]) {
         report::progress(&format!("registering {MEMORY_INSTANCES} instances on {}", kind.name()));
         let cluster = Cluster::start(kind, 3, options);
         match cluster.and_then(|cluster| measure_memory(&cluster)) {

@@ -1,19 +1,16 @@
 //! Launch commands for Quorate nodes.
 
+use std::ffi::OsStr;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use crate::cluster::{free_ports, node_address};
 use crate::process::Launch;
 
-/// Returns `QUORATE_BIN` if it is set, otherwise the binary that cargo built.
-pub(crate) fn program() -> std::ffi::OsString {
-    std::env::var_os("QUORATE_BIN").unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into())
-}
-
 /// Returns the HTTP addresses and launch commands of all nodes. A single node bootstraps its own
 /// cluster.
 pub(crate) fn launches(
+    program: &OsStr,
     count: usize,
     directory: &Path,
 ) -> anyhow::Result<(Vec<SocketAddr>, Vec<Launch>)> {
@@ -45,7 +42,7 @@ pub(crate) fn launches(
         }
         addresses.push(http);
         launches.push(Launch {
-            program: program(),
+            program: program.to_owned(),
             arguments,
             environment: Vec::new(),
             log: directory.join(format!("node-{node}.log")),

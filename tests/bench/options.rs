@@ -1,10 +1,11 @@
 //! Command-line options of the benchmark.
 
+use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Parser, ValueEnum};
+use clap::{Args, Parser, ValueEnum};
 
 use crate::cluster::Kind;
 use crate::load::Plan;
@@ -32,6 +33,12 @@ pub(crate) enum Scenario {
     Snapshot,
     /// The gap in writes when the leader is stopped and when it is killed.
     Handover,
+    /// Time to the first write after all three nodes are killed.
+    Restart,
+    /// Latency of unrelated publishes while a large service changes and is redeployed.
+    LargeService,
+    /// Recovery of a fleet, with authentication and TLS, from a lost node and a full restart.
+    Reconnect,
     /// Every scenario except `compare`.
     All,
     /// Runs the echo baseline server. Used internally by the benchmark.
@@ -69,6 +76,12 @@ pub(crate) struct Options {
     /// Systems to measure (default: all that are available).
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) systems: Vec<Kind>,
+    /// Quorate binary to measure (default: `QUORATE_BIN`, or the binary that cargo built).
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
+    /// A second Quorate binary, measured in turn with the first as the system `baseline`.
+    #[arg(long, value_name = "FILE")]
+    baseline: Option<PathBuf>,
     /// HTTP address of a running standalone Nacos without authentication, for `compare`. The
     /// benchmark writes to it, so use a disposable server.
     #[arg(long, value_name = "IP:PORT")]
@@ -98,7 +111,7 @@ pub(crate) struct Options {
     /// Number of distinct keys to write and read.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) keys: u64,
-    /// For `publish`: overwrite 1,000 keys for this many seconds and report tail latency instead.
+    /// For `publish`: overwrite 1,000 keys for this many seconds per round, and report tail latency instead.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true,
         default_missing_value = "60")]
     pub(crate) overwrite: Option<f64>,
@@ -117,9 +130,12 @@ pub(crate) struct Options {
     /// Duration of the idle CPU measurement, in seconds.
     #[arg(long, default_value_t = 10.0)]
     idle_seconds: f64,
-    /// Number of configs that `start` loads.
+    /// Number of configs that `start` and `restart` load.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) configs: u64,
+    /// Size of each config that `restart` loads, in bytes.
+    #[arg(long, default_value_t = 1024)]
+    pub(crate) config_bytes: usize,
     /// Size of the state that `snapshot` builds, in MiB.
     #[arg(long, default_value_t = 1024)]
     pub(crate) state_mib: u64,
@@ -132,6 +148,60 @@ pub(crate) struct Options {
     /// Keep the data directories and logs of the servers.
     #[arg(long)]
     pub(crate) keep: bool,
+    #[command(flatten)]
+    pub(crate) large_service: LargeServiceOptions,
+    #[command(flatten)]
+    pub(crate) reconnect: ReconnectOptions,
+}
+
+/// Options of the `large-service` scenario.
+#[derive(Args)]
+#[command(next_help_heading = "large-service")]
+pub(crate) struct LargeServiceOptions {
+    /// Number of instances, each registered through its own connection.
+    #[arg(long, default_value_t = 2000)]
+    pub(crate) instances: u32,
+    /// Number of subscribers, all on the leader.
+    #[arg(long, default_value_t = 1500)]
+    pub(crate) subscribers: usize,
+    /// Number of single changes before the rolling deploy.
+    #[arg(long, default_value_t = 3)]
+    pub(crate) changes: u32,
+    /// Interval between the single changes, in milliseconds.
+    #[arg(long, default_value_t = 1000)]
+    pub(crate) change_interval_ms: u64,
+    /// Time in which the rolling deploy replaces every instance, in seconds.
+    #[arg(long, default_value_t = 20)]
+    pub(crate) deploy_seconds: u64,
+}
+
+/// Options of the `reconnect` scenario.
+#[derive(Args)]
+#[command(next_help_heading = "reconnect")]
+pub(crate) struct ReconnectOptions {
+    /// Number of clients.
+    #[arg(long, default_value_t = 15_000)]
+    pub(crate) fleet: usize,
+    /// Number of services, among which the clients' instances are divided.
+    #[arg(long, default_value_t = 1000)]
+    pub(crate) services: usize,
+    /// Number of configs that each client listens to.
+    #[arg(long, default_value_t = 10)]
+    pub(crate) listens: usize,
+    /// Number of services that each client subscribes to.
+    #[arg(long, default_value_t = 5)]
+    pub(crate) subscriptions: usize,
+    /// Use separate config and naming connections, as the Java SDK does. This needs two open files
+    /// per client.
+    #[arg(long)]
+    pub(crate) split_connections: bool,
+    /// Kill a follower instead of the leader.
+    #[arg(long)]
+    pub(crate) kill_follower: bool,
+    /// Minimum time for which instance lists are checked after each failure, in seconds. A lost
+    /// node's instances expire after 45 s.
+    #[arg(long, default_value_t = 55)]
+    pub(crate) observe_seconds: u64,
 }
 
 impl Options {
@@ -166,6 +236,25 @@ impl Options {
 
     /// Returns whether `--systems` selects this system. Does not check that its binary exists.
     pub(crate) fn includes_system(&self, kind: Kind) -> bool {
+        if kind == Kind::Baseline {
+            return self.baseline.is_some();
+        }
         self.systems.is_empty() || self.systems.contains(&kind)
+    }
+
+    /// Returns the selected systems among `kinds`. The `--baseline` binary follows Quorate.
+    pub(crate) fn select(&self, kinds: &[Kind]) -> Vec<Kind> {
+        let with_baseline = |kind: &Kind| {
+            std::iter::once(*kind).chain((*kind == Kind::Quorate).then_some(Kind::Baseline))
+        };
+        kinds.iter().flat_map(with_baseline).filter(|kind| self.includes_system(*kind)).collect()
+    }
+
+    /// Returns the Quorate binary that runs as `kind`.
+    pub(crate) fn quorate_binary(&self, kind: Kind) -> OsString {
+        let baseline = self.baseline.clone().filter(|_| kind == Kind::Baseline);
+        let given = baseline.or_else(|| self.binary.clone()).map(OsString::from);
+        let given = given.or_else(|| std::env::var_os("QUORATE_BIN"));
+        given.unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into())
     }
 }

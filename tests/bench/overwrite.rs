@@ -12,28 +12,28 @@ use crate::report::{self, Table, at_most};
 
 /// Few enough keys that each is written hundreds of times.
 const KEYS: u64 = 1000;
-/// Value sizes in bytes for the first and second half of the run.
-const SIZES: [usize; 2] = [4096, 128];
 /// Target for the maximum write latency, in milliseconds.
-const MAX_LATENCY_MS: f64 = 250.0;
+const MAX_LATENCY_MS: f64 = 150.0;
 
-/// Runs the load on each system in turn for `seconds` and prints one table.
+/// Runs the load on each system in turn for `seconds` per round and prints one table.
 pub(crate) fn run(options: &Options, seconds: f64) -> anyhow::Result<()> {
     let clusters = start_systems(&[Kind::Quorate, Kind::Etcd], 3, options);
     let clients = options.clients.iter().copied().max().unwrap_or(1);
     let mut table = Table::new(&[
         "load", "system", "ops/s", "p50 ms", "p99 ms", "p99.9 ms", "max ms", "errors",
     ]);
-    let half = Duration::from_secs_f64(seconds.max(1.0) / 2.0);
-    for cluster in &clusters {
+    let mut sizes = options.sizes.clone();
+    sizes.sort_by_key(|size| std::cmp::Reverse(*size));
+    let window = Duration::from_secs_f64(seconds.max(1.0) / sizes.len().max(1) as f64);
+    for cluster in (0..options.rounds).flat_map(|_| &clusters) {
         wait_until_idle(&clusters);
-        for size in SIZES {
-            report::progress(&format!("{}, {size} B for {half:?}", cluster.kind.name()));
+        for &size in &sizes {
+            report::progress(&format!("{}, {size} B for {window:?}", cluster.kind.name()));
             let plan = Plan {
                 clients,
                 threads: options.threads,
                 warm_up: Duration::ZERO,
-                window: half,
+                window,
                 rate: None,
             };
             match measure_publishes(cluster, &plan, KEYS, size) {

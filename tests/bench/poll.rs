@@ -37,7 +37,7 @@ pub(crate) fn run(options: &Options, open_files: usize) -> anyhow::Result<()> {
 }
 
 fn selected_systems(options: &Options) -> impl Iterator<Item = Kind> {
-    [Kind::Quorate, Kind::Rnacos].into_iter().filter(|kind| options.includes_system(*kind))
+    options.select(&[Kind::Quorate, Kind::Rnacos]).into_iter()
 }
 
 fn idle_polls_table(polls: usize, options: &Options) -> anyhow::Result<()> {

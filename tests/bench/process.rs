@@ -79,6 +79,11 @@ impl Server {
         resident_bytes(self.pid())
     }
 
+    /// Sends SIGKILL without waiting for the server to exit.
+    pub(crate) fn send_kill(&mut self) -> anyhow::Result<()> {
+        Ok(self.child.kill()?)
+    }
+
     /// Kills the server with SIGKILL.
     pub(crate) fn kill(mut self) -> anyhow::Result<()> {
         self.child.kill()?;
@@ -144,6 +149,30 @@ pub(crate) fn pin_to_cpus(cpus: &str) -> anyhow::Result<()> {
     let me = std::process::id().to_string();
     let done = Command::new("taskset").args(["-c", "-p", cpus, &me]).output()?;
     ensure!(done.status.success(), "taskset: {}", String::from_utf8_lossy(&done.stderr));
+    Ok(())
+}
+
+/// Fails if the load generator cannot open `total` connections, with `per_node` of them to one
+/// address.
+pub(crate) fn check_connection_limits(
+    total: usize,
+    per_node: usize,
+    open_files: usize,
+) -> anyhow::Result<()> {
+    /// Open files that the servers and the load generator need for other purposes.
+    const RESERVED_FILES: usize = 1000;
+    ensure!(
+        total + RESERVED_FILES <= open_files,
+        "{total} connections exceed the limit of {open_files} open files; raise `ulimit -Hn` or use fewer clients"
+    );
+    let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")?;
+    let (first, last) =
+        range.trim().split_once(char::is_whitespace).context("malformed port range")?;
+    let ports = last.trim().parse::<usize>()?.saturating_sub(first.parse()?);
+    ensure!(
+        per_node <= ports,
+        "{per_node} connections to one node exceed the {ports} ephemeral ports; widen net.ipv4.ip_local_port_range or use fewer clients"
+    );
     Ok(())
 }
 

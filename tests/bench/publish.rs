@@ -36,18 +36,19 @@ impl Load {
         }
     }
 
-    /// Returns the target throughput ratio to a baseline. Targets exist only for 128-byte values.
+    /// Returns the target throughput ratio to a baseline.
     fn floor(&self, baseline: Kind) -> Option<f64> {
         let target = |etcd, rnacos| match baseline {
             Kind::Etcd => Some(etcd),
             Kind::Rnacos => Some(rnacos),
-            Kind::Quorate | Kind::Nacos | Kind::Echo | Kind::Sends => None,
+            Kind::Quorate | Kind::Baseline | Kind::Nacos | Kind::Echo | Kind::Sends => None,
         };
         match (self.size, self.clients, self.rate) {
             (128, 1, None) => target(0.8, 0.6),
-            (128, 16, None) => target(1.2, 1.5),
-            (128, 64, None) => target(1.4, 2.0),
-            (128, 256, None) => target(1.4, 4.0),
+            (128, 16, None) => target(3.5, 1.5),
+            (128, 64, None) => target(3.5, 2.0),
+            (128, 256, None) => target(3.5, 4.0),
+            (4096, 16 | 64 | 256, None) => (baseline == Kind::Etcd).then_some(3.0),
             _ => None,
         }
     }
@@ -110,13 +111,10 @@ pub(crate) fn wait_until_idle(clusters: &[Cluster]) {
 /// Starts the selected systems. Any that fail to start are reported and skipped.
 pub(crate) fn start_systems(kinds: &[Kind], nodes: usize, options: &Options) -> Vec<Cluster> {
     let mut clusters = Vec::new();
-    for kind in kinds {
-        if !options.includes_system(*kind) {
-            continue;
-        }
-        match Cluster::start(*kind, nodes, options) {
+    for kind in options.select(kinds) {
+        match Cluster::start(kind, nodes, options) {
             Ok(cluster) => clusters.push(cluster),
-            Err(error) => report::skip(*kind, &error),
+            Err(error) => report::skip(kind, &error),
         }
     }
     clusters

@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::cluster::Kind;
 use crate::measure::Stats;
 use crate::options::Options;
-use crate::{etcd, nodes, rnacos};
+use crate::{etcd, rnacos};
 
 /// A plain table with columns as wide as their widest cell.
 pub(crate) struct Table {
@@ -120,7 +120,8 @@ pub(crate) fn print_environment(options: &Options, open_files: usize) {
     );
     let rnacos = rnacos::program().ok();
     let programs = [
-        (Kind::Quorate, Some(nodes::program())),
+        (Kind::Quorate, Some(options.quorate_binary(Kind::Quorate))),
+        (Kind::Baseline, Some(options.quorate_binary(Kind::Baseline))),
         (Kind::Etcd, Some(etcd::program())),
         (Kind::Rnacos, rnacos),
     ];
@@ -129,6 +130,7 @@ pub(crate) fn print_environment(options: &Options, open_files: usize) {
         let output = Command::new(&program).arg("--version").output();
         let text = output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
         let text = text.unwrap_or_else(|error| error.to_string());
-        println!("{}: {}", kind.name(), text.lines().next().unwrap_or("no version"));
+        let version = text.lines().next().unwrap_or("no version");
+        println!("{}: {version} ({})", kind.name(), program.to_string_lossy());
     }
 }

@@ -28,7 +28,11 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Prints a latency table and a disk usage table.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let mut cluster = Cluster::start(Kind::Quorate, 3, options)?;
+    options.select(&[Kind::Quorate]).into_iter().try_for_each(|kind| run_system(kind, options))
+}
+
+fn run_system(kind: Kind, options: &Options) -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(kind, 3, options)?;
     let count = options.state_mib * 1024 * 1024 / CONTENT_BYTES as u64;
     report::progress(&format!("writing {} MiB in {count} configs", options.state_mib));
     // Overwrite the state repeatedly. By default this writes ten times the snapshot threshold.
@@ -50,9 +54,9 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     }
     let (without, during) = (median_stats(&without), median_stats(&during));
     let mut table = Table::new(&LOAD_HEADER);
-    table.row(load_row("no snapshot", Kind::Quorate, &without, String::new()));
+    table.row(load_row("no snapshot", kind, &without, String::new()));
     let ratio = at_most(during.p99_ms / without.p99_ms, 2, Some(MAX_P99_RATIO));
-    table.row(load_row("three snapshots", Kind::Quorate, &during, format!("p99 {ratio}")));
+    table.row(load_row("three snapshots", kind, &during, format!("p99 {ratio}")));
     table.print(&format!(
         "snapshot: publishes of 128 B at {}/s over a state of {} MiB; a snapshot takes {:.1} s",
         options.publish_rate,

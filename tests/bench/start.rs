@@ -37,10 +37,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         "from the reads to the write ms",
         "RSS MB of each node",
     ]);
-    for kind in [Kind::Quorate, Kind::Etcd, Kind::Rnacos] {
-        if !options.includes_system(kind) {
-            continue;
-        }
+    for kind in options.select(&[Kind::Quorate, Kind::Etcd, Kind::Rnacos]) {
         if let Err(error) = measure_single_node(kind, options, &mut table) {
             report::skip(kind, &error);
             continue;

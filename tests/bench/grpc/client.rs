@@ -31,7 +31,7 @@ pub(crate) struct GrpcClient {
 }
 
 /// Encodes a payload as a length-prefixed gRPC message.
-fn message(kind: &str, body: String, token: &str) -> Vec<u8> {
+pub(super) fn message(kind: &str, body: String, token: &str) -> Vec<u8> {
     let token = Some(token).filter(|token| !token.is_empty());
     let metadata = Metadata {
         r#type: kind.to_owned(),

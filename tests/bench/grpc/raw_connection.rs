@@ -9,26 +9,27 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-const DATA: u8 = 0;
-const HEADERS: u8 = 1;
-const RST_STREAM: u8 = 3;
-const SETTINGS: u8 = 4;
-const PING: u8 = 6;
-const GOAWAY: u8 = 7;
-const WINDOW_UPDATE: u8 = 8;
-const END_STREAM: u8 = 1;
-const ACK: u8 = 1;
-const END_HEADERS: u8 = 4;
+pub(super) const DATA: u8 = 0;
+pub(super) const HEADERS: u8 = 1;
+pub(super) const RST_STREAM: u8 = 3;
+pub(super) const SETTINGS: u8 = 4;
+pub(super) const PING: u8 = 6;
+pub(super) const GOAWAY: u8 = 7;
+pub(super) const WINDOW_UPDATE: u8 = 8;
+pub(super) const END_STREAM: u8 = 1;
+pub(super) const ACK: u8 = 1;
+pub(super) const END_HEADERS: u8 = 4;
 
 /// ID of the long-lived bidirectional stream.
-const BIDI_STREAM_ID: u32 = 1;
+pub(super) const BIDI_STREAM_ID: u32 = 1;
 /// HPACK header blocks: `:method` POST, `:scheme` http, `:authority`, `:path` and other fields.
 /// Like real clients, the first requests add fields to the dynamic table, and later ones refer to
 /// them with one byte each (62 is the newest entry).
-const STREAM_HEADERS: &[u8] = b"\x83\x86\x41\x09localhost\x04\x20/BiRequestStream/requestBiStream\
+pub(super) const STREAM_HEADERS: &[u8] =
+    b"\x83\x86\x41\x09localhost\x04\x20/BiRequestStream/requestBiStream\
     \x40\x02te\x08trailers\x5f\x10application/grpc\x7a\x05bench";
-const FIRST_UNARY_HEADERS: &[u8] = b"\x83\x86\xc1\x44\x10/Request/request\xc1\xc0\xbf";
-const UNARY_HEADERS: &[u8] = b"\x83\x86\xc2\xbe\xc1\xc0\xbf";
+pub(super) const FIRST_UNARY_HEADERS: &[u8] = b"\x83\x86\xc1\x44\x10/Request/request\xc1\xc0\xbf";
+pub(super) const UNARY_HEADERS: &[u8] = b"\x83\x86\xc2\xbe\xc1\xc0\xbf";
 
 /// One HTTP/2 connection with a bidirectional stream and unary calls.
 pub(super) struct RawConnection {
@@ -131,7 +132,7 @@ impl RawConnection {
     }
 }
 
-fn frame(out: &mut BytesMut, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
+pub(super) fn frame(out: &mut BytesMut, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
     out.put_uint(payload.len() as u64, 3);
     out.put_slice(&[kind, flags]);
     out.put_u32(stream);

@@ -1,0 +1,269 @@
+//! A long-lived gRPC connection with optional TLS. It performs the Java SDK's handshake and
+//! acknowledges every push. Messages are searched rather than parsed, to leave the CPU to the
+//! servers.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::mem::MaybeUninit;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::Pin;
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use bytes::BytesMut;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::net::TcpSocket;
+use tokio_rustls::TlsConnector;
+
+use super::client::message;
+pub(crate) use super::decoder::Received;
+use super::decoder::{Decoder, WINDOW_BYTES};
+use super::raw_connection::{
+    BIDI_STREAM_ID, DATA, END_HEADERS, END_STREAM, FIRST_UNARY_HEADERS, HEADERS, SETTINGS,
+    STREAM_HEADERS, UNARY_HEADERS, WINDOW_UPDATE, frame,
+};
+use crate::http::GROUP;
+
+/// Number of bytes at the start of a message that contain its type, request ID and service name.
+pub(crate) const HEAD_BYTES: usize = 512;
+const READ_BYTES: usize = 64 * 1024;
+/// HTTP/2's initial flow-control window and maximum frame size.
+const DEFAULT_WINDOW_BYTES: u32 = 65_535;
+const MAX_FRAME_BYTES: usize = 16 * 1024;
+
+trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
+
+/// The settings of a client.
+#[derive(Clone)]
+pub(crate) struct Profile {
+    pub(crate) tls: Option<TlsConnector>,
+    /// Access token. Empty for anonymous requests.
+    pub(crate) token: String,
+    /// Maximum number of bytes to keep of each message.
+    pub(crate) keep: usize,
+    /// Timeouts of the handshake and of each later request.
+    pub(crate) connect_timeout: Duration,
+    pub(crate) request_timeout: Duration,
+}
+
+pub(crate) struct Session {
+    socket: Box<dyn Socket>,
+    decoder: Decoder,
+    write: BytesMut,
+    next_stream: u32,
+    token: String,
+    request_timeout: Duration,
+    pushes: VecDeque<Received>,
+    response: Option<Received>,
+}
+
+impl Session {
+    /// Connects, checks the server and sets up the connection. `module` is `config` or `naming`.
+    pub(crate) async fn connect(
+        address: SocketAddr,
+        module: &str,
+        profile: &Profile,
+    ) -> anyhow::Result<Self> {
+        let handshake = Box::pin(Self::handshake(address, module, profile));
+        tokio::time::timeout(profile.connect_timeout, handshake)
+            .await
+            .context("the handshake timed out")?
+    }
+
+    async fn handshake(
+        address: SocketAddr,
+        module: &str,
+        profile: &Profile,
+    ) -> anyhow::Result<Self> {
+        let socket = TcpSocket::new_v4()?;
+        // Close with a reset, so that TIME_WAIT does not use up the ephemeral ports.
+        socket.set_zero_linger()?;
+        socket.set_nodelay(true)?;
+        let stream = socket.connect(address).await?;
+        let socket: Box<dyn Socket> = match &profile.tls {
+            Some(tls) => Box::new(tls.connect(ServerName::try_from("localhost")?, stream).await?),
+            None => Box::new(stream),
+        };
+        let mut write = BytesMut::from(&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..]);
+        // Streams get the largest window, so that only the connection's window needs updates.
+        frame(&mut write, SETTINGS, 0, 0, &[0, 4, 0x7f, 0xff, 0xff, 0xff]);
+        frame(
+            &mut write,
+            WINDOW_UPDATE,
+            0,
+            0,
+            &(WINDOW_BYTES - DEFAULT_WINDOW_BYTES).to_be_bytes(),
+        );
+        frame(&mut write, HEADERS, END_HEADERS, BIDI_STREAM_ID, STREAM_HEADERS);
+        let mut session = Self {
+            socket,
+            decoder: Decoder::new(profile.keep),
+            write,
+            next_stream: 3,
+            token: profile.token.clone(),
+            request_timeout: profile.request_timeout,
+            pushes: VecDeque::new(),
+            response: None,
+        };
+        session.request("ServerCheckRequest", "{}".to_owned()).await?;
+        let setup = format!(
+            r#"{{"clientVersion":"Nacos-Java-Client:v2.5.1","abilityTable":{{}},"labels":{{"source":"sdk","module":"{module}","AppName":"bench"}}}}"#
+        );
+        session.send_on_stream("ConnectionSetupRequest", setup);
+        let push = session.next_push().await?;
+        ensure!(push.find("SetupAckRequest").is_some(), "the server did not acknowledge the setup");
+        Ok(session)
+    }
+
+    /// Sends a request and returns its successful response. After an error, drop the session.
+    pub(crate) async fn request(&mut self, kind: &str, body: String) -> anyhow::Result<Received> {
+        let stream = self.next_stream;
+        self.next_stream += 2;
+        let headers = if stream == 3 { FIRST_UNARY_HEADERS } else { UNARY_HEADERS };
+        frame(&mut self.write, HEADERS, END_HEADERS, stream, headers);
+        let request = message(kind, body, &self.token);
+        ensure!(request.len() <= MAX_FRAME_BYTES, "{kind} does not fit in one frame");
+        frame(&mut self.write, DATA, END_STREAM, stream, &request);
+        let deadline = tokio::time::Instant::now() + self.request_timeout;
+        loop {
+            if let Some(response) = self.response.take() {
+                ensure!(
+                    response.find(r#""resultCode":200"#).is_some(),
+                    "{kind} failed: {}",
+                    String::from_utf8_lossy(&response.bytes).escape_debug()
+                );
+                return Ok(response);
+            }
+            let received = tokio::time::timeout_at(deadline, self.receive()).await;
+            received.with_context(|| format!("{kind} timed out"))??;
+        }
+    }
+
+    /// Waits for the next push. Cancel safe.
+    pub(crate) async fn next_push(&mut self) -> anyhow::Result<Received> {
+        loop {
+            if let Some(push) = self.pushes.pop_front() {
+                return Ok(push);
+            }
+            self.receive().await?;
+        }
+    }
+
+    /// Registers or deregisters an ephemeral instance. `action` is Nacos's name of the operation.
+    pub(crate) async fn update_instance(
+        &mut self,
+        action: &str,
+        service: &str,
+        number: u32,
+        version: &str,
+    ) -> anyhow::Result<()> {
+        let ip = instance_ip(number);
+        let body = format!(
+            r#"{{"namespace":"public","groupName":"{GROUP}","serviceName":"{service}","type":"{action}","instance":{{"ip":"{ip}","port":8080,"ephemeral":true,"healthy":true,"enabled":true,"weight":1.0,"clusterName":"DEFAULT","metadata":{{"version":"{version}"}}}}}}"#
+        );
+        self.request("InstanceRequest", body).await.map(drop)
+    }
+
+    /// Subscribes to a service. The response contains its instance list.
+    pub(crate) async fn subscribe(&mut self, service: &str) -> anyhow::Result<Received> {
+        let body = format!(
+            r#"{{"namespace":"public","groupName":"{GROUP}","serviceName":"{service}","subscribe":true,"clusters":""}}"#
+        );
+        self.request("SubscribeServiceRequest", body).await
+    }
+
+    /// Queries a service's instance list.
+    pub(crate) async fn query(&mut self, service: &str) -> anyhow::Result<Received> {
+        let body =
+            format!(r#"{{"namespace":"public","groupName":"{GROUP}","serviceName":"{service}"}}"#);
+        self.request("ServiceQueryRequest", body).await
+    }
+
+    fn send_on_stream(&mut self, kind: &str, body: String) {
+        frame(&mut self.write, DATA, 0, BIDI_STREAM_ID, &message(kind, body, ""));
+    }
+
+    /// Sends the buffered output and reads once. Cancel safe.
+    async fn receive(&mut self) -> anyhow::Result<()> {
+        self.socket.write_all_buf(&mut self.write).await?;
+        self.socket.flush().await?;
+        poll_fn(|context| {
+            let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
+            let mut read = ReadBuf::uninit(&mut space);
+            ready!(Pin::new(&mut self.socket).poll_read(context, &mut read))?;
+            if read.filled().is_empty() {
+                return Poll::Ready(Err(anyhow::anyhow!("the server closed the connection")));
+            }
+            Poll::Ready(self.decoder.feed(read.filled(), &mut self.write))
+        })
+        .await?;
+        while let Some(received) = self.decoder.messages.pop_front() {
+            if received.stream != BIDI_STREAM_ID {
+                self.response = Some(received);
+                continue;
+            }
+            if let Some(id) = received.text_after(r#""requestId":""#) {
+                // Quorate matches an acknowledgment by its ID, regardless of its type.
+                self.send_on_stream(
+                    "NotifySubscriberResponse",
+                    format!(r#"{{"resultCode":200,"requestId":"{id}"}}"#),
+                );
+            }
+            self.pushes.push_back(received);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the address of a numbered instance. Nothing connects to it.
+pub(crate) fn instance_ip(number: u32) -> Ipv4Addr {
+    Ipv4Addr::from_bits(Ipv4Addr::new(127, 128, 0, 0).to_bits() + number)
+}
+
+impl Received {
+    /// Returns the offset after the first occurrence of `text` in the head of the message.
+    fn find(&self, text: &str) -> Option<usize> {
+        let mut windows = self.bytes.windows(text.len()).take(HEAD_BYTES);
+        Some(windows.position(|window| window == text.as_bytes())? + text.len())
+    }
+
+    /// Returns the text between `prefix` and the next quote.
+    pub(crate) fn text_after(&self, prefix: &str) -> Option<&str> {
+        let rest = self.bytes.get(self.find(prefix)?..)?;
+        std::str::from_utf8(rest.split(|byte| *byte == b'"').next()?).ok()
+    }
+
+    /// Returns the size of the instance list and the few bytes that follow it, or `None` if the
+    /// message has no list.
+    pub(crate) fn list_bytes(&self) -> Option<usize> {
+        Some(self.length - self.find(r#""serviceInfo":"#)?)
+    }
+
+    /// Parses the instance list. The session must keep whole messages.
+    pub(crate) fn hosts(&self) -> anyhow::Result<Vec<ListedHost>> {
+        #[derive(serde::Deserialize)]
+        struct ServiceInfo {
+            hosts: Vec<ListedHost>,
+        }
+        let list = self.find(r#""serviceInfo":"#).and_then(|at| self.bytes.get(at..));
+        let mut values = serde_json::Deserializer::from_slice(list.context("no instance list")?)
+            .into_iter::<ServiceInfo>();
+        Ok(values.next().context("no instance list")??.hosts)
+    }
+}
+
+/// An instance in a list.
+#[derive(serde::Deserialize)]
+pub(crate) struct ListedHost {
+    pub(crate) ip: Ipv4Addr,
+    pub(crate) healthy: bool,
+    pub(crate) metadata: HostMetadata,
+}
+
+#[derive(serde::Deserialize)]
+pub(crate) struct HostMetadata {
+    pub(crate) version: String,
+}

@@ -23,9 +23,9 @@ results=()
 failed=0
 
 contains() {
-  local wanted=$1 item
+  local expected=$1 item
   shift
-  for item; do [ "$item" != "$wanted" ] || return 0; done
+  for item; do [ "$item" != "$expected" ] || return 0; done
   return 1
 }
 

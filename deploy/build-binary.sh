@@ -14,11 +14,11 @@ repository=${1:-}
 # build DIRECTORY [FLAG...]: builds with the given Cargo flags, checks that the binary runs, and
 # prints its path. DIRECTORY is Cargo's output directory for those flags.
 build() {
-  local folder=$1 binary=$1/quorate
+  local directory=$1 binary=$1/quorate
   shift
   if [ -n "$repository" ]; then
-    binary=$folder/installed/bin/quorate
-    cargo install --git "$repository" quorate-server --locked --target-dir "$target" --root "$folder/installed" "$@"
+    binary=$directory/installed/bin/quorate
+    cargo install --git "$repository" quorate-server --locked --target-dir "$target" --root "$directory/installed" "$@"
   else
     cargo build --release --locked -p quorate-server --bin quorate "$@"
   fi >&2 || return

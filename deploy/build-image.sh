@@ -13,7 +13,7 @@ cd "$(dirname "$0")/.."
 image=${QUORATE_IMAGE:-quorate:local}
 stage=${QUORATE_STAGE:-deploy/stage}
 
-say() { printf 'build-image: %s\n' "$*" >&2; }
+log() { printf 'build-image: %s\n' "$*" >&2; }
 
 # Copies the loader and the shared libraries of a dynamic binary into the image, and the two NSS
 # libraries that older glibc versions load at run time to resolve names.
@@ -39,9 +39,9 @@ chmod 755 "$stage/image/quorate"
 echo 'hosts: files dns' >"$stage/image/etc/nsswitch.conf"
 if ldd "$binary" >/dev/null 2>&1 && ! ldd "$binary" | grep -q 'statically linked'; then
   stage_libraries "$binary"
-  say "dynamic, with $(find "$stage/image" -name '*.so*' | wc -l) libraries"
+  log "dynamic, with $(find "$stage/image" -name '*.so*' | wc -l) libraries"
 else
-  say 'static'
+  log 'static'
 fi
 
 [ -z "${QUORATE_STAGE_ONLY:-}" ] || exit 0
@@ -51,10 +51,10 @@ fi
 make_secret() {
   [ ! -s "$1" ] || return 0
   (umask 022 && head -c "$2" /dev/urandom | od -An -tx1 | tr -d ' \n' >"$1")
-  say "generated $1"
+  log "generated $1"
 }
 make_secret deploy/cluster-secret 32
 make_secret deploy/first-password 12
 
 docker build --quiet --tag "$image" --file deploy/Dockerfile "$stage" >/dev/null
-say "built $image ($(docker image inspect --format '{{.Size}}' "$image") bytes)"
+log "built $image ($(docker image inspect --format '{{.Size}}' "$image") bytes)"

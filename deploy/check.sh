@@ -22,7 +22,7 @@ esac
 project=quorate-check-$$
 scratch=$(mktemp -d)
 engine_pid=
-alone=
+standalone=
 compose=()
 # Access token of the administrator, set after login.
 token=
@@ -37,7 +37,7 @@ fail() {
 step() { printf 'deploy: %s\n' "$*"; }
 
 clean_up() {
-  [ -z "$alone" ] || docker rm --force --volumes "$alone" >/dev/null 2>&1
+  [ -z "$standalone" ] || docker rm --force --volumes "$standalone" >/dev/null 2>&1
   [ ${#compose[@]} -eq 0 ] || timeout 90 "${compose[@]}" down --volumes --timeout 5 >/dev/null 2>&1
   if [ -n "$engine_pid" ]; then
     kill "$engine_pid" 2>/dev/null
@@ -50,7 +50,7 @@ clean_up() {
 }
 trap clean_up EXIT
 
-# --- an engine and a compose tool ---------------------------------------------------------------
+# --- container engine and Compose ---------------------------------------------------------------
 
 install_packages() {
   [ -n "$may_install" ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || return
@@ -100,16 +100,16 @@ step "engine $(docker version --format '{{.Server.Version}}')"
 if docker compose version >/dev/null 2>&1; then compose=(docker compose); else compose=(docker-compose); fi
 compose+=(--project-name "$project" --file compose.yaml)
 
-# --- helpers: nodes are called 1, 2, 3 ----------------------------------------------------------
+# --- helpers: nodes are numbered 1 to 3 ---------------------------------------------------------
 
 address() { "${compose[@]}" port "node-$1" 8848; }
 container() { "${compose[@]}" ps -q "node-$1"; }
 # Ports are published on the loopback interface of the engine's network namespace.
 nacos() {
   if [ -n "$engine_pid" ]; then set -- nsenter --target "$engine_pid" --net curl "$@"; else set -- curl "$@"; fi
-  "$@" -sS --max-time "${limit:-15}" -H "accessToken: $token"
+  "$@" -sS --max-time "${max_seconds:-15}" -H "accessToken: $token"
 }
-state_of() { nacos "http://$(address "$1")/nacos/v1/ns/raft/state"; }
+raft_state() { nacos "http://$(address "$1")/nacos/v1/ns/raft/state"; }
 field() { grep -o "\"$1\":[^,}]*" | head -n 1 | cut -d: -f2- | tr -d '"'; }
 
 # Retries a command until it succeeds or the given number of seconds has passed.
@@ -122,31 +122,31 @@ within() {
     sleep 0.3
   done
 }
-healthy() { [ "$(docker inspect --format '{{.State.Health.Status}}' "$(container "$1")")" = healthy ]; }
+is_healthy() { [ "$(docker inspect --format '{{.State.Health.Status}}' "$(container "$1")")" = healthy ]; }
 publish() {
-  local answer
-  answer=$(nacos "http://$(address "$1")/nacos/v1/cs/configs" \
+  local response
+  response=$(nacos "http://$(address "$1")/nacos/v1/cs/configs" \
     --data-urlencode dataId=check.properties --data-urlencode group=DEFAULT_GROUP \
     --data-urlencode "content=$2")
-  echo "$answer"
-  [ "$answer" = true ]
+  echo "$response"
+  [ "$response" = true ]
 }
-reads() {
-  local answer
-  answer=$(nacos "http://$(address "$1")/nacos/v1/cs/configs?dataId=check.properties&group=DEFAULT_GROUP")
-  echo "$answer"
-  [ "$answer" = "$2" ]
+has_content() {
+  local response
+  response=$(nacos "http://$(address "$1")/nacos/v1/cs/configs?dataId=check.properties&group=DEFAULT_GROUP")
+  echo "$response"
+  [ "$response" = "$2" ]
 }
 leader() {
   local node
   for node in "$@"; do
-    [ "$(state_of "$node" | field role)" = LEADER ] && echo "$node" && return
+    [ "$(raft_state "$node" | field role)" = LEADER ] && echo "$node" && return
   done
   return 1
 }
-agree() {
+states_match() {
   local node states
-  states=$(for node in 1 2 3; do state_of "$node" | grep -o '"\(revision\|stateHash\)":[^,}]*' | sort | tr '\n' ' '; echo; done)
+  states=$(for node in 1 2 3; do raft_state "$node" | grep -o '"\(revision\|stateHash\)":[^,}]*' | sort | tr '\n' ' '; echo; done)
   echo "$states"
   [ "$(echo "$states" | sort -u | wc -l)" = 1 ] && echo "$states" | grep -q 'stateHash":"[0-9a-f]'
 }
@@ -154,16 +154,16 @@ agree() {
 # --- the check ----------------------------------------------------------------------------------
 
 ./build-image.sh || fail 'the image cannot be built'
-alone=$(docker run --detach --publish 127.0.0.1::8848 "$QUORATE_IMAGE") || fail 'the image does not run'
-alone_at=$(docker port "$alone" 8848 | head -n 1)
-serves_alone() { nacos --fail "http://$alone_at/nacos/v1/console/health/readiness"; }
-within 30 serves_alone || fail "the container is unreachable on its published port: $(docker logs "$alone" 2>&1 | tail -n 5)"
-step 'one container alone is reached through its port'
+standalone=$(docker run --detach --publish 127.0.0.1::8848 "$QUORATE_IMAGE") || fail 'the image does not run'
+standalone_address=$(docker port "$standalone" 8848 | head -n 1)
+standalone_is_ready() { nacos --fail "http://$standalone_address/nacos/v1/console/health/readiness"; }
+within 30 standalone_is_ready || fail "the container is unreachable on its published port: $(docker logs "$standalone" 2>&1 | tail -n 5)"
+step 'a standalone container is reachable on its published port'
 
 # Use free ports to avoid conflicts with a running node or another check.
 export NODE_1_HTTP=0 NODE_2_HTTP=0 NODE_3_HTTP=0 NODE_1_GRPC=0 NODE_2_GRPC=0 NODE_3_GRPC=0
 "${compose[@]}" up -d >"$scratch/up.log" 2>&1 || fail "compose up: $(tail -n 3 "$scratch/up.log")"
-for node in 1 2 3; do within 60 healthy "$node" || fail "node-$node does not become healthy"; done
+for node in 1 2 3; do within 60 is_healthy "$node" || fail "node-$node does not become healthy"; done
 step 'three nodes are healthy'
 
 log_in() {
@@ -183,38 +183,38 @@ docker exec "$(container 1)" /quorate health --http node-2:8848 2>"$scratch/name
 if docker exec "$(container 1)" /quorate health --http nowhere.invalid:8848 2>/dev/null; then
   fail 'a name that does not exist resolves'
 fi
-step 'names resolve inside'
+step 'DNS names resolve inside the containers'
 
-within 10 publish 1 first=1 || fail 'publish at node-1'
-within 5 reads 2 first=1 || fail 'read at node-2'
+within 10 publish 1 first=1 || fail 'cannot publish on node-1'
+within 5 has_content 2 first=1 || fail 'cannot read the config on node-2'
 md5=$(printf 'first=1' | md5sum | cut -d ' ' -f 1)
-(limit=40 nacos "http://$(address 3)/nacos/v1/cs/configs/listener" -H 'Long-Pulling-Timeout: 30000' \
+(max_seconds=40 nacos "http://$(address 3)/nacos/v1/cs/configs/listener" -H 'Long-Pulling-Timeout: 30000' \
   --data-urlencode "Listening-Configs=check.properties"$'\002'"DEFAULT_GROUP"$'\002'"$md5"$'\001' \
   >"$scratch/poll") &
 poll=$!
-sleep 1 # The poll has to be held before the change; it would answer all the same if it were not.
+sleep 1 # Let the node hold the poll first. A poll that arrives after the change returns immediately.
 started=$SECONDS
-within 10 publish 2 second=2 || fail 'publish at node-2'
-wait "$poll" || fail 'the long poll at node-3 failed'
+within 10 publish 2 second=2 || fail 'cannot publish on node-2'
+wait "$poll" || fail 'the long poll on node-3 failed'
 [ $((SECONDS - started)) -le 5 ] || fail "the long poll took $((SECONDS - started)) s"
 grep -q 'check.properties%02DEFAULT_GROUP%01' "$scratch/poll" ||
   fail "the long poll returned '$(cat "$scratch/poll")'"
-step 'a long poll at node-3 was answered by a publish at node-2'
+step 'a publish on node-2 completed a long poll on node-3'
 
-old=$(leader 1 2 3) || fail 'no leader'
-others=$(echo 1 2 3 | tr -d "$old")
-stopped=$(container "$old")
-"${compose[@]}" stop "node-$old" >/dev/null 2>&1 || fail "stop node-$old"
+old_leader=$(leader 1 2 3) || fail 'no leader'
+others=$(echo 1 2 3 | tr -d "$old_leader")
+stopped=$(container "$old_leader")
+"${compose[@]}" stop "node-$old_leader" >/dev/null 2>&1 || fail "cannot stop node-$old_leader"
 code=$(docker inspect --format '{{.State.ExitCode}}' "$stopped")
-[ "$code" = 0 ] || fail "node-$old exited with $code when it was stopped"
+[ "$code" = 0 ] || fail "node-$old_leader exited with $code when it was stopped"
 # shellcheck disable=SC2086 # the two numbers are two arguments
 survivor=$(set -- $others && echo "$1")
-within 15 publish "$survivor" third=3 || fail "publish at node-$survivor without the leader"
-step "node-$old led and was stopped; a write went on"
+within 15 publish "$survivor" third=3 || fail "cannot publish on node-$survivor after the leader stopped"
+step "a write succeeded after the leader, node-$old_leader, was stopped"
 
-"${compose[@]}" start "node-$old" >/dev/null 2>&1 || fail "start node-$old"
-within 60 healthy "$old" || fail "node-$old does not come back"
-within 20 reads "$old" third=3 || fail "node-$old is missing the write that was made while it was down"
-within 20 agree || fail 'the states differ'
+"${compose[@]}" start "node-$old_leader" >/dev/null 2>&1 || fail "cannot start node-$old_leader"
+within 60 is_healthy "$old_leader" || fail "node-$old_leader is not healthy after its restart"
+within 20 has_content "$old_leader" third=3 || fail "node-$old_leader is missing the write that was made while it was down"
+within 20 states_match || fail 'the nodes have different states'
 step "$(tail -n 1 "$scratch/last")"
 echo 'PASS deploy'

@@ -19,26 +19,26 @@ passed=0 failed=0 skipped=0
 
 # check NAME COMMAND...: runs the command and prints its output if it fails.
 check() {
-  local what=$1
+  local name=$1
   shift
   if "$@" >"$scratch/out" 2>&1; then
     passed=$((passed + 1))
-    echo "ok   $what"
+    echo "ok   $name"
   else
     failed=$((failed + 1))
-    echo "FAIL $what"
+    echo "FAIL $name"
     tail -n 30 "$scratch/out" | sed 's/^/     /'
   fi
 }
 skip() { skipped=$((skipped + 1)); echo "SKIP $*"; }
-end() {
+finish() {
   echo "kubernetes: $passed passed, $failed failed, $skipped skipped"
   [ "$failed" = 0 ] || exit 1
   [ "$skipped" = 0 ] || exit 77
   exit 0
 }
 
-python=$(python_with_schemas) || { skip "schemas: $python"; end; }
+python=$(python_with_schemas) || { skip "schemas: $python"; finish; }
 
 # Strict mode rejects unknown fields. `--quiet` would hide which resources were validated.
 valid() {
@@ -49,7 +49,7 @@ valid() {
 rejected() {
   local pattern=$1
   shift
-  if "$@" >"$scratch/rejected" 2>&1; then echo 'it was accepted'; return 1; fi
+  if "$@" >"$scratch/rejected" 2>&1; then echo 'the invalid input was accepted'; return 1; fi
   grep -q -e "$pattern" "$scratch/rejected" || { cat "$scratch/rejected"; return 1; }
 }
 # Proves that validation can fail, using one misspelled field in a valid file.
@@ -61,54 +61,54 @@ misspelled() {
 for api in "${APIS[@]}"; do
   check "plain manifests, API $api" valid "$api" quorate.yaml network-policy.yaml
 done
-check 'a misspelled field is found' misspelled
+check 'a misspelled field is rejected' misspelled
 
 # Runs restart.sh against a fake kubectl. Outdated pods must be replaced one at a time, and none
 # while another pod is unavailable.
 restarts() {
-  local state=$scratch/pods want=$1
+  local state=$scratch/pods expected=$1
   shift
   rm -f "$state.log"
   cat >"$state"
   PAUSE=0 KUBECTL="$python ../../tests/pods/kubectl.py $state" timeout 60 ./restart.sh "$@" || return
-  [ "$(paste -sd ' ' "$state.log" 2>/dev/null)" = "$want" ] || { cat "$state.log"; return 1; }
+  [ "$(paste -sd ' ' "$state.log" 2>/dev/null)" = "$expected" ] || { cat "$state.log"; return 1; }
 }
 pods() {
   local number=0
   for pod in "$@"; do
-    echo "\"quorate-$number\": {\"uid\": 1, \"away\": ${pod#*:}, \"revision\": \"${pod%:*}\"}"
+    echo "\"quorate-$number\": {\"uid\": 1, \"calls_until_ready\": ${pod#*:}, \"revision\": \"${pod%:*}\"}"
     number=$((number + 1))
   done | paste -sd , | sed 's/.*/{&}/'
 }
-check 'restart.sh: one by one' restarts 'quorate-2 quorate-1 quorate-0' < <(pods old:0 old:0 old:0)
+check 'restart.sh: one pod at a time' restarts 'quorate-2 quorate-1 quorate-0' < <(pods old:0 old:0 old:0)
 check 'restart.sh: only outdated pods' restarts 'quorate-2 quorate-0' < <(pods old:0 new:0 old:0)
-check 'restart.sh: all of them' restarts 'quorate-2 quorate-1 quorate-0' --all < <(pods new:0 new:0 new:0)
+check 'restart.sh: --all replaces every pod' restarts 'quorate-2 quorate-1 quorate-0' --all < <(pods new:0 new:0 new:0)
 check 'restart.sh: waits for a pod that is missing' restarts 'quorate-2 quorate-1' < <(pods new:40 old:0 old:0)
 
-helm=$(helm_command) || { skip "chart: $helm"; end; }
+helm=$(helm_command) || { skip "chart: $helm"; finish; }
 echo "helm $("$helm" version --short)"
 readonly SECRET=(--set clusterSecret.existingSecret=quorate-cluster)
 
 # Helm built from source assumes an old Kubernetes version by default.
 readonly CLUSTER=(--kube-version "${APIS[0]}")
 
-# render NAME [HELM ARGUMENTS]: into $scratch/NAME.yaml.
+# render NAME [HELM ARGUMENTS]: renders the chart into $scratch/NAME.yaml.
 render() {
   local name=$1
   shift
   "$helm" template "${release:-quorate}" chart "${CLUSTER[@]}" "$@" >"$scratch/$name.yaml"
 }
 renders() { render "$@" && for api in "${APIS[@]}"; do valid "$api" "$scratch/$1.yaml" || return; done; }
-same() { "$python" compare.py "$@"; }
-contains() { grep -q -e "$1" "$scratch/$2.yaml" || { echo "no $1 in it"; return 1; }; }
-lacks() { ! grep -q -e "$1" "$scratch/$2.yaml" || { echo "$1 in it"; return 1; }; }
+manifests_match() { "$python" compare.py "$@"; }
+contains() { grep -q -e "$1" "$scratch/$2.yaml" || { echo "$2.yaml does not contain $1"; return 1; }; }
+lacks() { ! grep -q -e "$1" "$scratch/$2.yaml" || { echo "$2.yaml contains $1"; return 1; }; }
 
 check 'chart: lint' "$helm" lint --strict chart "${CLUSTER[@]}" "${SECRET[@]}"
 check 'chart: default rendering' renders default "${SECRET[@]}"
-check 'chart: default rendering = plain manifests' same "$scratch/default.yaml" quorate.yaml
+check 'chart: default rendering = plain manifests' manifests_match "$scratch/default.yaml" quorate.yaml
 check 'chart: with network policy' renders policy "${SECRET[@]}" --set networkPolicy.enabled=true
 check 'chart: with network policy = both plain files' \
-  same "$scratch/policy.yaml" quorate.yaml network-policy.yaml
+  manifests_match "$scratch/policy.yaml" quorate.yaml network-policy.yaml
 reused_values() {
   render reused "${SECRET[@]}" --set upgrade=null,tls=null,ingress=null,podMonitor=null,prometheusRule=null &&
     diff "$scratch/reused.yaml" "$scratch/default.yaml"
@@ -116,7 +116,7 @@ reused_values() {
 check 'chart: the values of chart 0.2 give the default rendering' reused_values
 difference() {
   render five "${SECRET[@]}" --set replicas=5 &&
-    rejected 'StatefulSet/quorate spec.replicas' same "$scratch/five.yaml" quorate.yaml
+    rejected 'StatefulSet/quorate spec.replicas' manifests_match "$scratch/five.yaml" quorate.yaml
 }
 check 'chart: the comparison finds a difference' difference
 
@@ -142,7 +142,7 @@ extraVolumeMounts: [{name: ldap, mountPath: /run/secrets/ldap}]
 ingress: {enabled: true, host: "*.example.invalid", className: nginx, tlsSecret: console, annotations: {a: b}}
 VALUES
 check 'chart: every value set' renders all --values "$scratch/values.yaml"
-check 'chart: a number stays a whole number' contains '^    max_held_polls = 200000$' all
+check 'chart: integers are rendered as integers' contains '^    max_held_polls = 200000$' all
 check 'chart: three initial members with five replicas' \
   contains 'value: quorate-0.quorate-peers:7848,quorate-1.quorate-peers:7848,quorate-2.quorate-peers:7848$' all
 check 'chart: TLS switches the probes to HTTPS' contains 'voter=true", port: http, scheme: HTTPS' all
@@ -151,7 +151,7 @@ check 'chart: with monitoring' render monitoring "${SECRET[@]}" --set podMonitor
 check 'chart: the PrometheusRule has the alerts' contains 'alert: QuorateNoLeader' monitoring
 check 'chart: its alerts = deploy/prometheus/alerts.yaml' diff chart/files/alerts.yaml ../prometheus/alerts.yaml
 release=blue
-check 'chart: under another name' renders other "${SECRET[@]}"
+check 'chart: with another release name' renders other "${SECRET[@]}"
 release=quorate
 no_hooks() { render manual "${SECRET[@]}" --set upgrade.automatic=false,scaleDown.job=never && lacks helm.sh/hook manual; }
 check 'chart: the hooks can be disabled' no_hooks
@@ -159,7 +159,7 @@ no_fixed_names() {
   grep -v helm.sh/chart "$scratch/other.yaml" | grep -n -e ' quorate-[0-9p]' && return 1
   contains 'blue-quorate-2.blue-quorate-peers:7848' other
 }
-check 'chart: no name of another release in it' no_fixed_names
+check 'chart: the default release name is not hard-coded' no_fixed_names
 
 must_reject() { check "chart: rejects $1" rejected "$2" render rejected "${@:3}"; }
 must_reject 'no secret' 'clusterSecret: required'
@@ -175,4 +175,4 @@ must_reject 'two certificates' 'cannot be combined' "${SECRET[@]}" --set tls.exi
 must_reject 'an unknown value' 'replica' "${SECRET[@]}" --set replica=3
 release=$(printf 'a%.0s' {1..45})
 must_reject 'a long name' 'longer than 40' "${SECRET[@]}"
-end
+finish

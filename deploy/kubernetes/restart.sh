@@ -30,44 +30,44 @@ PAUSE=${PAUSE:-2}
 # Older Bash versions treat an empty array as unset.
 kube() { "${kubectl[@]}" ${namespace[@]+"${namespace[@]}"} "$@"; }
 field() { kube get "$1" "$2" --output "jsonpath={$3}"; }
-say() { echo "$(date +%T) $*"; }
+log() { echo "$(date +%T) $*"; }
 
 # until_true DESCRIPTION COMMAND...: retries the command, and logs once that it is waiting.
 until_true() {
-  local what=$1 is_logged=false
+  local description=$1 is_logged=false
   shift
   until "$@"; do
-    $is_logged || say "waiting for $what"
+    $is_logged || log "waiting for $description"
     is_logged=true
     sleep "$PAUSE"
   done
 }
 
-is_seen() {
+is_observed() {
   [ "$(field statefulset "$set" .status.observedGeneration)" = "$(field statefulset "$set" .metadata.generation)" ]
 }
-until_true 'Kubernetes to see the change' is_seen
+until_true 'Kubernetes to observe the change' is_observed
 replicas=$(field statefulset "$set" .spec.replicas)
-newest=$(field statefulset "$set" .status.updateRevision)
-space=$(field statefulset "$set" .metadata.namespace)
+update_revision=$(field statefulset "$set" .status.updateRevision)
+pod_namespace=$(field statefulset "$set" .metadata.namespace)
 
 # A pod is available after minReadySeconds, which covers the time that DNS records are cached.
 all_available() { [ "$(field statefulset "$set" .status.availableReplicas)" = "$replicas" ]; }
 is_ready() { [ "$(field pod "$1" '.status.conditions[?(@.type=="Ready")].status')" = True ]; }
 # Retries only if the disruption budget blocks the eviction. Any other error is fatal.
 evict() {
-  local why
-  if why=$(evicted "$1" 2>&1); then return; fi
-  case $why in
+  local error_text
+  if error_text=$(request_eviction "$1" 2>&1); then return; fi
+  case $error_text in
     *"disruption budget"* | *TooManyRequests*) return 1 ;;
-    *) echo "$why" >&2 && exit 1 ;;
+    *) echo "$error_text" >&2 && exit 1 ;;
   esac
 }
-evicted() {
-  printf '{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"name":"%s","namespace":"%s"}}' "$1" "$space" |
-    kube create --raw "/api/v1/namespaces/$space/pods/$1/eviction" --filename - >/dev/null
+request_eviction() {
+  printf '{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"name":"%s","namespace":"%s"}}' "$1" "$pod_namespace" |
+    kube create --raw "/api/v1/namespaces/$pod_namespace/pods/$1/eviction" --filename - >/dev/null
 }
-is_another() { local now; now=$(field pod "$1" .metadata.uid 2>/dev/null) && [ -n "$now" ] && [ "$now" != "$2" ]; }
+is_replaced() { local now; now=$(field pod "$1" .metadata.uid 2>/dev/null) && [ -n "$now" ] && [ "$now" != "$2" ]; }
 
 replace() {
   local pod=$1 before
@@ -78,14 +78,14 @@ replace() {
     # With no ready pod there is no quorum to protect, and the eviction would never be allowed.
     kube delete pod "$pod" --wait=false >/dev/null
   fi
-  say "replacing $pod"
-  until_true "the new $pod" is_another "$pod" "$before"
+  log "replacing $pod"
+  until_true "the new $pod" is_replaced "$pod" "$before"
 }
 
 old=()
 for ((number = replicas - 1; number >= 0; number--)); do
   pod=$set-$number
-  if ! $all && [ "$(field pod "$pod" '.metadata.labels.controller-revision-hash')" = "$newest" ]; then continue; fi
+  if ! $all && [ "$(field pod "$pod" '.metadata.labels.controller-revision-hash')" = "$update_revision" ]; then continue; fi
   # Replace an unready pod first: it serves no clients, and may need the new template to start.
   if is_ready "$pod"; then old+=("$pod"); else replace "$pod"; fi
 done
@@ -94,4 +94,4 @@ for pod in ${old[@]+"${old[@]}"}; do
   replace "$pod"
 done
 until_true "all $replicas pods" all_available
-say "all $replicas pods of $set are up to date"
+log "all $replicas pods of $set are up to date"

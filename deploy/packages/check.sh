@@ -32,7 +32,7 @@ for script in postinst prerm postrm; do sh -n "$work/control/$script"; done
 if command -v systemd-analyze >/dev/null; then
   # systemd-analyze checks that the binary exists, so point the unit at the extracted package.
   sed "s|/usr/bin/quorate|$root/usr/bin/quorate|" "$root/usr/lib/systemd/system/quorate.service" >"$work/quorate.service"
-  complaints=$(systemd-analyze verify --recursive-errors=no "$work/quorate.service" 2>&1) || fail "$complaints"
+  errors=$(systemd-analyze verify --recursive-errors=no "$work/quorate.service" 2>&1) || fail "$errors"
 fi
 # Use the packaged settings, except for the data directory and the port.
 "$root/usr/bin/quorate" serve --config "$root/etc/quorate/quorate.toml" --data-dir "$work/data" \

@@ -56,35 +56,35 @@ fail() {
   cat "$work/log" >&2
   exit 1
 }
-within() { nsenter --target "$init" --mount --pid --uts --ipc --net --cgroup "$@"; }
+in_container() { nsenter --target "$init" --mount --pid --uts --ipc --net --cgroup "$@"; }
 for ((tried = 0; tried < 300; tried++)); do
   init=$(pgrep --parent "$outer" || true)
-  [ -n "$init" ] && within systemctl is-system-running >/dev/null 2>&1 && break
+  [ -n "$init" ] && in_container systemctl is-system-running >/dev/null 2>&1 && break
   kill -0 "$outer" 2>/dev/null || fail 'systemd did not start'
   sleep 0.1
 done
 
 # The command returns when the node has reported readiness.
-within timeout 60 systemctl enable --now quorate || fail "$(within journalctl --no-pager -u quorate)"
-within systemctl show --property StatusText quorate | grep -q =serving || fail 'the node does not report its status'
-within quorate health --data-dir /var/lib/quorate || fail 'the node does not serve'
-[ "$(within stat -c %U:%a /var/lib/quorate)" = quorate:700 ] || fail 'the data directory is readable by other users'
+in_container timeout 60 systemctl enable --now quorate || fail "$(in_container journalctl --no-pager -u quorate)"
+in_container systemctl show --property StatusText quorate | grep -q =serving || fail 'the node does not report its status'
+in_container quorate health --data-dir /var/lib/quorate || fail 'the node does not serve'
+[ "$(in_container stat -c %U:%a /var/lib/quorate)" = quorate:700 ] || fail 'the data directory is readable by other users'
 # An upgrade restarts the node. Removal stops it and keeps its data.
-before=$(within systemctl show --property MainPID quorate)
-within dpkg --install /quorate.deb >/dev/null || fail 'the package cannot be reinstalled'
-[ "$(within systemctl show --property MainPID quorate)" != "$before" ] || fail 'an upgrade leaves the old node running'
+before=$(in_container systemctl show --property MainPID quorate)
+in_container dpkg --install /quorate.deb >/dev/null || fail 'the package cannot be reinstalled'
+[ "$(in_container systemctl show --property MainPID quorate)" != "$before" ] || fail 'an upgrade leaves the old node running'
 # An upgrade finishes even if the node cannot become ready. Nothing listens at these peers.
-within systemctl stop quorate
-within mkdir /etc/systemd/system/quorate.service.d
+in_container systemctl stop quorate
+in_container mkdir /etc/systemd/system/quorate.service.d
 printf '[Service]\nEnvironment=%s\n' \
   'QUORATE_DATA_DIR=/var/lib/quorate/no-quorum QUORATE_PEERS=127.0.0.1:7848,127.0.0.1:17848,127.0.0.1:27848' |
-  within tee /etc/systemd/system/quorate.service.d/no-quorum.conf >/dev/null
-within systemctl daemon-reload
-within systemctl start --no-block quorate
+  in_container tee /etc/systemd/system/quorate.service.d/no-quorum.conf >/dev/null
+in_container systemctl daemon-reload
+in_container systemctl start --no-block quorate
 sleep 2
-output=$(within timeout 120 dpkg --install /quorate.deb 2>&1) || fail "an upgrade without a quorum blocks: $output"
+output=$(in_container timeout 120 dpkg --install /quorate.deb 2>&1) || fail "an upgrade without a quorum blocks: $output"
 [[ $output == *'is not ready after'* ]] || fail "an upgrade without a quorum prints no warning: $output"
-within dpkg --remove quorate >/dev/null || fail 'the package cannot be removed'
-! within systemctl is-active --quiet quorate || fail 'a removed node runs'
-within test -e /var/lib/quorate/node.json || fail 'removal deleted the data'
+in_container dpkg --remove quorate >/dev/null || fail 'the package cannot be removed'
+! in_container systemctl is-active --quiet quorate || fail 'the node still runs after the package was removed'
+in_container test -e /var/lib/quorate/node.json || fail 'removal deleted the data'
 echo 'systemd: the service passed the start, upgrade and removal tests'

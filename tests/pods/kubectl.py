@@ -16,35 +16,35 @@ with open(path, encoding="utf-8") as file:
 command = [word for word in command if not word.startswith("--")]
 
 
-def end(error_text="", code=0):
+def finish(output="", code=0):
     """Saves the state, prints the output and exits."""
-    with open(path, "w", encoding="utf-8") as kept:
-        json.dump(pods, kept)
-    print(error_text, end="")
+    with open(path, "w", encoding="utf-8") as state:
+        json.dump(pods, state)
+    print(output, end="")
     sys.exit(code)
 
 
 for pod in pods.values():
-    if pod["away"]:
-        pod["away"] -= 1
-        if pod["away"] == 0:
+    if pod["calls_until_ready"]:
+        pod["calls_until_ready"] -= 1
+        if pod["calls_until_ready"] == 0:
             pod.update(uid=pod["uid"] + 1, revision="new")
-missing = [name for name, pod in pods.items() if pod["away"]]
+missing = [name for name, pod in pods.items() if pod["calls_until_ready"]]
 
 if command[0] == "create":
     name = command[1].split("/")[-2]
     sys.stdin.read()
     if set(missing) - {name}:
         print("Cannot evict pod: it would violate the pod's disruption budget.", file=sys.stderr)
-        end(code=1)
-    pods[name]["away"] = 3
+        finish(code=1)
+    pods[name]["calls_until_ready"] = 3
     with open(f"{path}.log", "a", encoding="utf-8") as log:
         log.write(name + "\n")
-    end()
+    finish()
 _, kind, name, field = command
 field = field.removeprefix("jsonpath={").removesuffix("}")
 if kind == "statefulset":
-    end({
+    finish({
         ".spec.replicas": len(pods),
         ".status.updateRevision": "new",
         ".metadata.namespace": "here",
@@ -54,8 +54,8 @@ if kind == "statefulset":
         ".metadata.generation": 2,
     }[field])
 pod = pods[name]
-end({
+finish({
     ".metadata.uid": pod["uid"],
     ".metadata.labels.controller-revision-hash": pod["revision"],
-    '.status.conditions[?(@.type=="Ready")].status': str(not pod["away"]),
+    '.status.conditions[?(@.type=="Ready")].status': str(not pod["calls_until_ready"]),
 }[field])

@@ -84,7 +84,7 @@ class Load:
             self._has_received.wait_for(lambda: self.acknowledged.get("slow") in self.received, NOTIFY_SECONDS)
         self._stop_listening.set()
 
-    def _some_endpoint(self, excluded=None):
+    def _pick_endpoint(self, excluded=None):
         endpoints = self.network.endpoints()
         others = [it for it in endpoints if it != excluded] or endpoints
         return random.choice(others) if others else None
@@ -113,20 +113,20 @@ class Load:
         """Returns None on success, or the last error once the deadline has passed."""
         address, reason = None, "no endpoint"
         while (left := deadline - time.monotonic()) > 0:
-            address = self._some_endpoint(excluded=address)
+            address = self._pick_endpoint(excluded=address)
             if address is None:
                 time.sleep(0.05)
                 continue
-            outcome, reason = self._try(address, data_id, content, left)
+            outcome, reason = self._publish_once(address, data_id, content, left)
             if outcome == "done":
                 return None
             self._count_retry(reason)
-            if outcome == "unknown" and self._reads(data_id, content, deadline):
+            if outcome == "unknown" and self._is_stored(data_id, content, deadline):
                 return None
         return reason
 
     @staticmethod
-    def _try(address, data_id, content, left):
+    def _publish_once(address, data_id, content, left):
         """Publishes once. Returns "done", "unwritten" or "unknown", and the error text."""
         pairs = key(data_id) | {"content": content}
         connection = http.client.HTTPConnection(address, 8848, timeout=min(left, CONNECT_SECONDS))
@@ -150,10 +150,10 @@ class Load:
         error_text = f"{status} {body.split(', key=')[0]}"
         return ("unwritten" if "no leader" in body else "unknown"), error_text
 
-    def _reads(self, data_id, content, deadline):
+    def _is_stored(self, data_id, content, deadline):
         """Returns whether a linearizable read returns the content."""
         while (left := deadline - time.monotonic()) > 0:
-            address = self._some_endpoint()
+            address = self._pick_endpoint()
             if address is None:
                 time.sleep(0.05)
                 continue
@@ -170,7 +170,7 @@ class Load:
         """Long-polls one key and reads it after each change, until stopped."""
         content = ""
         while not self._stop_listening.is_set():
-            address = self._some_endpoint()
+            address = self._pick_endpoint()
             if address is None:
                 time.sleep(0.05)
                 continue

@@ -8,12 +8,12 @@ import secrets
 import sys
 import time
 
+from dns_server import CACHE_SECONDS, DnsServer
 from load import CONFIGS, IDENTITY, Load, request, key
 from manifest import Manifest
-from names import KEPT_SECONDS, Names
 from pod import BRIDGE, Network, Pod
 
-FOUNDERS = 3
+INITIAL_REPLICAS = 3
 STATE = "/nacos/v1/ns/raft/state"
 # An empty node replaces the old node ID after that ID has been unreachable for this long.
 REPLACE_SECONDS = 30
@@ -23,13 +23,13 @@ class Failed(Exception):
     """A failed expectation, with a one-line message."""
 
 
-def expect(holds, otherwise):
+def expect(condition, message):
     """Raises Failed with the message unless the condition holds."""
-    if not holds:
-        raise Failed(otherwise)
+    if not condition:
+        raise Failed(message)
 
 
-def within(seconds, what, condition):
+def within(seconds, description, condition):
     """Waits until the condition returns a truthy value. Returns it and the elapsed seconds."""
     started = time.monotonic()
     last = None
@@ -41,21 +41,21 @@ def within(seconds, what, condition):
         except (OSError, http.client.HTTPException, ValueError, KeyError) as error:
             last = repr(error)
         time.sleep(0.1)
-    raise Failed(f"timed out after {seconds} s waiting for {what} (last: {last})")
+    raise Failed(f"timed out after {seconds} s waiting for {description} (last: {last})")
 
 
-def say(text):
+def log(text):
     """Prints a progress line."""
     print(f"pods: {text}", flush=True)
 
 
-class Set:
+class StatefulSet:
     """The StatefulSet and the relevant parts of its controller."""
 
     def __init__(self, manifest, network, scratch):
         self.manifest, self.network = manifest, network
         self.pods = [Pod(manifest, network, scratch, f"quorate-{n}") for n in range(5)]
-        self.replicas = self.pods[:FOUNDERS]
+        self.replicas = self.pods[:INITIAL_REPLICAS]
 
     def wait_ready(self, pods, seconds):
         """Waits until all the pods are ready and returns the elapsed seconds."""
@@ -65,10 +65,10 @@ class Set:
             return all(pod.is_ready.is_set() for pod in pods)
         return within(seconds, f"{', '.join(pod.name for pod in pods)} ready", all_ready)[1]
 
-    def stop(self, pod, hands_over=True):
+    def stop(self, pod, expect_leader_transfer=True):
         """Stops a pod and checks for a clean exit. Returns the seconds of preStop and SIGTERM."""
         pre_stop, term, code, error_text = pod.stop()
-        expect(not error_text or not hands_over, f"{pod.name}: preStop: {error_text}")
+        expect(not error_text or not expect_leader_transfer, f"{pod.name}: preStop: {error_text}")
         expect(code == 0, f"{pod.name} exited with {code} after {term:.1f} s")
         expect(term < 10.5, f"{pod.name} took {term:.1f} s to exit")
         return pre_stop, term
@@ -80,8 +80,8 @@ class Set:
         after preStop.
         """
         _, term, code, _ = pod.stop()
-        ended = code == 1 and "was removed from this cluster" in tail(pod.log_path)
-        expect(code == 0 or ended, f"{pod.name} exited with {code} after {term:.1f} s")
+        was_removed = code == 1 and "was removed from this cluster" in tail(pod.log_path)
+        expect(code == 0 or was_removed, f"{pod.name} exited with {code} after {term:.1f} s")
 
     def state(self, pod):
         """Returns the Raft state that the pod reports."""
@@ -114,14 +114,14 @@ class Set:
                 return False
         return True
 
-    def agreed(self):
+    def states_match(self):
         """Returns whether all pods have the same state at the same revision."""
         states = [self.state(pod) for pod in self.replicas]
         return len({(it["revision"], it["stateHash"], it["clusterId"]) for it in states}) == 1
 
-    def check_alike(self):
+    def wait_converged(self):
         """Waits until all pods have the same state."""
-        within(20, "the same state on all nodes", self.agreed)
+        within(20, "the same state on all nodes", self.states_match)
 
 
 def tail(path):
@@ -139,7 +139,7 @@ def load_on(cluster):
         yield load
     finally:
         load.stop()
-    say(load.report())
+    log(load.report())
     expect(not load.failures, f"{len(load.failures)} writes failed, first: {load.failures[:3]}")
     expect(len(load.latencies) > 100, f"only {len(load.latencies)} writes")
     for pod in cluster.replicas:
@@ -149,16 +149,16 @@ def load_on(cluster):
             expect(response == (200, content), f"{pod.name}: {data_id} is {response}, not {content}")
     last = load.acknowledged["slow"]
     expect(last in load.received, f"the listener did not receive {last!r}")
-    cluster.check_alike()
+    cluster.wait_converged()
 
 
-# --- the steps -----------------------------------------------------------------------------------
+# --- steps ---------------------------------------------------------------------------------------
 
 
-def founding(cluster):
+def bootstrap(cluster):
     """Three empty pods that start at different times bootstrap one cluster."""
-    for late, pod in enumerate(cluster.replicas):
-        time.sleep(late)
+    for delay, pod in enumerate(cluster.replicas):
+        time.sleep(delay)
         pod.start()
     elapsed = cluster.wait_ready(cluster.replicas, 60)
     status, _ = request(cluster.pods[0].address, "GET", CONFIGS, key("any"), 5)
@@ -175,42 +175,42 @@ def founding(cluster):
     expect(code == 0, f"cannot reach a pod by its cross-namespace name: {err}")
     code, _, _ = cluster.pods[0].exec("/quorate", "health", "--http", "quorate-9.quorate-peers:8848")
     expect(code != 0, "a nonexistent name resolved")
-    say(f"ready {elapsed:.1f} s after the last pod started")
+    log(f"ready {elapsed:.1f} s after the last pod started")
 
 
-def rolling(cluster):
+def rolling_restart(cluster):
     """Each pod restarts in turn with a new address, and no write fails."""
     with load_on(cluster):
         time.sleep(2)
         for pod in reversed(cluster.replicas):
-            before, led = pod.address, cluster.leader() is pod
+            before, was_leader = pod.address, cluster.leader() is pod
             id_before = cluster.state(pod)["nodeId"]
             pre_stop, term = cluster.stop(pod)
             pod.start()
             expect(pod.address != before, "the pod's address did not change")
             elapsed = cluster.wait_ready([pod], 60)
             expect(cluster.state(pod)["nodeId"] == id_before, "the node ID changed")
-            say(
-                f"{pod.name} {'led' if led else 'followed'}: preStop {pre_stop:.2f} s, SIGTERM "
+            log(
+                f"{pod.name} ({'leader' if was_leader else 'follower'}): preStop {pre_stop:.2f} s, SIGTERM "
                 f"{term:.2f} s, {before} -> {pod.address}, ready after {elapsed:.1f} s"
             )
-            time.sleep(KEPT_SECONDS)
+            time.sleep(CACHE_SECONDS)
 
 
-def majority(cluster):
+def quorum_loss(cluster):
     """With two of three pods down, liveness passes, readiness fails and reads still work."""
     within(10, "a leader", cluster.leader)
     request(cluster.pods[0].address, "POST", CONFIGS, key("kept") | {"content": "kept"}, 5)
     survivor, *others = cluster.replicas
-    within(5, "the write everywhere", cluster.agreed)
+    within(5, "the write to reach all nodes", cluster.states_match)
     for pod in others:
         # The second pod may be the leader, with no quorum left for a leader transfer.
-        cluster.stop(pod, hands_over=False)
-    _, fell = within(20, "not ready", lambda: survivor.probe("readiness") != 200)
-    _, _, period, _, allowed = cluster.manifest.probe("readiness")
-    within(period * (allowed + 2), "out of the service", lambda: not survivor.is_ready.is_set())
-    ended = time.monotonic() + 5
-    while time.monotonic() < ended:
+        cluster.stop(pod, expect_leader_transfer=False)
+    _, unready_after = within(20, "readiness to fail", lambda: survivor.probe("readiness") != 200)
+    _, _, period, _, failure_threshold = cluster.manifest.probe("readiness")
+    within(period * (failure_threshold + 2), "removal from the Service", lambda: not survivor.is_ready.is_set())
+    deadline = time.monotonic() + 5
+    while time.monotonic() < deadline:
         expect(survivor.probe("liveness") == 200, "liveness fails without a quorum")
         time.sleep(0.5)
     response = request(survivor.address, "GET", CONFIGS, key("kept"), 5)
@@ -218,20 +218,20 @@ def majority(cluster):
     for pod in others:
         pod.start()
     elapsed = cluster.wait_ready(cluster.replicas, 60)
-    cluster.check_alike()
-    say(f"not ready {fell:.1f} s after quorum loss; all ready {elapsed:.1f} s after restart")
+    cluster.wait_converged()
+    log(f"not ready {unready_after:.1f} s after quorum loss; all ready {elapsed:.1f} s after restart")
 
 
-def volume(cluster):
+def volume_loss(cluster):
     """A machine and its volume are lost. The pod restarts empty and replaces its old node ID."""
     lost = cluster.replicas[1]
     old = cluster.state(lost)["nodeId"]
     with load_on(cluster):
         time.sleep(2)
-        led = cluster.leader() is lost
-        lost.lose_machine()
-        lost.lose_volume()
-        gone = time.monotonic()
+        was_leader = cluster.leader() is lost
+        lost.fail_machine()
+        lost.delete_volume()
+        lost_at = time.monotonic()
         time.sleep(3)
         lost.start()
         within(
@@ -239,13 +239,13 @@ def volume(cluster):
             "three voters again",
             lambda: cluster.voters_are(cluster.replicas) and cluster.state(lost)["nodeId"] != old,
         )
-        elapsed = time.monotonic() - gone
+        elapsed = time.monotonic() - lost_at
         expect(elapsed >= REPLACE_SECONDS, f"replaced after {elapsed:.1f} s, before the replacement delay")
         cluster.wait_ready([lost], 30)
         new = cluster.state(lost)["nodeId"]
         listed = {it["id"] for it in cluster.members(cluster.replicas[0]).values()}
         expect(new in listed and old not in listed, f"members {listed}, old {old}, new {new}")
-        say(f"{lost.name} {'led' if led else 'followed'}; three voters again after {elapsed:.1f} s")
+        log(f"{lost.name} ({'leader' if was_leader else 'follower'}); three voters again after {elapsed:.1f} s")
 
 
 def scaling(cluster):
@@ -256,18 +256,18 @@ def scaling(cluster):
     """
     cluster.network.add_addresses(4)
     with load_on(cluster):
-        for turn in (1, 2):
-            more = cluster.pods[FOUNDERS:]
-            for pod in more:
+        for scale_up in (1, 2):
+            added = cluster.pods[INITIAL_REPLICAS:]
+            for pod in added:
                 pod.start()
             cluster.replicas = cluster.pods[:]
-            cluster.wait_ready(more, 90)
-            _, up = within(60, "five voters", lambda: cluster.voters_are(cluster.replicas))
-            if turn == 2:
-                say(f"five voters again, {up:.1f} s after all were ready")
+            cluster.wait_ready(added, 90)
+            _, join_seconds = within(60, "five voters", lambda: cluster.voters_are(cluster.replicas))
+            if scale_up == 2:
+                log(f"five voters again, {join_seconds:.1f} s after all were ready")
                 return
             # The command that the Helm chart's job runs. It also works from inside any pod.
-            leaving = [cluster.manifest.address(pod.name) for pod in reversed(more)]
+            leaving = [cluster.manifest.address(pod.name) for pod in reversed(added)]
             started = time.monotonic()
             code, out, err = cluster.pods[0].exec(
                 "/quorate", "cluster", "--server=http://quorate:8848",
@@ -276,23 +276,23 @@ def scaling(cluster):
             )
             expect(code == 0, f"remove: {out}{err}")
             removed = time.monotonic() - started
-            cluster.replicas = cluster.pods[:FOUNDERS]
+            cluster.replicas = cluster.pods[:INITIAL_REPLICAS]
             within(20, "three voters", lambda: cluster.voters_are(cluster.replicas))
             code, out, err = cluster.pods[0].exec("/quorate", "cluster", "remove", "--if-present", *leaving)
             expect(code == 0, f"repeating the removal failed: {out}{err}")
-            for pod in reversed(more):
+            for pod in reversed(added):
                 cluster.stop_removed(pod)
-                pod.lose_volume()  # whenScaled: Delete
-            say(f"five voters {up:.1f} s after all were ready; two removed in {removed:.1f} s")
+                pod.delete_volume()  # whenScaled: Delete
+            log(f"five voters {join_seconds:.1f} s after all were ready; two removed in {removed:.1f} s")
 
 
-STEPS = [founding, rolling, majority, volume, scaling]
+STEPS = [bootstrap, rolling_restart, quorum_loss, volume_loss, scaling]
 
 
 def prepare(scratch, manifest):
     """Creates the files that the pods mount."""
-    for folder in ("logs", "volumes", "settings", "secret"):
-        os.makedirs(f"{scratch}/{folder}", exist_ok=True)
+    for directory in ("logs", "volumes", "settings", "secret"):
+        os.makedirs(f"{scratch}/{directory}", exist_ok=True)
     def write(name, text):
         with open(f"{scratch}/{name}", "w", encoding="utf-8") as file:
             file.write(text)
@@ -317,18 +317,18 @@ def main():
     expected = sys.argv[3:] or [step.__name__ for step in STEPS]
     prepare(scratch, manifest)
     Network.make_bridge()
-    network = Network(Names(BRIDGE), FOUNDERS + 1)
-    cluster = Set(manifest, network, scratch)
+    network = Network(DnsServer(BRIDGE), INITIAL_REPLICAS + 1)
+    cluster = StatefulSet(manifest, network, scratch)
     passed = failed = 0
     for step in STEPS:
-        # All other steps need the cluster that `founding` creates.
-        if step.__name__ not in expected and step is not founding:
+        # All other steps need the cluster that `bootstrap` creates.
+        if step.__name__ not in expected and step is not bootstrap:
             continue
         started = time.monotonic()
         try:
             step(cluster)
-            findings = [it for pod in cluster.pods for it in pod.probe_findings]
-            expect(not findings, "; ".join(findings))
+            failures = [it for pod in cluster.pods for it in pod.probe_failures]
+            expect(not failures, "; ".join(failures))
             passed += 1
             print(f"ok   {step.__name__} ({time.monotonic() - started:.0f}s)")
         except Failed as failure:

@@ -41,8 +41,8 @@ class Manifest:
             if "valueFrom" in variable:
                 value = fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             else:
-                known = lambda match: found.get(match[1], match[0])
-                value = re.sub(r"\$\(([A-Za-z0-9_]+)\)", known, variable["value"])
+                expand = lambda match: found.get(match[1], match[0])
+                value = re.sub(r"\$\(([A-Za-z0-9_]+)\)", expand, variable["value"])
             found[variable["name"]] = value
         return found
 

@@ -14,7 +14,7 @@ import time
 
 BRIDGE = "10.77.0.1"
 # Propagation delay of changes to a Service's endpoints.
-LATE_SECONDS = 0.5
+PROPAGATION_SECONDS = 0.5
 
 
 def run(*command):
@@ -27,8 +27,8 @@ class Network:
 
     DOMAIN = "default.svc.cluster.local"
 
-    def __init__(self, names, spare_addresses):
-        self.names = names
+    def __init__(self, dns, spare_addresses):
+        self.dns = dns
         self._lock = threading.Lock()
         self._free = collections.deque(f"10.77.0.{10 + n}" for n in range(spare_addresses))
         self._ready = {}
@@ -44,12 +44,12 @@ class Network:
         os.makedirs("/run/netns", exist_ok=True)
         run("mount", "-t", "tmpfs", "none", "/run/netns")
 
-    def take(self):
+    def allocate(self):
         """Allocates the address that has been free the longest."""
         with self._lock:
             return self._free.popleft()
 
-    def give_back(self, address):
+    def release(self, address):
         """Returns a deleted pod's address to the pool."""
         with self._lock:
             self._free.append(address)
@@ -61,23 +61,23 @@ class Network:
 
     def publish(self, pod, address):
         """Publishes a pod's address in DNS, or removes it if the address is None."""
-        self._later(self._publish, pod, address)
+        self._after_propagation(self._publish, pod, address)
 
     def _publish(self, pod, address):
         with self._lock:
             self._pods[pod] = address
-            there = [it for it in self._pods.values() if it]
-        self.names.set(f"{pod}.quorate-peers.{self.DOMAIN}", [address] if address else [])
-        self.names.set(f"quorate-peers.{self.DOMAIN}", there)
+            addresses = [it for it in self._pods.values() if it]
+        self.dns.set(f"{pod}.quorate-peers.{self.DOMAIN}", [address] if address else [])
+        self.dns.set(f"quorate-peers.{self.DOMAIN}", addresses)
 
-    def ready(self, pod, address):
+    def set_ready(self, pod, address):
         """Adds a pod to the client Service, or removes it if the address is None."""
-        self._later(self._set_ready, pod, address)
+        self._after_propagation(self._set_ready, pod, address)
 
     def _set_ready(self, pod, address):
         with self._lock:
             self._ready[pod] = address
-        self.names.set(f"quorate.{self.DOMAIN}", self.endpoints())
+        self.dns.set(f"quorate.{self.DOMAIN}", self.endpoints())
 
     def endpoints(self):
         """Returns the addresses of the ready pods, as currently visible to clients."""
@@ -85,8 +85,8 @@ class Network:
             return [address for address in self._ready.values() if address]
 
     @staticmethod
-    def _later(action, *arguments):
-        timer = threading.Timer(LATE_SECONDS, action, arguments)
+    def _after_propagation(action, *arguments):
+        timer = threading.Timer(PROPAGATION_SECONDS, action, arguments)
         timer.daemon = True
         timer.start()
 
@@ -103,22 +103,22 @@ class Pod:
         self.process = None
         self.is_ready = threading.Event()
         self.ready_since = None
-        self.probe_findings = []
+        self.probe_failures = []
         self._generation = 0
-        self._watched = None
+        self._stop_probes = None
 
     # --- start ---------------------------------------------------------------------------------
 
     def start(self):
         """Starts the node in a new network namespace with a new address."""
         self._generation += 1
-        self.address = self.network.take()
+        self.address = self.network.allocate()
         self._make_volume()
         self._make_network()
         self.process = self._spawn()
         self.network.publish(self.name, self.address)
-        self._watched = threading.Event()
-        threading.Thread(target=self._watch, args=(self._watched,), daemon=True).start()
+        self._stop_probes = threading.Event()
+        threading.Thread(target=self._run_probes, args=(self._stop_probes,), daemon=True).start()
 
     @property
     def namespace(self):
@@ -135,12 +135,12 @@ class Pod:
         os.chmod(self.volume, 0o2775)
 
     def _make_network(self):
-        space, end = self.namespace, f"veth-{self.name[-1]}"
+        namespace, link = self.namespace, f"veth-{self.name[-1]}"
         last = int(self.address.rsplit(".", 1)[1])
-        run("ip", "netns", "add", space)
-        run("ip", "link", "add", end, "type", "veth", "peer", "name", "eth0", "netns", space)
-        run("ip", "link", "set", end, "master", "pods", "up")
-        inside = ("ip", "-n", space)
+        run("ip", "netns", "add", namespace)
+        run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", namespace)
+        run("ip", "link", "set", link, "master", "pods", "up")
+        inside = ("ip", "-n", namespace)
         # Derive the MAC address from the IP address, so that ARP caches stay valid.
         run(*inside, "link", "set", "eth0", "address", f"02:00:0a:4d:00:{last:02x}")
         run(*inside, "address", "add", f"{self.address}/24", "dev", "eth0")
@@ -212,41 +212,41 @@ class Pod:
         path, port, _, timeout, _ = self.manifest.probe(name)
         return self._get(path, port, timeout)
 
-    def _watch(self, ended):
+    def _run_probes(self, stopped):
         """Runs the probes like the kubelet, and records liveness failures that reach the
         threshold.
         """
-        _, _, period, _, allowed = self.manifest.probe("startup")
-        for _ in range(allowed):
-            if self.probe("startup") == 200 or ended.wait(period):
+        _, _, period, _, failure_threshold = self.manifest.probe("startup")
+        for _ in range(failure_threshold):
+            if self.probe("startup") == 200 or stopped.wait(period):
                 break
         due = {"readiness": time.monotonic(), "liveness": time.monotonic()}
-        missed = {"readiness": 0, "liveness": 0}
-        while not ended.is_set():
+        failures = {"readiness": 0, "liveness": 0}
+        while not stopped.is_set():
             for name, at in due.items():
-                _, _, period, _, allowed = self.manifest.probe(name)
+                _, _, period, _, failure_threshold = self.manifest.probe(name)
                 if time.monotonic() < at:
                     continue
                 due[name] += period
-                missed[name] = 0 if self.probe(name) == 200 else missed[name] + 1
-                if ended.is_set():
+                failures[name] = 0 if self.probe(name) == 200 else failures[name] + 1
+                if stopped.is_set():
                     return
                 if name == "readiness":
-                    self._judge(missed[name], allowed)
-                elif missed[name] == allowed:
-                    self.probe_findings.append(f"{self.namespace}: liveness failed {allowed} times")
-            ended.wait(0.2)
+                    self._update_readiness(failures[name], failure_threshold)
+                elif failures[name] == failure_threshold:
+                    self.probe_failures.append(f"{self.namespace}: liveness failed {failure_threshold} times")
+            stopped.wait(0.2)
 
-    def _judge(self, missed, allowed):
-        if missed == 0 and not self.is_ready.is_set():
+    def _update_readiness(self, failures, failure_threshold):
+        if failures == 0 and not self.is_ready.is_set():
             self.ready_since = time.monotonic()
             self.is_ready.set()
-            self.network.ready(self.name, self.address)
-        elif missed >= allowed and self.is_ready.is_set():
+            self.network.set_ready(self.name, self.address)
+        elif failures >= failure_threshold and self.is_ready.is_set():
             self.is_ready.clear()
-            self.network.ready(self.name, None)
+            self.network.set_ready(self.name, None)
 
-    # --- end -----------------------------------------------------------------------------------
+    # --- stop ----------------------------------------------------------------------------------
 
     def stop(self):
         """Stops the pod like the kubelet: endpoint removal, preStop, SIGTERM, then SIGKILL.
@@ -254,42 +254,42 @@ class Pod:
         Returns (preStop seconds, SIGTERM seconds, exit code, preStop error).
         """
         started = time.monotonic()
-        self._leave()
+        self._remove_endpoint()
         code, out, err = self.exec(*self.manifest.pre_stop, timeout=self.manifest.grace)
         error_text = "" if code == 0 else f"exit {code}: {out}{err}".strip()
-        form = time.monotonic()
+        sigterm_at = time.monotonic()
         self.process.terminate()
         try:
-            code = self.process.wait(self.manifest.grace - (form - started))
+            code = self.process.wait(self.manifest.grace - (sigterm_at - started))
         except subprocess.TimeoutExpired:
             self.process.kill()
             code = self.process.wait()
         ended = time.monotonic()
-        self._clean()
-        return form - started, ended - form, code, error_text
+        self._remove_network()
+        return sigterm_at - started, ended - sigterm_at, code, error_text
 
-    def lose_machine(self):
+    def fail_machine(self):
         """Disconnects and kills the pod, as if its machine had failed."""
-        self._leave()
+        self._remove_endpoint()
         run("ip", "link", "delete", f"veth-{self.name[-1]}")
         self.process.kill()
         self.process.wait()
-        self._clean()
+        self._remove_network()
 
-    def _leave(self):
-        self._watched.set()
+    def _remove_endpoint(self):
+        self._stop_probes.set()
         self.is_ready.clear()
-        self.network.ready(self.name, None)
+        self.network.set_ready(self.name, None)
 
-    def _clean(self):
+    def _remove_network(self):
         run("ip", "netns", "delete", self.namespace)
         # Deleting the namespace also removes the link, but asynchronously.
         link = f"veth-{self.name[-1]}"
         subprocess.run(["ip", "link", "delete", link], check=False, stderr=subprocess.DEVNULL)
         self.network.publish(self.name, None)
-        self.network.give_back(self.address)
+        self.network.release(self.address)
         self.address = None
 
-    def lose_volume(self):
+    def delete_volume(self):
         """Deletes the volume claim. The next start gets an empty volume."""
         shutil.rmtree(self.volume)

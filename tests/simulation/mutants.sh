@@ -20,7 +20,7 @@ simulate() {
 }
 # Fails here if the build or a filter is broken. Below, that would look like a caught mutant.
 simulate --list >/dev/null
-# shellcheck disable=SC2046 # a word for each name
+# shellcheck disable=SC2046 # each name is a separate argument
 [ $# -gt 0 ] || set -- $(sed -n 's/.*mutant("\([a-z-]*\)").*/\1/p' "$patch" | sort -u)
 escaped=0
 for name in "$@"; do

@@ -8,7 +8,7 @@ use quorate_core::content::Md5;
 use quorate_core::time::Revision;
 use tokio::time::{sleep, timeout};
 
-use crate::harness::{Client, Outcome as Told, ReadConsistency, TestResponse, TestRng};
+use crate::harness::{Client, Outcome as ClientOutcome, ReadConsistency, TestResponse, TestRng};
 use crate::history::{Action, Outcome, Value, content};
 use crate::world::{NODES, World, key};
 
@@ -90,18 +90,26 @@ async fn execute(client: &Client, number: usize, action: Action) -> Outcome {
     let key = key(number);
     match action {
         Action::Publish(value) => match client.publish(&key, &content(value)).await {
-            Told::Acknowledged { revision } => Outcome::Done(Revision(revision)),
-            result @ (Told::Rejected(_) | Told::Unknown(_)) => failure_outcome(&result),
+            ClientOutcome::Acknowledged { revision } => Outcome::Done(Revision(revision)),
+            result @ (ClientOutcome::Rejected(_) | ClientOutcome::Unknown(_)) => {
+                failure_outcome(&result)
+            }
         },
         Action::Remove => match client.remove(&key).await {
-            Told::Acknowledged { revision } => Outcome::RemovedOrAbsent(Revision(revision)),
-            result @ (Told::Rejected(_) | Told::Unknown(_)) => failure_outcome(&result),
+            ClientOutcome::Acknowledged { revision } => {
+                Outcome::RemovedOrAbsent(Revision(revision))
+            }
+            result @ (ClientOutcome::Rejected(_) | ClientOutcome::Unknown(_)) => {
+                failure_outcome(&result)
+            }
         },
         Action::CompareAndSet { expected, value } => {
             let md5 = Md5::compute(content(expected).as_bytes()).to_string();
             match client.compare_and_set(&key, &content(value), &md5).await {
-                Some(Told::Acknowledged { revision }) => Outcome::Done(Revision(revision)),
-                Some(result @ (Told::Rejected(_) | Told::Unknown(_))) => failure_outcome(&result),
+                Some(ClientOutcome::Acknowledged { revision }) => Outcome::Done(Revision(revision)),
+                Some(result @ (ClientOutcome::Rejected(_) | ClientOutcome::Unknown(_))) => {
+                    failure_outcome(&result)
+                }
                 None => Outcome::MismatchAtUnknownRevision,
             }
         }
@@ -120,10 +128,10 @@ fn parse_read_value(response: &TestResponse) -> Option<Value> {
         .map(|text| crate::history::parse_value(text).expect("content written by this test"))
 }
 
-const fn failure_outcome(result: &Told) -> Outcome {
+const fn failure_outcome(result: &ClientOutcome) -> Outcome {
     match result {
-        Told::Rejected(_) => Outcome::Rejected,
-        Told::Acknowledged { .. } | Told::Unknown(_) => Outcome::Unknown,
+        ClientOutcome::Rejected(_) => Outcome::Rejected,
+        ClientOutcome::Acknowledged { .. } | ClientOutcome::Unknown(_) => Outcome::Unknown,
     }
 }
 

@@ -112,8 +112,8 @@ impl Decoder {
             let length = u32::from_be_bytes([a, b, c, d]) as usize;
             let mut part = take(&mut input, length - message.length);
             message.length += part.len();
-            let room = self.keep - message.bytes.len();
-            message.bytes.extend_from_slice(take(&mut part, room));
+            let capacity_left = self.keep - message.bytes.len();
+            message.bytes.extend_from_slice(take(&mut part, capacity_left));
             if message.length == length {
                 let bytes = std::mem::take(&mut message.bytes);
                 self.partial.remove(&stream);

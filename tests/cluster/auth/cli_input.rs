@@ -56,7 +56,7 @@ async fn revoke_removes_actions_regardless_of_how_they_were_granted() {
 #[tokio::test]
 async fn likely_typos_in_names_cause_warnings() {
     let guarded = AuthCluster::start(1).await;
-    for (line, succeeds, said) in [
+    for (line, succeeds, expected_stderr) in [
         ("role bind developer one", true, ""),
         ("role grant other public:*:* r", true, ""),
         ("token add dev --expires 90d", true, ""),
@@ -78,8 +78,11 @@ async fn likely_typos_in_names_cause_warnings() {
         ),
     ] {
         let done = admin_command(&guarded.cluster, &line.split(' ').collect::<Vec<_>>()).await;
-        assert!(done.success == succeeds && done.stderr.contains(said), "{line}: {done:?}");
-        assert_eq!(done.stderr.is_empty(), said.is_empty(), "{line}: {done:?}");
+        assert!(
+            done.success == succeeds && done.stderr.contains(expected_stderr),
+            "{line}: {done:?}"
+        );
+        assert_eq!(done.stderr.is_empty(), expected_stderr.is_empty(), "{line}: {done:?}");
     }
 }
 

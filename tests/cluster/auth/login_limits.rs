@@ -91,7 +91,7 @@ async fn check_unauthenticated_uploads_share_budget(auth_cluster: &AuthCluster) 
         drop(stream.write_all(b"x").await);
         let mut response = Vec::new();
         // The server may have closed the connection before the body was complete.
-        drop(within("an answer", READY_TIMEOUT, stream.read_to_end(&mut response)).await);
+        drop(within("a response", READY_TIMEOUT, stream.read_to_end(&mut response)).await);
         let response = String::from_utf8(response).unwrap();
         let is_denied = response.starts_with("HTTP/1.1 403 ") && response.contains(UNAUTHENTICATED);
         assert!(is_denied || response.starts_with("HTTP/1.1 503 "), "{response}");
@@ -177,7 +177,7 @@ async fn login_returns_503_when_queue_is_full() {
     // Clients that are already authenticated are still served.
     assert_eq!(auth_cluster.request_as("dev", "GET", &config_path("dev", "a")).await.0, 200);
     drop(pending_logins);
-    wait_until("room", READY_TIMEOUT, async || {
+    wait_until("a successful login", READY_TIMEOUT, async || {
         (log_in(client, "late", PASSWORD).await.status == 200).then_some(())
     })
     .await;

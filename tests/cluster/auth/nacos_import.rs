@@ -354,10 +354,10 @@ async fn nacos_tokens_are_valid_for_existing_users() {
         &[&["issuer", "add", "ghost", "--url", "ldap"], &claim[..]].concat(),
     )
     .await;
-    let said = r#"{"iss":"ldap","sub":"ghost","groups":[]}"#;
+    let issuer_claims = r#"{"iss":"ldap","sub":"ghost","groups":[]}"#;
     for (claims, why) in [
         (json!({"sub": "ghost", "exp": end}), "User not found"),
-        (json!({"sub": "ghost", "exp": end, "cid": said}), "User not found"),
+        (json!({"sub": "ghost", "exp": end, "cid": issuer_claims}), "User not found"),
         (json!({"sub": "dev", "exp": 1}), "token expired!"),
         // A Nacos token never grants administrator access.
         (json!({"sub": "nacos", "exp": end}), "token invalid!"),

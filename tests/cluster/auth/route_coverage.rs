@@ -169,7 +169,7 @@ async fn check_grpc_path_requires_leading_slash(to: SocketAddr) {
             }
         }
     };
-    within("an answer", READY_TIMEOUT, receive).await;
+    within("a response", READY_TIMEOUT, receive).await;
     // Length-prefixed HPACK literals for the status UNIMPLEMENTED.
     let status = b"\x0bgrpc-status\x0212";
     assert!(response.windows(status.len()).any(|part| part == status), "{response:?}");

@@ -160,7 +160,7 @@ async fn check_discovery_requires_read_permission(auth_cluster: &AuthCluster) {
     );
     admin_ok(&auth_cluster.cluster, &["role", "grant", "dns", "prod:*:naming/*", "r"]).await;
     // A node that has just started returns SERVFAIL.
-    let response = wait_until("an answer", READY_TIMEOUT, async || {
+    let response = wait_until("a response", READY_TIMEOUT, async || {
         let response = lookup().await;
         (response.metadata.response_code == ResponseCode::NoError).then_some(response)
     })

@@ -139,10 +139,10 @@ async fn config_history_shows_and_restores_versions() {
         let response: Value = serde_json::from_str(&output.stdout).unwrap();
         (response["revision"].as_u64().unwrap(), output.stderr)
     };
-    let (first, complaint) = publish("{\"a\": 1}").await;
-    assert_eq!(complaint, "");
-    let (_, complaint) = publish("{\"a\": 2").await;
-    assert!(complaint.contains("a.json: line 1, column"), "{complaint}");
+    let (first, stderr_text) = publish("{\"a\": 1}").await;
+    assert_eq!(stderr_text, "");
+    let (_, stderr_text) = publish("{\"a\": 2").await;
+    assert!(stderr_text.contains("a.json: line 1, column"), "{stderr_text}");
     assert_eq!(cli.run(&format!("config get a.json --revision {first}")).await, "{\"a\": 1}");
     let last = cli.run_with("config diff a.json", &[], "").await;
     assert_eq!(last.code, Some(1));

@@ -1,4 +1,5 @@
-//! What holds for all requests over HTTP, whatever their route.
+//! Request handling that applies to every route: cross-site checks, rate and memory limits, and
+//! the context path.
 
 use std::net::SocketAddr;
 
@@ -46,16 +47,16 @@ async fn cross_site_request_changes_nothing() {
         assert_eq!(response.status, 403, "{method} {path}: {response:?}");
     }
     assert_eq!(client.read(&key).await.as_deref(), Some("x"));
-    // A picture of a page of the same site.
+    // An image request from a page on another origin of the same site.
     let beat = format!("/nacos/v1/ns/api/clientBeat?{service}");
-    let picture = [("Host", "q.example"), ("Sec-Fetch-Site", "same-site")];
-    assert_eq!(client.get_with(&beat, &picture).await.unwrap().status, 403);
+    let image_headers = [("Host", "q.example"), ("Sec-Fetch-Site", "same-site")];
+    assert_eq!(client.get_with(&beat, &image_headers).await.unwrap().status, 403);
     let list = client
         .get_with("/nacos/v1/ns/instance/list?serviceName=s", &[CROSS_SITE_ORIGIN])
         .await
         .unwrap();
     assert!(list.status == 200 && !list.text().contains("10.0.0.1"), "{list:?}");
-    // A page of this server, and a program of the user's own beside it.
+    // Loopback origins are allowed: this server's pages, and a local application on another port.
     for origin in ["http://localhost:8848", "http://127.0.0.1:3000"] {
         let path = format!("/nacos/v1/cs/configs?{config}");
         let response = client.call_with("POST", &path, &[("Origin", origin)]).await.unwrap();
@@ -63,7 +64,8 @@ async fn cross_site_request_changes_nothing() {
     }
 }
 
-/// A proxy that goes by the other length would have the second one pass as the body of the first.
+/// Prevents request smuggling: a proxy that uses the other length header would forward the second
+/// request as the body of the first.
 #[tokio::test]
 async fn connection_closes_after_request_with_two_lengths() {
     let cluster = Cluster::start(1).await;
@@ -84,7 +86,7 @@ async fn connection_closes_after_request_with_two_lengths() {
         stream.write_all(sent.as_bytes()).await.unwrap();
         let mut responses = String::new();
         let read = stream.read_to_string(&mut responses);
-        within("the end of the connection", READY_TIMEOUT, read).await.unwrap();
+        within("the connection to close", READY_TIMEOUT, read).await.unwrap();
         assert!(responses.starts_with(status), "{lengths:?}: {responses}");
         assert_eq!(responses.matches("HTTP/1.1").count(), 1, "{lengths:?}: {responses}");
         assert_eq!(cluster.client(0).read(&Key::new(format!("second-{at}"))).await, None);
@@ -97,14 +99,14 @@ async fn rate_limit_applies_per_address() {
     let cluster = Cluster::start_standalone(&options).await;
     let client = cluster.client(0);
     let path = "/nacos/v1/cs/configs?dataId=none&group=G";
-    let rejected = wait_until("one too many", READY_TIMEOUT, async || {
+    let rejected = wait_until("a rate-limited request", READY_TIMEOUT, async || {
         let response = client.get_path(path).await.unwrap();
         (response.status != 404).then_some(response)
     })
     .await;
     assert_eq!((rejected.status, rejected.header("retry-after")), (429, Some("1")), "{rejected:?}");
     assert!(rejected.text().contains("too many requests"), "{rejected:?}");
-    // Probes have no rights, and are not counted.
+    // Health probes need no permission and are exempt from the rate limit.
     let health = "/nacos/v1/console/health/readiness";
     for _ in 0..20 {
         assert_eq!(client.get_path(health).await.unwrap().status, 200);
@@ -119,9 +121,9 @@ async fn rate_limit_applies_per_address() {
             }
         }
     };
-    let rejected = within("one too many", READY_TIMEOUT, rejected).await;
+    let rejected = within("a rate-limited request", READY_TIMEOUT, rejected).await;
     assert_eq!((&*rejected.kind, rejected.error_code()), ("ConfigQueryResponse", 503));
-    let counted = wait_until("figures", READY_TIMEOUT, async || {
+    let counted = wait_until("the rate limit metric", READY_TIMEOUT, async || {
         cluster.client(0).metric("quorate_requests_over_rate_total").await.ok()
     })
     .await;
@@ -133,18 +135,18 @@ async fn rate_limit_applies_per_user() {
     let options = Options::default().with("--max-requests-per-user", "20");
     let auth_cluster = AuthCluster::start_with(1, options).await;
     let path = config_path("dev", "a");
-    let rejected = wait_until("one too many", READY_TIMEOUT, async || {
+    let rejected = wait_until("a rate-limited request", READY_TIMEOUT, async || {
         let responses =
             join_all((0..60).map(|_| auth_cluster.request_as("dev", "GET", &path))).await;
         responses.into_iter().find(|(status, _)| *status != 200)
     })
     .await;
     assert_eq!(rejected.0, 429, "{}", rejected.1);
-    // Another user at the same address.
+    // Another user at the same address is not limited.
     assert_eq!(auth_cluster.request_as("one", "GET", &config_path("prod", "app.yml")).await.0, 200);
 }
 
-/// Eight of them took all that there was, and for half a minute nobody could write or poll.
+/// Stalled uploads must not exhaust the request body budget, which writes and long polls need.
 #[tokio::test]
 async fn slow_uploads_do_not_block_other_requests() {
     let options = Options::default()
@@ -157,11 +159,11 @@ async fn slow_uploads_do_not_block_other_requests() {
         let headers = "POST /nacos/v1/cs/configs HTTP/1.1\r\nHost: x\r\nContent-Length: 1048576\r\n\
                     Content-Type: application/x-www-form-urlencoded\r\n\r\n";
         stream.write_all(headers.as_bytes()).await.unwrap();
-        // All but the last byte, or as much as is taken.
+        // Send all but the last byte. The server may close the connection earlier.
         drop(stream.write_all(&vec![b'x'; (1 << 20) - 1]).await);
         uploads.push(stream);
     }
-    wait_until("bodies that fill their room", READY_TIMEOUT, async || {
+    wait_until("request bodies to fill their budget", READY_TIMEOUT, async || {
         let held = cluster.client(0).metric("quorate_body_in_flight_bytes").await.ok()?;
         (held > 1_000_000.0).then_some(())
     })
@@ -179,7 +181,7 @@ async fn responses_include_context_path() {
     let mut cluster = Cluster::prepare_standalone(&options).await;
     cluster.start_all();
     let client = cluster.client(0);
-    // Probes need not know it.
+    // Health probes work without the context path.
     wait_until("readiness", READY_TIMEOUT, async || {
         let response = client.get_path("/v1/console/health/readiness").await.ok()?;
         (response.status == 200).then_some(())
@@ -199,7 +201,7 @@ async fn responses_include_context_path() {
     assert_error_path(&missing, "/conf/v1/cs/configs");
 }
 
-/// An error page is about the path that was asked for.
+/// Asserts that the error page names the requested path.
 fn assert_error_path(page: &TestResponse, path: &str) {
     let page: Value = serde_json::from_str(page.text()).unwrap();
     assert_eq!(page["path"], path, "{page}");
@@ -211,17 +213,17 @@ fn assert_error_path(page: &TestResponse, path: &str) {
     );
 }
 
-/// The path is that of a remove, and the body asks for another thing.
+/// `delType=ids` in the body selects a batch deletion, which must not be counted as `remove`.
 #[tokio::test]
 async fn metrics_count_operation_selected_by_body() {
     let cluster = Cluster::start(1).await;
     let removed = async || {
-        let figures = cluster.client(0).get_path("/metrics").await.unwrap();
+        let metrics = cluster.client(0).get_path("/metrics").await.unwrap();
         let is_counted = |line: &&str| {
             let line = line.to_lowercase();
             line.contains("\"remove\"") && !line.starts_with('#') && !line.ends_with(" 0")
         };
-        figures.text().lines().filter(is_counted).count()
+        metrics.text().lines().filter(is_counted).count()
     };
     for (form, counted) in [("delType=ids&ids=1", 0), ("dataId=d&group=G", 1)] {
         let mut stream = TcpStream::connect(cluster.client(0).address()).await.unwrap();
@@ -238,7 +240,7 @@ async fn metrics_count_operation_selected_by_body() {
     }
 }
 
-/// Asks for something, and takes no more of the answer than fits into the smallest buffer.
+/// Sends a GET request from a socket with a small receive buffer, and does not read the response.
 async fn stalled_http_request(address: SocketAddr, path: &str) -> TcpStream {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(4096).unwrap();
@@ -268,12 +270,12 @@ async fn memory_stays_bounded_with_unread_http_responses() {
     let requests =
         paths.iter().cycle().take(24).map(|path| stalled_http_request(client.address(), path));
     let readers = join_all(requests).await;
-    // Those for whom there is no room are told so: each has an answer then.
+    // Requests that exceed the budget get an error, so every socket becomes readable.
     let response = join_all(readers.iter().map(|reader| reader.readable()));
-    within("an answer for each", READY_TIMEOUT, response).await;
+    within("a response to every request", READY_TIMEOUT, response).await;
     let grown = cluster.nodes()[0].resident_bytes().saturating_sub(before);
     assert!(grown < 16 * CONTENT as u64, "{} MiB", grown >> 20);
-    // What is in memory anyway is read by any number, and what is small needs no room.
+    // A v1 read shares the content that is already in memory, so it needs no response budget.
     assert_eq!(client.read(&Key::new("large")).await.map(|content| content.len()), Some(CONTENT));
     drop(readers);
 }
@@ -290,7 +292,7 @@ async fn response_lists_allowed_methods() {
     assert_eq!(unknown.status, 404);
 }
 
-/// What it is besides is looked at when it is registered.
+/// The cluster name, weight and metadata are validated only on registration.
 #[tokio::test]
 async fn deregister_identifies_instance_by_address() {
     let cluster = Cluster::start(1).await;
@@ -308,7 +310,7 @@ async fn deregister_identifies_instance_by_address() {
     assert!(!list.text().contains("127.0.0.1"), "{list:?}");
 }
 
-/// Each has its own copy until it has taken it: there is room for three at a time.
+/// Each response holds a copy of the content until it is read. The budget fits three at a time.
 #[tokio::test]
 async fn large_config_is_served_to_concurrent_readers() {
     let options = Options::default()
@@ -327,7 +329,7 @@ async fn large_config_is_served_to_concurrent_readers() {
     join_all(readers).await;
 }
 
-/// Asks for a content over gRPC, and takes no more of the answer than its head and a small window.
+/// Queries a config over gRPC with a small flow-control window, and reads only the headers.
 async fn stalled_grpc_query(address: SocketAddr) -> impl Sized {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
     let channel = endpoint.initial_stream_window_size(4096).connect().await.unwrap();
@@ -341,7 +343,7 @@ async fn stalled_grpc_query(address: SocketAddr) -> impl Sized {
     (client, response.unwrap())
 }
 
-/// There is room for two copies. Those who come after them wait, and are refused in the end.
+/// The budget fits two responses. Later requests wait and are eventually rejected.
 #[tokio::test]
 async fn memory_stays_bounded_with_unread_grpc_responses() {
     const CONTENT: usize = 4 << 20;
@@ -355,25 +357,25 @@ async fn memory_stays_bounded_with_unread_grpc_responses() {
     cluster.client(0).publish(&key, &"x".repeat(CONTENT)).await.acknowledged();
     let before = node.resident_bytes();
     let readers = join_all((0..READERS).map(|_| stalled_grpc_query(node.grpc())));
-    let readers = within("an answer for each", READY_TIMEOUT, readers).await;
+    let readers = within("a response to every request", READY_TIMEOUT, readers).await;
     let grown = node.resident_bytes().saturating_sub(before);
     assert!(grown < (READERS / 2 * CONTENT) as u64, "{} MiB", grown >> 20);
-    // The room comes back when they have gone.
+    // The budget is released when the clients disconnect.
     drop(readers);
     let length = || async {
         let mut client = GrpcClient::set_up(node.grpc()).await.ok()?;
         Some(client.query(&key).await.ok()??.len())
     };
-    assert_eq!(wait_until("room for an answer", READY_TIMEOUT, length).await, CONTENT);
+    assert_eq!(wait_until("a successful query", READY_TIMEOUT, length).await, CONTENT);
 }
 
-/// The list of v3's clients does not go by the flag, and reads it as the others do.
+/// The v3 client API ignores `healthyOnly`, but validates it like any other boolean.
 #[tokio::test]
 async fn v3_instance_list_rejects_invalid_boolean() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(0);
-    let ill = "/nacos/v1/ns/instance?serviceName=s&ip=127.0.0.1&port=9&healthy=false";
-    for path in [ill, "/nacos/v1/ns/instance?serviceName=s&ip=127.0.0.1&port=10"] {
+    let unhealthy = "/nacos/v1/ns/instance?serviceName=s&ip=127.0.0.1&port=9&healthy=false";
+    for path in [unhealthy, "/nacos/v1/ns/instance?serviceName=s&ip=127.0.0.1&port=10"] {
         assert_eq!(client.call("POST", path).await.unwrap().text(), "ok");
     }
     let list = async |flag: &str| {
@@ -390,7 +392,7 @@ async fn v3_instance_list_rejects_invalid_boolean() {
     }
 }
 
-/// The reference wants an empty id then; scripts that were written for this server send none.
+/// Nacos requires an empty ID parameter to generate an ID. Scripts written for Quorate omit it.
 #[tokio::test]
 async fn v1_generates_namespace_id_when_omitted() {
     let cluster = Cluster::start(1).await;

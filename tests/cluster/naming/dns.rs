@@ -170,14 +170,14 @@ pub(crate) async fn query_udp(server: SocketAddr, query: &[u8]) -> (usize, Messa
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     socket.send_to(query, server).await.unwrap();
     let mut response = vec![0; 65_535];
-    let length = within("an answer", QUERY_TIMEOUT, socket.recv(&mut response)).await.unwrap();
+    let length = within("a response", QUERY_TIMEOUT, socket.recv(&mut response)).await.unwrap();
     (length, Message::from_vec(&response[..length]).expect("a message"))
 }
 
 async fn query_tcp(stream: &mut TcpStream, query: &[u8]) -> Message {
     let length = u16::try_from(query.len()).unwrap();
     stream.write_all(&[&length.to_be_bytes(), query].concat()).await.unwrap();
-    let length = within("an answer", QUERY_TIMEOUT, stream.read_u16()).await.unwrap();
+    let length = within("a response", QUERY_TIMEOUT, stream.read_u16()).await.unwrap();
     let mut response = vec![0; usize::from(length)];
     stream.read_exact(&mut response).await.unwrap();
     Message::from_vec(&response).expect("a message")

@@ -59,7 +59,7 @@ async fn metadata_update_shortens_heartbeat_timeout() {
     let started = Instant::now();
     assert_eq!(instance_request(&cluster, 0, "POST", 80, "").await, "ok");
     assert_eq!(instance_request(&cluster, 0, "POST", 81, "").await, "ok");
-    wait_until("both", NOTIFY_TIMEOUT, async || {
+    wait_until("both instances", NOTIFY_TIMEOUT, async || {
         (hosts(&cluster, 1).await.len() == 2).then_some(())
     })
     .await;

@@ -223,8 +223,9 @@ async fn changes_are_coalesced_within_merge_window() {
     for (client, port) in clients[1..].iter_mut().zip(2..) {
         client.register("s", port).await;
     }
-    let second =
-        within("the others", 2 * NOTIFY_TIMEOUT, subscriber.0.next_push(NOTIFY)).await.unwrap();
+    let second = within("the merged push", 2 * NOTIFY_TIMEOUT, subscriber.0.next_push(NOTIFY))
+        .await
+        .unwrap();
     assert!(started.elapsed() >= window, "later changes must wait for the merge window");
     assert_eq!(ports(&second.body), [1, 2, 3, 4]);
 }

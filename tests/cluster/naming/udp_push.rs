@@ -38,7 +38,7 @@ impl UdpClient {
     async fn receive_push(&self) -> (Value, bool, SocketAddr) {
         let mut buffer = vec![0; 65_535];
         let received =
-            within("a datagram", NOTIFY_TIMEOUT, self.socket.recv_from(&mut buffer)).await;
+            within("a UDP push", NOTIFY_TIMEOUT, self.socket.recv_from(&mut buffer)).await;
         let (length, from) = received.unwrap();
         let datagram = &buffer[..length];
         let is_compressed = datagram.starts_with(&[0x1f, 0x8b]);

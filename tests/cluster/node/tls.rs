@@ -96,7 +96,7 @@ async fn http_get<S: AsyncReadExt + AsyncWriteExt + Unpin>(
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut response = Vec::new();
-    within("an answer", READY_TIMEOUT, stream.read_to_end(&mut response)).await?;
+    within("a response", READY_TIMEOUT, stream.read_to_end(&mut response)).await?;
     Ok(String::from_utf8(response)?)
 }
 

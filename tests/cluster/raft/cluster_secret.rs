@@ -28,7 +28,7 @@ async fn node_with_wrong_secret_is_rejected() {
     cluster.node(outside).set_flag("--cluster-secret-file", &wrong);
     cluster.node(outside).start();
     cluster.nodes()[outside].wait_responding().await;
-    wait_until("a refused call", READY_TIMEOUT, async || {
+    wait_until("a rejected call", READY_TIMEOUT, async || {
         let rejected_calls =
             cluster.client(inside).metric("quorate_peer_calls_refused_total").await;
         (rejected_calls.unwrap() > 0.0).then_some(())
@@ -116,7 +116,7 @@ async fn peer_port_rejects_connection_without_secret() {
     assert_eq!(response, b"");
     // The counter is updated after the connection closes.
     let more_than = async |before: f64| {
-        wait_until("a refused call", READY_TIMEOUT, async || {
+        wait_until("a rejected call", READY_TIMEOUT, async || {
             let rejected_calls =
                 cluster.client(0).metric("quorate_peer_calls_refused_total").await.unwrap();
             (rejected_calls > before).then_some(rejected_calls)

@@ -44,7 +44,7 @@ async fn connect_peer(to: SocketAddr, client_certificate: &str) -> Result<Certif
     // The HTTP/2 preface and an empty SETTINGS frame.
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await?;
     stream.flush().await?;
-    within("an answer", READY_TIMEOUT, stream.read_u8()).await?;
+    within("a response", READY_TIMEOUT, stream.read_u8()).await?;
     let (_, connection) = stream.get_ref();
     let node_certificate = connection.peer_certificates().and_then(|all| all.first());
     node_certificate.map(|it| it.clone().into_owned()).ok_or_else(|| Error::other("no certificate"))
@@ -87,7 +87,7 @@ async fn cluster_migrates_from_secret_to_certificates_under_load() {
     for rejected in ["client", "no-node"] {
         let before = rejected_calls().await;
         assert!(connect_peer(to, rejected).await.is_err(), "{rejected}");
-        wait_until("a refused call", READY_TIMEOUT, async || {
+        wait_until("a rejected call", READY_TIMEOUT, async || {
             (rejected_calls().await > before).then_some(())
         })
         .await;

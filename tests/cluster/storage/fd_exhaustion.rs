@@ -93,7 +93,7 @@ async fn connection_limit_reserves_descriptors_for_log() {
     })
     .await;
     drop(open);
-    wait_until("room", READY_TIMEOUT, async || {
+    wait_until("a free connection slot", READY_TIMEOUT, async || {
         let response = late.get_path("/nacos/v1/cs/configs?dataId=k&group=G").await.ok()?;
         (response.status == 200).then_some(())
     })
@@ -170,7 +170,10 @@ async fn authenticated_client_connects_during_anonymous_flood() {
     // These connections send nothing.
     for to in [node.client().address(), node.grpc()] {
         let idle = connect(to, FD_LIMIT).await;
-        wait_until("room", READY_TIMEOUT, async || is_served().await.then_some(())).await;
+        wait_until("a free connection slot", READY_TIMEOUT, async || {
+            is_served().await.then_some(())
+        })
+        .await;
         drop(idle);
     }
 }

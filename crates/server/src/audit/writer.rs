@@ -309,8 +309,8 @@ mod tests {
         let error = reader::check(temp_dir.path(), Some(&end)).unwrap().fault.unwrap();
         assert!(error.ends_with("records 1 to 2 are missing"), "{error}");
         fs::remove_file(&path).unwrap();
-        let mut anew = RotatingLog { head: ChainHead::default(), file: None, ..log };
-        ["a", "x", "c"].iter().for_each(|user| anew.append(&record(1, user)).unwrap());
+        let mut rewritten_log = RotatingLog { head: ChainHead::default(), file: None, ..log };
+        ["a", "x", "c"].iter().for_each(|user| rewritten_log.append(&record(1, user)).unwrap());
         let error = reader::check(temp_dir.path(), Some(&end)).unwrap().fault.unwrap();
         assert!(error.contains("line 3") && error.contains("replicated checkpoint"), "{error}");
     }

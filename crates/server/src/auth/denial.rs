@@ -120,14 +120,14 @@ impl DenialReason {
 
 impl fmt::Display for DenialReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Session { user, credential, is_unrestricted: is_whole, .. } = &*self.session;
+        let Session { user, credential, is_unrestricted, .. } = &*self.session;
         // Sessions from identity providers and from Nacos tokens have no alphanumeric credential ID.
         let has_id = credential.bytes().all(|byte| byte.is_ascii_alphanumeric());
         match (user.is_empty(), credential.is_empty()) {
             (true, true) => f.write_str("a caller with invalid or expired credentials"),
             (true, false) => f.write_str("a caller without credentials"),
-            (false, true) if !is_whole => f.write_str("the cluster secret"),
-            (false, false) if !is_whole && has_id => {
+            (false, true) if !is_unrestricted => f.write_str("the cluster secret"),
+            (false, false) if !is_unrestricted && has_id => {
                 write!(f, "the role-limited API token {credential} of user {user:?}")
             }
             (false, _) => write!(f, "user {user:?}"),

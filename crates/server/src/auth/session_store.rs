@@ -98,14 +98,15 @@ impl Auth {
             }
             None => self.user_permissions(snapshot, name, &user),
         };
-        let (user, credential, is_whole) = (name.into(), credential.into(), role_filter.is_none());
+        let (user, credential, is_unrestricted) =
+            (name.into(), credential.into(), role_filter.is_none());
         let used = AtomicU64::default();
         Ok(Session {
             user,
             credential,
             permissions,
             expires_at,
-            is_unrestricted: is_whole,
+            is_unrestricted,
             auth_error: "",
             last_used: used,
         })

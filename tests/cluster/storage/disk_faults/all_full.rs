@@ -12,7 +12,7 @@ use crate::harness::{
 async fn fill_all(disks: &[SmallDisk], cluster: &Cluster) {
     // Writes succeed until the preallocated segments are full.
     let filler = "x".repeat(LARGE_BYTES);
-    let rejected = wait_until("a refused write", READY_TIMEOUT * 2, async || {
+    let rejected = wait_until("a rejected write", READY_TIMEOUT * 2, async || {
         disks.iter().for_each(SmallDisk::fill);
         let reply = cluster.client(0).try_publish(&Key::new("filler"), &filler).await.unwrap();
         (reply.status != 200).then_some(reply)

@@ -321,10 +321,10 @@ fn parse_client_md5(md5: &str) -> ClientMd5 {
 
 /// `ConfigBatchListenRequest`
 pub(super) fn listen(
-    asker: RequestContext<'_>,
+    request_context: RequestContext<'_>,
     fields: &JsonFields,
 ) -> Result<HandlerOutput, JsonError> {
-    let RequestContext { server, connection, caller } = asker;
+    let RequestContext { server, connection, caller } = request_context;
     let listens = fields.flag("listen", true)?;
     let mut listeners = Vec::new();
     for context in fields.objects("configListenContexts")? {

@@ -228,7 +228,7 @@ pub(crate) async fn check(node: &Node) -> ClusterAuditCheck {
     }
 }
 
-async fn is_whole(node: &Node, audit: &Arc<AuditLog>) -> bool {
+async fn verify_local_log(node: &Node, audit: &Arc<AuditLog>) -> bool {
     let (node, audit) = (node.clone(), Arc::clone(audit));
     let checked = tokio::task::spawn_blocking(move || check_local(&node, &audit)).await;
     let cause = match checked {
@@ -258,7 +258,7 @@ pub(crate) async fn run_checkpoints(node: Node, audit: Arc<AuditLog>) {
         let Some(end) = end.filter(|end| last_checkpoint.as_ref() != Some(end)) else { continue };
         // The files may have been rewritten while the process was down, so verify before the first
         // checkpoint.
-        if last_checkpoint.is_none() && !is_whole(&node, &audit).await {
+        if last_checkpoint.is_none() && !verify_local_log(&node, &audit).await {
             continue;
         }
         let write = Command::KvTransaction(vec![replicated::store_checkpoint(&audit.node, &end)]);

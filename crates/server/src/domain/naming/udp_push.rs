@@ -268,11 +268,11 @@ mod tests {
             };
             let actual = udp_client.address().map(|address| address.to_string());
             assert_eq!(actual.as_deref(), expected, "{peer} {reported}");
-            let judged = UdpClient { is_untrusted: true, ..udp_client }.address();
+            let untrusted_address = UdpClient { is_untrusted: true, ..udp_client }.address();
             let expected = expected
                 .filter(|_| reported.is_empty() || reported == peer.to_canonical().to_string());
             assert_eq!(
-                judged.map(|it| it.to_string()).as_deref(),
+                untrusted_address.map(|it| it.to_string()).as_deref(),
                 expected,
                 "{peer} {reported}, enforced"
             );

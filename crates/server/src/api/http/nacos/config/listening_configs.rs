@@ -107,7 +107,7 @@ pub(crate) fn write_changed(data_id: &str, group: &str, tenant: Option<&str>, in
 /// Entry point of the `probe` fuzz target. Checks that decoding terminates on any input and that
 /// accepted lines round-trip.
 #[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
-pub(crate) fn fuzz_probe(bytes: &[u8]) {
+pub(crate) fn fuzz_listening_configs(bytes: &[u8]) {
     let Ok(parameter) = std::str::from_utf8(bytes) else { return };
     let Ok(text) = decode_again(parameter) else { return };
     let checked: Result<Vec<_>, _> = checked_lines(&text).collect();
@@ -206,7 +206,7 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_input_does_not_panic(text in "([a-c%+]|\u{1}|\u{2}){0,24}") {
-            fuzz_probe(text.as_bytes());
+            fuzz_listening_configs(text.as_bytes());
         }
     }
 }

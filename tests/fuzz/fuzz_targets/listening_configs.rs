@@ -10,9 +10,9 @@ mod form;
 #[allow(dead_code, unfulfilled_lint_expectations, reason = "the server uses the rest")]
 #[path = "../../../crates/server/src/api/http/nacos/config/listening_configs.rs"]
 mod listening_configs;
-/// Where the server has it.
+/// Mirrors the server's module path, `crate::codec::form`.
 mod codec {
     pub(crate) use crate::form;
 }
 
-fuzz_target!(|bytes: &[u8]| listening_configs::fuzz_probe(bytes));
+fuzz_target!(|bytes: &[u8]| listening_configs::fuzz_listening_configs(bytes));

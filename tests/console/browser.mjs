@@ -16,16 +16,16 @@ export const launch = () =>
   chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox"] });
 
 /** Serves the console from a directory, so that a new bundle can be tested without rebuilding the server. */
-async function overlay(context, folder) {
+async function overlay(context, directory) {
   const isConsole = ({ pathname }) => /(?<!\/v\d)\/console(\/|$)/.test(pathname);
   await context.route(isConsole, async (route) => {
     const { pathname } = new URL(route.request().url());
-    if (pathname.includes("/console/-/")) return route.fulfill({ path: join(folder, pathname.split("/").at(-1)) });
+    if (pathname.includes("/console/-/")) return route.fulfill({ path: join(directory, pathname.split("/").at(-1)) });
     const response = await route.fetch({ maxRedirects: 0 });
     if (response.status() !== 200) return route.fulfill({ response });
     // Keep the path to the assets that the server has chosen.
     const [, assets] = /src="([^"]*-\/)\w+\/app\.js"/.exec(await response.text());
-    const body = (await readFile(join(folder, "index.html"), "utf8")).replaceAll('"/console/-/', `"${assets}`);
+    const body = (await readFile(join(directory, "index.html"), "utf8")).replaceAll('"/console/-/', `"${assets}`);
     const headers = response.headers();
     delete headers["content-encoding"];
     delete headers["content-length"];
@@ -61,12 +61,12 @@ export async function open(browser, address, { others = [], ...options } = {}) {
 }
 
 /** Returns the accessibility violations that axe finds. */
-export async function barriers(page) {
+export async function accessibilityViolations(page) {
   await page.evaluate(installed("axe-core").source);
   return page.evaluate(async () => {
     const { violations } = await globalThis.axe.run(document);
-    const grave = violations.filter((it) => ["serious", "critical"].includes(it.impact));
-    return grave.map((it) => `${it.id}: ${it.nodes[0].html}`);
+    const serious = violations.filter((it) => ["serious", "critical"].includes(it.impact));
+    return serious.map((it) => `${it.id}: ${it.nodes[0].html}`);
   });
 }
 

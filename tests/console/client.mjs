@@ -2,7 +2,7 @@
 
 import { until } from "./server.mjs";
 
-const [WORD, LINE] = ["\u0002", "\u0001"];
+const [FIELD_SEPARATOR, ENTRY_SEPARATOR] = ["\u0002", "\u0001"];
 
 /** Listens from the given source address until it is stopped. */
 export async function listen(server, dataId, ip) {
@@ -11,26 +11,26 @@ export async function listen(server, dataId, ip) {
   const headers = { Authorization: `Bearer ${await server.logIn()}`, "X-Forwarded-For": ip };
   const get = async () => {
     const params = new URLSearchParams({ dataId, groupName: "DEFAULT_GROUP" });
-    const answer = await fetch(`${server.address}/nacos/v3/client/cs/config?${params}`, { headers, signal });
-    return (await answer.json()).data;
+    const response = await fetch(`${server.address}/nacos/v3/client/cs/config?${params}`, { headers, signal });
+    return (await response.json()).data;
   };
-  let seen = await get();
+  let current = await get();
   const run = async () => {
     for (;;) {
-      const body = new URLSearchParams({ "Listening-Configs": [dataId, "DEFAULT_GROUP", seen.md5].join(WORD) + LINE });
+      const body = new URLSearchParams({ "Listening-Configs": [dataId, "DEFAULT_GROUP", current.md5].join(FIELD_SEPARATOR) + ENTRY_SEPARATOR });
       const more = { "Long-Pulling-Timeout": "30000" };
       const path = "/nacos/v1/cs/configs/listener";
       const sent = { method: "POST", headers: { ...headers, ...more }, body, signal };
-      if ((await (await fetch(server.address + path, sent)).text()) !== "") seen = await get();
+      if ((await (await fetch(server.address + path, sent)).text()) !== "") current = await get();
     }
   };
-  const ended = run().catch((why) => {
-    if (!signal.aborted) throw why;
+  const ended = run().catch((error) => {
+    if (!signal.aborted) throw error;
   });
   return {
-    content: () => seen.content,
+    content: () => current.content,
     /** Waits until the client has received this content. */
-    has: (content) => until(`${ip} has ${content}`, async () => seen.content === content),
+    has: (content) => until(`${ip} has ${content}`, async () => current.content === content),
     stop() {
       control.abort();
       return ended;

@@ -1,6 +1,6 @@
 // Locators and steps that the tests of the configuration pages share.
 
-import { editor, review, write } from "./person.mjs";
+import { editor, review, write } from "./user_actions.mjs";
 
 export const configUrl = (id, query = "") => `/console/config?group=DEFAULT_GROUP&id=${id}${query}`;
 export const button = (scope, name) => scope.getByRole("button", { name, exact: true });

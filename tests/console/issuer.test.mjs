@@ -6,9 +6,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 
-import { barriers, launch, logIn, open } from "./browser.mjs";
+import { accessibilityViolations, launch, logIn, open } from "./browser.mjs";
 import { CLIENT, CLIENT_SECRET, startMock, startProvider } from "./issuers.mjs";
-import { editor, write } from "./person.mjs";
+import { editor, write } from "./user_actions.mjs";
 import { NAME, PASSWORD, start } from "./server.mjs";
 
 let [home, server, browser, provider] = [];
@@ -57,7 +57,7 @@ test("OIDC login succeeds, and access ends when the issuer is removed", async ()
   await page.getByRole("main").getByText(/\bsso ada\b/).first().waitFor();
   assert.doesNotMatch(page.url(), /code|state/);
   await close();
-  const kept = await server.ask("GET", "/v3/console/cs/config", { dataId: "till.yaml", groupName: "DEFAULT_GROUP" });
+  const kept = await server.request("GET", "/v3/console/cs/config", { dataId: "till.yaml", groupName: "DEFAULT_GROUP" });
   assert.equal(JSON.parse(kept).data.createUser, "sso ada (248289761001)");
   await server.run("issuer", "remove", "sso");
 });
@@ -98,14 +98,14 @@ test("the authorization request uses the form's redirect URIs and scopes", async
   await form.getByLabel("Value 1").fill("shop");
   await form.getByLabel("keepers").check();
   const shown = await form.getByRole("group", { name: "Redirect URIs" }).locator("code").allTextContents();
-  assert.deepEqual(await barriers(page), []);
+  assert.deepEqual(await accessibilityViolations(page), []);
   await form.getByRole("button", { name: "Create" }).click();
   await page.getByRole("row", { name: "shop's(2)" }).waitFor();
-  const begin = async () => new URL((await send("begin", { issuer: "shop's(2)" })).address).searchParams;
-  const alone = await begin();
+  const beginLogin = async () => new URL((await send("begin", { issuer: "shop's(2)" })).address).searchParams;
+  const alone = await beginLogin();
   assert.match(alone.get("scope"), /^openid .*\boffline_access shop:read$/);
   await addIssuer("another", `${mock.url}/another`);
-  const addresses = [alone, await begin()].map((it) => it.get("redirect_uri"));
+  const addresses = [alone, await beginLogin()].map((it) => it.get("redirect_uri"));
   assert.deepEqual(addresses, shown);
   await page.getByRole("row", { name: "another" }).getByRole("button", { name: "Delete" }).click();
   const confirmation = page.getByRole("dialog", { name: "Delete identity provider another?" });
@@ -163,7 +163,7 @@ test("invalid provider responses are rejected with a specific error", async (con
     ["none", "not signed with"],
     ["HS256", "not signed with"],
     ["impostor", "signature"],
-    ["strange", "signing key not found"],
+    ["unknown", "signing key not found"],
   ]) {
     mock.signer = signer;
     const { status, message } = await end();
@@ -175,14 +175,14 @@ test("invalid provider responses are rejected with a specific error", async (con
   const foreign = await send("begin", { issuer: "good" }, "http://elsewhere.example");
   assert.deepEqual([foreign.status, foreign.address], [403, undefined]);
 
-  const huge = (response) => response.end(`{"x":"${"x".repeat(1 << 20)}"}`);
-  const away = (response, elsewhere) => response.writeHead(302, { Location: elsewhere }).end();
-  const wrong = (response) => response.writeHead(400).end(`{"error":"invalid_grant"}`);
-  const silent = () => undefined;
+  const oversized = (response) => response.end(`{"x":"${"x".repeat(1 << 20)}"}`);
+  const redirecting = (response, elsewhere) => response.writeHead(302, { Location: elsewhere }).end();
+  const rejecting = (response) => response.writeHead(400).end(`{"error":"invalid_grant"}`);
+  const unresponsive = () => undefined;
   const faults = [
-    [huge, "length limit"],
-    [away, "302"],
-    [wrong, "invalid_grant"],
+    [oversized, "length limit"],
+    [redirecting, "302"],
+    [rejecting, "invalid_grant"],
     [(response) => response.end("<html>"), "token: expected"],
   ];
   for (const [fault, reason] of faults) {
@@ -192,20 +192,20 @@ test("invalid provider responses are rejected with a specific error", async (con
   }
   assert.match(await server.run("audit", "--refused"), /login.*good/);
   // Each case uses a new issuer, so nothing is cached for it.
-  const first = { huge: "length limit", away: "302", wrong: "400", silent: "no response within", liar: "declares the issuer" };
-  const liar = (response) => response.end(`{"issuer":"https://issuer.example"}`);
+  const first = { oversized: "length limit", redirecting: "302", rejecting: "400", unresponsive: "no response within", mismatched: "declares the issuer" };
+  const mismatched = (response) => response.end(`{"issuer":"https://issuer.example"}`);
   // The providers break after they were added: `issuer add` rejects one that declares another issuer.
   for (const name of Object.keys(first)) await addIssuer(name, `${mock.url}/${name}`);
-  mock.faults = { huge, away, wrong, silent, liar };
-  const begin = async ([name, reason]) => {
+  mock.faults = { oversized, redirecting, rejecting, unresponsive, mismatched };
+  const beginLogin = async ([name, reason]) => {
     const { status, message } = await send("begin", { issuer: name });
     assert.ok(status === 502 && message.includes(reason), `${name}: ${status} ${message}`);
   };
-  await Promise.all(Object.entries(first).map(begin));
+  await Promise.all(Object.entries(first).map(beginLogin));
   mock.faults = {};
   mock.about = { authorization_endpoint: "http://elsewhere.example/login" };
   await addIssuer("astray", `${mock.url}/astray`);
-  await begin(["astray", "authorization endpoint"]);
+  await beginLogin(["astray", "authorization endpoint"]);
   assert.equal(mock.elsewhere, 0, "redirects are not followed");
 });
 
@@ -225,8 +225,8 @@ test("login tolerates missing names and queues concurrent requests", async (cont
   const other = await end();
   assert.ok(other.status === 403 && other.message.includes("different subjects"), other.message);
   mock.faults = { "plain/userinfo": (response) => response.end(`{"sub":"7","name":"ada"}`) };
-  const crowd = await Promise.all(Array.from({ length: 40 }, () => end()));
-  assert.deepEqual([...new Set(crowd.map((it) => it.username))], ["plain ada (7)"]);
+  const concurrent = await Promise.all(Array.from({ length: 40 }, () => end()));
+  assert.deepEqual([...new Set(concurrent.map((it) => it.username))], ["plain ada (7)"]);
   // After repeated invalid codes, the server stops forwarding them to the provider.
   mock.faults = { "plain/token": (response) => response.writeHead(400).end(`{"error":"invalid_grant"}`) };
   for (let guess = 0; guess < 10; guess++) assert.equal((await end(`guess-${guess}`)).status, 502);

@@ -77,15 +77,15 @@ const encodeJson = (value) => Buffer.from(JSON.stringify(value)).toString("base6
 /** Starts a mock provider whose responses the test controls. Each path is a separate issuer. */
 export async function startMock() {
   const known = generateKey("known");
-  const strange = generateKey("strange");
-  const impostor = { ...strange, kid: "known" };
+  const unknown = generateKey("unknown");
+  const impostor = { ...unknown, kid: "known" };
   const mock = { faults: {}, claims: () => ({}), signer: "known", token: undefined, elsewhere: 0, shown: [] };
   const elsewhere = await listen((_, response) => {
     mock.elsewhere++;
     response.end("{}");
   });
   const signed = (claims) => {
-    const key = { known, strange, impostor }[mock.signer];
+    const key = { known, unknown, impostor }[mock.signer];
     const head = { alg: key === undefined ? mock.signer : "RS256", kid: key?.kid ?? "known", typ: "JWT" };
     const body = `${encodeJson(head)}.${encodeJson(claims)}`;
     if (head.alg === "none") return `${body}.`;

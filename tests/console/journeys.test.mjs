@@ -3,23 +3,23 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { barriers, logIn, NARROW, open } from "./browser.mjs";
+import { accessibilityViolations, logIn, NARROW, open } from "./browser.mjs";
 import { listen } from "./client.mjs";
 import { navigateTo } from "./config_pages.mjs";
-import { begin, countClicks, editor, review, write } from "./person.mjs";
+import { startFixture, countClicks, editor, review, write } from "./user_actions.mjs";
 import { NAME, PASSWORD } from "./server.mjs";
 
 let world;
 let server;
 before(async () => {
-  world = await begin(3);
+  world = await startFixture(3);
   server = world.server;
 });
 after(() => world?.end());
 
 const CONFIG = "/console/config?group=DEFAULT_GROUP&id=";
 const namespace = (id) =>
-  server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: id, namespaceName: `The ${id}` });
+  server.request("POST", "/v3/console/core/namespace", { customNamespaceId: id, namespaceName: `The ${id}` });
 
 test("publishing a change takes four clicks and reports delivery to clients", async () => {
   await server.publish("orders.yaml", "port: 8080\nname: orders\n", { type: "yaml", desc: "of the shop" });
@@ -186,7 +186,7 @@ test("the Changes page shows authors and undoes a change in three clicks", async
 test("unhealthy services are listed first, and taking the last healthy instance offline needs confirmation", async () => {
   const service = { groupName: "DEFAULT_GROUP", ephemeral: "false" };
   const register = (serviceName, ip, port, more = {}) =>
-    server.ask("POST", "/nacos/v3/admin/ns/instance", { ...service, serviceName, ip, port, ...more });
+    server.request("POST", "/nacos/v3/admin/ns/instance", { ...service, serviceName, ip, port, ...more });
   const [first, second] = server.ports;
   await register("a-healthy", "127.0.0.1", first);
   for (const port of server.ports) await register("shop", "127.0.0.1", port, { metadata: JSON.stringify({ zone: "a" }) });
@@ -214,7 +214,7 @@ test("unhealthy services are listed first, and taking the last healthy instance 
   await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
   await page.getByRole("dialog").getByText("no healthy instance of shop").waitFor();
   await page.getByRole("dialog").getByRole("button", { name: "Cancel" }).click();
-  const list = await server.ask("GET", "/nacos/v3/client/ns/instance/list", { ...service, serviceName: "shop" });
+  const list = await server.request("GET", "/nacos/v3/client/ns/instance/list", { ...service, serviceName: "shop" });
   const received = JSON.parse(list).data.filter((it) => it.healthy);
   assert.deepEqual(received.map((it) => it.port), [first]);
   await close();
@@ -240,7 +240,7 @@ test("a draft survives a reload and session expiry, and leaving it needs confirm
   await logIn(page, NAME, PASSWORD);
   await editor(page, "kept.txt").getByText("a draft").waitFor();
   // Changing the password revokes all of the user's tokens.
-  await server.ask("PUT", "/v3/auth/user", { username: NAME, newPassword: PASSWORD });
+  await server.request("PUT", "/v3/auth/user", { username: NAME, newPassword: PASSWORD });
   await server.logIn();
   const login = page.getByRole("dialog", { name: "Log in" });
   await login.getByLabel("Password").fill(PASSWORD);
@@ -254,7 +254,7 @@ test("markup is escaped, and pages are accessible by phone, keyboard and screen 
   const markup = `<img src=x onerror="document.title='run'"><b>bold</b>`;
   await server.publish("markup.html", markup, { type: "html", desc: markup, configTags: "<i>tag</i>" });
   const service = { serviceName: "<b>shop</b>", ip: "127.0.0.1", port: server.ports[0], ephemeral: "false" };
-  await server.ask("POST", "/nacos/v3/admin/ns/instance", { ...service, metadata: JSON.stringify({ note: markup }) });
+  await server.request("POST", "/nacos/v3/admin/ns/instance", { ...service, metadata: JSON.stringify({ note: markup }) });
   // axe is an injected script, which the Content Security Policy would block.
   const { page, close } = await world.enter("/console/configs?q=markup", { viewport: NARROW, bypassCSP: true });
   const openPage = async (name) => {
@@ -264,7 +264,7 @@ test("markup is escaped, and pages are accessible by phone, keyboard and screen 
   };
   const check = async (name) => {
     assert.equal(await page.locator("img, i, b").count(), 0, name);
-    assert.deepEqual(await barriers(page), [], name);
+    assert.deepEqual(await accessibilityViolations(page), [], name);
     const [inner, outer] = await page.evaluate(() => [document.body.scrollWidth, innerWidth]);
     assert.ok(inner <= outer, `${name}: ${inner} px wide on a screen of ${outer}`);
   };

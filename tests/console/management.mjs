@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { barriers, logIn, open } from "./browser.mjs";
+import { accessibilityViolations, logIn, open } from "./browser.mjs";
 import { PASSWORD } from "./server.mjs";
 
 export const button = (scope, name) => scope.getByRole("button", { name, exact: true });
@@ -30,7 +30,7 @@ export async function assertConfirmation(form, action, texts) {
 
 /** Asserts that the page has no accessibility violations and does not scroll horizontally. */
 export async function assertAccessible(page) {
-  assert.deepEqual(await barriers(page), []);
+  assert.deepEqual(await accessibilityViolations(page), []);
   const overflow = await page.locator(".page").evaluate((it) => it.scrollWidth - it.clientWidth);
   assert.equal(overflow, 0);
 }

@@ -14,12 +14,12 @@ export const PASSWORD = "S3cret!x";
 const START_MS = 30_000;
 
 /** Polls until the callback returns a result or the timeout expires. */
-export async function until(what, ask) {
+export async function until(description, condition) {
   const end = Date.now() + START_MS;
   for (;;) {
-    const found = await ask().catch(() => undefined);
+    const found = await condition().catch(() => undefined);
     if (found) return found;
-    if (Date.now() > end) throw new Error(`${what}: not within ${START_MS} ms`);
+    if (Date.now() > end) throw new Error(`timed out after ${START_MS} ms waiting for ${description}`);
     await pause(50);
   }
 }
@@ -38,7 +38,7 @@ async function node(data, flags) {
   const listen = ["--http-listen", "--grpc-listen", "--peer-listen"].flatMap((flag) => [flag, "127.0.0.1:0"]);
   const child = spawn(BINARY, ["serve", "--data-dir", data, ...listen, ...flags], { stdio: ["ignore", "ignore", "inherit"] });
   const ended = new Promise((resolve) => child.once("exit", resolve));
-  const ports = await until("its ports", async () => JSON.parse(await readFile(join(data, "ports.json"), "utf8")));
+  const ports = await until("ports.json", async () => JSON.parse(await readFile(join(data, "ports.json"), "utf8")));
   const address = `http://127.0.0.1:${ports.http}`;
   await until("readiness", async () => (await fetch(`${address}/v3/console/health/readiness`)).ok);
   const stop = () => {
@@ -65,21 +65,21 @@ export async function start(size = 1, flags = []) {
   const { address } = first;
   let token = "";
   /** Sends an API request that must succeed. */
-  const ask = async (method, path, params = {}, headers = {}) => {
+  const request = async (method, path, params = {}, headers = {}) => {
     const query = new URLSearchParams(params).toString();
     const isInBody = method === "POST" || method === "PUT";
     const url = isInBody || query === "" ? address + path : `${address}${path}?${query}`;
     const sent = token === "" ? headers : { Authorization: `Bearer ${token}`, ...headers };
     if (isInBody) sent["Content-Type"] = "application/x-www-form-urlencoded";
-    const answer = await fetch(url, { method, headers: sent, body: isInBody ? query : undefined });
-    const text = await answer.text();
-    if (!answer.ok) throw new Error(`${method} ${path}: ${answer.status} ${text}`);
+    const response = await fetch(url, { method, headers: sent, body: isInBody ? query : undefined });
+    const text = await response.text();
+    if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${text}`);
     return text;
   };
   const logIn = async () => {
     token = "";
     const credentials = { username: NAME, password: PASSWORD };
-    token = JSON.parse(await ask("POST", "/v3/auth/user/login", credentials)).accessToken;
+    token = JSON.parse(await request("POST", "/v3/auth/user/login", credentials)).accessToken;
     return token;
   };
   await until("a login", logIn);
@@ -93,12 +93,12 @@ export async function start(size = 1, flags = []) {
     },
     /** Process IDs, in node order. */
     pids: nodes.map((it) => it.pid),
-    ask,
+    request,
     logIn,
     /** A listening port for instances registered at 127.0.0.1. */
     ports: instances.map((it) => it.address().port),
     publish: (dataId, content, more = {}) =>
-      ask("POST", "/v3/console/cs/config", { dataId, groupName: "DEFAULT_GROUP", content, ...more }),
+      request("POST", "/v3/console/cs/config", { dataId, groupName: "DEFAULT_GROUP", content, ...more }),
     /** Publishes `count` configs in a namespace. The last is `item-<count - 1>`. */
     async fill(namespace, count) {
       const headers = { Authorization: `Bearer ${await logIn()}`, "Content-Type": "application/json" };
@@ -109,8 +109,8 @@ export async function start(size = 1, flags = []) {
           return { publish: { namespace, group: "DEFAULT_GROUP", dataId, content: dataId, type: "text" } };
         });
         const body = JSON.stringify({ changes });
-        const answer = await fetch(`${address}/quorate/v1/changes`, { method: "POST", headers, body });
-        if (!answer.ok) throw new Error(`changes from ${from}: ${answer.status} ${await answer.text()}`);
+        const response = await fetch(`${address}/quorate/v1/changes`, { method: "POST", headers, body });
+        if (!response.ok) throw new Error(`changes from ${from}: ${response.status} ${await response.text()}`);
       }
     },
     async stop() {

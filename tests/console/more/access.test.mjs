@@ -16,20 +16,20 @@ import {
   selectAction,
   submit,
 } from "../management.mjs";
-import { begin } from "../person.mjs";
+import { startFixture } from "../user_actions.mjs";
 import { NAME, PASSWORD } from "../server.mjs";
 
 let world;
 let server;
 before(async () => {
-  world = await begin(3);
+  world = await startFixture(3);
   server = world.server;
-  await server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: "prod", namespaceName: "Production" });
+  await server.request("POST", "/v3/console/core/namespace", { customNamespaceId: "prod", namespaceName: "Production" });
   for (const namespaceId of ["prod", "public"]) await server.publish("app.yml", "a: 1", { namespaceId });
 });
 after(() => world?.end());
 
-const access = async () => JSON.parse(await server.ask("GET", "/quorate/v1/access"));
+const access = async () => JSON.parse(await server.request("GET", "/quorate/v1/access"));
 const role = async (name) => (await access()).roles.find((it) => it.name === name);
 const row = (page, name) => page.getByRole("row").filter({ has: page.getByText(name, { exact: true }) });
 const bearer = (token) => ({ Authorization: `Bearer ${token}` });

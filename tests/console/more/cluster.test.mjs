@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { loggedInAs, logIn, loginForm, logOut, open } from "../browser.mjs";
-import { begin, editor, write } from "../person.mjs";
+import { startFixture, editor, write } from "../user_actions.mjs";
 import { PASSWORD } from "../server.mjs";
 
 let world;
-before(async () => (world = await begin(3)));
+before(async () => (world = await startFixture(3)));
 after(() => world?.end());
 
 async function startDelete(row) {
@@ -27,7 +27,7 @@ test("leadership can be transferred", async () => {
   await follower.getByRole("button").click();
   await page.getByRole("dialog").getByRole("button", { name: "Make leader" }).click();
   await page.getByRole("row", { name: address }).getByText("Leader", { exact: true }).waitFor();
-  const { leaderHttp } = JSON.parse(await world.server.ask("GET", "/quorate/v1/cluster"));
+  const { leaderHttp } = JSON.parse(await world.server.request("GET", "/quorate/v1/cluster"));
   assert.equal(leaderHttp, address);
   await close();
 });
@@ -58,7 +58,7 @@ test("a namespace can be created, renamed and deleted with its configs", async (
 
 test("namespace deletion keeps configs written after the confirmation opened", async () => {
   const { server } = world;
-  await server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: "shared", namespaceName: "shared" });
+  await server.request("POST", "/v3/console/core/namespace", { customNamespaceId: "shared", namespaceName: "shared" });
   const put = (content) => server.publish("theirs.txt", content, { type: "text", namespaceId: "shared" });
   const { page, close } = await world.enter("/console/namespaces");
   const row = page.getByRole("row", { name: "shared" });
@@ -74,7 +74,7 @@ test("namespace deletion keeps configs written after the confirmation opened", a
   await refused();
   // The same applies to changed content, and its gray release is kept.
   const gray = { dataId: "theirs.txt", groupName: "DEFAULT_GROUP", namespaceId: "shared" };
-  await server.ask("POST", "/v3/console/cs/config", { ...gray, content: "for one" }, { betaIps: "10.4.0.1" });
+  await server.request("POST", "/v3/console/cs/config", { ...gray, content: "for one" }, { betaIps: "10.4.0.1" });
   await row.getByText("1", { exact: true }).waitFor();
   await startDelete(row);
   await dialog.getByText("theirs.txt").waitFor();
@@ -82,7 +82,7 @@ test("namespace deletion keeps configs written after the confirmation opened", a
   await put("second");
   await refused();
   assert.equal((await world.live("theirs.txt", { namespaceId: "shared" })).content, "second");
-  assert.equal(JSON.parse(await server.ask("GET", "/v3/console/cs/config/beta", gray)).data.content, "for one");
+  assert.equal(JSON.parse(await server.request("GET", "/v3/console/cs/config/beta", gray)).data.content, "for one");
   await startDelete(row);
   await dialog.getByText("theirs.txt").waitFor();
   await dialog.getByRole("textbox").fill("shared");
@@ -95,10 +95,10 @@ test("namespace deletion keeps configs written after the confirmation opened", a
 test("a read-only user sees a notice and cannot make changes", async () => {
   const { server } = world;
   await server.publish("read.txt", "for all", { type: "text" });
-  await server.ask("POST", "/v3/auth/user", { username: "reader", password: PASSWORD });
-  await server.ask("POST", "/v3/auth/role", { role: "readers", username: "reader" });
+  await server.request("POST", "/v3/auth/user", { username: "reader", password: PASSWORD });
+  await server.request("POST", "/v3/auth/role", { role: "readers", username: "reader" });
   const grant = (action) =>
-    server.ask("POST", "/v3/auth/permission", { role: "readers", resource: "public:*:*", action });
+    server.request("POST", "/v3/auth/permission", { role: "readers", resource: "public:*:*", action });
   await grant("r");
   const { page, close } = await open(world.browser, server.address);
   await page.goto("/console/config?group=DEFAULT_GROUP&id=read.txt");
@@ -130,7 +130,7 @@ test("a read-only user sees a notice and cannot make changes", async () => {
 
 test("a user without permissions sees a notice and can change the password", async () => {
   const { server } = world;
-  await server.ask("POST", "/v3/auth/user", { username: "newcomer", password: PASSWORD });
+  await server.request("POST", "/v3/auth/user", { username: "newcomer", password: PASSWORD });
   const { page, close } = await open(world.browser, server.address);
   await page.goto("/console/configs");
   await logIn(page, "newcomer", PASSWORD);

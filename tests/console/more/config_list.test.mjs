@@ -6,15 +6,15 @@ import { after, before, test } from "node:test";
 
 import { logIn } from "../browser.mjs";
 import { button, confirm, navigateTo } from "../config_pages.mjs";
-import { begin, editor } from "../person.mjs";
+import { startFixture, editor } from "../user_actions.mjs";
 import { NAME, PASSWORD } from "../server.mjs";
 
 let world;
-before(async () => (world = await begin(3)));
+before(async () => (world = await startFixture(3)));
 after(() => world?.end());
 
 const namespace = (id) =>
-  world.server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: id, namespaceName: id });
+  world.server.request("POST", "/v3/console/core/namespace", { customNamespaceId: id, namespaceName: id });
 
 test("a list of 100,000 configs renders only the visible rows", async () => {
   await namespace("many");
@@ -195,7 +195,7 @@ test("wildcards filter the list and the Changes page", async () => {
 
 test("an empty namespace links to namespaces with data, whose rows have actions", async () => {
   await namespace("empty");
-  await world.server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: "a1b2", namespaceName: "Staging" });
+  await world.server.request("POST", "/v3/console/core/namespace", { customNamespaceId: "a1b2", namespaceName: "Staging" });
   await world.server.fill("a1b2", 9);
   const { page, close } = await world.enter("/console/configs?ns=empty");
   await page.getByRole("main").getByRole("link", { name: "Staging 9" }).click();

@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { logIn, NARROW } from "../browser.mjs";
-import { begin, editor, review, write } from "../person.mjs";
+import { startFixture, editor, review, write } from "../user_actions.mjs";
 import { NAME, PASSWORD } from "../server.mjs";
 
 let world;
-before(async () => (world = await begin()));
+before(async () => (world = await startFixture()));
 after(() => world?.end());
 
 test("publish and delete do not silently override a concurrent change", async () => {
@@ -39,7 +39,7 @@ test("publish and delete do not silently override a concurrent change", async ()
   await write(page, editor(page, "both.txt"), "mine again");
   await page.getByRole("button", { name: "Review and publish" }).click();
   await dialog.getByText("mine again").waitFor();
-  await world.server.ask("DELETE", "/v3/console/cs/config", { dataId: "both.txt", groupName: "DEFAULT_GROUP" });
+  await world.server.request("DELETE", "/v3/console/cs/config", { dataId: "both.txt", groupName: "DEFAULT_GROUP" });
   await dialog.getByRole("button", { name: "Publish" }).click();
   await dialog.getByText("This configuration has been deleted").waitFor();
   assert.equal(await world.live("both.txt"), null);
@@ -108,7 +108,7 @@ test("a new config's draft keeps its own target", async () => {
   await page.getByRole("button", { name: "Publish" }).click();
   await page.getByText(/^Published \S+ to /).waitFor();
   const params = { dataId: "begun.txt", groupName: "SHOP" };
-  assert.equal(JSON.parse(await world.server.ask("GET", "/v3/console/cs/config", params)).data.content, "for begun");
+  assert.equal(JSON.parse(await world.server.request("GET", "/v3/console/cs/config", params)).data.content, "for begun");
   await close();
 });
 
@@ -169,7 +169,7 @@ test("any two versions can be compared", async () => {
 
 test("navigating back cancels a pending namespace switch", async () => {
   const elsewhere = { customNamespaceId: "elsewhere", namespaceName: "elsewhere" };
-  await world.server.ask("POST", "/v3/console/core/namespace", elsewhere);
+  await world.server.request("POST", "/v3/console/core/namespace", elsewhere);
   await world.server.publish("pending.txt", "old", { type: "text" });
   const { page, close } = await world.enter("/console/configs?q=pending");
   await page.getByRole("link", { name: "pending.txt" }).click();
@@ -216,7 +216,7 @@ test("a different user inherits neither drafts nor pending requests", async () =
   await publish.click();
   // The session expires during the publish.
   const end = async (route) => {
-    await world.server.ask("PUT", "/v3/auth/user", { username: NAME, newPassword: PASSWORD });
+    await world.server.request("PUT", "/v3/auth/user", { username: NAME, newPassword: PASSWORD });
     await world.server.logIn();
     await route.continue();
   };
@@ -265,7 +265,7 @@ test("syntax errors are highlighted in each format", async () => {
 
 test("a deleted config can be restored from the Changes page", async () => {
   await world.server.publish("lost.txt", "found again", { type: "text" });
-  await world.server.ask("DELETE", "/v3/console/cs/config", { dataId: "lost.txt", groupName: "DEFAULT_GROUP" });
+  await world.server.request("DELETE", "/v3/console/cs/config", { dataId: "lost.txt", groupName: "DEFAULT_GROUP" });
   const { page, close } = await world.enter("/console/changes");
   await page.getByLabel("Deleted only").check();
   await page.getByRole("row", { name: "lost.txt" }).getByRole("button", { name: "Restore" }).click();

@@ -6,16 +6,16 @@ import { after, before, test } from "node:test";
 
 import { logIn, open } from "../browser.mjs";
 import { button, configUrl, confirm, isDestructive, navigateTo, reviewEdit, tab } from "../config_pages.mjs";
-import { begin, editor, review, write } from "../person.mjs";
+import { startFixture, editor, review, write } from "../user_actions.mjs";
 import { PASSWORD, until } from "../server.mjs";
 
 let world;
 let server;
 const PROD = { namespaceId: "7f3a" };
 before(async () => {
-  world = await begin(3);
+  world = await startFixture(3);
   server = world.server;
-  await server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: "7f3a", namespaceName: "Production" });
+  await server.request("POST", "/v3/console/core/namespace", { customNamespaceId: "7f3a", namespaceName: "Production" });
 });
 after(() => world?.end());
 
@@ -98,7 +98,7 @@ test("history shows the revision, author, source address and note of each change
   await page.goBack();
   await tab(page, "History").click();
   const notes = ["delete", "rollback", "undo", "batch", "publish 备注", "create"];
-  const { records } = JSON.parse(await server.ask("GET", "/quorate/v1/history", { dataId: "noted.txt" }));
+  const { records } = JSON.parse(await server.request("GET", "/quorate/v1/history", { dataId: "noted.txt" }));
   for (const [at, note] of notes.entries()) {
     const pattern = new RegExp(`Revision ${records[at].revision}\\D.* on ${note}.*nacos · 127\\.0\\.0\\.1`);
     await page.locator(".history li").nth(at).filter({ hasText: pattern }).waitFor();
@@ -109,9 +109,9 @@ test("history shows the revision, author, source address and note of each change
 test("a read-only user is offered no changes, and a denied config is shown as denied", async () => {
   await server.publish("readable.txt", "text", { type: "text", appName: "shop", ...PROD });
   await server.publish("secret.txt", "text", { type: "text", ...PROD });
-  await server.ask("POST", "/v3/auth/user", { username: "reader", password: PASSWORD });
-  await server.ask("POST", "/v3/auth/role", { role: "readers", username: "reader" });
-  await server.ask("POST", "/v3/auth/permission", {
+  await server.request("POST", "/v3/auth/user", { username: "reader", password: PASSWORD });
+  await server.request("POST", "/v3/auth/role", { role: "readers", username: "reader" });
+  await server.request("POST", "/v3/auth/permission", {
     role: "readers",
     resource: "7f3a:*:config/readable*",
     action: "r",
@@ -159,7 +159,7 @@ test("the detail page shows the MD5 and application, and copies and downloads th
 test("without quorum a config is viewable, read-only and marked as possibly stale", async () => {
   await server.publish("stale.txt", "local copy", { type: "text" });
   const voters = async () =>
-    JSON.parse(await server.ask("GET", "/quorate/v1/cluster")).members.filter((it) => it.role !== "learner");
+    JSON.parse(await server.request("GET", "/quorate/v1/cluster")).members.filter((it) => it.role !== "learner");
   await until("three voters", async () => (await voters()).length === 3);
   const { page, close } = await world.enter("/console/configs?q=stale");
   page.setDefaultTimeout(30_000);

@@ -3,11 +3,11 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { barriers } from "../browser.mjs";
-import { begin, editor, review, write } from "../person.mjs";
+import { accessibilityViolations } from "../browser.mjs";
+import { startFixture, editor, review, write } from "../user_actions.mjs";
 
 let world;
-before(async () => (world = await begin()));
+before(async () => (world = await startFixture()));
 after(() => world?.end());
 
 const CONFIG = "/console/config?group=DEFAULT_GROUP&id=";
@@ -20,7 +20,7 @@ test("switching language and theme keeps the draft without a reload", async () =
   const light = await ground();
   await page.getByRole("button", { name: "Dark mode" }).click();
   assert.notEqual(await ground(), light);
-  assert.deepEqual(await barriers(page), []);
+  assert.deepEqual(await accessibilityViolations(page), []);
   await page.getByRole("button", { name: "中文" }).click();
   await page.getByRole("button", { name: "检查并发布" }).waitFor();
   await page.getByRole("textbox", { name: "theme.yaml 的内容" }).getByText("a: 2").waitFor();

@@ -5,11 +5,11 @@ import { after, before, test } from "node:test";
 
 import { logIn } from "../browser.mjs";
 import { button, configUrl, navigateTo } from "../config_pages.mjs";
-import { begin, editor, review, write } from "../person.mjs";
+import { startFixture, editor, review, write } from "../user_actions.mjs";
 import { NAME, PASSWORD } from "../server.mjs";
 
 let world;
-before(async () => (world = await begin()));
+before(async () => (world = await startFixture()));
 after(() => world?.end());
 
 const content = (page) => page.getByRole("textbox", { name: "Content", exact: true });
@@ -66,7 +66,7 @@ test("a draft survives a concurrent deletion and can recreate the config", async
   await world.server.publish("deleted.txt", "old", { type: "text", desc: "kept" });
   const { page, close } = await world.enter(configUrl("deleted.txt"));
   await write(page, editor(page, "deleted.txt"), "mine");
-  await world.server.ask("DELETE", "/v3/console/cs/config", { dataId: "deleted.txt", groupName: "DEFAULT_GROUP" });
+  await world.server.request("DELETE", "/v3/console/cs/config", { dataId: "deleted.txt", groupName: "DEFAULT_GROUP" });
   await page.getByText("This configuration has been deleted").waitFor();
   await editor(page, "deleted.txt").click();
   await page.keyboard.press("Control+End");
@@ -82,7 +82,7 @@ test("a draft survives a concurrent deletion and can recreate the config", async
 
 test("an unnamed draft can be reopened in its namespace", async () => {
   const elsewhere = { customNamespaceId: "nameless", namespaceName: "nameless" };
-  await world.server.ask("POST", "/v3/console/core/namespace", elsewhere);
+  await world.server.request("POST", "/v3/console/core/namespace", elsewhere);
   const { page, close } = await world.enter("/console/new?ns=nameless");
   await write(page, content(page), "nameless: text\n");
   await page.getByRole("combobox", { name: "Namespace" }).selectOption("public");

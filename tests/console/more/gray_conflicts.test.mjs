@@ -5,10 +5,10 @@ import { after, before, test } from "node:test";
 
 import { listen } from "../client.mjs";
 import { button, configUrl, confirm, reviewEdit, tab } from "../config_pages.mjs";
-import { begin, editor, review, write } from "../person.mjs";
+import { startFixture, editor, review, write } from "../user_actions.mjs";
 
 let world;
-before(async () => (world = await begin(3)));
+before(async () => (world = await startFixture(3)));
 after(() => world?.end());
 
 const publishTheirs = (id, content) =>
@@ -73,7 +73,7 @@ test("another user's gray release is not replaced, stopped or promoted without a
   const { page, dialog, end } = await prepareRelease("replaced.txt", "mine");
   const key = { dataId: "replaced.txt", groupName: "DEFAULT_GROUP" };
   const release = (content) =>
-    world.server.ask("POST", "/v3/console/cs/config", { ...key, content }, { betaIps: "10.4.0.1" });
+    world.server.request("POST", "/v3/console/cs/config", { ...key, content }, { betaIps: "10.4.0.1" });
   await release("first");
   await button(dialog, "Start gray release").click();
   await dialog.getByText("already has a gray release by IP address").waitFor();

@@ -3,15 +3,15 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { barriers } from "../browser.mjs";
+import { accessibilityViolations } from "../browser.mjs";
 import { listen } from "../client.mjs";
 import { button, configUrl, confirm, navigateTo, reviewEdit, tab } from "../config_pages.mjs";
-import { begin, editor, review, write } from "../person.mjs";
+import { startFixture, editor, review, write } from "../user_actions.mjs";
 
 let world;
 let server;
 before(async () => {
-  world = await begin(3);
+  world = await startFixture(3);
   server = world.server;
 });
 after(() => world?.end());
@@ -20,7 +20,7 @@ const banner = (page) => page.getByRole("note").filter({ hasText: "Gray release 
 
 /** Returns the content that a client with these headers receives. */
 const receivedBy = (dataId, headers) =>
-  server.ask("GET", "/nacos/v1/cs/configs", { dataId, group: "DEFAULT_GROUP" }, headers);
+  server.request("GET", "/nacos/v1/cs/configs", { dataId, group: "DEFAULT_GROUP" }, headers);
 const receivedAt = (dataId, address) => receivedBy(dataId, { "X-Forwarded-For": address });
 
 async function releaseToOne(id) {
@@ -83,7 +83,7 @@ test("typed addresses are validated, need no connected client, and can be widene
   }
   await addresses.fill(' 10.0.0.1 ，10.0.0.2:8080;\n["10.0.0.3", "10.0.0.1"]\t[2001:DB8::1]:80,');
   await dialog.getByLabel("Note (optional)").fill("first wave");
-  assert.deepEqual(await barriers(page), []);
+  assert.deepEqual(await accessibilityViolations(page), []);
   await confirm(dialog, "Start gray release");
   await banner(page).getByText("10.0.0.1, 10.0.0.2, 10.0.0.3, 2001:db8::1", { exact: true }).waitFor();
   for (const address of ["10.0.0.2", "10.0.0.3", "2001:db8::1", "2001:db8:0:0:0:0:0:1"]) {
@@ -118,7 +118,7 @@ test("a release by tag is listed on the Gray releases page and promoted from the
   await navigateTo(page, "Gray releases");
   const row = page.getByRole("row", { name: "tagged.txt" });
   await row.getByText("canary").waitFor();
-  assert.deepEqual(await barriers(page), []);
+  assert.deepEqual(await accessibilityViolations(page), []);
   await button(row, "View diff").click();
   await page.getByRole("dialog").getByText("canary content").waitFor();
   await page.keyboard.press("Escape");
@@ -163,7 +163,7 @@ test("the Listeners page finds the configs of a client address", async () => {
   for (const id of ["first.txt", "second.txt"])
     await page.getByRole("row", { name: id }).getByText("Up to date").waitFor();
   assert.equal(await page.getByRole("row", { name: "third.txt" }).count(), 0);
-  assert.deepEqual(await barriers(page), []);
+  assert.deepEqual(await accessibilityViolations(page), []);
   await close();
   await Promise.all(clients.map((it) => it.stop()));
 });

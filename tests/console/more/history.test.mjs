@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { begin, editor, review } from "../person.mjs";
+import { startFixture, editor, review } from "../user_actions.mjs";
 
 let world;
-before(async () => (world = await begin()));
+before(async () => (world = await startFixture()));
 after(() => world?.end());
 
 const historyUrl = (id) => `/console/config?group=DEFAULT_GROUP&id=${id}&tab=history`;
@@ -49,11 +49,11 @@ test("history shows metadata-only changes", async () => {
 test("a gray release opens from the Changes page and restores only its content", async () => {
   const key = { dataId: "gray.txt", groupName: "DEFAULT_GROUP" };
   const release = (content) =>
-    world.server.ask("POST", "/v3/console/cs/config", { ...key, content }, { betaIps: "10.5.0.1" });
+    world.server.request("POST", "/v3/console/cs/config", { ...key, content }, { betaIps: "10.5.0.1" });
   await world.server.publish("gray.txt", "for all", { type: "yaml", desc: "kept" });
   await release("first gray");
   await release("second gray");
-  await world.server.ask("DELETE", "/v3/console/cs/config/beta", key);
+  await world.server.request("DELETE", "/v3/console/cs/config/beta", key);
   await world.server.publish("gray.txt", "newer", { type: "yaml", desc: "kept" });
   const { page, close } = await world.enter("/console/changes?q=gray");
   await page.getByRole("row", { name: "Gray release started" }).getByRole("link").click();
@@ -80,7 +80,7 @@ test("a gray release opens from the Changes page and restores only its content",
 
 test("undo and namespace comparison show metadata differences", async () => {
   const elsewhere = { customNamespaceId: "compared", namespaceName: "compared" };
-  await world.server.ask("POST", "/v3/console/core/namespace", elsewhere);
+  await world.server.request("POST", "/v3/console/core/namespace", elsewhere);
   await world.server.publish("compared.txt", "same", { type: "text", desc: "one" });
   await world.server.publish("compared.txt", "same", { type: "text", desc: "two" });
   await world.server.publish("compared.txt", "same", { type: "text", desc: "three", namespaceId: "compared" });

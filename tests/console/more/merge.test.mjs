@@ -3,19 +3,19 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { barriers } from "../browser.mjs";
+import { accessibilityViolations } from "../browser.mjs";
 import { button, configUrl, confirm, isDestructive, navigateTo, reviewEdit } from "../config_pages.mjs";
-import { begin, editor, review, write } from "../person.mjs";
+import { startFixture, editor, review, write } from "../user_actions.mjs";
 
 let world;
 let server;
 before(async () => {
-  world = await begin(3);
+  world = await startFixture(3);
   server = world.server;
 });
 after(() => world?.end());
 
-const remove = (dataId) => server.ask("DELETE", "/v3/console/cs/config", { dataId, groupName: "DEFAULT_GROUP" });
+const remove = (dataId) => server.request("DELETE", "/v3/console/cs/config", { dataId, groupName: "DEFAULT_GROUP" });
 const contentOf = async (id) => (await world.live(id)).content;
 
 /** Edits a config in the browser, publishes `theirs` through the API, and opens the review. */
@@ -74,7 +74,7 @@ test("overlapping edits show each author's change and can be resolved separately
   await conflict(1).locator("div", { hasText: "Keep the change by nacos" }).getByText("a=theirs").waitFor();
   await conflict(1).locator("div", { hasText: "Keep your change" }).getByText("a=mine").waitFor();
   assert.ok(await isDestructive(button(dialog, "Overwrite")));
-  assert.deepEqual(await barriers(page), []);
+  assert.deepEqual(await accessibilityViolations(page), []);
   for (const line of [1, 3]) await conflict(line).getByLabel("Keep the change by nacos").check();
   await button(dialog, "Publish").waitFor();
   await conflict(3).getByLabel("Keep your change").check();

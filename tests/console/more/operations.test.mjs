@@ -21,7 +21,7 @@ import {
   postJson,
   submit,
 } from "../management.mjs";
-import { begin } from "../person.mjs";
+import { startFixture } from "../user_actions.mjs";
 import { BINARY, PASSWORD, until } from "../server.mjs";
 
 /** The size of the console's range requests. */
@@ -30,7 +30,7 @@ const RANGE_BYTES = 4 << 20;
 let world;
 let server;
 before(async () => {
-  world = await begin(3);
+  world = await startFixture(3);
   server = world.server;
 });
 after(() => world?.end());
@@ -106,7 +106,7 @@ test("a backup of several ranges passes the CLI's check and restore", async (con
   context.after(() => rm(directory, { recursive: true }));
   for (let index = 0; index < 40; index++)
     await server.publish(`large-${index}`, randomBytes(72_000).toString("base64"));
-  const { configs } = JSON.parse(await server.ask("GET", "/quorate/v1/counts"));
+  const { configs } = JSON.parse(await server.request("GET", "/quorate/v1/counts"));
   const { page, close } = await world.enter("/console/backup", { bypassCSP: true });
   const [download] = await Promise.all([
     page.waitForEvent("download", { timeout: 60_000 }),

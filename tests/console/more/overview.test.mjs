@@ -5,14 +5,14 @@ import { execFile } from "node:child_process";
 import { after, before, test } from "node:test";
 import { promisify } from "node:util";
 
-import { barriers, logIn, NARROW, open } from "../browser.mjs";
-import { begin } from "../person.mjs";
+import { accessibilityViolations, logIn, NARROW, open } from "../browser.mjs";
+import { startFixture } from "../user_actions.mjs";
 import { seed } from "../seed.mjs";
 import { NAME, PASSWORD } from "../server.mjs";
 
 let world;
 let seeded;
-before(async () => (world = await begin(3)));
+before(async () => (world = await startFixture(3)));
 after(async () => {
   (await seeded)?.();
   await world?.end();
@@ -60,9 +60,9 @@ test("the overview lists unhealthy services, gray releases and changes, and char
   for (const label of ["HTTP requests per minute", "Publishes per minute", "Open connections"]) {
     await page.getByRole("img", { name: new RegExp(`^${label}: .* peak of [1-9]`) }).waitFor({ timeout: 45_000 });
   }
-  assert.deepEqual(await barriers(page), []);
+  assert.deepEqual(await accessibilityViolations(page), []);
   await page.getByRole("button", { name: "Dark mode" }).click();
-  assert.deepEqual(await barriers(page), []);
+  assert.deepEqual(await accessibilityViolations(page), []);
   await item("Unhealthy services", "shipping").getByRole("link").click();
   await page.getByRole("heading", { name: "shipping" }).waitFor();
   await close();
@@ -93,7 +93,7 @@ test("a user lands in a readable namespace and is offered only permitted pages",
   await page.goto("/console/services?ns=prod");
   await page.getByText("You cannot read services in namespace Production.").waitFor();
   // A new permission takes effect without a reload.
-  await world.server.ask("POST", "/v3/auth/permission", {
+  await world.server.request("POST", "/v3/auth/permission", {
     role: "prod-readers",
     resource: "prod:*:naming/*",
     action: "r",
@@ -116,7 +116,7 @@ test("a mistyped namespace is reported, and one that contains only services is n
     port: world.server.ports[0],
     ephemeral: "false",
   };
-  await world.server.ask("POST", "/nacos/v3/admin/ns/instance", { ...instance, namespaceId: "implicit" });
+  await world.server.request("POST", "/nacos/v3/admin/ns/instance", { ...instance, namespaceId: "implicit" });
   await page.goto("/console/services?ns=implicit");
   await page.getByRole("link", { name: "implicit-service" }).waitFor();
   await close();
@@ -137,7 +137,7 @@ test("on a phone, the drawer opens every page, and each is accessible and fits t
     await sidebar(page).getByRole("link", { name }).click();
     await page.getByRole("heading", { level: 1, name }).waitFor();
     await page.waitForFunction(() => document.querySelector(".delayed") === null);
-    assert.deepEqual(await barriers(page), [], name);
+    assert.deepEqual(await accessibilityViolations(page), [], name);
     assert.equal(await page.locator(".page").evaluate((it) => it.scrollWidth - it.clientWidth), 0, name);
   }
   await close();

@@ -18,7 +18,7 @@ import {
   selectAction,
   submit,
 } from "../management.mjs";
-import { begin } from "../person.mjs";
+import { startFixture } from "../user_actions.mjs";
 import { until } from "../server.mjs";
 
 const SERVICE = "/v3/console/ns/service";
@@ -28,25 +28,25 @@ const DEAD_IP = "127.0.0.9";
 let world;
 let server;
 before(async () => {
-  world = await begin(3);
+  world = await startFixture(3);
   server = world.server;
-  await server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: "prod", namespaceName: "Production" });
+  await server.request("POST", "/v3/console/core/namespace", { customNamespaceId: "prod", namespaceName: "Production" });
 });
 after(() => world?.end());
 
 const key = (serviceName) => ({ namespaceId: "prod", groupName: "DEFAULT_GROUP", serviceName });
 const servicePath = (name, tab = "instances") => `/console/service?ns=prod&group=DEFAULT_GROUP&name=${name}&tab=${tab}`;
 const register = (name, fields = {}) =>
-  server.ask("POST", "/nacos/v3/admin/ns/instance", {
+  server.request("POST", "/nacos/v3/admin/ns/instance", {
     ...key(name),
     ip: "127.0.0.1",
     port: server.ports[0],
     ephemeral: false,
     ...fields,
   });
-const settings = async (name) => JSON.parse(await server.ask("GET", SERVICE, key(name))).data;
+const settings = async (name) => JSON.parse(await server.request("GET", SERVICE, key(name))).data;
 /** Returns the instances as a client receives them. */
-const clientList = async (name) => JSON.parse(await server.ask("GET", "/nacos/v1/ns/instance/list", key(name))).hosts;
+const clientList = async (name) => JSON.parse(await server.request("GET", "/nacos/v1/ns/instance/list", key(name))).hosts;
 const row = (page, name) => page.getByRole("row").filter({ has: page.getByText(name, { exact: true }) });
 
 test("the service list is colored and counted by what clients receive", async () => {
@@ -74,7 +74,7 @@ test("the service list is colored and counted by what clients receive", async ()
   ];
   for (const { name, instances, override, threshold } of cases) {
     for (const instance of instances) await register(name, instance);
-    if (threshold) await server.ask("PUT", SERVICE, { ...key(name), protectThreshold: threshold });
+    if (threshold) await server.request("PUT", SERVICE, { ...key(name), protectThreshold: threshold });
     if (!override) continue;
     const addresses = [first, second].map((port) => ({ ip: "127.0.0.1", port }));
     const target = { namespace: "prod", group: "DEFAULT_GROUP", service: name, instances: addresses };
@@ -159,7 +159,7 @@ test("editing a service keeps its selector, multi-line metadata and concurrent c
   await register("edited");
   const selector = JSON.stringify({ type: "label", expression: "CONSUMER.label.zone = PROVIDER.label.zone" });
   const store = (metadata, protectThreshold) =>
-    server.ask("PUT", SERVICE, { ...key("edited"), protectThreshold, selector, metadata: JSON.stringify(metadata) });
+    server.request("PUT", SERVICE, { ...key("edited"), protectThreshold, selector, metadata: JSON.stringify(metadata) });
   const original = { "a=b": " first\r\nsecond ", obsolete: "yes" };
   await store(original, 0.1);
   const { page, close } = await world.enter(servicePath("edited", "settings"));
@@ -191,13 +191,13 @@ test("an HTTP health check is configured per cluster, and its failure is explain
   await register("checked", { clusterName: "east" });
   await register("checked", { clusterName: "west", port: server.ports[1] });
   const tcp = { checkPort: 80, useInstancePort4Check: true, healthChecker: '{"type":"TCP"}' };
-  await server.ask("PUT", `${SERVICE}/cluster`, {
+  await server.request("PUT", `${SERVICE}/cluster`, {
     ...key("checked"),
     clusterName: "east",
     ...tcp,
     metadata: '{"rack":"7"}',
   });
-  await server.ask("PUT", SERVICE, { ...key("checked"), protectThreshold: 0.1, metadata: '{"team":"ops"}' });
+  await server.request("PUT", SERVICE, { ...key("checked"), protectThreshold: 0.1, metadata: '{"team":"ops"}' });
   const { page, close } = await world.enter(servicePath("checked", "settings"));
   await button(row(page, "east"), "Edit").click();
   const form = dialog(page, "Edit cluster east");

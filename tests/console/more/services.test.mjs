@@ -5,10 +5,10 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { after, before, test } from "node:test";
 
-import { begin, editor } from "../person.mjs";
+import { startFixture, editor } from "../user_actions.mjs";
 
 let world;
-before(async () => (world = await begin(3)));
+before(async () => (world = await startFixture(3)));
 after(() => world?.end());
 
 const service = { groupName: "DEFAULT_GROUP", ephemeral: "false" };
@@ -16,7 +16,7 @@ const service = { groupName: "DEFAULT_GROUP", ephemeral: "false" };
 async function register(serviceName) {
   for (const port of world.server.ports) {
     const instance = { ...service, serviceName, ip: "127.0.0.1", port, metadata: JSON.stringify({ zone: "a" }) };
-    await world.server.ask("POST", "/nacos/v3/admin/ns/instance", instance);
+    await world.server.request("POST", "/nacos/v3/admin/ns/instance", instance);
   }
 }
 
@@ -78,7 +78,7 @@ test("a service's subscribers are listed", async (context) => {
   await once(socket, "listening");
   const { port } = socket.address();
   const params = { serviceName: "prices", udpPort: port, clientIP: "127.0.0.1", app: "till" };
-  await world.server.ask("GET", "/nacos/v1/ns/instance/list", params, { "User-Agent": "Nacos-Java-Client:v1.4.2" });
+  await world.server.request("GET", "/nacos/v1/ns/instance/list", params, { "User-Agent": "Nacos-Java-Client:v1.4.2" });
   const { page, close } = await world.enter("/console/service?group=DEFAULT_GROUP&name=prices");
   await page.getByRole("link", { name: "Subscribers" }).click();
   await page.getByRole("row", { name: `127.0.0.1:${port}` }).getByText("till").waitFor();

@@ -3,22 +3,22 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { barriers, launch, loggedInAs, loginForm, logIn, logOut, open } from "../browser.mjs";
+import { accessibilityViolations, launch, loggedInAs, loginForm, logIn, logOut, open } from "../browser.mjs";
 import { NAME, PASSWORD, start, until } from "../server.mjs";
 
 let [browser, server] = [];
 
 async function addUser(username) {
-  await server.ask("POST", "/v3/auth/user", { username, password: PASSWORD });
-  await server.ask("POST", "/v3/auth/role", { username, role: "writers" });
+  await server.request("POST", "/v3/auth/user", { username, password: PASSWORD });
+  await server.request("POST", "/v3/auth/role", { username, role: "writers" });
 }
 
 before(async () => {
   [browser, server] = await Promise.all([launch(), start(3)]);
-  await server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: "prod", namespaceName: "Production" });
+  await server.request("POST", "/v3/console/core/namespace", { customNamespaceId: "prod", namespaceName: "Production" });
   await server.publish("orders.yaml", "port: 1\n", { namespaceId: "prod", groupName: "SHOP", type: "yaml" });
   await Promise.all(["ann", "bob", "eve"].map(addUser));
-  await server.ask("POST", "/v3/auth/permission", { role: "writers", resource: "prod:*:*", action: "rw" });
+  await server.request("POST", "/v3/auth/permission", { role: "writers", resource: "prod:*:*", action: "rw" });
 });
 after(async () => {
   await browser?.close();
@@ -35,7 +35,7 @@ test("the login survives a reload, a new tab and a change of node, until logout"
   const { page, close } = await open(browser, server.address, { others: server.addresses });
   await page.goto("/console/configs?ns=prod");
   await loginForm(page).waitFor();
-  assert.deepEqual(await barriers(page), []);
+  assert.deepEqual(await accessibilityViolations(page), []);
   await logIn(page, NAME, PASSWORD);
   await page.getByRole("link", { name: "orders.yaml" }).waitFor();
   await page.reload();
@@ -84,7 +84,7 @@ test("a tab never writes as a user who logged in elsewhere", async () => {
   assert.equal((await answered).headers()["quorate-error"], "unauthenticated");
   await loggedInAs(page, NAME).waitFor();
   assert.equal(await page.getByRole("dialog").count(), 0, "the previous user's dialog is closed");
-  await server.ask("POST", "/v3/auth/user/login", { username: "ann", password: PASSWORD });
+  await server.request("POST", "/v3/auth/user/login", { username: "ann", password: PASSWORD });
   await close();
 });
 
@@ -93,7 +93,7 @@ test("a password change by an administrator ends the session and keeps the page"
   await page.goto("/console/configs?ns=prod");
   await logIn(page, "bob", PASSWORD);
   await page.getByRole("link", { name: "orders.yaml" }).waitFor();
-  await server.ask("PUT", "/v3/auth/user", { username: "bob", newPassword: "An0ther secret" });
+  await server.request("PUT", "/v3/auth/user", { username: "bob", newPassword: "An0ther secret" });
   await page.getByRole("dialog").getByText("Your session has ended").waitFor();
   await logIn(page, "bob", PASSWORD);
   await page.getByText("Incorrect username or password.").waitFor();
@@ -147,7 +147,7 @@ test("server errors are translated by their code", async () => {
   for (const at of [0, 1]) await dialog.getByRole("textbox").nth(at).fill("stage");
   // Another user creates the namespace first.
   await page.route("**/v3/console/core/namespace", async (route) => {
-    await server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: "stage", namespaceName: "stage" });
+    await server.request("POST", "/v3/console/core/namespace", { customNamespaceId: "stage", namespaceName: "stage" });
     await route.continue();
   });
   await dialog.locator("button[type=submit]").click();

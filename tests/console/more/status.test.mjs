@@ -3,18 +3,18 @@
 import assert from "node:assert/strict";
 import { after, afterEach, before, test } from "node:test";
 
-import { barriers, logIn, open } from "../browser.mjs";
-import { begin, editor } from "../person.mjs";
+import { accessibilityViolations, logIn, open } from "../browser.mjs";
+import { startFixture, editor } from "../user_actions.mjs";
 import { NAME, PASSWORD, start, until } from "../server.mjs";
 
 const DETECTION = { timeout: 30_000 };
 
 let world;
 let server;
-const cluster = async () => JSON.parse(await server.ask("GET", "/quorate/v1/cluster"));
+const cluster = async () => JSON.parse(await server.request("GET", "/quorate/v1/cluster"));
 const healthy = () =>
   until("three reachable voters", async () => {
-    const status = JSON.parse(await server.ask("GET", "/quorate/v1/status"));
+    const status = JSON.parse(await server.request("GET", "/quorate/v1/status"));
     return status.faultTolerance === 1 && status.hasLeader && !status.isStale;
   });
 const freeze = (index) => process.kill(server.pids[index], "SIGSTOP");
@@ -23,7 +23,7 @@ const banner = (page) => page.getByRole("region", { name: "Cluster status" });
 const openPage = (page, name) => page.getByRole("navigation", { name: "Main" }).getByRole("link", { name }).click();
 
 before(async () => {
-  world = await begin(3);
+  world = await startFixture(3);
   server = world.server;
   await healthy();
 });
@@ -77,7 +77,7 @@ test("pages render under a red banner without quorum, also after a reload and in
   await page.getByRole("region", { name: "Recent changes" }).getByText("stale.txt").waitFor();
   await banner(page).getByRole("link", { name: "View nodes" }).click();
   await page.getByRole("cell", { name: "Unreachable" }).nth(1).waitFor();
-  assert.deepEqual(await barriers(page), []);
+  assert.deepEqual(await accessibilityViolations(page), []);
   await page.getByRole("button", { name: "中文" }).click();
   await page.getByText("多数节点不可达。").waitFor();
   const alarm = await page.getByRole("alert").filter({ hasText: "请启动这些节点" }).innerText();

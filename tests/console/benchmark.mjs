@@ -1,12 +1,12 @@
 // Measures console latency with 100,000 configs and 10,000 services, and the server load caused by open pages.
 // Prints measurements without asserting on them.
 //
-//   cargo build --release && QUORATE_BINARY=target/release/quorate node tests/console/figures.mjs
+//   cargo build --release && QUORATE_BINARY=target/release/quorate node tests/console/benchmark.mjs
 
 import { readFile } from "node:fs/promises";
 import { setTimeout as pause } from "node:timers/promises";
 
-import { begin } from "./person.mjs";
+import { startFixture } from "./user_actions.mjs";
 
 const CONFIGS = 100_000;
 const SERVICES = 10_000;
@@ -23,17 +23,17 @@ const KEYSTROKE_INTERVAL_MS = 200;
 const TICKS_PER_S = 100;
 
 /** Registers services with one instance each, without health checks. */
-async function register({ ask, ports }, count) {
+async function register({ request, ports }, count) {
   const one = async (at) => {
     const service = { serviceName: `service-${at}`, groupName: "DEFAULT_GROUP" };
-    await ask("POST", "/nacos/v3/admin/ns/instance", {
+    await request("POST", "/nacos/v3/admin/ns/instance", {
       ...service,
       ip: "127.0.0.1",
       port: ports[0],
       ephemeral: "false",
     });
     const cluster = { clusterName: "DEFAULT", checkPort: "80", useInstancePort4Check: "true" };
-    await ask("PUT", "/nacos/v3/admin/ns/cluster", { ...service, ...cluster, healthChecker: '{"type":"NONE"}' });
+    await request("PUT", "/nacos/v3/admin/ns/cluster", { ...service, ...cluster, healthChecker: '{"type":"NONE"}' });
   };
   for (let from = 0; from < count; from += CONCURRENCY) {
     await Promise.all(Array.from({ length: Math.min(CONCURRENCY, count - from) }, (_, at) => one(from + at)));
@@ -120,7 +120,7 @@ async function openPages(world) {
   return [open, await cpuShare(pid)].map((part) => `${(part * 100).toFixed(2)} %`);
 }
 
-const world = await begin();
+const world = await startFixture();
 try {
   const { server } = world;
   const filled = await timed(() => server.fill("", CONFIGS));

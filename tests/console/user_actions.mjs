@@ -4,7 +4,7 @@ import { launch, logIn, open } from "./browser.mjs";
 import { NAME, PASSWORD, start } from "./server.mjs";
 
 /** Starts the browser and servers for one test file. */
-export async function begin(size = 1) {
+export async function startFixture(size = 1) {
   const [browser, server] = await Promise.all([launch(), start(size)]);
   return {
     browser,
@@ -18,7 +18,7 @@ export async function begin(size = 1) {
     },
     async live(dataId, more = {}) {
       const params = { dataId, groupName: "DEFAULT_GROUP", ...more };
-      return JSON.parse(await server.ask("GET", "/v3/console/cs/config", params)).data;
+      return JSON.parse(await server.request("GET", "/v3/console/cs/config", params)).data;
     },
     async end() {
       await browser.close();

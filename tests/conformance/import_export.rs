@@ -196,7 +196,7 @@ async fn errors_explain_the_fix() {
         zip.write_all(b"\xe9t\xe9").unwrap();
         zip.finish().unwrap().into_inner()
     };
-    for (file, expected_message) in [
+    for (file, reason) in [
         (zip_entries(&[("a.txt", "1")]), "a.txt: expected an entry named GROUP/DATA-ID"),
         (latin, "G/latin.txt is not UTF-8"),
         (b"a,b".to_vec(), "the file is not a ZIP archive"),
@@ -204,7 +204,7 @@ async fn errors_explain_the_fix() {
         for path in [V1, ADMIN] {
             let answer = body(&upload(address, path, Some(&file)).await);
             let message = answer["message"].as_str().expect("a message");
-            assert!(message.contains(expected_message), "{message}");
+            assert!(message.contains(reason), "{message}");
             assert_eq!(answer["data"]["succCount"], 0);
         }
     }
@@ -222,7 +222,7 @@ async fn errors_explain_the_fix() {
     let quoted = b"GET /nacos/v1/cs/configs?dataId=\"a\"&group=G HTTP/1.1\r\nHost: x\r\n\r\n";
     let name =
         b"GET /nacos/v3/admin/cs/config?dataId=a%20b&groupName=G HTTP/1.1\r\nHost: x\r\n\r\n";
-    for (request, status, expected_message) in [
+    for (request, status, reason) in [
         (&sent_as_data[..], 400, "--form file=@"),
         (quoted, 400, "%22"),
         (long.as_bytes(), 414, "in the request body"),
@@ -230,11 +230,7 @@ async fn errors_explain_the_fix() {
     ] {
         let answer = exchange_bytes(address, request).await;
         let text = String::from_utf8_lossy(&answer.body);
-        assert!(
-            answer.status == status && text.contains(expected_message),
-            "{}: {text}",
-            answer.status
-        );
+        assert!(answer.status == status && text.contains(reason), "{}: {text}", answer.status);
     }
     // Nacos's error text cannot change, so a header carries the explanation.
     let name = "/nacos/v1/cs/configs?dataId=a%20b&group=G";

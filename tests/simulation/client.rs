@@ -29,7 +29,7 @@ const DEADLINE_GRACE: Duration = Duration::from_secs(1);
 /// A node's entry for a key, and the store revision at which it was read.
 pub(crate) type ObservedConfig = (Option<ConfigEntry>, Revision);
 
-/// Writes until the safety phase is over.
+/// Writes until the safety phase, the part of the run in which faults are injected, is over.
 pub(crate) async fn write(world: Arc<World>, client: usize) {
     let mut random = world.random(&format!("writer {client}"));
     let mut node_index = random.below(world.nodes());
@@ -174,7 +174,7 @@ fn check_write_result(
     }
 }
 
-/// Reads until the safety phase is over.
+/// Reads until the safety phase, the part of the run in which faults are injected, is over.
 pub(crate) async fn read(world: Arc<World>, client: usize) {
     let mut random = world.random(&format!("reader {client}"));
     // Latest revision seen per node, incarnation and key. It must never decrease.

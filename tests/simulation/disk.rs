@@ -188,7 +188,7 @@ impl Disk {
                 }
             }
         }
-        // Directory changes become durable in order.
+        // Directory changes become durable in order, so a crash keeps only a prefix of them.
         let kept = if is_all { 0 } else { random.below(self.directory_changes.len() + 1) };
         let lost = self.directory_changes.split_off(kept);
         let lost_changes = lost.len();

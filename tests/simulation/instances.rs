@@ -35,16 +35,16 @@ pub(crate) struct Instances {
 }
 
 impl Instances {
-    /// Resets expectations when no node holds the registry in memory. Changes from the last second
-    /// were not persisted, so clients register again and deregistered instances may reappear for a
-    /// while.
+    /// Resets the checker's expectations after all nodes were down at once, so that only their
+    /// cache files remain. The files lack the last second of changes, so clients must register
+    /// again, and deregistered instances may reappear for a while.
     pub(crate) fn on_all_nodes_lost(&mut self) {
         self.long_lived.values_mut().for_each(|since| *since = Instant::now());
         self.deregistered.clear();
     }
 
-    /// Drops the recent deregistrations of a killed node. It may not have persisted or replicated
-    /// those from its last second.
+    /// Stops checking the deregistrations that a killed node acknowledged in its last second,
+    /// because it may not have persisted or replicated them.
     pub(crate) fn on_node_killed(&mut self, index: usize) {
         let is_durable = |(since, node_index): &(Instant, usize)| {
             *node_index != index || since.elapsed() > Duration::from_secs(2)

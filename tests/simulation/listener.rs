@@ -16,8 +16,9 @@ use crate::random::Random;
 use crate::trace::trace;
 use crate::world::World;
 
-/// Long-poll timeout. It exceeds the wait at the end of a run, so that a new poll cannot hide a
-/// missed notification.
+/// Long-poll timeout. It is longer than the time that a run waits for notifications at its end.
+/// Otherwise a poll could time out and find the change on its next attempt, hiding a missed
+/// notification.
 const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The keys that a listener watches, each with its client MD5.
@@ -127,7 +128,7 @@ async fn poll(
         });
         return Some(changes.collect());
     }
-    // A server thread can be preempted at any point.
+    // Sleep here to simulate preemption, which can interrupt a server thread at any point.
     sleep(interrupted).await;
     let end = poll.wait(deadline).await;
     drop(guard);

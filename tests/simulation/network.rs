@@ -154,7 +154,8 @@ impl Network {
         self.inner.lock().random.millis(range)
     }
 
-    /// Waits until `check` succeeds. Retries after each network change, or at the time in its error.
+    /// Waits until `check` succeeds. Calls it again after each network change, or at the retry time
+    /// that it returned as its error.
     async fn wait_until<T>(
         &self,
         mut check: impl FnMut(&NetworkState) -> Result<T, Option<Instant>>,
@@ -174,7 +175,8 @@ impl Network {
         }
     }
 
-    /// Resolves when a connection of this epoch is reset or its keep-alive times out.
+    /// Resolves when a connection between two nodes is reset or its keep-alive times out. `epoch`
+    /// is the pair's reset counter at the time that the connection was opened.
     async fn wait_disconnected(&self, one: usize, other: usize, epoch: u64) {
         let pair = self.pair(one, other);
         self.wait_until(|inner| {

@@ -1,5 +1,5 @@
-//! Dedicated seeds for faults that random seeds rarely time correctly, or that must run with few
-//! other faults.
+//! Seeds dedicated to one kind of fault. Random seeds rarely inject these faults at the right
+//! moment, or combine them with too many others.
 
 use crate::check;
 use crate::plan::{Fault, dedicated_seeds};

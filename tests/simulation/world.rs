@@ -34,7 +34,8 @@ use crate::trace::{Trace, trace};
 
 /// Initial time of every wall clock: 2026-01-01.
 const EPOCH_MS: u64 = 1_767_225_600_000;
-/// Small, so that segments roll and snapshots are taken and sent many times in a run.
+/// Size of a log segment. It is small, so that segments roll and snapshots are taken and sent many
+/// times in a run.
 const SEGMENT_BYTES: u32 = 16 << 10;
 const SNAPSHOT_EVERY_BYTES: u64 = 12 << 10;
 const LOG_KEEP_BYTES: u64 = 6 << 10;

@@ -197,8 +197,8 @@ impl PollService {
                 continue;
             };
             self.sleeping_until.store(first, Ordering::SeqCst);
-            // Sweep after a signal as well as after the timeout, so that a stream of new deadlines
-            // cannot postpone the old ones.
+            // Expire due polls after a signal as well as after the timeout. Otherwise a constant
+            // stream of new deadlines could postpone the expiry of older ones.
             drop(timeout_at(self.start + TICK * first, self.earlier_deadline.notified()).await);
             let now = Instant::now().saturating_duration_since(self.start);
             let now = u32::try_from(now.as_nanos() / TICK.as_nanos()).unwrap_or(NEVER - 1);
@@ -381,7 +381,8 @@ impl LongPoll {
 
 impl Drop for LongPoll {
     fn drop(&mut self) {
-        // Leave the index first. Nothing refers to the slot after that, so its ID can be reused.
+        // Remove the listeners from the watch index before freeing the slot. Nothing refers to the
+        // slot after that, so its ID can be reused.
         match std::mem::replace(&mut self.listeners, Listeners::None) {
             Listeners::None => {}
             Listeners::One(id) => self.service.index.unlisten(id),

@@ -314,7 +314,7 @@ impl Store {
 #[derive(Debug)]
 pub struct Apply<'a> {
     state: RwLockWriteGuard<'a, State>,
-    /// The origins whose cached replies changed.
+    /// The IDs of the proposing nodes (origins) whose cached replies changed.
     touched: BTreeSet<u64>,
     auth_generation: &'a AtomicU64,
     /// The feature level that the auth change counter already reflects.
@@ -347,8 +347,9 @@ impl Apply<'_> {
         applied
     }
 
-    /// Increments the auth change counter if needed. A reader that sees the new value blocks on
-    /// this guard, so it cannot read the old state.
+    /// Increments [`Store::auth_generation`] if an auth table or the feature level changed. A
+    /// reader that sees the new value must wait for this write guard before it reads the state, so
+    /// it cannot cache the old state under the new value.
     fn bump_auth_generation(&mut self, applied: &Applied) {
         let is_auth_change =
             |change: &RowChange| matches!(change, RowChange::Kv(key, _) if key.table.is_auth());

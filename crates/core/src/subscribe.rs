@@ -129,8 +129,8 @@ impl AllWaiters<'_> {
         self.subscribers.with(waiter, |subscriber| read(subscriber.labels()))
     }
 
-    /// Returns whether a waiter's client is up to date: either it has the version `server`, or it
-    /// has acknowledged the change notification.
+    /// Returns whether a waiter's client is up to date: either it has the content with the server's
+    /// MD5, `server`, or it has acknowledged the change notification.
     #[must_use]
     pub fn is_current(
         &self,

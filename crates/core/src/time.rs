@@ -48,7 +48,8 @@ impl LogTime {
     /// Returns the state's time after an entry with time `next`. A small backward step is ignored
     /// as skew between leaders. A larger one is accepted as a clock correction.
     pub(crate) const fn advance(self, next: Self) -> Self {
-        // Each of the two leaders may be off by `MAX_SKEW_MS`.
+        // The old and the new leader's clocks may each be off by `MAX_SKEW_MS`, in opposite
+        // directions.
         let is_skew = next.0 < self.0 && self.0 - next.0 <= 2 * MAX_SKEW_MS;
         if is_skew { self } else { next }
     }

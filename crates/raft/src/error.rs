@@ -1,5 +1,5 @@
-//! Errors of reads, writes and peer queries. Each variant of the first two tells the caller whether
-//! to retry.
+//! Errors of writes, reads and peer queries. Each variant of [`ProposeError`] and [`ReadError`]
+//! tells the caller whether to retry.
 
 use std::time::Duration;
 

@@ -151,7 +151,7 @@ pub struct LogOptions {
     pub segment_bytes: u32,
     /// Size of the in-memory cache of the newest entries.
     pub cache_bytes: usize,
-    /// Maximum size of a limited read.
+    /// Maximum bytes of entries read at once, for one replication request or one stream chunk.
     pub read_bytes: u64,
     /// Maximum bytes queued for writing. Beyond that, `append` waits.
     pub queue_bytes: u32,

@@ -149,8 +149,9 @@ impl Node {
         is_ready
     }
 
-    /// Returns whether the local state was the cluster's state at some point. A node that started
-    /// empty must catch up first, or it would report existing data as missing.
+    /// Returns whether the local state can be served: it may be stale, but is one that the cluster
+    /// really had. A node that started empty must catch up first, or it would report existing data
+    /// as missing.
     #[must_use]
     pub fn has_state(&self) -> bool {
         self.inner.readiness.has_state()
@@ -194,8 +195,8 @@ impl Node {
     /// cluster rejected its identity.
     pub async fn failed(&self) -> String {
         let NodeContext { raft, handshakes, .. } = &self.inner.context;
-        // The server metrics close when Raft stops and rarely change. The other metrics change with
-        // every write.
+        // Watch openraft's server metrics only to learn when Raft stops, which closes the channel.
+        // They rarely change, whereas its other metrics would wake this task on every write.
         let mut metrics = raft.server_metrics();
         let mut rejection = handshakes.rejection();
         loop {
@@ -271,7 +272,7 @@ impl Node {
             cluster_id: context.peers.cluster.get().copied(),
             role,
             term: metrics.current_term,
-            // The vote is updated later than the term.
+            // The vote in the metrics can lag behind the term, so ignore a vote of an earlier term.
             voted_for: Some(metrics.vote.leader_id)
                 .filter(|id| id.term > 0 && id.term == metrics.current_term)
                 .map(|id| id.voted_for),
@@ -320,8 +321,8 @@ impl Node {
     }
 
     /// Returns whether this node is up to date with its peers' ephemeral instances. False after a
-    /// process pause, until it has caught up. Changes to its clients during the pause must not be
-    /// published before then.
+    /// process pause, until it has caught up. Until then, changes to this node's clients, such as
+    /// disconnects during the pause, must not be published.
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.inner.instances.is_current()
@@ -351,14 +352,15 @@ impl Node {
         self.inner.instances.catch_up().await;
     }
 
-    /// Returns the number of instances that outlive their unreachable node because they are too
-    /// large a share of their service.
+    /// Returns the number of instances that are kept beyond the grace period although their node is
+    /// unreachable, because removing them would take away too large a share of their service.
     #[must_use]
     pub fn retained_orphans(&self) -> usize {
         self.inner.instances.retained_orphans()
     }
 
-    /// Returns this node's current share of the work that the live nodes divide.
+    /// Returns this node's current share of the background work, such as health checks, that the
+    /// live nodes divide among themselves.
     #[must_use]
     pub fn work_assignment(&self) -> WorkAssignment {
         self.inner.instances.work_assignment()

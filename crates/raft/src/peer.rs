@@ -295,11 +295,13 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
     {
         Box::pin(async move {
             if self.purpose == ConnectionPurpose::Entries {
-                // Heartbeat responses report when the peer has space again.
+                // Use the longest backoff while the peer's disk is full. Its heartbeat responses
+                // report when it has space again.
                 let is_full = self.network.peer_space.get(self.target) == SpaceLevel::Exhausted;
                 let pause = if is_full { MAX_BACKOFF } else { backoff(self.failures) };
                 tokio::time::sleep(pause).await;
-                // Counts as a failure until the peer responds.
+                // Count the attempt as failed in advance. A response from the peer resets the
+                // count.
                 self.failures = self.failures.saturating_add(1);
             }
             let (stall_guard, inflight) = (StallGuard::default(), InflightAppends::default());
@@ -331,7 +333,7 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
                     Err(rpc_error(&status))
                 }
             });
-            // Evaluated after the last response.
+            // After the last response, yield the stall guard's error if the guard ended the stream.
             let stuck = stream::once(async move { stall_guard.error().map(Err) });
             let decoded: AppendStream<'s> = Box::pin(decoded.chain(stuck.filter_map(ready)));
             Ok(decoded)
@@ -362,8 +364,8 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let mut cancel = Box::pin(cancel);
-        // openraft retries ten times without delay, which would resend the same chunks to a full
-        // disk.
+        // Back off here, because openraft retries a failed snapshot ten times without delay, which
+        // would resend the same chunks to a peer whose disk is full.
         let pause = backoff(self.failures).saturating_mul(self.failures.min(MAX_BACKOFF_FACTOR));
         tokio::select! {
             biased;

@@ -70,7 +70,7 @@ pub const fn revision_of(index: LogIndex) -> Revision {
 
 /// The term and index of an entry.
 pub type LogId = openraft::alias::LogIdOf<TypeConfig>;
-/// A vote: term, candidate, whether a majority granted it.
+/// A Raft vote: the term, the candidate, and whether a majority granted it.
 pub type Vote = openraft::alias::VoteOf<TypeConfig>;
 /// An entry of the log.
 pub type Entry = openraft::alias::EntryOf<TypeConfig>;

@@ -99,8 +99,8 @@ type OperationSet = Vec<u64>;
 struct Order {
     linearized: OperationSet,
     register: Option<Value>,
-    /// The register value before the last operation, if that operation's outcome is unknown. The
-    /// next operation must be invalid for this value.
+    /// If the last operation's outcome is unknown, the register value before it. Such an operation
+    /// is tried only where the next one needs it, so the next one must be invalid for this value.
     without_last: Option<Option<Value>>,
 }
 
@@ -296,8 +296,8 @@ mod tests {
         );
     }
 
-    /// A removal enables any compare-and-set, which enables any removal. There are too many such
-    /// chains to enumerate.
+    /// After a removal any compare-and-set can succeed, and after that any removal can. With
+    /// unknown outcomes, there are too many such chains to enumerate.
     #[test]
     fn search_terminates_with_mutually_enabling_unknown_writes() {
         let unknown = |action| operation(action, 3, 4, Outcome::Unknown);

@@ -1,12 +1,15 @@
-//! A change gets a correct timestamp if a majority of the clocks are correct, whichever node leads.
+//! Whichever node leads, a change gets a correct wall-clock timestamp as long as a majority of the
+//! nodes' clocks are correct.
 
 use crate::world::World;
 
-/// Allowed timestamp error. Correct clocks differ slightly, and timestamps do not advance across
-/// that difference.
+/// Maximum difference between a write's timestamp and the true time. Some error is expected: clocks
+/// that count as correct still differ slightly. When the new leader's clock is behind the old
+/// leader's, the state keeps the old leader's timestamp rather than going backward.
 const MAX_TIMESTAMP_ERROR_MS: u64 = 10_000;
 
-/// Checks the timestamp of the latest write, which must have just completed.
+/// Checks that the latest write's timestamp is close to the true current time. Call it right after
+/// a write completes.
 pub(crate) fn check(world: &World) {
     let (Some(running), Some(now)) = (world.running(0), world.majority_time_ms()) else { return };
     let store = running.node.store();

@@ -35,7 +35,8 @@ pub(super) async fn full_leader(world: &Arc<World>) {
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Time limit for each step of `install_conflicting_snapshot`.
 const STEP_TIMEOUT: Duration = Duration::from_secs(15);
-/// Entries appended by the isolated leader. More than the other nodes commit in the meantime.
+/// Number of entries that the isolated leader appends. It exceeds the number that the other nodes
+/// commit meanwhile, so that the deposed leader's log extends past their snapshot.
 const UNREPLICATED_ENTRIES: usize = 1000;
 /// Size of the filler writes that make the other nodes purge their logs.
 const FILLER_BYTES: usize = 2000;
@@ -62,7 +63,8 @@ pub(super) async fn install_conflicting_snapshot(world: &Arc<World>, random: &mu
         }
     };
     let is_log_purged = timeout(STEP_TIMEOUT, is_log_purged).await.is_ok();
-    // Slow down syncs so that only awaited ones complete before the power loss.
+    // Slow down syncs, so that a sync completes before the power loss only if the node waits for
+    // it.
     world.simulated_host(old).disk.lock().faults.sync_millis = Some((400, 500));
     set_blocks(world, is_cut, -1);
     let revision = |index| world.running(index).map(|it| it.node.store().revision());

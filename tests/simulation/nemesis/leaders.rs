@@ -1,4 +1,5 @@
-//! Faults that test leader changes: a node whose clock counted an outage, and a partial partition.
+//! Faults that test leader changes: an outage during which only one node's monotonic clock keeps
+//! running, and a partial partition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,8 +40,9 @@ async fn acquire_new(world: &Arc<World>, node: usize) -> (String, Instant) {
     }
 }
 
-/// Pauses one node while the others restart after an outage, so that only its clock counts the
-/// outage. A lock acquired before it resumes must last its TTL under any leader.
+/// Pauses one node while the others are down and then restart, so that only the paused node's
+/// monotonic clock includes the outage. A lock acquired before that node resumes must still last
+/// its full TTL, whichever node leads.
 pub(super) async fn paused_outage(world: &Arc<World>, paused: usize, random: &mut Random) {
     sleep(WARM_UP).await;
     let Some(id) = world.running(paused).map(|running| running.node.id()) else { return };

@@ -8,8 +8,8 @@ const MAX_RETIRED: usize = 4096;
 /// The cluster's feature level and retired nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterMetadata {
-    /// Commands that need a higher level are not proposed. 0 means never raised, and acts as level
-    /// 1.
+    /// The cluster's feature level. Commands that need a higher level are not proposed. 0 means
+    /// that the level was never raised, and acts as level 1.
     pub feature_level: u32,
     /// Node IDs that must never rejoin, oldest first.
     pub retired: Vec<u64>,

@@ -35,7 +35,8 @@ pub(crate) enum DedupResult {
 }
 
 impl DedupWindow {
-    /// Checks a proposal against the window, and drops the replies below the proposal's floor.
+    /// Checks whether a proposal is new, a duplicate or too old. Also drops the replies below the
+    /// proposal's floor, the lowest sequence number that its origin still has in flight.
     pub(crate) fn admit(&mut self, id: ProposalId, revision: Revision) -> DedupResult {
         if id.nonce < self.nonce {
             return DedupResult::Superseded;
@@ -56,8 +57,8 @@ impl DedupWindow {
             .map_or(DedupResult::Apply, |reply| DedupResult::Duplicate(*reply))
     }
 
-    /// Caches a reply. Beyond [`MAX_REPLIES`], evicts the oldest replies and raises the floor past
-    /// them.
+    /// Caches a reply. Beyond [`MAX_REPLIES`], evicts the oldest replies and raises the window's
+    /// floor, so that a retry of their proposals is rejected rather than applied again.
     pub(crate) fn cache_reply(&mut self, sequence: u64, reply: Reply) {
         self.replies.insert(sequence, reply);
         while self.replies.len() > MAX_REPLIES {

@@ -308,7 +308,8 @@ impl GrayReleases {
         self.0.iter().find(|gray| gray.is_active() && gray.rule.matches(labels))
     }
 
-    /// Returns a copy in which each `withdrawn_by` equal to `before` is replaced by `after`.
+    /// Returns a copy in which releases whose `withdrawn_by` equals `before` have it set to
+    /// `after`. This withdraws or restores them.
     pub(crate) fn replace_withdrawn_by(&self, before: Option<u64>, after: Option<u64>) -> Self {
         let replace_withdrawn_by = |gray: &Arc<GrayRelease>| {
             if gray.withdrawn_by != before {

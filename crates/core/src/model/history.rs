@@ -22,8 +22,9 @@ use crate::time::{LogTime, Revision};
 /// Maximum history entries per config, including those of its gray releases. The oldest is evicted.
 pub const MAX_VERSIONS: usize = 100;
 /// Maximum total size of the history, counting each entry's payload plus [`OVERHEAD_BYTES`]. The
-/// oldest entries are evicted. Apply enforces this limit without the metadata of gray releases, as
-/// released versions do; the leader proposes a [`TrimHistory`] for the rest.
+/// oldest entries are evicted. Apply does not count the metadata of gray releases, because it must
+/// evict the same entries as earlier releases. The leader proposes a [`TrimHistory`] when that
+/// metadata takes the history over the limit.
 pub const MAX_BYTES: u64 = 1024 * 1024 * 1024;
 /// Size charged per entry in addition to its payload. It exceeds the real disk overhead because
 /// each entry also uses about 200 bytes of memory; this value caps the history at about 500,000
@@ -178,8 +179,9 @@ impl HistoryRecord {
         }
     }
 
-    /// Returns the entry's contribution to the state hash. The payload is represented by its MD5,
-    /// version and revision, because the hash covered all of it while it was current.
+    /// Returns the entry's contribution to the state hash. Only the payload's MD5, version and
+    /// revision are hashed, because the state hash already covered the whole payload while it was
+    /// the current version.
     pub(crate) fn digest(&self) -> u128 {
         // `parts` describes the command rather than this entry, so it is not hashed.
         let Self { id, key, operation, payload, source, cause, revision, time, parts: _ } = self;

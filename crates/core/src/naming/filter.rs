@@ -36,8 +36,8 @@ impl InstanceFilter {
         let requested = all.iter().filter(|it| it.enabled && self.matches_cluster(it.cluster()));
         let healthy = requested.clone().filter(|it| it.healthy).count();
         let selected: Vec<_> = requested.filter(|it| it.healthy || !self.healthy_only).collect();
-        // As in Nacos, the ratio is computed after filtering, so it is 1 when `healthy_only` is
-        // set.
+        // As in Nacos, the share of healthy instances is computed after filtering, so it is 1 when
+        // `healthy_only` is set.
         let is_protected = threshold.is_some_and(|threshold| {
             #[expect(clippy::cast_precision_loss, reason = "far fewer instances than 2^52")]
             let healthy_ratio = healthy as f64 / selected.len() as f64;

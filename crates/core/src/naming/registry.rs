@@ -82,7 +82,8 @@ struct ServiceRecords {
     records: BTreeMap<(ClientId, SetId), RecordState>,
     /// The sequence number of the last change, unique on this node.
     changed: u64,
-    /// The lower bound for `lastRefTime`: greater than any value returned before the last change.
+    /// The lower bound for `lastRefTime`, the timestamp by which clients order instance lists. It
+    /// exceeds every value that was returned before the last change.
     refreshed_ms: u64,
     /// Whether the service was deleted. Its tombstones are then ignored until a new instance
     /// registers.
@@ -98,7 +99,8 @@ impl ServiceRecords {
     }
 
     fn mark_changed(&mut self, number: u64, now_ms: u64) {
-        // Clients ignore a list that is not newer than theirs, which may be from this millisecond.
+        // Clients ignore a list whose `lastRefTime` is not higher than that of their current list.
+        // That list may date from this same millisecond, so add 1.
         (self.changed, self.refreshed_ms) = (number, now_ms.max(self.refreshed_ms) + 1);
     }
 }
@@ -112,7 +114,8 @@ struct RegistryState {
     expiry_checks: BinaryHeap<Reverse<(Instant, u64)>>,
     /// Heartbeats received here for other nodes' clients, as record versions to forward.
     pending_heartbeats: BTreeMap<SetId, BTreeSet<u64>>,
-    /// Sweep progress for each orphaned set. Cleared whenever the sync state of any set changes.
+    /// The cleanup progress of each orphaned set, whose owner is unreachable or has restarted.
+    /// Cleared whenever the sync state of any set changes.
     sweeps: BTreeMap<SetId, SweepProgress>,
     wall_ms: WallClock,
     /// The latest write time seen from any node, in microseconds.
@@ -152,7 +155,8 @@ pub struct Registry {
     state: RwLock<RegistryState>,
     /// Signaled when there are changed services to collect.
     changed_notify: Notify,
-    /// Signaled when this node's own record set changes.
+    /// Signaled when this node's own record set, which holds the registrations that it received,
+    /// changes.
     own_set_notify: Notify,
     expires: AtomicBool,
 }
@@ -202,7 +206,8 @@ impl RegistryState {
         records.get(&(client.clone(), set)).map(|existing| &*existing.record)
     }
 
-    /// Writes a record to this node's own set.
+    /// Writes a record to this node's own set: the record set that holds the registrations and
+    /// deregistrations that this process received, and that the other nodes replicate.
     fn write_own(
         &mut self,
         service: &ServiceKey,
@@ -231,8 +236,9 @@ impl RegistryState {
         RecordVersion { set: local_set, version }
     }
 
-    /// Stores a record, replacing the client's previous record in that set. If the set belongs to
-    /// another node, returns this node's own record for the same client.
+    /// Stores a record in a set, replacing the client's previous record for the service there. If
+    /// the set belongs to another node, returns the record that this node itself owns for the same
+    /// client and service, if any.
     fn put(
         &mut self,
         id: SetId,
@@ -356,8 +362,9 @@ impl Registry {
     /// Registers the instances of a client of this node, replacing its previous instances of the
     /// service. Returns true if the client had none on this node.
     ///
-    /// A heartbeat client always gets a new record, even for identical instances, because it may
-    /// have just deregistered them on another node.
+    /// An HTTP client, which sends heartbeats, always gets a new record, even for identical
+    /// instances. It may have just deregistered them on another node, and the new record must
+    /// override that tombstone.
     pub fn register(
         &self,
         service: &ServiceKey,
@@ -384,9 +391,10 @@ impl Registry {
         })
     }
 
-    /// Deregisters a client's instances. `address` is the address that the client supplied; it is
-    /// used to also remove a record left by a failed node or held by an unreachable one. Returns
-    /// `None` if there was nothing to remove.
+    /// Deregisters a client's instances. If the client has no live record here, the tombstone is
+    /// written for `address`, the instance address in the request. This removes a registration that
+    /// a failed node left behind, or that this node has not received from an unreachable one.
+    /// Returns `None` if there was nothing to remove.
     pub fn deregister(
         &self,
         service: &ServiceKey,
@@ -461,7 +469,8 @@ impl Registry {
         }
     }
 
-    /// Returns the ID of this node's own record set.
+    /// Returns the ID of this node's own record set, which holds the registrations that it
+    /// received.
     #[must_use]
     pub fn local_set(&self) -> SetId {
         self.read().local_set

@@ -293,8 +293,9 @@ impl DiskStore {
         }
     }
 
-    /// Sets this node's zero-based position among the cluster's members, so that members take turns
-    /// compacting their history files.
+    /// Sets this node's zero-based `position` among the `members` nodes that take turns compacting
+    /// their history files. Taking turns keeps compaction from slowing a majority of the disks at
+    /// once.
     pub fn set_compaction_turn(&self, position: u64, members: u64) {
         self.shared.set_compaction_turn(position, members);
     }
@@ -368,8 +369,8 @@ fn change_bytes(change: &RowChange) -> u64 {
         RowChange::Config(key, entry) => {
             key.as_str().len() + entry.as_ref().map_or(0, |entry| entry.content_bytes())
         }
-        // Each change holds its own copy of the origin's map, because apply copies the map on
-        // write.
+        // Count the whole map of cached replies. Apply copies the map on write, so each queued
+        // change holds a separate copy.
         RowChange::Origin(_, value) => value.as_ref().map_or(0, |value| value.len() * REPLY),
         RowChange::Gray(key, _, value) => {
             key.as_str().len() + value.as_ref().map_or(0, |value| value.content.len())

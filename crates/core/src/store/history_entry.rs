@@ -2,7 +2,8 @@
 //! hash. The payload is in a file ([`super::disk`]) and is read on demand.
 //!
 //! The payload stays in memory until it is written, so apply never waits for or depends on the
-//! disk. Its location is not part of the state, and can change for all copies of the state at once.
+//! disk. The payload's location is not replicated state. All clones of the state share this entry,
+//! so they all see the new location when the payload moves.
 
 use std::io;
 use std::sync::Arc;
@@ -178,8 +179,9 @@ impl HistoryEntry {
         self.apply_weight() + u64::from(self.gray_metadata_bytes)
     }
 
-    /// Returns the part of [`Self::weight`] by which apply evicts records. Changing this formula
-    /// would make the replicas of a mixed-version cluster evict different records.
+    /// Returns the size that apply counts when it evicts records: [`Self::weight`] without the
+    /// metadata of gray releases. Changing this formula would make the replicas of a mixed-version
+    /// cluster evict different records.
     pub(super) fn apply_weight(&self) -> u64 {
         u64::from(self.bytes) + history::OVERHEAD_BYTES
     }

@@ -428,8 +428,8 @@ impl State {
         }
     }
 
-    /// Returns the row change for an origin. Call it once per group of proposals: the change shares
-    /// the replies, so the origin's next proposal must copy them.
+    /// Returns the change to a proposing node's cached replies. Call it once per group of
+    /// proposals: the change shares the reply map, which the node's next proposal must then copy.
     pub(super) fn origin_change(&self, id: u64) -> Option<RowChange> {
         self.origins.get(&id).map(|origin| RowChange::Origin(id, Some(Arc::clone(origin))))
     }

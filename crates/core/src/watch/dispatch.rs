@@ -14,11 +14,11 @@ use super::{ClientMd5, RETAINED_CAPACITY, SHARDS, WaiterId, WatchIndex, WatchedV
 use crate::key::GroupKey;
 use crate::model::gray::{ClientLabels, PublishedVersions};
 
-/// Listeners visited per lock acquisition before the dispatcher yields. This takes a few
-/// microseconds; woken waiters need the same lock to unregister.
+/// Listeners visited per acquisition of the shard lock, before the dispatcher yields. A batch takes
+/// a few microseconds. It must be short, because woken waiters need the same lock to unregister.
 const FAN_OUT_BATCH: usize = 64;
 
-/// Number of response formats that an [`Notification`] caches.
+/// Number of response formats that a [`Notification`] caches.
 const CACHED_FORMATS: usize = 4;
 
 /// A change notification, shared by all the waiters that it wakes.
@@ -84,7 +84,8 @@ pub struct NotifyQueue {
     /// Signaled whenever a bit in `dirty_shards` is set.
     wakeup: Notify,
     closed: AtomicBool,
-    /// Admits one dispatcher at a time, because a shard has only one cursor.
+    /// Admits one dispatcher at a time, because each shard has a single cursor that tracks the next
+    /// listener to notify.
     dispatch_lock: Mutex<()>,
     /// The number of dispatch rounds started. `last_completed_round` holds the last completed round.
     rounds_started: AtomicU64,
@@ -190,7 +191,7 @@ impl NotifyQueue {
 
     /// Waits until all previously queued keys are dispatched or the queue is closed.
     pub async fn flush(&self) {
-        // Any round that starts after this point sees all current marks.
+        // Any dispatch round that starts after this point sees every key that is dirty now.
         let round = self.rounds_started.load(Ordering::SeqCst) + 1;
         self.wakeup.notify_one();
         // Cannot fail, because `self` holds the sender.

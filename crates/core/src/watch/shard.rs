@@ -140,7 +140,8 @@ pub(super) struct Shard {
     /// Entries with undispatched changes, each with the time of the first such change. Removing an
     /// entry also removes its mark.
     dirty: HashMap<u32, Instant, BuildHasherDefault<DefaultHasher>>,
-    /// The next listener of the current fan-out. It advances if that listener is removed.
+    /// The next listener to visit in the current fan-out, the pass that notifies one key's
+    /// listeners. It advances if that listener is removed.
     cursor: u32,
 }
 
@@ -255,9 +256,9 @@ impl Shard {
     }
 
     /// Advances the cursor over up to `limit` listeners. Calls `wake` for each listener whose MD5
-    /// differs from `server`, or for every listener if the config has gray releases. A woken
-    /// listener's MD5 becomes unknown until the client sends it again. Returns true if listeners
-    /// remain.
+    /// differs from the server's current MD5, `server`, or for every listener if the config has
+    /// gray releases. A woken listener's MD5 becomes unknown until the client sends it again.
+    /// Returns true if listeners remain.
     pub(super) fn fan_out(
         &mut self,
         server: &PublishedVersions,
@@ -323,7 +324,8 @@ impl Shard {
     }
 
     fn bucket(&self, hash: u64) -> usize {
-        // The low 12 bits are stored in the entry, and the high 8 bits select the shard.
+        // Choose the bucket by the hash's middle bits. The low 12 bits are stored in the entry, and
+        // the high 8 bits select the shard.
         let mask = self.buckets.len().wrapping_sub(1);
         usize::try_from((hash >> 12) & 0xfff_ffff).unwrap_or_default() & mask
     }

@@ -144,8 +144,8 @@ impl<T> Slab<T> {
         }
         chunk.used -= 1;
         self.len -= 1;
-        // Keep the only chunk with free slots allocated, so that repeatedly adding and removing one
-        // value is cheap.
+        // Free an empty chunk unless it is the only one with free slots. Keeping that one makes it
+        // cheap to add and remove one value repeatedly.
         if chunk.used == 0 && self.open.len() > 1 {
             chunk.slots = Vec::new();
             chunk.vacant = NIL;

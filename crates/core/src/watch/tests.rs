@@ -309,7 +309,8 @@ fn step(keys: usize) -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Maps 0 to no config and other numbers to digests. As a client MD5, 3 matches nothing.
+/// Maps 0 to a missing config and other numbers to digests. When the tests use these numbers as
+/// client MD5s, 3 stands for a value that matches nothing.
 fn stored_md5(number: u8) -> Option<Md5> {
     (number > 0).then(|| md5(&number.to_string()))
 }

@@ -110,7 +110,7 @@ impl BackupDir {
         fs::create_dir_all(&self.path)?;
         let backup_path = self.path.join(format!("{name}.{SUFFIX}"));
         match fs::hard_link(path, &backup_path) {
-            // An earlier backup has the same log position.
+            // An earlier backup at the same log position already has this name and content.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             // The snapshots are on another file system, or hard links are not supported.
             Err(_) => copy(path, &backup_path)?,
@@ -126,7 +126,7 @@ impl BackupDir {
             .filter_map(|entry| entry.ok().map(|entry| entry.path()))
             .filter(|path| path != newest && !slow_delete::is_discarded(path))
             .collect();
-        // Names sort by term and index.
+        // A backup's name is its term and index, so this sorts the oldest backup first.
         others.sort();
         let excess = others.len().saturating_sub(MAX_BACKUPS - 1);
         others.iter().take(excess).try_for_each(|path| slow_delete::discard(path))

@@ -39,7 +39,8 @@ pub struct HashComparison {
     pub members: Vec<(NodeId, Member, MemberHash)>,
 }
 
-/// Writes a checkpoint and collects the state hash of every member at its revision.
+/// Proposes a checkpoint command, which makes each member record its state hash at the command's
+/// revision, and collects those hashes.
 pub(crate) async fn compare(
     proposer: &Proposer,
     peers: &PeerPool,

@@ -3,9 +3,10 @@
 //! ([`RevisionBump`]), because the original cluster may have issued higher ones as fencing tokens
 //! after the backup.
 //!
-//! The restore works inside the data directory, which may be a mount point: it cannot be renamed or
-//! replaced, and its parent may be read-only or on another file system. The identity is written
-//! last. Without it, no node starts there and the next restore starts over.
+//! The restore writes directly into the data directory instead of preparing another directory and
+//! renaming it. The data directory may be a mount point, which cannot be renamed or replaced, and
+//! its parent may be read-only or on another file system. The identity (`node.json`) is written
+//! last. Until it exists, no node starts in the directory, and another restore starts over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -41,9 +42,10 @@ const FALLBACK_BUMP: u64 = 1_000_000_000;
 /// The method by which a restore raises the revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RevisionBump {
-    /// Raises it to this time in microseconds since 1970. A cluster commits fewer than a million
-    /// entries per second, so the result exceeds every revision issued so far, even by a cluster that
-    /// was restored from the same backup. A fixed amount would repeat that cluster's revisions.
+    /// Raises the revision to this time, in microseconds since 1970. A cluster commits fewer than a
+    /// million entries per second, so the result exceeds every revision issued so far, even by
+    /// another cluster that was restored from the same backup. Adding a fixed amount would repeat
+    /// that cluster's revisions.
     ToTime(SystemTime),
     /// Adds this amount, as etcd's `--bump-revision` does.
     By(u64),
@@ -154,11 +156,12 @@ pub async fn restore(
     let _lock = recovery::lock(data_dir)?;
     // A node may have been started there while the backup was read.
     check_empty(data_dir)?;
-    // A revision is a log index, so the new log starts that much later.
+    // Revisions are derived from log indexes, so raising the revision means starting the new log
+    // `amount` entries later.
     let restored = build(&state, log_id(term, index + amount), data_dir).await;
     if restored.is_err() && has_interrupted_restore(data_dir) {
-        // If the cleanup fails, the marker still identifies the leftovers as an interrupted
-        // restore.
+        // If the cleanup fails, the restore marker file remains, so the leftovers are still
+        // recognized as an interrupted restore.
         let cleared = clear(data_dir);
         drop(cleared.and_then(|()| if is_new { fs::remove_dir_all(data_dir) } else { Ok(()) }));
     } else if is_new {
@@ -250,7 +253,8 @@ async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), Res
     tokio::task::spawn_blocking(move || handle.shutdown())
         .await
         .map_err(|error| io_error("close the Raft log")(io::Error::other(error)))?;
-    // Make all other names durable before the identity, which makes the directory usable.
+    // Make all other directory entries durable before writing the identity, because a node can
+    // start here as soon as the identity exists.
     sync(dir).map_err(io_error("sync the data directory"))?;
     failpoint::point("restore-built");
     Identity::end_restoring(dir, node_id, cluster_id).map_err(StartError::Identity)?;

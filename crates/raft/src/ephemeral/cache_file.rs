@@ -1,6 +1,6 @@
 //! A cache file of the ephemeral instances, so that clients get the last known lists instead of
-//! empty ones after the whole cluster restarts. If peers kept running, the cache is valid only for
-//! as long as they would have retained the instances.
+//! empty ones after the whole cluster restarts. If other nodes kept running while this node was
+//! down, a cached instance expires when those nodes would have removed it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,12 +16,13 @@ use crate::node::identity::write_durably;
 
 /// Minimum interval between writes. The file is written only after a change.
 const MIN_SAVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Writing may take at most one part in this many of the elapsed time.
+/// The pause after a write lasts at least this many times as long as the write, so that saving a
+/// large registry takes at most about 1% of the time.
 const IDLE_FACTOR: u32 = 100;
 const FILE_NAME: &str = "instances.known";
-/// The start of the first line, which ends with the MD5 of the rest of the file. The rest is the
+/// The start of the file's first line. That line ends with the MD5 of everything after it: the
 /// write time in milliseconds since 1970, and then the deltas. Each delta is preceded by the
-/// milliseconds for which its node had been unreachable, and by its length.
+/// milliseconds for which its owner node had been unreachable, and by its length.
 const HEADER_PREFIX: &str = "quorate instances 1";
 
 impl InstanceSync {
@@ -60,9 +61,10 @@ impl InstanceSync {
         }
     }
 
-    /// Loads the cache file. With a `max_age`, its nodes count as unreachable since the file was
-    /// written, and an older file is ignored. Without one, they count as unreachable from now. A
-    /// corrupt file is ignored, because the clients register again.
+    /// Loads the cached instances as orphans, whose owner nodes count as unreachable. With a
+    /// `max_age`, the time since the file was written counts toward their expiry, and a file older
+    /// than `max_age` is ignored. Without a `max_age`, that time does not count. A corrupt file is
+    /// ignored, because the clients register again.
     pub(super) async fn load(&self, max_age: Option<Duration>) {
         let path = self.directory.join(FILE_NAME);
         let read =
@@ -78,8 +80,8 @@ impl InstanceSync {
         let (now, registry) = (Instant::now(), &self.registry);
         let age = max_age.map_or(Duration::ZERO, |_| age);
         for (orphaned_for, delta) in decode_cache {
-            // The monotonic clock may not reach back that far. The instances are then retained
-            // longer, never shorter.
+            // The subtraction fails if the result predates the monotonic clock's origin. Using
+            // `now` instead retains the instances longer, which is the safe direction.
             let since = now.checked_sub(age + orphaned_for).unwrap_or(now);
             registry.restore_orphaned(delta, since);
         }

@@ -42,9 +42,9 @@ const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Additional time allowed for a response.
 const RESPONSE_SLACK: Duration = Duration::from_secs(2);
-/// Minimum interval between requests to a peer that changes constantly. One request costs both
-/// nodes as much as several registrations, and subscribers of such services are notified every 100
-/// ms.
+/// Minimum interval between sync requests to a peer whose instances change constantly. One request
+/// costs both nodes as much CPU time as several registrations. Syncing more often would gain
+/// little, because subscribers of a constantly changing service are notified only every 100 ms.
 const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(50);
 /// Retry delay for a peer that does not respond.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -52,41 +52,47 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(1);
 /// Timeout for fetching the peers' latest changes on demand.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// A check that is overdue by this much means that the process was paused.
+/// If the periodic check runs this much later than scheduled, the process is assumed to have been
+/// paused, for example by SIGSTOP or a suspended VM.
 const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
-/// Time after a pause within which clients abandon the requests that stalled during it.
+/// For this long after a process pause, a disconnect is attributed to the pause, because clients
+/// are still abandoning the requests that stalled during it.
 const POST_PAUSE_WINDOW: Duration = Duration::from_secs(5);
 /// Time for which a node with a leader waits for its peers' instances at startup.
 const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time after which a node without a leader falls back to its cached instances.
 const CACHE_FALLBACK_DELAY: Duration = Duration::from_secs(10);
 /// Time after which an unreachable node's instances are removed, unless their clients appear on
-/// another node. nacos-sdk-python registers again only every 30 s, and skips a turn if it has not
-/// reconnected by then.
+/// another node. It allows for nacos-sdk-python, which tries to register again only every 30 s and
+/// skips the attempt if it has not reconnected by then.
 const ORPHAN_GRACE: Duration = Duration::from_secs(45);
-/// Time after which retained orphan instances are removed too. Nacos removes all instances after
-/// this time.
+/// Time after which all of an unreachable node's instances are removed, including those kept beyond
+/// `ORPHAN_GRACE` because their service would lose too many. Nacos uses the same limit.
 const MAX_ORPHAN_RETENTION: Duration = Duration::from_secs(180);
 
-/// A sync request to the node that owns an instance set or has a copy of it.
+/// A sync request. Each process records the registrations that it receives in a record set that
+/// only it modifies, its "own set". A request goes to a set's owner or to a node that has a copy.
 #[derive(Debug, Serialize, Deserialize)]
 enum SyncRequest {
-    /// Waits for changes to the node's own set after `known`, and returns a [`Delta`]. `beats`
-    /// lists the record versions of the node's clients whose heartbeats the sender received.
+    /// Waits until the receiver's own set has changes after version `known`, and returns them as a
+    /// [`Delta`]. `beats` forwards the heartbeats that the sender received for the receiver's
+    /// clients, each identified by the version of the client's record.
     News { known: RecordVersion, beats: Vec<u64> },
     /// Like `News`, but returns immediately even without changes.
     Now { known: RecordVersion },
-    /// Lists the sets that have lost their owner, as [`Silent`]. These include the sender's sets
-    /// from before its restart, even if its absence went unnoticed.
+    /// Lists the receiver's copies of orphaned sets, whose owner is unreachable or has restarted,
+    /// as [`Silent`]. `own` is the sender's current set. It tells the receiver that the sender's
+    /// earlier sets are orphaned, even if the receiver did not notice the restart.
     Silent { own: SetId },
-    /// Returns part of any set as a [`Delta`], or an empty response.
+    /// Returns the records of `set` after version `since` as a [`Delta`], or an empty response if
+    /// the receiver does not have that set.
     Part { set: SetId, since: u64 },
 }
 
-/// The sets on a node that have lost their owner.
+/// The response to [`SyncRequest::Silent`]: the orphaned record sets that a node has copies of.
 #[derive(Debug, Serialize, Deserialize)]
 struct Silent {
-    /// The responding node's own set.
+    /// The set in which the responding node records its own clients' registrations.
     own: SetId,
     /// Whether the node has finished its initial sync.
     is_settled: bool,
@@ -118,7 +124,8 @@ pub(crate) struct InstanceSync {
     pub(super) initial_sync: watch::Sender<bool>,
     /// Whether this node has synced with all peers, or has been ready for `INITIAL_SYNC_TIMEOUT`.
     is_synced: AtomicBool,
-    /// Whether this node has received the sets of a peer that kept running.
+    /// Whether this node has fetched the orphaned record sets of a peer that had finished its
+    /// initial sync, which shows that the cluster kept running while this node was down.
     has_peer_orphans: AtomicBool,
     retained_orphans: AtomicUsize,
     /// The time of the last check at which this node was up to date with its peers.
@@ -180,8 +187,8 @@ impl InstanceSync {
         drop(timeout_at(deadline, last_check.wait_for(is_recent)).await);
     }
 
-    /// Returns the number of instances that outlive their unreachable node because they are too
-    /// large a share of their service.
+    /// Returns the number of instances that are kept beyond the grace period although their node is
+    /// unreachable, because removing them would take away too large a share of their service.
     pub(crate) fn retained_orphans(&self) -> usize {
         self.retained_orphans.load(Ordering::Relaxed)
     }
@@ -258,7 +265,8 @@ impl InstanceSync {
             let all: Vec<NodeId> = members.keys().copied().collect();
             registry.retain_members(&all, now);
             if !self.is_current() {
-                // During the pause, heartbeats and clients went to other nodes.
+                // The process was paused, and its clients may have sent their heartbeats to other
+                // nodes or moved there. Catch up with the peers before expiring any instance.
                 let paused_at = *self.last_check.borrow();
                 self.last_pause.lock().replace(ProcessPause { paused_at, ended: now });
                 self.catch_up_after_pause(&all).await;
@@ -353,7 +361,8 @@ impl InstanceSync {
                     last_response = Instant::now();
                     let is_complete = registry.apply_delta(delta, last_response);
                     if is_complete {
-                        // If the peer had no changes, it has already held the request for longer.
+                        // Limit the request rate to a busy peer. An idle peer has already held the
+                        // request for longer than this interval, so no sleep follows.
                         sleep_until(sent_at + MIN_SYNC_INTERVAL).await;
                     }
                 }
@@ -364,8 +373,9 @@ impl InstanceSync {
                             why = reason.to_string(),
                             "cannot sync ephemeral instances from peer"
                         );
-                        // This process may have been paused itself, so limit how far the outage is
-                        // backdated.
+                        // The outage normally counts from the last response. If this process was
+                        // paused, that response may be much older than the outage, so go back at
+                        // most one request timeout plus `UNREACHABLE_AFTER`.
                         let now = Instant::now();
                         let earliest = now
                             .checked_sub(LONG_POLL_TIMEOUT + RESPONSE_SLACK + UNREACHABLE_AFTER)
@@ -378,8 +388,9 @@ impl InstanceSync {
         }
     }
 
-    /// Fetches a peer's orphaned sets, such as this node's own from before its restart. Returns the
-    /// peer's own set once the peer has finished its initial sync.
+    /// Fetches the orphaned record sets that a peer has copies of, such as this node's set from
+    /// before its restart. Returns the ID of the peer's current set, or `None` if the peer has not
+    /// finished its initial sync and must be asked again.
     async fn fetch_orphaned_sets(&self, id: NodeId) -> Result<Option<SetId>, InstanceSyncError> {
         let request = SyncRequest::Silent { own: self.registry.local_set() };
         let orphaned = self.send_request(id, &request).await?;

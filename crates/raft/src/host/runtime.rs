@@ -1,5 +1,5 @@
-//! openraft's async runtime, based on tokio. Under simulation, each task belongs to a node, passes
-//! that on to the tasks it spawns, and draws random numbers from the seed.
+//! openraft's async runtime, based on tokio. Under simulation, each task belongs to a simulated
+//! node, as do the tasks that it spawns, and random numbers come from the simulation's seed.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -157,7 +157,7 @@ impl TryRng for HostRng {
         match self {
             Self::Thread(thread) => thread.try_next_u32(),
             Self::Simulated(simulation) => {
-                // The upper half always fits.
+                // The upper 32 bits always fit in a `u32`, so the default is never used.
                 Ok(u32::try_from(simulation.random() >> 32).unwrap_or_default())
             }
         }

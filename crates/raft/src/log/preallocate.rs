@@ -185,8 +185,8 @@ impl PreallocatorState {
         let appended_at_start = self.metrics.appended_bytes.get();
         let chunks = Cell::new(0);
         let should_continue = || {
-            // Zero at least twice as fast as the log grows, so that the file is ready by the time
-            // that the log has written half a segment.
+            // Fill the file with zeros at least twice as fast as the log grows, so that the file is
+            // ready before the current segment is half full.
             let appended = self.metrics.appended_bytes.get() - appended_at_start;
             if chunks.replace(chunks.get() + 1) << 20 > 2 * appended {
                 self.pause();

@@ -12,7 +12,8 @@ use super::metrics::LogMetrics;
 use crate::host::{Host, HostCondvar};
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
-/// Minimum cost of an operation, which also bounds the number of queued operations.
+/// Minimum bytes of queue capacity that an operation takes, however small it is. This also bounds
+/// the number of queued operations.
 const MIN_COST: u32 = 1024;
 
 /// A log operation. Operations are executed in the order in which Raft requested them.
@@ -162,7 +163,7 @@ impl QueueReservation<'_> {
         queued.operations.push_back((operation, self.cost));
         self.queue.metrics.queue_bytes.inc_by(i64::from(self.cost));
         drop(queued);
-        // The writer thread returns the permits.
+        // Keep the capacity reserved. The writer thread releases it when it drains the operation.
         self.permit.forget();
         self.queue.changed.notify_all();
         Ok(())

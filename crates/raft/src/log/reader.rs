@@ -118,8 +118,9 @@ impl RaftLogReader<TypeConfig> for LogReader {
         let plan = {
             let state = self.shared.state()?;
             if state.has_purged(start) {
-                // The remaining entries do not follow the follower's log, so replication would send
-                // a gap. An empty result makes it retry until it is told to send a snapshot.
+                // The requested start was purged. Returning the later entries would make
+                // replication send the follower a log with a gap. An empty result makes replication
+                // retry until Raft switches to a snapshot.
                 return Ok(Vec::new());
             }
             state.plan(start..end, Some(self.shared.options.read_bytes))

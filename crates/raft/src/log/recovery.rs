@@ -101,7 +101,8 @@ pub(super) fn replay(dir: &Path, cache_bytes: usize, writable: bool) -> Result<R
 impl Tail {
     /// Makes the recovered tail durable. Rewrites the records that may never have been synced,
     /// because after a failed fsync the page cache can hold data that the disk does not. Zeroes the
-    /// torn part, so that no stale record can line up behind new ones. Then syncs.
+    /// torn part, because an old record there would look valid again if a new record happened to
+    /// end exactly where it starts. Then syncs.
     ///
     /// # Errors
     /// [`LogError::Io`] if a file operation fails.

@@ -81,7 +81,8 @@ pub(super) struct SegmentHeader {
     pub(super) first_index: LogIndex,
     /// A random checksum salt, so that clients cannot forge a record of this segment.
     pub(super) salt: u64,
-    /// Bytes of the records that were durable before the segment got its name.
+    /// Size of the state records that follow the header. They are synced before the file gets its
+    /// `.seg` name, so they cannot be torn.
     pub(super) state_bytes: u32,
 }
 
@@ -115,8 +116,8 @@ impl SegmentHeader {
         bytes
     }
 
-    /// Decodes a header. Later formats must keep this layout, so that they can be distinguished
-    /// from corruption.
+    /// Decodes a header. Later format versions must keep this header layout, so that this release
+    /// can tell a newer segment from a corrupt one.
     fn parse(bytes: &[u8; HEADER_BYTES], path: &Path) -> Result<Self, LogError> {
         let corrupt = |offset, reason| LogError::corrupt(path, offset, reason);
         let (checked, mut crc) = bytes.split_at(CHECKED_BYTES);

@@ -1,8 +1,8 @@
 //! Tracks the log's free space, and the time that the writer has spent on its current batch.
 //!
 //! The next segment is preallocated, so a full disk is detected while the current segment still has
-//! space. Its last part is then reserved for votes, purges and other control records. A node
-//! without space can thus still respond to its leader and vote in elections.
+//! space. The end of the current segment is then reserved for votes, purges and other control
+//! records. A node without space can thus still respond to its leader and vote in elections.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,8 +13,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use quorate_core::file_io::is_fd_exhausted;
 use tokio::time::Instant;
 
-/// Without a next segment, one part in this many of the current segment is reserved for control
-/// records.
+/// While no next segment can be allocated, the last `1 / RESERVE_DIVISOR` of the current segment is
+/// reserved for control records.
 const RESERVE_DIVISOR: u64 = 8;
 
 /// The level of free space in a log.
@@ -82,7 +82,8 @@ impl SpaceTracker {
     /// Records whether the next segment can be allocated. Returns whether that changed.
     pub(super) fn set_next_available(&self, is_available: bool) -> bool {
         if !is_available && !self.has_no_next() {
-            // The flag referred to an earlier segment.
+            // A new shortage begins. Clear `is_closed`, which may still be set from an earlier
+            // segment.
             self.is_closed.store(false, Ordering::SeqCst);
         }
         self.set(&self.has_no_next, !is_available)

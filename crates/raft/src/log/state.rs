@@ -1,10 +1,11 @@
 //! The log's in-memory state: its bounds, a cache of the newest entries, and the locations of the
 //! others.
 //!
-//! It holds two views of the log. The *logical* view (`purged`, `last` and the cache) changes when
-//! Raft requests an operation. The *placed* view (`segments`) changes when the writer has written
-//! it. The placed view lags, but both agree below the first cached entry: an entry is evicted only
-//! after it was placed, and only while no truncation is pending.
+//! It holds two views of the log. The *logical* view (`purged`, `last` and the cache) changes as
+//! soon as Raft requests an operation. The *placed* view (`segments`) records where entries are on
+//! disk, and changes only when the writer thread has written the operation. The placed view lags,
+//! but both agree below the first cached entry: an entry is evicted from the cache only after it
+//! was written, and only while no truncation is pending.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -214,8 +215,8 @@ impl LogIndexState {
     }
 
     /// Removes and returns the oldest segments that have no entries left, but never the newest.
-    /// Until the first purge, even truncated segments stay, because recovery would report them as
-    /// missing.
+    /// Before the first purge it removes nothing, not even a segment emptied by truncation, because
+    /// recovery would report the start of a never-purged log as missing.
     pub(super) fn take_emptied(&mut self) -> Vec<Arc<Segment>> {
         let mut emptied = Vec::new();
         while self.purge_placed

@@ -15,7 +15,7 @@ use super::record::{MAX_PAYLOAD_BYTES, RECORD_HEADER_BYTES};
 use super::{LogError, SharedLog, WriterThread};
 use crate::types::{Entry, LogId, Record, TypeConfig, Vote};
 
-/// Minimum queue cost of an entry, in addition to its payload.
+/// Bytes of queue capacity that each entry takes in addition to its payload.
 const ENTRY_COST: usize = 64;
 
 /// The Raft log of this node. One writer; readers come from `get_log_reader`.

@@ -23,7 +23,7 @@ use super::state::{EntryLocation, Placement};
 use super::{LogError, SharedLog};
 use crate::types::{LogId, LogIndex, TypeConfig, Vote};
 
-/// The write buffer's allocation that is kept between batches.
+/// Capacity that the write buffer keeps between batches, in bytes.
 const RETAINED_BUFFER_BYTES: usize = 1 << 20;
 
 /// The state of the writer thread.
@@ -33,7 +33,8 @@ pub(super) struct LogWriter {
     pub(super) disk: LogDisk,
     pub(super) dir: PathBuf,
     pub(super) preallocator: Preallocator,
-    /// Held until the thread exits, so that no other process opens the directory earlier.
+    /// The log directory's lock file. It is held until this thread exits, so that no other process
+    /// opens the log while writes may still occur.
     pub(super) _lock: File,
     pub(super) segment: Arc<Segment>,
     /// The size of the segment file. A write beyond it would allocate new blocks.
@@ -48,7 +49,8 @@ pub(super) struct LogWriter {
     pub(super) batch: WriteBatch,
 }
 
-/// The state that every segment repeats at its start, so that earlier segments can be deleted.
+/// The state, such as the vote and the last purged log ID, that is written again at the start of
+/// every segment, so that deleting earlier segments does not lose it.
 #[derive(Debug, Default, Clone)]
 pub(super) struct SegmentState {
     pub(super) vote: Option<Vote>,
@@ -301,7 +303,8 @@ impl LogWriter {
         self.preallocator.request(segment.header.sequence + 1);
         self.segment = segment;
         self.capacity = preallocated.bytes;
-        // The previous segment may have been purged completely while it was the newest.
+        // The newest segment is never deleted, so the previous one may already be fully purged.
+        // Check for deletable segments after this batch.
         self.batch.may_free = true;
         self.offset = offset;
         self.synced = offset;
@@ -409,7 +412,8 @@ impl PreparedSegment {
         let state_bytes = u32::try_from(state_bytes).unwrap_or(0);
         let header = SegmentHeader::new(disk, preallocated.sequence, first_index, state_bytes)
             .map_err(wrap("generate a salt for"))?;
-        // Share the descriptor, because the process may have none left.
+        // Share the open file instead of reopening it, because the process may have no file
+        // descriptors left.
         let segment =
             Segment::new(Arc::clone(&preallocated.file), preallocated.final_path(dir), header);
         let mut bytes = header.bytes();

@@ -30,8 +30,8 @@ use crate::types::{Member, NodeId, TypeConfig};
 const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(200);
 /// Alarm delay while waiting for peers, which may be started one after another.
 const WAIT_ALARM_DELAY: Duration = Duration::from_secs(15);
-/// Alarm delay for conditions that need an operator. They can also occur briefly while other nodes
-/// join and leave.
+/// Alarm delay for bootstrap problems that need an operator. The same conditions can occur briefly
+/// while other nodes join and leave, and should not raise an alarm then.
 const ALARM_DELAY: Duration = Duration::from_secs(2);
 
 /// The result of one round of hellos.
@@ -43,8 +43,8 @@ pub(super) enum BootstrapStep {
     PeersMismatch(String),
     /// This peer belongs to a cluster.
     JoinExisting(String),
-    /// These peers belong to different clusters, and no cluster has more of the peers than every
-    /// other.
+    /// These peers belong to different clusters, and there is a tie for the cluster with the most
+    /// peers.
     Ambiguous(Vec<String>),
     /// This other node has the lowest ID and bootstraps the cluster.
     OtherBootstraps(NodeId),
@@ -236,8 +236,8 @@ impl Bootstrapper {
     }
 
     async fn bootstrap(&self, members: BTreeMap<NodeId, Member>) -> Result<(), BootstrapError> {
-        // Persist the ID before writing to the log, so that a crash in between bootstraps the same
-        // cluster.
+        // Persist the cluster ID before writing to the log, so that a restart after a crash in
+        // between reuses the same ID.
         let cluster = match self.peers.cluster.get() {
             Some(cluster) => *cluster,
             None => {

@@ -210,7 +210,8 @@ impl MembershipChanger {
             return ChangeOutcome::Rejected(reason);
         }
         if ids.contains(&self.id) {
-            // The next leader removes this node.
+            // A leader does not remove itself. It transfers leadership, and the request is retried
+            // on the new leader.
             self.transfer.run(None).await;
             return ChangeOutcome::NotLeader;
         }
@@ -380,15 +381,15 @@ impl MembershipChanger {
         }
     }
 
-    /// Returns an error message if these voters have no reachable quorum. They are contacted now,
-    /// because voters that cannot commit the change would leave the cluster stuck in joint
-    /// consensus.
+    /// Returns an error message if no majority of `voters`, the voter set after the change, is
+    /// reachable. The voters are contacted now, because a change that they cannot commit would
+    /// leave the cluster stuck in joint consensus.
     async fn check_quorum(
         &self,
         voters: &BTreeSet<NodeId>,
         members: &StoredMembership,
     ) -> Option<String> {
-        // A new leader has no responses yet.
+        // A newly elected leader has no responses from the voters yet, so give them time to arrive.
         self.progress
             .await_metrics(|| {
                 voters.iter().all(|id| self.progress.since_last_ack(*id) != Duration::MAX)

@@ -1,10 +1,13 @@
 //! Detects cluster ID conflicts, where `peers` lists nodes of other clusters. This happens
 //! when nodes were first started separately, or when a data directory is misplaced.
 //!
-//! Such a node raises an alarm. A single-node cluster also rejects clients, because each node would
-//! serve different data, until an operator keeps its data or sets it aside ([`resolve`]). A node
-//! that has already served with the same `peers` keeps serving, because the other nodes came later.
-//! An outdated list is not a conflict, since former members are recorded in `node.json`.
+//! A node that detects a conflict raises an alarm. If it is a single-node cluster, it also rejects
+//! clients, because they would get different data from each of the listed nodes. It does so until
+//! an operator decides to keep its data or to set the data aside ([`resolve`]).
+//!
+//! There are two exceptions. A node that has already served clients with the same `peers` setting
+//! keeps serving, because the conflicting nodes appeared later. And a former member that is still
+//! listed in `peers` is not a conflict; `node.json` records the former members for this purpose.
 
 pub(crate) mod resolve;
 pub(crate) mod state;
@@ -29,21 +32,24 @@ use crate::node::state_machine::Replica;
 use crate::peer::pool::{ClusterMember, PeerPool};
 use crate::types::NodeId;
 
-/// Time that a node waits for peers started at the same time before it serves alone.
+/// At startup, a single-node cluster with a changed `peers` setting waits this long for the listed
+/// nodes to respond before it serves clients. They may be starting at the same time.
 const PEER_WAIT: Duration = Duration::from_secs(3);
-/// After serving this long with its `peers`, a node no longer stops serving because of them.
+/// Once a node has been ready for this long with a changed `peers` setting, it records the setting
+/// as accepted. A conflict found later raises an alarm, but does not block clients.
 const SERVED_AFTER: Duration = Duration::from_secs(60);
-/// Delay of the alarm, so that all peers have responded and the log line names them.
+/// Delay before a conflict alarm is raised. It gives all peers time to respond, so that the alarm,
+/// which is logged only once, names every conflicting node.
 const ALARM_DELAY: Duration = Duration::from_secs(2);
 
-/// An address at which a node of another cluster responded, and that node.
+/// A node of another cluster, and the address at which it responded.
 struct ConflictingPeer {
     address: String,
     info: PeerInfo,
 }
 
-/// Returns the member addresses and `peers` at which nodes of other clusters respond. Ignores
-/// `peers` that are former members.
+/// Returns the nodes of other clusters that respond at a member's address or at an address in the
+/// `peers` setting. Ignores addresses in `peers` that belong to former members.
 fn conflicting_peers(
     cluster: u64,
     members: &BTreeSet<String>,
@@ -61,7 +67,8 @@ fn conflicting_peers(
     responded.collect()
 }
 
-/// Returns the key by which a cluster is recommended for a merge. All nodes compute the same order.
+/// Returns a sort key for conflicting clusters. The alarm recommends keeping the highest-ranked
+/// one. The cluster ID breaks ties, so that all nodes recommend the same cluster.
 fn rank(peer: &PeerInfo) -> impl Ord + use<> {
     (peer.is_ready, peer.members, peer.configs, Reverse(peer.cluster))
 }
@@ -70,7 +77,7 @@ fn format_config_count(configs: u64) -> String {
     if configs == 1 { "1 configuration".to_owned() } else { format!("{configs} configurations") }
 }
 
-/// Returns the alarm for a conflict with the `conflicting_peers` nodes, if there are any.
+/// Returns the alarm that reports `conflicting_peers`, or `None` if that list is empty.
 fn conflict_alarm(
     my_address: &str,
     local: &PeerInfo,
@@ -141,7 +148,8 @@ pub(crate) struct ConflictDetector {
     readiness: Arc<Readiness>,
     handshaker: Arc<Handshaker>,
     started: Instant,
-    /// The time since which this node has served with changed `peers`.
+    /// The time since which this node has been ready with a `peers` setting that it has not yet
+    /// accepted. See `SERVED_AFTER`.
     serving_since: Option<Instant>,
 }
 
@@ -167,18 +175,19 @@ impl ConflictDetector {
         }
     }
 
-    /// Returns whether `peers` lists any other node.
+    /// Returns whether the `peers` setting lists any other node.
     fn has_peers(&self) -> bool {
         self.local.peers.iter().any(|peer| *peer != self.local.member.peer)
     }
 
-    /// Blocks client requests at startup if this is a single-node cluster with changed `peers`,
-    /// until they have been checked.
+    /// Blocks client requests at startup if this is a single-node cluster whose `peers` setting has
+    /// changed. [`Self::check`] lifts the block once it finds no conflict.
     pub(crate) async fn await_peers(&self) {
         let known_peers = self.identity.known_peers().await;
         let is_settled =
             known_peers.is_none_or(|known_peers| known_peers.served == self.local.peers);
-        // Raft has loaded the membership once it responds to this call.
+        // `is_initialized` returns only after Raft has loaded the membership, so the member count
+        // below is valid.
         if self.has_peers() && !is_settled && self.peers.is_initialized().await {
             self.conflict.set_unresolved(self.peers.members().len() == 1);
         }
@@ -230,18 +239,21 @@ impl ConflictDetector {
         self.alarms.set(AlarmKind::ClusterConflict, peers, ALARM_DELAY);
     }
 
-    /// Returns the history of `peers`, after adding and persisting the current members.
+    /// Adds the addresses in the `peers` setting that are current members to the record in
+    /// `node.json`, and returns that record.
     async fn update_known_peers(&self, members: &[ClusterMember]) -> KnownPeers {
         let saved = self.identity.known_peers().await;
         let peers = &self.local.peers;
         let are_members: BTreeSet<&String> =
             members.iter().map(|it| &it.member.peer).filter(|it| peers.contains(it)).collect();
-        // An earlier release kept no history. If the list names a current member and the cluster
-        // has removed others, assume that the list is outdated.
+        // An earlier release did not record former members. If `peers` names a current member and
+        // the cluster has removed some nodes, assume that the other addresses in `peers` are those
+        // former members.
         let has_removed =
             || self.replica.store.with_state(|state| !state.header().cluster.retired.is_empty());
         let is_old = saved.is_none() && !are_members.is_empty() && has_removed();
-        // Keep serving with the `peers` that the earlier release served with.
+        // If an earlier release ran here last, treat the current `peers` setting as accepted, so
+        // that an upgrade does not block clients.
         let served = || KnownPeers { served: peers.clone(), ..KnownPeers::default() };
         let mut known = saved.clone().unwrap_or_else(served);
         known.members.extend(are_members.into_iter().cloned());
@@ -254,8 +266,8 @@ impl ConflictDetector {
         known
     }
 
-    /// Records that this node serves with its `peers` from now on, whichever clusters they belong
-    /// to.
+    /// Records the current `peers` setting as accepted. From now on, a node of another cluster at
+    /// one of its addresses raises an alarm but does not block clients.
     async fn accept_peers(&self) {
         let mut known_peers = self.identity.known_peers().await.unwrap_or_default();
         known_peers.served.clone_from(&self.local.peers);
@@ -263,7 +275,8 @@ impl ConflictDetector {
     }
 
     async fn save_known_peers(&self, known_peers: KnownPeers) {
-        // The write is retried later. Until it succeeds, a restart repeats the check.
+        // A later check retries a failed write. If the node restarts first, it only checks the
+        // `peers` setting again.
         if let Err(error) =
             self.identity.update(|identity| identity.save_known_peers(known_peers)).await
         {

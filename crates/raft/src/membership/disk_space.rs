@@ -42,8 +42,8 @@ impl PeerDiskSpace {
         self.low.lock().values().any(|(space, _)| *space == SpaceLevel::Exhausted)
     }
 
-    /// Returns the resource that the members without space lack. It is `FileDescriptors` only if that applies
-    /// to all of them.
+    /// Returns the resource to report for the members that cannot write: `FileDescriptors` if all
+    /// of them ran out of file descriptors, and otherwise `DiskSpace`.
     pub(crate) fn exhausted_resource(&self) -> ExhaustedResource {
         let low = self.low.lock();
         let mut mark_exhausted = low.values().filter(|(space, _)| *space == SpaceLevel::Exhausted);

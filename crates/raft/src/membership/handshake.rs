@@ -1,8 +1,9 @@
 //! The hello handshake, in which nodes exchange their identities. It runs at startup, every two
 //! seconds, and when a call arrives before a handshake.
 //!
-//! A node accepts no entries, snapshots or votes from a process until it has sent that process a
-//! hello, which gives the process the chance to reject this node.
+//! A node accepts entries, snapshots and votes from a peer process only after sending it a hello.
+//! This gives the peer a chance to reject the node first, for example because the node runs on a
+//! copied or outdated data directory.
 
 pub(crate) mod state;
 
@@ -36,7 +37,7 @@ const PREDECESSOR_TIMEOUT: Duration = Duration::from_millis(600);
 #[derive(Debug)]
 pub(super) enum HelloOutcome {
     Admitted(NodeId),
-    /// A member responded that must not take part.
+    /// A member responded but failed the identity check, so it must not take part in the cluster.
     Rejected(NodeId, Alarm),
     /// No member of this cluster responded.
     Absent,
@@ -96,7 +97,9 @@ impl Handshaker {
     fn observe_clocks(&self, peer: NodeId, clocks: wire::Clocks) {
         let clock = &self.replica.clock;
         clock.observe_wall_clock(peer, clocks.date_ms);
-        // An earlier release does not report its revision, so its clock counts only while it leads.
+        // A clock reading is usable only with the sender's applied revision, which an earlier
+        // release does not report. Use such a peer's reading only while it is the leader, and
+        // assume that it has applied as much as this node.
         let is_leader = self.leadership.current().as_ref().is_some_and(|leader| leader.id == peer);
         let assumed = is_leader.then(|| self.replica.store.revision());
         if let Some(applied) = clocks.applied.map(Revision).or(assumed) {
@@ -172,7 +175,9 @@ impl Handshaker {
             Admission::Rejected(reason) => Err(reason),
             Admission::Successor(before, address) => {
                 let limit = self.peers.round_trips.extend(PREDECESSOR_TIMEOUT, 3);
-                // A process at the same address cannot be running next to its predecessor.
+                // Check whether the node's previous process still runs, which means that its data
+                // directory was copied. Skip this if the address is unchanged, because two
+                // processes cannot listen on it.
                 if let Some(address) = address.filter(|address| *address != hello.member.peer)
                     && let Ok(Ok(reply)) = tokio::time::timeout(limit, self.hello(&address)).await
                     && reply.node_id == hello.id

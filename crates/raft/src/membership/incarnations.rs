@@ -3,8 +3,8 @@
 //! A node ID belongs to a data directory. Raft cannot detect that a directory was copied and both
 //! copies run, or that an outdated copy was restored. Every call therefore carries the caller's
 //! incarnation: its start counter and a random nonce. The first call of a new incarnation is
-//! checked against the previous one. An incarnation known only to nodes that are down goes
-//! undetected (docs/guarantees.md).
+//! checked against the previous incarnation. The check misses a copy if all nodes that knew the
+//! previous incarnation are down (docs/guarantees.md).
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -18,12 +18,12 @@ use crate::node::tasks::NodeTasks;
 use crate::peer::pool::PeerPool;
 use crate::types::{LogIndex, Member, NodeId, Vote};
 
-/// Poll interval of a leader that no majority has acknowledged yet. The passing of time raises no
-/// event.
+/// Interval at which a leader checks whether a majority has acknowledged it yet. It must poll,
+/// because no event that it waits for reports this.
 const ACK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A leader counts as lost after this many maximum election timeouts without contact. Without a
-/// quorum no election starts, so no event reports the loss.
+/// A leader counts as lost after this many maximum election timeouts without contact. This timeout
+/// is needed because without a quorum no election starts, so Raft never reports the loss.
 const LEADER_LOSS_TIMEOUTS: u32 = 4;
 
 /// A leader that has had no response from a majority for this long is not ready.
@@ -37,7 +37,7 @@ pub(crate) struct Leader {
     pub(crate) member: Member,
 }
 
-/// The record of leader contact, updated whether or not the request is accepted.
+/// A record of when a leader last contacted this node. Requests that this node rejects count too.
 #[derive(Debug)]
 pub(crate) struct LeaderContact {
     /// The highest term of any leader that has contacted this process.
@@ -134,7 +134,7 @@ impl Leadership {
             || self.peers.membership().voter_ids().count() == 1
     }
 
-    /// Takes the write lock that a leader change takes.
+    /// Takes the write lock on the current leader as a real leader change does, for deadlock tests.
     #[cfg(test)]
     pub(crate) fn simulate_change(&self) {
         self.leader.send_modify(|_| ());

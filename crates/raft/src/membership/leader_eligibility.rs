@@ -82,12 +82,14 @@ impl EligibilityMonitor {
     /// Transfers leadership to an eligible voter while this node is ineligible, and keeps this node
     /// from starting elections. Runs until the node stops.
     pub(crate) async fn run(self) {
-        // Longer than the other nodes need to elect one of themselves.
+        // An ineligible node starts an election only after this long without a leader, which gives
+        // the eligible nodes time to elect one of themselves first.
         let election_delay = self.peers.timing().election_max * 3;
         let mut ineligible_since = None;
         while self.tasks.sleep(CHECK_INTERVAL).await {
             let space = self.log.space();
-            // A log without space also looks busy, because it waits for space.
+            // A writer that is waiting for free space also looks busy. Report that as a full disk,
+            // not as a stall.
             let is_stalled =
                 space != SpaceLevel::Exhausted && self.log.busy_for() >= DISK_STALL_THRESHOLD;
             let space = if is_stalled { SpaceLevel::Exhausted } else { space };
@@ -103,7 +105,8 @@ impl EligibilityMonitor {
             }
             let since = *ineligible_since.get_or_insert_with(Instant::now);
             if since.elapsed() < self.voters.report_window() {
-                // Disks of equal size fill up together, so wait for the other voters' reports.
+                // Disks of equal size fill up together. Wait for the other voters to report their
+                // space, so that leadership does not go to a node that is just as full.
                 continue;
             }
             if let Some(to) = self.voters.successor(space) {
@@ -113,7 +116,8 @@ impl EligibilityMonitor {
                 );
                 self.transfer.run(Some(to)).await;
             } else {
-                // No voter has more space, or the one that has still needs a handshake.
+                // Either no voter has more space, or this node has not completed a handshake with
+                // the voter that has. Request hellos in case it is the latter.
                 self.handshakes.request_hellos();
             }
         }

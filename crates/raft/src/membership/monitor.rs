@@ -16,20 +16,24 @@ use crate::peer::pool::{ClusterMember, PeerPool};
 use crate::types::NodeId;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Alarm delay for a missing leader. It exceeds an election and the two-second hello interval.
+/// Time without a leader before an alarm is raised. It is longer than a normal election, and than
+/// the two seconds between the hellos that show which voters are unreachable.
 const NO_LEADER_ALARM_DELAY: Duration = Duration::from_secs(5);
 /// Latency must stay too high for this long before it is an alarm.
 const LATENCY_ALARM_DELAY: Duration = Duration::from_secs(3);
-/// Alarm delay for an unreachable member. It exceeds a restart.
+/// Time for which a member must be unreachable before an alarm is raised. It is long enough that a
+/// normal restart of the member raises none.
 const UNREACHABLE_ALARM_DELAY: Duration = Duration::from_secs(15);
-/// Alarm delay for a replacement node that is not a voter. Automatic replacement, if possible,
-/// takes half as long by default.
+/// Time for which a learner may wait to replace the lost voter at its address before an alarm is
+/// raised. By default, automatic replacement happens after half this time, if it is possible.
 const REPLACEMENT_ALARM_DELAY: Duration = Duration::from_secs(60);
-/// Alarm delay for a secret mismatch, since secrets are rotated one node at a time.
+/// Time for which a cluster secret mismatch must last before an alarm is raised. A brief mismatch
+/// can occur while the secret is rotated one node at a time.
 const SECRET_ALARM_DELAY: Duration = Duration::from_secs(1);
 
-/// Returns the alarm for a missing leader. `unreachable` lists the unreachable ones among `voters`, and
-/// `reused` lists those of their addresses at which a different node responds.
+/// Returns the alarm for a missing leader. `voters` is the total number of voters, and
+/// `unreachable` has the addresses of the unreachable ones. `reused` is the subset of those
+/// addresses at which a node with a different ID responds.
 fn no_leader_alarm(unreachable: &[String], reused: &[String], voters: usize) -> Alarm {
     if voters - unreachable.len() <= voters / 2 {
         let condition = format!(
@@ -100,7 +104,8 @@ impl MemberMonitor {
         let is_leader = self.leadership.is_leader();
         let is_leaderless = !members.is_empty() && !has_leader && !is_leader;
         let latency = latency_alarm(&self.peers);
-        // The latency alarm names the cause, which the general alarm could only guess.
+        // If high latency explains the missing leader, raise only the latency alarm, which names
+        // the cause.
         let is_unexplained = is_leaderless && latency.is_none();
         self.alarms.set(AlarmKind::Latency, latency, LATENCY_ALARM_DELAY);
         let alarm = is_unexplained.then(|| {

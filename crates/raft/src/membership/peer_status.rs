@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use crate::peer::{wire, wrong_port};
 use crate::types::NodeId;
 
-/// Time for which a caller with a different secret is reported after its last call. Nodes call
-/// every two seconds.
+/// Time after its last call for which a caller with a different cluster secret is still reported.
+/// It spans several hellos, which a running node sends every two seconds.
 const MISMATCH_TTL: Duration = Duration::from_secs(10);
 /// Maximum number of tracked callers with a different secret.
 const MAX_UNAUTHENTICATED: usize = 16;
@@ -123,9 +123,9 @@ impl PeerStatuses {
         }
     }
 
-    /// Returns the addresses with a recent secret mismatch in either direction. Unidentified
-    /// callers are returned only if no known address mismatches, because they are probably the same
-    /// nodes.
+    /// Returns the addresses of the nodes that recently rejected this node's cluster secret or
+    /// presented a different one. Callers that could not be matched to a known address are returned
+    /// only if no known address has a mismatch, because they are probably those same nodes.
     pub(crate) fn secret_mismatches(&self) -> BTreeSet<String> {
         let mut secret_mismatches = self.secret_mismatches.lock();
         secret_mismatches.retain(|_, at| at.elapsed() < MISMATCH_TTL);

@@ -84,7 +84,9 @@ impl MemberProber {
                     let addresses = self.start_probe_round();
                     results.retain(|address, _| addresses.contains::<String>(address));
                     self.publish_probes(&results);
-                    // Otherwise the last response of this round triggers the check.
+                    // Check for conflicts now if there is no address to probe, or if hellos of the
+                    // previous round are still pending. Otherwise, the check runs after this
+                    // round's last response.
                     if addresses.is_empty() || !pending.is_empty() {
                         conflicts.check().await;
                     }
@@ -109,7 +111,8 @@ impl MemberProber {
         let members = self.peers.members();
         let mut addresses: BTreeSet<String> =
             members.iter().map(|it| self.peers.address_of(it.id, &it.member.peer)).collect();
-        // If all members have moved, only the configured addresses are still valid.
+        // Also probe the `peers` setting. If every member has changed its address, the addresses in
+        // the membership are all outdated.
         addresses.extend(self.local.peers.iter().cloned());
         addresses.append(&mut self.handshakes.take_callers());
         addresses.remove(&self.local.member.peer);
@@ -135,7 +138,8 @@ impl MemberProber {
                 HelloOutcome::Absent => {}
             }
         }
-        // One ID can be in both sets: a copy is rejected while its original is admitted.
+        // One node ID can be both reachable and rejected: a copy of its data directory is rejected
+        // while the original is admitted. Clear an alarm only when the rejection ends.
         self.alarms.clear_matching(
             |it| matches!(it, AlarmKind::MemberRejected(id) if !rejected.contains_key(id)),
         );

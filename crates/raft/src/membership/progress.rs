@@ -26,7 +26,8 @@ impl MemberProgress {
         Self { id: context.peers.id, raft: context.raft.clone(), peers: Arc::clone(&context.peers) }
     }
 
-    /// Waits until Raft's metrics meet a condition, at most for the unreachability timeout.
+    /// Waits until Raft's metrics satisfy `condition`, but no longer than the time after which a
+    /// silent member counts as unreachable.
     pub(super) async fn await_metrics(&self, condition: impl Fn() -> bool) {
         let mut metrics = self.raft.data_metrics();
         let satisfied = async { while !condition() && metrics.changed().await.is_ok() {} };

@@ -65,7 +65,7 @@ pub(crate) struct Reconciler {
     progress: MemberProgress,
     /// Whether to replace a lost voter with the empty node at its address.
     auto_replace: bool,
-    /// Time for which the voter must be unreachable first.
+    /// Time for which a voter must be unreachable before it is replaced automatically.
     replace_after: Duration,
 }
 

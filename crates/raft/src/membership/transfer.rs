@@ -56,7 +56,8 @@ impl LeaderTransfer {
     pub(crate) async fn await_successor(&self) {
         let mut leaders = self.leadership.subscribe();
         let moved = leaders.wait_for(|leader| leader.as_ref().is_some_and(|l| l.id != self.id));
-        // The transfer request, the vote, and the new leader's connection and first entry.
+        // Allow four round trips: the transfer request, the vote, the new leader's connection, and
+        // its first entry.
         let limit = self.peers.round_trips.extend(TRANSFER_TIMEOUT, 4);
         if tokio::time::timeout(limit, moved).await.is_err() {
             tracing::warn!("leadership transfer timed out");
@@ -66,8 +67,9 @@ impl LeaderTransfer {
     /// Returns the first voter that completes a handshake: `requested`, or any other voter in order
     /// of preference. Returns `None` if this node does not lead.
     ///
-    /// The handshake proves that the target is running. This node also votes only for a process that
-    /// it has met, which a recently started target may not be.
+    /// The handshake proves that the target is running. It also lets this node vote for the target:
+    /// a node votes only for a process with which it has completed a handshake, and a recently
+    /// started target may have had none.
     async fn transfer_target(&self, requested: Option<NodeId>) -> Option<NodeId> {
         for id in self.voters.transfer_targets(requested)? {
             if self.handshaker.handshake_with(id).await {

@@ -1,5 +1,6 @@
 //! The leader's view of the other voters: which of them respond, have caught up and have disk
-//! space. It decides where a write finds space, and which voter should lead next.
+//! space. This view determines whether enough voters have space for a write, and which voter should
+//! lead next.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -48,8 +49,9 @@ struct VoterStatus {
     matching: Option<LogId>,
 }
 
-/// Returns the best successor among the caught-up voters that have more space than `own`. Prefers
-/// more space, then the longer log.
+/// Returns the best next leader among the caught-up voters whose disk space level is better than
+/// this node's level, `own`. Prefers more space, then the longer log. `last` is this node's last
+/// log index.
 fn successor(own: SpaceLevel, last: Option<LogIndex>, others: &[VoterStatus]) -> Option<NodeId> {
     let has_caught_up = |voter: &VoterStatus| {
         let matching = voter.matching.map_or(0, |id| id.index);
@@ -102,8 +104,8 @@ impl Voters {
         }
     }
 
-    /// Returns where a write of `bytes` finds space. On a non-leader, returns `Here` and leaves the
-    /// rejection to Raft.
+    /// Returns whether this leader, another voter or no majority has disk space for a write of
+    /// `bytes`. On a non-leader, returns `Here` and lets Raft reject the write.
     pub(crate) fn write_capacity(&self, bytes: usize) -> WriteCapacity {
         let has_space = self.log.has_space_for(bytes);
         if has_space && !self.peer_space.is_any_exhausted() {
@@ -133,7 +135,8 @@ impl Voters {
         self.peers.timing().heartbeat * RESPONSE_HEARTBEATS
     }
 
-    /// Returns the best successor that has more disk space than `own`, if this node leads.
+    /// Returns the best next leader whose disk space level is better than this node's level, `own`.
+    /// Returns `None` if there is none or this node does not lead.
     pub(super) fn successor(&self, own: SpaceLevel) -> Option<NodeId> {
         let (last, others) = self.other_voters()?;
         successor(own, last, &others)

@@ -66,7 +66,8 @@ impl ClusterClock {
         }
     }
 
-    /// Follows applied entries, of which `stamped` is the last one with a timestamp.
+    /// Updates the clocks after entries were applied. `stamped` is the last of those entries that
+    /// has a timestamp.
     pub(crate) fn on_applied(&self, state: &StateHeader, stamped: Option<StampedEntry>) {
         if self.monotonic.lock().applied(state, stamped) {
             self.set_back.notify_one();
@@ -74,7 +75,7 @@ impl ClusterClock {
         self.record_wall_time(state);
     }
 
-    /// Follows an installed snapshot.
+    /// Updates the clocks from the timestamps of an installed snapshot.
     pub(crate) fn on_snapshot_installed(&self, state: &StateHeader) {
         if self.monotonic.lock().on_snapshot_installed(state) {
             self.set_back.notify_one();
@@ -88,8 +89,9 @@ impl ClusterClock {
         self.dates.lock().last = (state.time, Instant::now());
     }
 
-    /// Resolves after monotonic cluster time was set back to the timestamp of an entry. The entry
-    /// may be old, and only the peers know how much time has passed since.
+    /// Resolves after monotonic cluster time was set back to the timestamp of an entry. The caller
+    /// should then request the peers' clocks, because the entry may be old and only they know how
+    /// much time has passed since.
     pub(crate) async fn was_set_back(&self) {
         self.set_back.notified().await;
     }
@@ -108,7 +110,8 @@ impl ClusterClock {
         dates.others.insert(member, (date_ms, now));
         let majority_time = dates.majority_time(own);
         let skew_ms = own.abs_diff(majority_time);
-        // Hysteresis: recovery needs half the skew, so that the error is not logged repeatedly.
+        // Hysteresis: the clock counts as correct again only within half the tolerated skew, so
+        // that a clock near the limit does not log the error repeatedly.
         if !dates.is_skewed && skew_ms > MAX_SKEW_MS {
             dates.is_skewed = true;
             let side = if own > majority_time { "ahead of" } else { "behind" };
@@ -149,8 +152,8 @@ impl ClusterClock {
     pub(crate) fn timestamp(&self, term: u64) -> Option<Timestamp> {
         let monotonic = self.monotonic.lock().timestamp(term)?;
         let date = self.date();
-        // Below that feature level, one timestamp serves as both, so it must advance even when the
-        // date is behind.
+        // Below feature level 6, an entry has a single timestamp for both the date and expiry. It
+        // must then keep up with monotonic cluster time even if the date is behind.
         let has_monotonic_time = self.has_monotonic_time.load(Ordering::Relaxed);
         Some(Timestamp {
             wall: if has_monotonic_time { date } else { date.max(LogTime(monotonic.0)) },
@@ -171,8 +174,9 @@ impl WallClocks {
     }
 }
 
-/// Returns `own` if a majority agrees with it, and otherwise the reading with the most agreement.
-/// Ties go to the reading closest to `expected`.
+/// Returns this node's wall-clock reading, `own`, if a majority of the readings agree with it.
+/// Otherwise returns the reading that the most readings agree with. Ties go to the one closest to
+/// `expected`.
 fn choose_majority_time(own: u64, others: impl Iterator<Item = u64> + Clone, expected: u64) -> u64 {
     let all = once(own).chain(others);
     let votes = |clock: u64| all.clone().filter(|it| it.abs_diff(clock) <= MAX_SKEW_MS).count();

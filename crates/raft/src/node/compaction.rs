@@ -23,8 +23,8 @@ use crate::peer::snapshot::transfers::SnapshotTransfers;
 use crate::snapshot::BuildFailures;
 use crate::types::LogIndex;
 
-/// Interval at which the log size and snapshot age are polled. Neither justifies an event per
-/// entry.
+/// Interval at which the log size and snapshot age are checked. Polling is cheaper than a
+/// notification for every entry, and precise enough.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Delay between attempts to rebuild a failing on-disk store.
 const REBUILD_RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -51,7 +51,8 @@ pub(crate) struct Maintenance {
     /// The log's appended-bytes counter when the last snapshot was requested.
     appended_at_last_snapshot: u64,
     last_attempt: Instant,
-    /// Counts toward the first snapshot of this process.
+    /// The log size and snapshot age inherited at startup, which count toward this process's first
+    /// snapshot.
     backlog: CompactionBacklog,
     retry_delay: Duration,
     rebuilt_at: Option<Instant>,
@@ -73,10 +74,11 @@ impl CompactionBacklog {
         let covered = newest.as_ref().and_then(|newest| newest.meta.last_log_id);
         let bytes = context.log.bytes_between(covered.map_or(0, |id| id.index + 1)..LogIndex::MAX);
         if context.tasks.host().is_simulated() {
-            // File times come from the real clock.
+            // File times come from the real clock, so a simulation must not use them.
             return Self { bytes, age: Duration::ZERO };
         }
-        // The log's lock file is created with the log and never written.
+        // Without a snapshot, use the lock file's modification time as the log's age. That file is
+        // created with the log and never written.
         let log_lock = || data_dir.join("raft").join(LOCK_FILE);
         let file = newest.map_or_else(log_lock, |newest| newest.snapshot.path().to_owned());
         let modified = file.metadata().and_then(|metadata| metadata.modified());
@@ -158,9 +160,11 @@ impl Maintenance {
         self.last_attempt = Instant::now();
         if let Err(error) = self.snapshotter.take_snapshot().await {
             tracing::error!(%error, "failed to build a snapshot; keeping the previous one");
-            // The delay starts after the attempt, which may itself take longer than the delay.
+            // Count the retry delay from the end of the attempt, which may itself take longer than
+            // the delay.
             self.last_attempt = Instant::now();
-            // A fast-growing log triggers the retry after a quarter of the usual size.
+            // Also retry, even before the delay ends, once the log has grown by a quarter of the
+            // snapshot threshold.
             self.backlog.bytes = self.threshold_bytes / 4 * 3;
         }
     }
@@ -195,8 +199,9 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Staggers the cleanup of the on-disk store among the voters. Learners need no turn, because
-    /// no write waits for them.
+    /// Tells the on-disk store this node's position among the voters. The voters take turns
+    /// compacting their history files, so that the extra disk I/O slows only one of them at a time.
+    /// A learner may compact at any time, because no write waits for it.
     fn assign_compaction_turn(&self) {
         let members = self.peers.members().into_iter();
         let mut voters: Vec<_> = members.filter(|it| it.is_voter).map(|it| it.id).collect();
@@ -213,7 +218,8 @@ impl Maintenance {
                 "on-disk store suspended: sled/ cannot be written, so new history stays in memory";
             Alarm::new(condition, "free space on its disk, or check this node's log for the cause")
         });
-        // No alarm is raised if the next rebuild succeeds.
+        // The alarm delay spans two rebuild attempts, so no alarm is raised if the next one
+        // succeeds.
         self.alarms.set(AlarmKind::Store, alarm, REBUILD_RETRY_DELAY * 2);
         let waited = self.rebuilt_at.is_none_or(|at| at.elapsed() >= REBUILD_RETRY_DELAY);
         if disk.is_suspended() && waited {

@@ -24,9 +24,9 @@ pub enum ConnectionClass {
     Client,
     /// Another node.
     Peer,
-    /// An HTTP overflow connection, accepted when the client limit is reached. It may be a liveness
-    /// probe: if a full node ignored it, the node would be restarted and its clients would fill the
-    /// next one.
+    /// An HTTP connection that is accepted although the client limit is reached, because it may be
+    /// a liveness probe. A node that ignored probes at the limit would be restarted, and its
+    /// clients would then exhaust the limit of the next node.
     Overflow,
 }
 

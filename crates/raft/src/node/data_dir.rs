@@ -78,11 +78,12 @@ pub(crate) fn set_aside(
     Ok(())
 }
 
-/// Moves one entry into `aside`. A mount point or a link to a directory stays in place, so that the
-/// node keeps using that disk.
+/// Moves one entry of the data directory into `aside`. If the entry is a mount point or a symlink
+/// to a directory, only its contents move, so that the node keeps using that disk.
 fn move_entry(path: &Path, aside: &Path, name: &str) -> io::Result<()> {
     use io::ErrorKind::{CrossesDevices, ResourceBusy};
-    // A link in `aside` is left by an interrupted earlier attempt on a mount point.
+    // A symlink in `aside` means that an earlier attempt found a mount point here and was
+    // interrupted.
     if path.is_dir() && (path.is_symlink() || aside.join(name).is_symlink()) {
         return move_contents(path, aside, name);
     }
@@ -104,8 +105,9 @@ fn is_data_file(name: &OsStr) -> bool {
         && numbers.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-')
 }
 
-/// Moves the node's files in a directory into a subdirectory on the same file system, which needs no free
-/// space for a copy. A link from `aside` keeps that a complete data directory.
+/// Moves the node's files in `dir` into a subdirectory of `dir`. Staying on the same file system
+/// avoids a copy, which would need free space. A symlink in `aside` points to the subdirectory, so
+/// that `aside` is still a complete data directory.
 fn move_contents(dir: &Path, aside: &Path, name: &str) -> io::Result<()> {
     let aside_name = aside.file_name().ok_or(io::ErrorKind::InvalidInput)?;
     let target = dir.join(aside_name);

@@ -64,8 +64,10 @@ impl HistoryTrimmer {
         tokio::join!(self.trim_by_age_and_count(retention), self.trim_by_size());
     }
 
-    /// Enforces the part of [`history::MAX_BYTES`] that apply does not count. It uses a command that
-    /// released versions also apply, so that a mixed-version cluster stays consistent.
+    /// Trims the history to [`history::MAX_BYTES`]. Apply enforces that limit too, but does not
+    /// count the metadata of gray releases, and changing its formula would make a mixed-version
+    /// cluster diverge. The leader therefore removes the excess with a command that all releases
+    /// apply alike.
     async fn trim_by_size(&self) {
         while self.tasks.sleep(SIZE_CHECK_INTERVAL).await {
             let store = &self.replica.store;

@@ -73,7 +73,7 @@ struct NodeFile {
     node_id: String,
     cluster_id: Option<String>,
     starts: u64,
-    /// Unknown to earlier releases, which drop it.
+    /// Earlier releases do not know this field, and drop it when they rewrite the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     past: Option<KnownPeers>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -98,8 +98,8 @@ struct StoredJoinTarget {
 /// The persisted history of the `peers` setting.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KnownPeers {
-    /// The list with which the node has served clients, regardless of the clusters that responded
-    /// there.
+    /// The accepted `peers` setting. While the setting is unchanged, a node of another cluster at
+    /// one of its addresses does not block clients.
     pub(crate) served: Vec<String>,
     /// The listed addresses that are or were members.
     pub(crate) members: BTreeSet<String>,
@@ -409,8 +409,8 @@ pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     }
     sync_directory_of(path)?;
     if is_small && !is_exchanged {
-        // This is the first write, or the file system cannot exchange files. Without the spare,
-        // only a start on a full disk fails.
+        // Create the spare file: this is the first write, or the file system cannot exchange files.
+        // Ignore a failure, because only a start on a full disk needs the spare.
         drop(fs::write(temp_path, bytes));
     }
     Ok(())

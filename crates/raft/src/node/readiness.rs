@@ -57,8 +57,8 @@ impl Readiness {
         (next(metrics.last_applied.map(|id| id.index)), next(committed))
     }
 
-    /// Returns whether the local state was the cluster's state at some point. False while a node
-    /// that started empty catches up.
+    /// Returns whether the local state can be served: it may be stale, but is one that the cluster
+    /// really had. False while a node that started empty catches up.
     pub(crate) fn has_state(&self) -> bool {
         let mut entries_needed = self.entries_needed.load(Ordering::Relaxed);
         if entries_needed == 0 {
@@ -80,7 +80,8 @@ impl Readiness {
     pub(crate) fn is_ready(&self) -> bool {
         let (applied_count, committed) = self.progress();
         let lag = committed.saturating_sub(applied_count);
-        // With a full or stalled disk, the lag only grows, so none is tolerated.
+        // A node with a full or stalled disk can only fall further behind, so it is ready only if
+        // it has applied every committed entry.
         let is_stuck = self.log.space() == SpaceLevel::Exhausted || self.log.busy_for() >= LEASE;
         let max_lag = if is_stuck { 0 } else { READY_LAG_ENTRIES };
         let has_leader = self.leadership.current().is_some();

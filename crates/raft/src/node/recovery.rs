@@ -124,7 +124,7 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
         cluster.get_or_init(|| id);
     }
     let log_options = LogOptions { segment_bytes: settings.segment_bytes, ..LogOptions::default() };
-    // A cache larger than one segment gains little when segments are small.
+    // Limit the entry cache to the segment size. With small segments, a larger cache gains little.
     let segment_bytes = usize::try_from(settings.segment_bytes).unwrap_or(usize::MAX);
     let cache_bytes = log_options.cache_bytes.min(segment_bytes);
     let log_options = LogOptions { cache_bytes, ..log_options };
@@ -156,7 +156,8 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
     }
     snapshots.adopt_newest(handle.purged()).map_err(io_error("read the newest snapshot"))?;
     let disk = if settings.host.is_simulated() {
-        // The store has its own thread and files, and nothing depends on it.
+        // A simulation runs without the on-disk store, whose thread and files it cannot control.
+        // The store is only a copy, so nothing depends on it.
         DiskStore::disabled()
     } else {
         DiskStore::open(&sled, &options, &state)
@@ -199,7 +200,8 @@ fn load_state(
     sled: &Path,
     options: &DiskOptions,
 ) -> Result<(State, bool), StartError> {
-    // Data from a newer release may look corrupt, but must not be set aside.
+    // Check the feature level first. Data from a newer release may look corrupt, and must not be
+    // moved aside as if it were.
     let level = snapshots.newest_level().map_err(io_error("list the snapshots"))?;
     if level > FEATURE_LEVEL {
         return Err(StartError::NewerFeatureLevel(level));

@@ -23,8 +23,8 @@ pub struct NodeSettings {
     pub peers: Vec<String>,
     /// Whether the node only joins an existing cluster and never bootstraps one.
     pub join_only: bool,
-    /// The command prefix that reaches this node from its host, such as `quorate cluster`. Used in
-    /// alarms.
+    /// The start of a CLI command that addresses this node when run on its host, such as `quorate
+    /// cluster`. Alarms use it to suggest commands.
     pub command: String,
     /// Whether an empty node automatically replaces the voter at its address that lost its disk.
     pub auto_replace: bool,

@@ -73,7 +73,7 @@ impl NodeState {
     /// Creates the parts, and starts maintenance on `raft_runtime` and notifications on
     /// `api_runtime`. Returns the tasks to start once this node accepts peer calls.
     ///
-    /// The order of the tasks determines the schedule of a simulation seed.
+    /// Changing the order in which tasks start changes the run that each simulation seed produces.
     pub(super) async fn new(
         context: NodeContext,
         network: Network,

@@ -11,19 +11,22 @@ pub(crate) struct Timing {
 }
 
 impl Timing {
-    /// Returns openraft's `heartbeat_interval`. openraft also uses it as the timeout of a heartbeat,
-    /// so it is as long as openraft allows, and [`crate::peer::heartbeat`] sets the actual pace.
+    /// Returns the value for openraft's `heartbeat_interval`. openraft also uses that setting as
+    /// the timeout of each heartbeat, so this returns the longest value that openraft allows.
+    /// [`crate::peer::heartbeat`] sends the heartbeats at the configured, shorter interval.
     pub(crate) fn heartbeat_timeout(self) -> Duration {
         self.election_min.saturating_sub(Duration::from_millis(1))
     }
 
     /// Returns openraft's `election_timeout_max`, which is also the leader's lease.
     ///
-    /// openraft checks its election timer every 13/64 of its heartbeat interval. The long interval
-    /// delays an election by half of the additional period on average, which is subtracted here.
+    /// openraft checks its election timer once per tick, which is 13/64 of its heartbeat interval.
+    /// The long interval from [`Self::heartbeat_timeout`] lengthens the tick, and so delays an
+    /// election by half of the added tick length on average. This function subtracts that delay.
     pub(crate) fn lease(self) -> Duration {
         let delay = self.heartbeat_timeout().saturating_sub(self.heartbeat) * 13 / 128;
-        // Election timeouts must stay spread out, or votes split.
+        // Subtract at most a quarter of the range. Election timeouts that are too close together
+        // cause split votes.
         let spread = self.election_max.saturating_sub(self.election_min);
         self.election_max - delay.min(spread / 4)
     }

@@ -103,8 +103,9 @@ impl PeerAuthenticator {
     }
 
     /// Checks that a Raft call comes from this node's cluster and is addressed to this node. A node
-    /// without a cluster adopts that of the first caller that knows its node ID. Only a node that
-    /// contacted it during bootstrap, or was told to add it, knows the ID.
+    /// without a cluster adopts the cluster ID of the first caller that addresses it by its node
+    /// ID. This is safe because only a node that contacted this one during bootstrap, or was told
+    /// to add it, knows that random ID.
     pub(super) async fn check_member(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
         let (from, metadata) = (self.check_recipient(caller)?, caller.metadata);
         let theirs = hex(metadata, CLUSTER_KEY)
@@ -127,8 +128,8 @@ impl PeerAuthenticator {
         Ok(from)
     }
 
-    /// Like `check_member`, but also requires a completed handshake. Used for calls that bind this
-    /// node: entries, snapshots and votes.
+    /// Like `check_member`, but also requires a completed handshake. Used for the calls that change
+    /// this node's Raft state: entries, snapshots and votes.
     pub(super) async fn check_caller(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
         let from = self.check_member(caller).await?;
         if self.handshakes.is_completed(from, incarnation_from_metadata(caller.metadata)) {

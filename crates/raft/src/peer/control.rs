@@ -1,7 +1,8 @@
 //! One long-lived connection to each peer for votes, heartbeats, leadership transfers and pings.
 //!
-//! openraft creates a client for every vote request and allows it `raft_election_min`. A new
-//! connection would spend two of its three round trips on the TCP and TLS handshakes.
+//! openraft creates a client for every vote request, and the request times out after
+//! `raft_election_min`. On a new connection, a vote would take three round trips instead of one,
+//! because of the TCP and TLS handshakes.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -4,8 +4,9 @@
 //! reaches some followers, in a partial partition or over a slow link, would therefore block every
 //! election. Such a leader suspends its heartbeats periodically.
 //!
-//! openraft's `quorum_loss_probe_interval` does the same, but from the moment that the lease
-//! expires. That would turn every stall of the leader longer than the lease into an election.
+//! openraft's `quorum_loss_probe_interval` also suspends heartbeats, but starts as soon as the
+//! leader's lease expires. It is not used, because any stall of the leader that outlasts the lease
+//! would then cause an election.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +21,9 @@ use crate::node::context::NodeContext;
 use crate::node::state_machine::Raft;
 use crate::node::tasks::NodeTasks;
 
-/// A voter counts as reached for this long after its last response to a ping, which is sent once a
-/// second. Shorter than the default grace period, so a cut link never starts a suspension.
+/// A voter counts as reachable for this long after its last response to a ping, which is sent once
+/// a second. The window is shorter than the default time before the first suspension
+/// (`GRACE_PERIODS`), so a leader that is cut off from all voters never suspends its heartbeats.
 const REACHABLE_WINDOW: Duration = Duration::from_millis(1400);
 
 // The following are multiples of `raft_election_max`.
@@ -75,13 +77,16 @@ impl HeartbeatSender {
             ticks.tick().await;
             let acknowledged = self.raft.data_metrics().borrow_watched().last_quorum_acked;
             let progress = self.leadership.term().map(|term| (term, acknowledged));
-            // A leader that reaches no voter blocks no election, and should resume as soon as it can.
+            // Restart the time without a quorum if this node does not lead, a quorum has responded,
+            // or no voter is reachable. A leader that reaches no voter blocks no election, and
+            // should keep sending heartbeats to regain its quorum quickly.
             if progress.is_none() || progress != last_progress || !self.reaches_any_voter() {
                 (last_progress, since) = (progress, Instant::now());
             }
             self.control.suspend_heartbeats(is_suspended(since.elapsed(), timing.election_max));
-            // Without a majority, openraft's own slower heartbeats suffice. Its core may be blocked
-            // on the disk, and triggers would then pile up in its queue.
+            // Trigger heartbeats only while a majority responds; otherwise openraft's own slower
+            // ones suffice. openraft's core task may be blocked on the disk, and the triggers would
+            // then pile up in its queue.
             let is_due = progress.is_some() && self.leadership.has_majority();
             if is_due && self.raft.trigger().heartbeat().await.is_err() {
                 return;

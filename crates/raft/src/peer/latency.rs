@@ -29,8 +29,8 @@ struct MeasuredVoter {
     round_trip: Duration,
 }
 
-/// Returns an alarm if a quorum of `voters` responds, but only when counting voters that are too far
-/// away. This node is one of the voters.
+/// Returns an alarm if enough voters respond for a quorum, but too few of them within the
+/// round-trip limit. `voters` is the total number of voters, including this node.
 fn diagnose(measured: &[MeasuredVoter], voters: usize, timing: Timing) -> Option<Alarm> {
     let limit = timing.max_round_trip();
     let far: Vec<_> = measured.iter().filter(|voter| voter.round_trip > limit).collect();
@@ -121,7 +121,8 @@ impl LatencyProber {
             let sample = self.ping(id).await;
             let was_connected = std::mem::replace(&mut is_connected, sample.is_some());
             match sample {
-                // The first ping includes the handshakes.
+                // Discard the first ping on a connection, whose time includes the TCP and TLS
+                // handshakes.
                 Some(_) if !was_connected => continue,
                 Some(sample) => self.peers.round_trips.record(id, sample),
                 None => self.peers.round_trips.forget(id),

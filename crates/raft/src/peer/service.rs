@@ -40,8 +40,9 @@ use crate::write::propose::Proposer;
 /// Maximum number of rejections queued for one follower.
 const REJECTION_QUEUE_CAPACITY: usize = quorate_core::model::dedup::MAX_REPLIES;
 
-/// Entries are rejected when the disk has spent this long on one batch. The leader resends them
-/// after its longer timeout (`peer/append_timeout.rs`), and they must not pile up here.
+/// Incoming entries are rejected once the log writer has spent this long on one batch. Otherwise
+/// they would pile up here, because the leader resends them each time that its longer response
+/// timeout expires (`peer/append_timeout.rs`).
 const REJECT_ENTRIES_AFTER: Duration = Duration::from_secs(5);
 /// After a stall this long, heartbeats are rejected too, because they also wait for the disk.
 const REJECT_HEARTBEATS_AFTER: Duration = Duration::from_secs(60);
@@ -155,8 +156,8 @@ impl wire::peer_server::Peer for PeerService {
             let term = request.vote.leader_id.term;
             leadership.contact().record(term, request.leader_commit.map(|id| id.index));
             let bytes = content_bytes(&request.entries);
-            // Keep unwritable entries away from Raft, which could not respond to anything else
-            // until they were written.
+            // Reject entries that the log cannot write before they reach Raft. Raft would wait for
+            // the write, and respond to nothing else in the meantime.
             let rejected = if bytes == 0 {
                 None
             } else if log.busy_for() >= REJECT_ENTRIES_AFTER {
@@ -180,7 +181,7 @@ impl wire::peer_server::Peer for PeerService {
                 })
                 .map_err(stopped)
         });
-        // Evaluated after the last response.
+        // After the last response, yield the rejection that ended the request stream, if any.
         let rejection = stream::once(async move { rejection.get().cloned().map(Err) });
         Ok(Response::new(Box::pin(responses.chain(rejection.filter_map(ready)))))
     }
@@ -297,8 +298,8 @@ async fn receive_proposals(
             let rejections = rejections.clone();
             let reject = move |reason: wire::Refusal| {
                 let rejected = vec![wire::Refused { sequence, why: reason.into() }];
-                // If the queue is full, the follower is reading too slowly. Its deadline then ends
-                // the proposal.
+                // A full queue means that the follower reads too slowly. The rejection is then
+                // dropped, and the proposal times out on the follower.
                 drop(rejections.try_send(wire::ForwardReply { refused: rejected }));
             };
             if decode_proposal(command.clone()).is_err() {

@@ -16,8 +16,8 @@ use super::RpcError;
 use super::codec::content_bytes;
 use crate::types::TypeConfig;
 
-/// Number of identical empty requests that indicates a stall. Normally, each one has a new commit
-/// index.
+/// Number of identical empty append requests that indicates a stall. On a healthy stream, each
+/// empty request carries a new commit index.
 const MAX_REPEATS: u32 = 3;
 
 /// The reason for ending a stream.

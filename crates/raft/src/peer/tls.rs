@@ -256,8 +256,10 @@ impl PeerSecurity {
         }
     }
 
-    /// Presents the secret's key, and falls back to the certificate if the key is rejected. The
-    /// choice is not cached, because a peer may reject a certificate only after the handshake.
+    /// Presents the key derived from the cluster secret, and falls back to the node certificate if
+    /// the peer rejects that key. The fallback is not remembered for later connections, because a
+    /// handshake that seems successful does not prove that the peer accepts the certificate: it may
+    /// reject it afterward.
     async fn handshake(&self, address: &str) -> io::Result<TlsStream<TcpStream>> {
         let by_secret = || handshake(&self.connector, address);
         let Some(certificates) = &self.certificates else { return by_secret().await };

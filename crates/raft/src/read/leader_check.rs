@@ -52,9 +52,9 @@ pub(crate) struct LeaderCheck {
     acks: watch::Sender<TermAcks>,
 }
 
-/// Evaluates the responses that are valid for read number `read_seq`. Returns the highest term that a
-/// majority reported, `Some(None)` if no majority is possible, or `None` while responses are
-/// outstanding.
+/// Evaluates the responses to requests that were sent after read number `read_seq` arrived. Once a
+/// majority has responded, returns the highest term among the responses. Returns `Some(None)` if
+/// all requests finished without a majority, and `None` while responses are outstanding.
 fn quorum_term(
     configs: &[BTreeSet<NodeId>],
     acks: &TermAcks,
@@ -103,12 +103,14 @@ impl LeaderCheck {
             found = quorum_term(configs, acks, read_seq, local_id);
             found.is_some()
         });
-        // An earlier request may have to finish first.
+        // Allow two response timeouts, because a peer's earlier request may have to finish before
+        // the one for this read is sent.
         timeout(self.response_timeout() * 2, decided).await.ok()?.ok()?;
         found.flatten()
     }
 
-    /// Allows for the handshakes of a new connection.
+    /// Returns the timeout of one request, with extra round trips for the TCP and TLS handshakes of
+    /// a new connection.
     fn response_timeout(&self) -> Duration {
         self.peers.round_trips.extend(RESPONSE_TIMEOUT, 3)
     }
@@ -134,7 +136,9 @@ impl LeaderCheck {
                     acks.insert(id, TermAck { read_seq, term });
                 });
                 {
-                    // Under this lock, a new read is either counted here or starts its own request.
+                    // Check for newer reads under this lock, so that none is missed: either this
+                    // task sees the read and sends another request, or the read finds no request in
+                    // flight and starts its own.
                     let mut in_flight = check.in_flight.lock();
                     if check.read_seq.load(Ordering::SeqCst) == read_seq || tasks.is_stopping() {
                         in_flight.remove(&id);

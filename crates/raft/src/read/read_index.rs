@@ -86,7 +86,8 @@ impl ReadIndex {
         let index = async { self.raft.get_read_log_id(ReadPolicy::ReadIndex).await.map_err(drop) };
         let quorum_term = async { self.leader_check.confirm_term().await.ok_or(()) };
         let ((index, _), quorum_term) = tokio::try_join!(index, quorum_term).ok()?;
-        // No leader of a later term can have committed a write before both checks started.
+        // If no node of the majority has seen a later term, no later leader can have committed a
+        // write before this read began, so the index is safe to read at.
         (quorum_term <= term_of(index.log_id())).then(|| index.index())
     }
 }

@@ -17,14 +17,15 @@ use crate::types::{Record, TypeConfig, WriteResponder};
 
 /// Maximum number of proposals in a batch, and in the queue.
 const MAX_BATCH_PROPOSALS: usize = 1024;
-/// Bytes of proposals that Raft may hold without an outcome. openraft limits its queue by count
-/// only, and does not drain it while it waits for the disk.
+/// Maximum total bytes of the proposals that were submitted to Raft and have no result yet. This
+/// bounds memory: openraft limits its queue by count only, and does not drain it while it waits for
+/// the disk.
 const MAX_PENDING_BYTES: usize = 2 * MAX_COMMAND_BYTES;
 /// Maximum time that a batch delays the next one. With a slow disk or a distant quorum, several
 /// batches are in flight.
 const MAX_BATCH_WAIT: Duration = Duration::from_millis(4);
-/// Maximum time that a batch waits for the clients of the previous batch to write again. Timers
-/// have millisecond resolution.
+/// Maximum time that a batch waits to grow as large as the previous one, whose clients are likely
+/// to write again. It cannot be shorter, because timers have millisecond resolution.
 const LINGER: Duration = Duration::from_millis(1);
 
 /// A proposal, and the callback that receives its result.

@@ -41,7 +41,8 @@ pub(crate) enum AttemptError {
     LinkLost,
 }
 
-/// The ID of a route to a leader: a forwarding stream, or a single attempt on the local Raft.
+/// The ID of the route by which a proposal was sent to a leader: either a forwarding stream, which
+/// many proposals share, or a single submission to this node's Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct AttemptId(u64);
 
@@ -69,8 +70,8 @@ pub(crate) struct PendingProposals {
 }
 
 impl ProposalWaiter {
-    /// Signals a failed attempt. Called under the lock, so that two concurrent rejections cannot
-    /// take the channel slot reserved for the reply.
+    /// Signals a failed attempt. Must be called under the lock. The channel holds one rejection and
+    /// the reply, and two concurrent rejections could otherwise take both slots.
     fn fail_attempt(&mut self, error: AttemptError) {
         self.attempt_id = AttemptId::default();
         if self.signals.capacity() > 1
@@ -160,7 +161,8 @@ impl PendingProposals {
         lost.for_each(|waiting| waiting.fail_attempt(AttemptError::LinkLost));
     }
 
-    /// Returns the open sequence numbers, for a snapshot install that skipped their entries.
+    /// Returns the sequence numbers of the proposals in flight. Used after installing a snapshot,
+    /// which may include proposals whose entries this node never applies.
     pub(crate) fn sequences(&self) -> Vec<u64> {
         self.open.lock().waiting.keys().copied().collect()
     }
@@ -188,7 +190,8 @@ pub(crate) struct PendingProposal<'a> {
 }
 
 impl PendingProposal<'_> {
-    /// Returns the proposal's ID, with the current floor.
+    /// Returns the proposal's ID, which includes the lowest sequence number still in flight (the
+    /// floor).
     pub(crate) fn id(&self) -> ProposalId {
         ProposalId {
             origin: self.pending.origin,

@@ -153,8 +153,9 @@ impl Proposer {
     /// Returns the revision to wait for before resending to a new leader, or `None` to send now.
     ///
     /// If an earlier leader may have accepted the proposal, resending it immediately could put it
-    /// in the log twice. Once this node has applied an entry of the new term, every surviving entry
-    /// of earlier terms is applied, and no other will ever be.
+    /// in the log twice. Once this node has applied an entry of the new term, it has applied every
+    /// entry of earlier terms that will ever commit, so it knows whether the earlier attempt
+    /// succeeded.
     fn revision_to_await(
         &self,
         proposal: &PendingProposal<'_>,
@@ -212,11 +213,13 @@ impl Proposer {
             }
         }
         if command.len() > MAX_COMMAND_BYTES {
-            // The proposal comes from an earlier release, which does not check the size.
+            // Only a follower of an earlier release forwards an oversized proposal, because it does
+            // not check the size itself.
             reject(AttemptError::Overloaded);
             return Ok(());
         }
-        // A leader whose Raft core is blocked on the disk keeps its state, but loses its majority.
+        // Also require a majority. A leader whose Raft task is blocked on the disk still reports
+        // itself as leader, but no longer gets acknowledgments.
         let term = self.leadership.term().filter(|_| self.leadership.has_majority());
         let Some(timestamp) = term.and_then(|term| self.replica.clock.timestamp(term)) else {
             reject(AttemptError::NotLeader);
@@ -241,8 +244,9 @@ impl Proposer {
     }
 }
 
-/// Converts a reply to a result. A proposal in flight is never superseded; if it were, its outcome
-/// would be unknown.
+/// Converts a reply to a result. `Superseded` means that the proposal is older than the
+/// deduplication window, which cannot happen while it is in flight. If it does, the outcome is
+/// reported as unknown.
 fn reply_to_result(reply: Reply, attempts: &Attempts) -> Result<Reply, ProposeError> {
     match reply.outcome {
         Outcome::Superseded => Err(attempts.to_error(None, Duration::ZERO)),

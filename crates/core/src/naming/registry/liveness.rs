@@ -18,8 +18,8 @@ use crate::naming::key::{ClientId, ServiceKey};
 const TOMBSTONE_RETENTION: Duration = Duration::from_secs(60);
 /// The metadata key for an instance's heartbeat interval.
 const HEARTBEAT_INTERVAL_KEY: &str = "preserved.heart.beat.interval";
-/// Once a client's owner has been unreachable this long, the node that receives its next heartbeat
-/// takes it over.
+/// Once the node that owns a client's registration has been unreachable this long, the node that
+/// receives the client's next heartbeat becomes the new owner.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(10);
 /// Delay before heartbeats are checked again while expiry is disabled.
 const RECHECK_DELAY: Duration = Duration::from_secs(5);
@@ -71,7 +71,7 @@ pub(super) fn next_check_delay(timeouts: &[HeartbeatTimeouts]) -> Duration {
         true => timeouts.remove_after.min(timeouts.unhealthy_after),
         false => timeouts.remove_after,
     };
-    // Expiry requires the idle time to exceed the timeout, not to equal it.
+    // Add 1 ms, because an instance expires only when its idle time exceeds the timeout.
     timeouts.iter().map(delay).min().unwrap_or(RECHECK_DELAY) + Duration::from_millis(1)
 }
 

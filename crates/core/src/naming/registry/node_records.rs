@@ -185,7 +185,9 @@ impl Delta {
 impl RegistryState {
     fn delta(&self, id: SetId, since: u64) -> Option<Delta> {
         let set = self.sets.get(&id)?;
-        // An old replica may hold records whose tombstones were purged. The digest detects that.
+        // A `since` beyond the set's version is invalid, so start a full sync. A very old `since`
+        // needs no check here: the replica may keep records whose tombstones were purged, but the
+        // digest detects that.
         let since = if since > set.version { 0 } else { since };
         let (mut records, mut instances, mut bytes) = (Vec::new(), 0, 0);
         let mut is_last = true;
@@ -294,8 +296,9 @@ impl RegistryState {
     fn apply_record(&mut self, id: SetId, record: &Arc<Registration>, now: Instant) {
         let Registration { service, client, timestamp: stamp, data: published, .. } = &**record;
         let local_record = self.put(id, Arc::clone(record), now);
-        // A newer registration on another node wins wherever it is known. Keep this node's record
-        // for peers that have not received the newer one; it expires when heartbeats stop.
+        // If the client registered again on another node, keep this node's record. The newer record
+        // wins on every node that has it, but some peers may not have received it yet. This node's
+        // record expires when its heartbeats stop.
         let is_deregistered = local_record.is_some_and(|local_record| match published {
             RecordData::Live(_) => false,
             RecordData::Tombstone(addresses) => {
@@ -304,7 +307,8 @@ impl RegistryState {
             }
         });
         if is_deregistered {
-            // The other node's tombstone already lists the addresses.
+            // The client deregistered on another node, so end this node's record too. The other
+            // node's tombstone already lists the addresses, so this one needs none.
             self.write_own(service, client, RecordData::Tombstone(Box::default()), 0, now);
         }
     }
@@ -319,8 +323,8 @@ impl RegistryState {
 }
 
 impl Registry {
-    /// Returns the changes to this node's own set after `known`. If there are none, waits up to
-    /// `max_wait` and may return an empty delta.
+    /// Returns the changes after version `known` to the record set that this node owns. If there
+    /// are none, waits up to `max_wait` and may return an empty delta.
     pub async fn wait_for_delta(&self, known: RecordVersion, max_wait: Duration) -> Option<Delta> {
         let me = self.local_set();
         let since = if known.set == me { known.version } else { 0 };

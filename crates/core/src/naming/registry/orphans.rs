@@ -23,8 +23,8 @@ const SWEEP_BATCH_RECORDS: usize = 1000;
 pub struct OrphanPolicy {
     /// The grace period before orphaned instances are removed.
     pub grace: Duration,
-    /// Connection-based instances are retained beyond the grace period if they exceed this
-    /// percentage of their service.
+    /// The instances of gRPC clients are retained beyond the grace period if they make up more than
+    /// this percentage of their service's instances.
     pub protect_percent: usize,
     /// The time after which all orphaned instances are removed, including retained ones.
     pub max_retention: Duration,
@@ -160,8 +160,9 @@ impl RegistryState {
         let is_expired = orphaned_for >= policy.max_retention;
         let mut remaining = OrphanCounts::default();
         for record in heartbeat_records {
-            // The client could have sent heartbeats to any node, so only its own delete timeout
-            // applies.
+            // A heartbeat client can reach any node, so its silence is not explained by the loss of
+            // its owner. Its instances expire by their own delete timeout, without the grace period
+            // or mass-removal protection.
             let timeout = self.max_delete_timeout(&record);
             if is_expired || orphaned_for > timeout {
                 self.drop_orphan(id, record.version);

@@ -142,8 +142,8 @@ impl Registry {
             .map_or(contents.last_absent_change, |service| service.changed)
     }
 
-    /// Returns the clients whose instances of a service have all been registered again by other
-    /// clients, even if those have since deregistered.
+    /// Returns the superseded clients of a service: those whose every instance address was later
+    /// registered by another client, even if that client has since deregistered it.
     #[must_use]
     pub fn superseded_clients(&self, service: &ServiceKey) -> HashSet<ClientId> {
         let contents = self.read();

@@ -58,7 +58,8 @@ pub(super) fn prepare_dir(root: &Path) -> io::Result<PathBuf> {
                 fs::rename(&path, moving.join(name))?;
             }
         }
-        // Move the log last: until it is moved, a restart repeats the migration.
+        // Move sled's log file last. While it is still in the parent directory, a restart repeats
+        // the migration.
         fs::rename(&log, moving.join(SLED_LOG))?;
     }
     if moving.exists() {
@@ -132,7 +133,8 @@ pub(super) fn swap_in(dir: &Path) -> io::Result<()> {
 /// Completes a swap that a crash interrupted, and discards any unfinished rebuild.
 pub(super) fn finish_swap(dir: &Path) -> io::Result<()> {
     let retired = retired(dir);
-    // The old directory is moved away only after the new one is complete.
+    // A crash occurred between the two renames of the swap. The old directory is moved away only
+    // after the new one is complete, so the new one can be used.
     if !dir.exists() && retired.exists() {
         let next = if rebuild_dir(dir).exists() { rebuild_dir(dir) } else { retired.clone() };
         fs::rename(next, dir)?;

@@ -3,10 +3,11 @@
 //! A history entry is written once and removed once. sled would copy it repeatedly with its
 //! neighbors, at twice the cost of writing the config itself.
 //!
-//! A file contains `quohist1`, then records ([`FileRecord`]). Each record has the log index of its batch
-//! or an earlier one, and is written before the sled batch whose header covers it. Records beyond
-//! the header are truncated on open, because the Raft log replays them. The header's checksum over
-//! all entries detects records lost in a power failure.
+//! A file contains the magic string `quohist1`, then records ([`FileRecord`]). Each record carries
+//! a log index no higher than that of its batch, and is written before that batch and its header go
+//! to sled. On open, records with an index above the one in sled's header are truncated, because
+//! the Raft log replays them. The header's checksum over all entries detects records lost in a
+//! power failure.
 //!
 //! When more than half of the data is garbage, the oldest file is compacted: its live records are
 //! appended to the newest file, and then it is deleted. Always choosing the oldest file ensures
@@ -230,8 +231,9 @@ impl HistoryFiles {
         if let Some(RecordLocation { file, .. }) = entry.location()
             && !self.unlinked.iter().rev().any(|(existing, _)| Arc::ptr_eq(existing, &file))
         {
-            // The source directory was deleted. Hold the file open, so that its last reader does
-            // not free it all at once.
+            // The entry's old file was deleted with its directory. Keep the file open here and free
+            // it in steps. Otherwise its last reader would free all its blocks at once, which can
+            // stall the disk.
             let bytes = file.file.metadata()?.len();
             self.unlinked.push((file, bytes));
         }
@@ -296,9 +298,9 @@ impl HistoryFiles {
         2 * (self.live_bytes + self.file_bytes)
     }
 
-    /// Copies about `max_bytes` bytes of live records out of the oldest file. Returns true when none
-    /// remain. Call [`Self::drop_oldest`] only after the copies and a sled header that covers them
-    /// are durable.
+    /// Copies about `max_bytes` bytes of live records out of the oldest file. Returns true when
+    /// none remain. Call [`Self::drop_oldest`] only after the copies are durable, and so is a sled
+    /// header with a log index at least as high as theirs.
     pub(super) fn compact_oldest(&mut self, max_bytes: u64) -> Result<bool, StorageError> {
         if self.older.is_empty() {
             self.rotate()?;
@@ -353,7 +355,8 @@ impl HistoryFiles {
 
     /// Frees part of an unlinked file. Returns false if no such file is free of readers.
     pub(super) fn reclaim_step(&mut self) -> Result<bool, StorageError> {
-        // A state snapshot may still refer to the other files.
+        // Free only a file that nothing else refers to. A snapshot of the state may still read the
+        // others.
         let unreferenced = self.unlinked.iter().position(|(file, _)| Arc::strong_count(file) == 1);
         let Some(at) = unreferenced else { return Ok(false) };
         let (file, bytes) = self.unlinked.swap_remove(at);

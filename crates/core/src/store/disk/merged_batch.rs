@@ -32,7 +32,8 @@ impl MergedBatch {
         }
     }
 
-    /// Sets the header that covers the changes.
+    /// Sets the state header to write with the changes. It describes the state after the last
+    /// change.
     pub(super) fn set_header(&mut self, header: Bytes) {
         self.header = Some(header);
     }

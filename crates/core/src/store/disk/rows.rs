@@ -25,9 +25,9 @@ pub(super) const FORMAT: u32 = 1;
 pub(super) const FORMAT_KEY: &[u8] = b"f";
 /// Key of the header, which every batch writes.
 pub(super) const HEADER_KEY: &[u8] = b"h";
-/// Maximum value size. sled splits a node above 16 entries, and moves a node over 128 KiB into a
-/// separate file that it never syncs. 17 entries of this size, with their keys, stay below that
-/// limit.
+/// Maximum size of a sled value; larger rows are split into chunks. sled moves a tree node over 128
+/// KiB into a separate file that it never syncs, so nodes must stay smaller. It splits a node that
+/// has more than 16 entries, and 17 values of this size, with their keys, stay below 128 KiB.
 pub(super) const CHUNK_BYTES: usize = 6 * 1024;
 /// [`CHUNK_BYTES`] in the type of stored lengths.
 const CHUNK_BYTES_U32: u32 = 6 * 1024;

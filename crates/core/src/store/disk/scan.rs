@@ -1,9 +1,10 @@
 //! Loads the sled directory at startup.
 //!
-//! The scan reads one slice at a time, and closes sled before adding the slice to the state. sled's
-//! cache evicts nothing until a shard has had 64 accesses, regardless of capacity. A scan touches
-//! each page once, so the entire directory would stay in memory. Long-lived state would also be
-//! allocated between cache pages and fragment the heap.
+//! The scan copies one range of entries (a slice) at a time, and closes sled before adding the
+//! slice to the state. Closing frees sled's cache, which evicts nothing until a cache shard has had
+//! 64 accesses, regardless of its capacity. A single scan touches each page once, so it would keep
+//! the entire directory in memory. It would also allocate the long-lived state between cache pages,
+//! and so fragment the heap.
 
 use std::fs;
 use std::ops::{Bound, Range};
@@ -44,7 +45,8 @@ pub(super) fn read_sliced(
             continue;
         }
         if rows::is_unescaped(&key) {
-            // Updates would go to the escaped key and leave this entry behind.
+            // An earlier release wrote this key without escaping it. Updates would go to the
+            // escaped key and leave this entry stale, so fail and let the store be rebuilt.
             return Err(StorageError::UnescapedKey);
         }
         let EntryValue { crc, body } = EntryValue::decode(value)?;

@@ -15,7 +15,8 @@ pub(super) struct WriterShared {
     pub(super) queue: Queue,
     pub(super) suspended: AtomicBool,
     pub(super) written: AtomicU64,
-    /// This node's position among the members, and their number. Determines its compaction turns.
+    /// This node's position among the voters, and the number of voters. The voters take turns
+    /// compacting their history files, and these values determine when it is this node's turn.
     pub(super) compaction_turn: Mutex<(u64, u64)>,
     /// Makes the next writes fail.
     #[cfg(test)]

@@ -43,8 +43,8 @@ pub(super) fn catch_sled_panic<T>(
 /// An open sled directory.
 pub(super) struct SledTree {
     db: sled::Db,
-    /// A second handle to sled's log, for syncing. sled's own flush does not flush the disk's
-    /// cache.
+    /// A second handle to sled's log file, for fsync. sled's own flush does not flush the drive's
+    /// write cache.
     log: File,
     totals: Totals,
     applied: Option<u64>,
@@ -178,8 +178,8 @@ impl SledTree {
             && self.history_files.bytes() > self.history_files.compaction_threshold()
             && self.history_files.compact_oldest(max_bytes)?
         {
-            // Sync the header first. An older header would expect entries that the deleted file
-            // held.
+            // Make sled's latest header durable before deleting the file. After a crash, an older
+            // header would expect history entries that only the deleted file held.
             self.db.flush()?;
             self.log.sync_data()?;
             self.history_files.sync()?;

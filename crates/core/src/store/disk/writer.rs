@@ -1,8 +1,8 @@
-//! The disk writer thread. It merges submitted batches and writes them atomically with their
-//! header.
+//! The writer thread of the on-disk store. It merges the submitted batches and writes them to sled
+//! in one atomic batch, together with the state header that records the last applied log entry.
 //!
-//! A sled error is never returned to apply. The thread closes sled, logs the error, and keeps
-//! draining the queue until a rebuild is requested.
+//! A sled error is never returned to apply. Instead, the thread suspends the store: it logs the
+//! error, closes sled, and discards all batches until a rebuild is requested.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -24,7 +24,9 @@ use crate::store::{HistoryEntry, Store};
 const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Minimum and maximum bytes copied per history compaction step.
 const COMPACTION_STEP_BYTES: (u64, u64) = (1024 * 1024, 16 * 1024 * 1024);
-/// Length of one member's compaction turn, in log entries.
+/// Length of a compaction turn, in applied log entries. Under load, the voters take turns
+/// compacting their history files. All derive the current turn from the applied index, so they need
+/// no coordination.
 const TURN_ENTRIES: u64 = 4096;
 
 pub(super) struct DiskWriter {
@@ -35,8 +37,8 @@ pub(super) struct DiskWriter {
     inbox: VecDeque<Message>,
     pending: MergedBatch,
     tree: Option<SledTree>,
-    /// The log index that the last rebuild included. Batches up to it can still arrive, and are
-    /// skipped.
+    /// The last log index that the latest rebuild wrote. Batches up to this index may still arrive,
+    /// and are skipped because their changes are already on disk.
     rebuilt_index: Option<u64>,
 }
 
@@ -168,7 +170,8 @@ impl DiskWriter {
         }
     }
 
-    /// Logs `fault` and stops using sled.
+    /// Suspends the store until the next rebuild: logs `fault`, drops the unwritten changes and
+    /// closes sled.
     fn suspend(&mut self, fault: &StorageError) {
         if matches!(fault, StorageError::Closing) {
             tracing::info!(
@@ -205,8 +208,9 @@ impl DiskWriter {
         is_already_written
     }
 
-    /// Rebuilds the directory from `store`. The final diff includes all batches submitted before
-    /// it, so those are dropped and apply does not wait.
+    /// Rebuilds the sled directory from the in-memory `store`. Batches are dropped during the
+    /// rebuild, so that apply never waits for the queue. No change is lost, because the last step
+    /// writes the difference between the rebuilt state and the current one.
     fn rebuild(&mut self, store: &Store) {
         self.pending = MergedBatch::default();
         self.close();
@@ -231,8 +235,10 @@ impl DiskWriter {
         (tree.compaction_need() != CompactionNeed::NotNeeded).then_some(IDLE_TIMEOUT)
     }
 
-    /// Runs one history compaction step, sized to the recent write rate. Under load the members
-    /// take turns, because a write waits only for the fastest quorum.
+    /// Runs one step of history file compaction if one is needed. The step copies more bytes the
+    /// faster the history has grown. Under load, a node compacts only during its turn
+    /// (`TURN_ENTRIES`), unless compaction is overdue. A write waits only for the fastest majority,
+    /// so one busy disk at a time does not delay it.
     fn compact_history(&mut self, is_idle: bool) {
         let Some(tree) = &mut self.tree else { return };
         let (position, members) = *self.shared.compaction_turn.lock();

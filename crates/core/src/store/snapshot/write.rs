@@ -109,8 +109,8 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
 
     fn row(&mut self, row: &Bytes) -> io::Result<()> {
         if row.len() > MAX_ROW_BYTES {
-            // No reader would accept this row. Failing the snapshot prevents the log from being
-            // purged.
+            // The row exceeds the size that readers accept. Fail the snapshot, so that the log is
+            // not purged behind an unreadable file.
             return Err(io::Error::other(format!(
                 "a row of {} bytes exceeds the maximum row size",
                 row.len()

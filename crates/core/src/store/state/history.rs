@@ -164,7 +164,8 @@ impl HistoryIndex {
             }
             bytes -= record.weight();
             trim.limit += 1;
-            // The date protects newer records if apply evicts these before the command commits.
+            // Also limit the trim by date. If apply evicts these records before the command
+            // commits, a count alone would remove newer records instead.
             trim.before = trim.before.max(LogTime(record.time.0.saturating_add(1)));
         }
         (trim.limit > 0).then_some(trim)

@@ -204,7 +204,8 @@ fn history_size_counts_gray_address_lists() {
     assert_eq!(fixture.state.history_excess(0, 3).map(|trim| trim.limit), Some(3));
     assert_eq!(fixture.state.history_excess(0, 1000).map(|trim| trim.limit), Some(9));
     let trim = fixture.state.history_excess(4 * each, 1000).unwrap();
-    // The second time, the records that the command was computed for are already gone.
+    // Apply the trim command twice. The second time, the records that it was computed for are
+    // already gone.
     for _ in 0..2 {
         fixture.apply(Command::TrimHistory(trim));
         let ids: Vec<_> = fixture.state.all_history().map(|record| record.id).collect();

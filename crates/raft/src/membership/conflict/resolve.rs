@@ -111,8 +111,9 @@ impl ConflictResolver {
             };
         }
         self.check_can_leave(discard_data).await?;
-        // From here on, this node acknowledges no write that it would discard, and no other node
-        // can join it. If two nodes try to join each other, both notice in the check below.
+        // Once marked as leaving, this node acknowledges no more writes, which it would discard,
+        // and no other node can join it. If two nodes try to join each other at once, each sees in
+        // the check below that the other is leaving.
         self.conflict.set_leaving(true);
         let prepared = match self.cluster_at(address).await {
             Ok(again) if again == cluster => {

@@ -24,7 +24,8 @@ pub(crate) struct LocalNode {
     /// `--peers`, sorted.
     pub(crate) peers: Vec<String>,
     pub(crate) join_only: bool,
-    /// The command prefix that reaches this node from its host.
+    /// The start of a CLI command that addresses this node when run on its host, such as `quorate
+    /// cluster`. Alarms use it to suggest commands.
     pub(crate) command: String,
     pub(crate) credentials: Credentials,
     /// This node's last log ID at startup, from its log or its state.
@@ -72,7 +73,8 @@ impl LocalNode {
         }
     }
 
-    /// Returns the wrong-port status if that is why a hello failed, and otherwise `status`.
+    /// Returns the wrong-port status if the hello failed because the address is not a peer port,
+    /// and otherwise `status` unchanged.
     async fn diagnose(
         &self,
         address: &str,
@@ -83,7 +85,8 @@ impl LocalNode {
         let is_plaintext =
             self.credentials.security.is_none() && !self.credentials.host.is_simulated();
         let may_be_http = is_plaintext && status.code() != tonic::Code::Unauthenticated;
-        // Every release implements the hello RPC on its peer port.
+        // Every release implements the hello RPC on its peer port, so `Unimplemented` means that
+        // this is some other gRPC port.
         let is_wrong_port = status.code() == tonic::Code::Unimplemented
             || (may_be_http
                 && timeout_at(deadline, wrong_port::serves_http(address)).await.unwrap_or(false));
@@ -152,7 +155,8 @@ impl Handshakes {
         }
     }
 
-    /// Returns whether a calling process has had the chance to reject this node.
+    /// Returns whether this node has completed a hello to this incarnation of peer `id`, which gave
+    /// the peer the chance to reject this node.
     pub(crate) fn is_completed(&self, id: NodeId, incarnation: Option<Incarnation>) -> bool {
         incarnation.is_none_or(|incarnation| self.completed.lock().get(&id) == Some(&incarnation))
     }

@@ -23,8 +23,8 @@ use crate::types::NodeId;
 /// A node's monotonic cluster time at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ClockReading {
-    /// Microseconds, because nodes that adopt each other's time would round milliseconds up
-    /// repeatedly.
+    /// The time in microseconds. Milliseconds are too coarse: nodes repeatedly adopt each other's
+    /// time, and the rounding would accumulate and make the clock run fast.
     pub(crate) monotonic_us: u64,
     /// The revision that the node had applied.
     pub(crate) applied: Revision,
@@ -59,8 +59,8 @@ pub(super) struct MonotonicClock {
     timeline: Timeline,
     applied: Revision,
     applied_term: Option<u64>,
-    /// The last reading of each peer. A node that is catching up receives readings of timelines
-    /// that it has not reached yet.
+    /// The last reading of each peer. It is kept because a node that is catching up receives
+    /// readings of a timeline that it has not reached yet, and can use them only later.
     peers: BTreeMap<NodeId, (Revision, Offset)>,
 }
 
@@ -94,8 +94,8 @@ impl MonotonicClock {
         MonotonicTime(self.read().monotonic_us / 1000)
     }
 
-    /// Follows applied entries, of which `stamped` is the last one with a timestamp. Returns whether
-    /// the clock was set back.
+    /// Updates the clock after entries were applied. `stamped` is the last of those entries that
+    /// has a timestamp. Returns whether the clock was set back.
     pub(super) fn applied(&mut self, state: &StateHeader, stamped: Option<StampedEntry>) -> bool {
         let current = match self.timeline {
             Timeline::Own { term } => Some(term),
@@ -109,7 +109,7 @@ impl MonotonicClock {
         false
     }
 
-    /// Follows an installed snapshot. Returns whether the clock was set back.
+    /// Updates the clock from an installed snapshot. Returns whether the clock was set back.
     pub(super) fn on_snapshot_installed(&mut self, state: &StateHeader) -> bool {
         self.reset(state, None, state.revision)
     }

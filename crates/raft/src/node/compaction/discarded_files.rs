@@ -27,7 +27,8 @@ pub(crate) async fn delete_discarded_files(
         let (log, node_tasks, dirs) = (log.clone(), Arc::clone(&tasks), dirs.clone());
         let delete_discarded_files = move || {
             let mut throttle = || {
-                // On a full disk, the log is waiting for this space and has no fsyncs to delay.
+                // Pause only while the disk has space. On a full disk, the log is waiting for the
+                // space that this deletion frees, and has no fsyncs that could be delayed.
                 if log.space() == SpaceLevel::Enough {
                     node_tasks.host().pause(DELETE_THROTTLE_DELAY);
                 }

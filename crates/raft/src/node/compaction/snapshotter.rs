@@ -31,8 +31,8 @@ impl Snapshotter {
         }
     }
 
-    /// Verifies the snapshot of which startup read only the header, and replaces it if it is
-    /// corrupt.
+    /// Verifies the whole current snapshot, because startup read only its header. Builds a new
+    /// snapshot if the file is corrupt.
     pub(crate) async fn verify_snapshot(self: Arc<Self>) {
         let (snapshots, host) = (Arc::clone(&self.replica.snapshots), self.tasks.host().clone());
         let is_valid = self.tasks.host().run_blocking(move || snapshots.verify_newest(&host)).await;

@@ -116,8 +116,9 @@ impl Partial {
         Ok(())
     }
 
-    /// Fails if the file system reports less free space than the snapshot needs. The leader can then
-    /// retry often without resending data or filling the disk that the log also uses.
+    /// Fails if the file system reports less free space than the snapshot needs. Failing before the
+    /// transfer lets the leader retry often without resending data, and keeps a partial snapshot
+    /// from filling the disk that the log also uses.
     fn check_space(&self, size_bytes: u64) -> io::Result<()> {
         // Without usable statistics, the writes themselves report a full disk.
         let stats = rustix::fs::fstatvfs(&self.file).ok().filter(|stats| stats.f_blocks > 0);
@@ -160,7 +161,8 @@ impl SnapshotReceiver {
 
     /// Stores a message's chunk, if any, and returns the next step. Blocking.
     pub(super) fn receive_chunk(&self, message: &SnapshotChunk) -> Result<ReceiveAction, Status> {
-        // A chunk that the sender has timed out may still be being written.
+        // An earlier call that the sender gave up on may still hold the lock while it writes its
+        // chunk.
         let slot = self.slot.try_lock();
         let mut slot =
             slot.ok_or_else(|| Status::unavailable("another snapshot chunk is being written"))?;

@@ -35,10 +35,11 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Initial backoff before resending a chunk. It doubles up to `MAX_BACKOFF`.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
-/// Bounds of the pause after the peer reports a full disk. The pause is normally the shortest,
-/// because the next write may need the peer for a quorum, and a peer without space rejects the first
-/// part. Earlier releases instead accept parts until the disk is full and then discard them. When
-/// that happens repeatedly, the pause lasts as long as the discarded parts took to send.
+/// Bounds of the pause after the peer reports a full disk. The minimum normally applies: the next
+/// write may need the peer for a quorum, and a retry is cheap because a peer without space rejects
+/// the first chunk. Earlier releases instead accept chunks until the disk is full and then discard
+/// them. When that happens repeatedly, the pause lasts as long as the discarded chunks took to
+/// send.
 const MIN_FULL_PAUSE: Duration = Duration::from_millis(250);
 const MAX_FULL_PAUSE: Duration = Duration::from_secs(30);
 

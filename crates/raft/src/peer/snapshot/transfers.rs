@@ -1,5 +1,6 @@
-//! Tracks outgoing snapshot transfers and retains the log after each snapshot. Otherwise, a peer
-//! that installs one would immediately need another.
+//! Tracks outgoing snapshot transfers, and keeps the log entries that follow each snapshot from
+//! being purged. Without those entries, a peer that installs the snapshot would immediately need
+//! another.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ struct TransferTable {
 #[derive(Debug)]
 struct Transfer {
     progress: Arc<TransferProgress>,
-    /// The time at which the transfer's hold was found dropped.
+    /// The time at which the transfer's [`LogRetentionGuard`] was first seen to be dropped.
     ended: Option<Instant>,
 }
 
@@ -46,8 +47,8 @@ struct TransferProgress {
     last_progress: Mutex<Option<Instant>>,
 }
 
-/// A guard that retains the log after a snapshot during its transfer, and briefly after being
-/// dropped.
+/// A guard that keeps the log entries that follow a snapshot from being purged, during the
+/// snapshot's transfer and briefly after the guard is dropped.
 #[derive(Debug)]
 pub(super) struct LogRetentionGuard(Arc<TransferProgress>);
 
@@ -89,9 +90,9 @@ impl SnapshotTransfers {
     /// Returns the index, at most `requested`, up to which the log may be purged. `last_index_before` returns the
     /// last index before the newest given number of log bytes.
     ///
-    /// The log after a snapshot is retained until it is as large as the snapshot. A peer that has
-    /// not received the snapshot by then receives data more slowly than it is written, and cannot
-    /// catch up.
+    /// The entries that follow a snapshot in transfer are retained until their size reaches the
+    /// snapshot's. If the transfer is still incomplete by then, the log grows faster than the peer
+    /// receives data, so the peer could never catch up.
     pub(crate) fn purge_limit(
         &self,
         requested: LogIndex,
@@ -111,8 +112,8 @@ impl SnapshotTransfers {
             last_index_before(progress.size_bytes).unwrap_or(0).max(progress.index)
         });
         let upto = retained.fold(requested, LogIndex::min);
-        // Do both under one lock, so that a concurrent new transfer either sees `purged` or is
-        // marked here.
+        // Update `purged` and mark the outdated transfers under one lock, so that a transfer that
+        // starts concurrently either sees the new `purged` or is marked here.
         let mut transfers = self.0.lock();
         transfers.purged = transfers.purged.max(upto);
         for transfer in transfers.by_node.values().filter(|transfer| transfer.progress.index < upto)
@@ -142,7 +143,8 @@ mod tests {
         short.last_progress();
         assert_eq!(transfers.purge_limit(990, last_index_before), 500);
         assert_eq!((long.is_outdated(), short.is_outdated()), (false, true));
-        // The same node gets a second snapshot, and dropping the first hold does not affect it.
+        // The same node gets a second snapshot. Dropping the first transfer's guard does not affect
+        // the second.
         let next = transfers.begin(1, 900, 600);
         next.last_progress();
         drop(long);

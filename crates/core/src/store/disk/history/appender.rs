@@ -12,7 +12,7 @@ use crate::store::HistoryEntry;
 
 /// Buffer size that triggers a write during bulk loading.
 const BUFFER_BYTES: usize = 1024 * 1024;
-/// Bytes written between syncs. A larger sync would stall those of the Raft log.
+/// Bytes written between syncs. Syncing more at once would stall the Raft log's syncs.
 const SYNC_BYTES: u64 = 4 * 1024 * 1024;
 
 /// The append side of a history file.

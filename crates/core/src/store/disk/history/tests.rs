@@ -151,7 +151,7 @@ enum Step {
     /// Copies this many bytes out of the oldest file, and deletes the file if no live record
     /// remains.
     Compact(u64),
-    /// Crashes, leaving sled with any one of the headers that could be the last durable one.
+    /// Simulates a crash, after which sled recovers to any header at or after the last synced one.
     Crash(prop::sample::Index),
 }
 

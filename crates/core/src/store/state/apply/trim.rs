@@ -53,8 +53,8 @@ impl State {
     fn written_before(&self, date: LogTime, limit: usize) -> Vec<u64> {
         let (mut old, mut confirmed) = (Vec::new(), 0);
         for record in self.history_index.all().take(MAX_TRIMMED as usize) {
-            // A future timestamp comes from a wrong clock. Treat the entry as being as old as the
-            // next one.
+            // A timestamp in the future comes from a wrong clock. Such an entry expires together
+            // with the entry that follows it.
             let is_future = record.time > self.header.time;
             if confirmed >= limit || (record.time >= date && !is_future) {
                 break;

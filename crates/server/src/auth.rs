@@ -84,8 +84,10 @@ pub(crate) const ANONYMOUS_ROLE: &str = "anonymous";
 /// The role whose permissions apply to DNS queries.
 pub(crate) const DNS_ROLE: &str = "dns";
 
-/// A state snapshot, and the [`SessionCache::version`] value for sessions derived from it. The counter
-/// is read before the state, so a session derived from a newer state is merely computed again.
+/// A snapshot of the replicated state, and the [`SessionCache::version`] under which the sessions
+/// built from it are cached. The version is read before the state. If the access records change in
+/// between, a session is cached under an outdated version and is merely built again; an outdated
+/// session never gets the current version.
 struct AuthSnapshot {
     version: u64,
     state: State,
@@ -95,8 +97,8 @@ struct AuthSnapshot {
 pub(crate) struct Auth {
     node: Node,
     settings: AuthSettings,
-    /// The cached [`AuthState`] in the low two bits, and above them the change count that it is valid
-    /// for.
+    /// The cached [`AuthState`] in the low two bits. The remaining bits hold the store's
+    /// `auth_generation` for which it is valid.
     cached_state: AtomicU64,
     cache: RwLock<SessionCache>,
     passwords: Passwords,

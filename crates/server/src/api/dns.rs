@@ -28,8 +28,9 @@ use super::state::App;
 const MAX_QUERY_BYTES: usize = 4096;
 /// Maximum number of concurrent TCP connections.
 const MAX_CONNECTIONS: usize = 256;
-/// Maximum number of index rebuilds for one query. More would be needed only if the process stalls
-/// each time. A client that gets no response retries.
+/// Maximum number of times that the name index is rebuilt for one query. Another rebuild is needed
+/// only if the new index is already stale, for example because the process stalled. After the last
+/// attempt the query gets no response, and the client retries it.
 const MAX_REBUILDS: usize = 3;
 /// Timeout for a TCP client to send a query or accept a response.
 const TCP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -15,14 +15,16 @@ use crate::platform::fd_limit::network;
 pub(crate) const RATE_LIMITED: &str =
     "rate limit exceeded: too many requests per second, try again later";
 
-/// Maximum number of callers tracked in one second. A node serves fewer requests than that.
+/// Maximum number of callers tracked in one second. Further callers are not limited, but a node
+/// serves fewer requests per second than this number.
 const MAX_CALLERS: usize = 100_000;
 const SECOND: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 struct Window {
     started: Instant,
-    /// Counts by keyed hash, so that a caller cannot choose to collide with another.
+    /// Request counts by the hash of the caller. The hash function has a random key, so a caller
+    /// cannot choose a name or address that shares another caller's count.
     counts: HashMap<u64, usize>,
 }
 

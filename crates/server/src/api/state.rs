@@ -116,8 +116,8 @@ pub(crate) struct AppState {
     pub(crate) cluster_secrets: Vec<String>,
     /// Limits concurrent searches, each of which scans all configs.
     pub(crate) searches: Arc<Semaphore>,
-    /// Limits concurrent scans of all services. Clients depend on these, so searches must not block
-    /// them.
+    /// Limits concurrent scans of all services. It is separate from `searches`, so that config
+    /// searches cannot block the service lists that clients depend on.
     pub(crate) service_lists: Arc<Semaphore>,
     /// Tracks reads of the configs whose publishers are waiting for listeners.
     pub(crate) read_tracker: ReadTracker,
@@ -146,7 +146,7 @@ pub(crate) struct AppParts {
     pub(crate) auth: auth::AuthSettings,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) cluster_secrets: Vec<String>,
-    /// Identifies this node in the persistence trace.
+    /// This node's address, as written in the persistence trace (Nacos's `config-trace.log`).
     pub(crate) self_ip: Box<str>,
     pub(crate) naming: NamingSettings,
 }

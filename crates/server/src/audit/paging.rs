@@ -4,7 +4,8 @@ use std::fmt;
 
 use super::AuditRecord;
 
-/// The start of a page: the records at or before `time_ms`, without the newest `skip` at that time.
+/// The position at which a page starts. The page continues with the records at or before `time_ms`.
+/// Of those at exactly `time_ms`, it omits the newest `skip`, which earlier pages have returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct AuditCursor {
     pub(crate) time_ms: u64,
@@ -33,9 +34,13 @@ pub(crate) struct AuditPaging {
 }
 
 impl AuditPaging {
-    /// Reduces `records`, none of which is newer than the cursor, to one page with the oldest record
-    /// first. Returns the cursor of the next page. `horizons` has the time at which each truncated
-    /// source stopped: the page must end before it, or paging would skip that source's records.
+    /// Reduces `records` to one page with the oldest record first, and returns the cursor of the
+    /// next page. No record may be newer than the cursor `self.after`.
+    ///
+    /// `records` is merged from several sources, each of which may have returned only its newest
+    /// records. For each source that was truncated, `horizons` has the time at which it stopped.
+    /// The page includes only records newer than every horizon, or paging would skip the records
+    /// that the source left out.
     pub(crate) fn select(
         self,
         records: &mut Vec<AuditRecord>,
@@ -43,10 +48,12 @@ impl AuditPaging {
     ) -> Option<AuditCursor> {
         let AuditCursor { time_ms: start, skip } =
             self.after.unwrap_or(AuditCursor { time_ms: u64::MAX, skip: 0 });
-        // A horizon at the start would make the next page the same as this one.
+        // Ignore a horizon at the cursor's own time, which would make the next page the same as
+        // this one.
         let horizon = horizons.iter().copied().filter(|horizon| *horizon < start).max();
         records.retain(|record| horizon.is_none_or(|horizon| record.time_ms > horizon));
-        // Ties must have the same order on every node.
+        // Records with the same time must have the same order on every node, because the cursor
+        // skips them by count.
         records.sort_by(|one, other| (one.time_ms, &one.node).cmp(&(other.time_ms, &other.node)));
         let seen = records.iter().rev().take(skip).take_while(|it| it.time_ms == start).count();
         records.truncate(records.len() - seen);

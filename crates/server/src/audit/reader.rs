@@ -114,7 +114,8 @@ pub(crate) fn check(directory: &Path, checkpoint: Option<&ChainHead>) -> io::Res
             }
             (before, records) = (Some(link), records + 1);
         }
-        // The oldest file may just have been deleted, and the newest may just have been created.
+        // A file without records is a fault, with two exceptions: rotation may just have deleted
+        // the oldest file, and the newest file may just have been created.
         if records == records_before && begins != newest && path.exists() {
             return broken(records, format!("{name}: all records are missing"));
         }

@@ -13,11 +13,13 @@ use super::chain::{self, ChainHead};
 use super::{Actor, AuditEvent, AuditRecord, AuditRetention, Outcome, reader};
 use crate::platform::clock;
 
-/// Maximum number of distinct events per minute. Further events are aggregated.
+/// Maximum number of distinct events that are recorded per minute. Further events are counted
+/// together, without their actor and resource.
 const MAX_DISTINCT_EVENTS: usize = 10_000;
-/// The part of that limit available to denials, which unauthenticated clients can cause.
+/// Maximum number of denials among the [`MAX_DISTINCT_EVENTS`]. Unauthenticated clients can cause
+/// denials, which must not crowd out other events.
 const MAX_DISTINCT_DENIALS: usize = 500;
-/// Bytes read from the end of a file. It exceeds the maximum line length.
+/// Number of bytes read from the end of a file to find its last line. No line is this long.
 const TAIL_BYTES: u64 = 64 * 1024;
 
 /// A message to the writer thread.

@@ -28,7 +28,8 @@ pub(super) struct SessionCache {
     pub(super) version: u64,
     /// Sessions by client token.
     tokens: HashMap<Box<str>, Arc<Session>, BuildHasherDefault<SuffixHasher>>,
-    /// Sessions by internal key. They are separate because a client can send any string as a token.
+    /// Sessions by a key that the server built. They have their own map so that a client cannot
+    /// obtain one by sending that key as its token.
     others: HashMap<Box<str>, Arc<Session>>,
     /// Permissions by user name.
     pub(super) permissions: HashMap<Box<str>, Arc<PermissionSet>>,
@@ -62,9 +63,9 @@ impl SessionCache {
     }
 }
 
-/// Hashes only the last 16 bytes of a token. Those are random or part of a signature, and only
-/// valid tokens are cached, so clients cannot force collisions. Hashing the whole token would cost
-/// more than the rest of a read's authorization.
+/// Hashes only the last 16 bytes of a token, because hashing all of it would take longer than the
+/// rest of a read's authorization. Clients cannot force collisions: those bytes are random or part
+/// of a signature, and only valid tokens are cached.
 #[derive(Debug, Default)]
 pub(super) struct SuffixHasher(u64);
 

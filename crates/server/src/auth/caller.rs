@@ -154,9 +154,9 @@ impl CallerContext {
         }
     }
 
-    /// Returns whether a list includes a row that the caller may not read. Only observe mode does,
-    /// and it records the denial. A caller with no read permission at all was recorded on
-    /// admission.
+    /// Returns whether a list shows a row that the caller may not read, which it does only in
+    /// observe mode. Records the denial, unless the caller has no read permission at all:
+    /// [`Caller::authorize_route`] has already recorded that.
     fn shows_denied_row(&self, path: ResourcePath<'_>) -> bool {
         !self.is_enforced
             && (!self.session.permissions.allows_any(Action::Read)
@@ -234,7 +234,7 @@ impl Caller {
         Ok(self)
     }
 
-    /// Returns whether a permission admitted the caller, who then need not be on this host.
+    /// Returns whether the caller has the route's permission. If so, the request need not be local.
     pub(crate) const fn has_permission(&self) -> bool {
         self.has_permission
     }
@@ -290,8 +290,8 @@ impl Caller {
                 if context.session.permissions.allows(action, path) {
                     return true;
                 }
-                // A client can have thousands of keys in a few groups, so record one denial per run
-                // of a group.
+                // A client can have thousands of keys in a few groups, so consecutive keys of the
+                // same group record only one denial.
                 let group = format!("{}:{}", path.namespace, path.group);
                 let result = if last_group.as_ref() == Some(&group) {
                     context.outcome()
@@ -336,16 +336,16 @@ impl Caller {
             let path = key.resource_path();
             let (permissions, action) =
                 (&context.session.permissions, path.required_action(Action::Read));
-            // Listing the migration state in observe mode must not record a denial, which would
-            // block `auth enforce`.
+            // In observe mode, read permission lists `migration.json`, which normally needs the
+            // administer action. Recording that denial would block `quorate auth enforce`.
             permissions.allows(action, path)
                 || !context.is_enforced && permissions.allows(Action::Read, path)
                 || context.shows_denied_row(path)
         })
     }
 
-    /// Returns whether an action is still allowed on one of many keys. Records one denial per
-    /// group.
+    /// Returns whether the action is still allowed on a key that a connection already uses. A
+    /// connection can have many keys, so this records only one denial per group.
     pub(crate) fn is_still_allowed<A: ActionMarker>(&self, key: &impl Resource) -> bool {
         let Some(context) = &self.context else { return true };
         let path = key.resource_path();
@@ -390,7 +390,7 @@ impl Caller {
             .is_none_or(|permissions| permissions.allows(path.required_action(action), path))
     }
 
-    /// Returns whether the caller may read some spelling of a key in upper and lower case. Records no denial.
+    /// Like [`Self::can`] for reads, but ignores letter case in the key and in the permissions.
     pub(crate) fn can_read_ignoring_case(&self, key: &impl Resource) -> bool {
         self.permissions().is_none_or(|permissions| {
             permissions.allows_ignoring_case(Action::Read, key.resource_path())

@@ -1,6 +1,7 @@
 //! Per-connection cache of the last authenticated caller. A busy client sends the same token with
-//! every request, so the token is looked up once a second and whenever permissions change.
-//! Credentials expire on whole seconds, so the cache never extends one.
+//! every request, so the token is looked up only once a second and whenever permissions change. A
+//! cache entry is valid until the end of the current second, and credentials expire on whole
+//! seconds, so an entry never outlives its credential.
 
 use std::net::IpAddr;
 
@@ -72,8 +73,9 @@ fn constant_time_eq(one: &[u8], other: &[u8]) -> bool {
 }
 
 impl Auth {
-    /// Calls [`Auth::authenticate_cached`] through a connection's cache. Behind a proxy, consecutive
-    /// requests can come from different callers.
+    /// Like [`Auth::authenticate_cached`], but reuses the caller in `last`, the connection's cache,
+    /// if the token and origin are the same. They are compared for every request, because a proxy
+    /// can send the requests of different callers on one connection.
     #[inline]
     pub(crate) fn authenticate_on_connection(
         &self,
@@ -95,7 +97,8 @@ impl Auth {
             return Some(last.caller.clone());
         }
         let caller = self.authenticate_cached(credentials, origin)?;
-        // The operator key depends on each request's origin, and observe mode records each request.
+        // Do not cache the operator key, whose validity depends on whether each request is local.
+        // Do not cache in observe mode either, because it records the denials of each request.
         let is_cacheable = !origin.is_local
             && caller.is_enforced()
             && caller.user().is_some()

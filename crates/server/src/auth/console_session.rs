@@ -15,7 +15,8 @@ use crate::platform::clock;
 const PURPOSE: &str = "console session";
 /// Maximum number of logouts that are stored individually for one user.
 const MAX_LOGOUTS: usize = 100;
-/// Time by which a logout outlives its session, because each node checks expiry with its own clock.
+/// Extra time for which a logout is stored after its session expires, because each node checks
+/// expiry with its own clock.
 const MAX_CLOCK_SKEW_MS: u64 = 10 * 60 * 1000;
 
 /// The identity and lifetime of a session. The times are Unix milliseconds.
@@ -69,7 +70,8 @@ impl Logouts {
         session.stamp.issued_ms <= self.through_ms || self.sessions.contains(&session.stamp)
     }
 
-    /// Adds a logout. Above the limit, a cutoff time replaces the oldest entry, so that no session becomes valid again.
+    /// Adds a logout. Above [`MAX_LOGOUTS`], the oldest entry is removed and `through_ms` advances
+    /// to its issue time, so that the removed session stays logged out.
     pub(crate) fn add(&mut self, session: &ConsoleSession, now_ms: u64) {
         self.sessions.retain(|stamp| stamp.remaining_ms(now_ms) > 0);
         self.sessions.push(session.stamp.clone());

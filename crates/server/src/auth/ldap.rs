@@ -34,7 +34,8 @@ use crate::platform::tls::explain_handshake_error;
 const TIMEOUT: Duration = Duration::from_millis(2500);
 /// Maximum number of concurrent logins. Further logins get a retryable error.
 const MAX_CONCURRENT_LOGINS: usize = 32;
-/// Consecutive failed lookups that a round of rechecks tolerates.
+/// Maximum number of consecutive failed user lookups in one round of rechecks. One more failure
+/// aborts the round.
 const MAX_FAILURES: usize = 2;
 /// Maximum number of cached login results.
 const MAX_CACHED: usize = 20_000;
@@ -181,7 +182,8 @@ impl LdapClient {
                         failures = 0;
                         self.tokens.update(subject, groups.as_ref());
                         if let (TokenSubject::Name(name), None) = (subject, groups) {
-                            // A cached login would otherwise succeed and return a revoked token.
+                            // The user is deleted, locked or disabled, so remove the user's cached
+                            // logins. They would otherwise succeed and return a revoked token.
                             self.cache.lock().retain(|_, (_, user)| {
                                 user.as_ref().is_none_or(|user| user.name != *name)
                             });
@@ -219,7 +221,7 @@ async fn current_groups(
 /// The group patterns of the LDAP role mappings.
 struct GroupPatterns {
     names: Vec<String>,
-    /// Normalized.
+    /// The patterns that are DNs, in normalized form.
     dns: Vec<String>,
 }
 
@@ -246,8 +248,8 @@ impl Auth {
         }
     }
 
-    /// Returns whether a credential belongs to an LDAP user who is deleted, locked, disabled or no longer in
-    /// one of its groups.
+    /// Returns whether a credential belongs to an LDAP user who is deleted, locked or disabled, or
+    /// who has left one of the groups that the credential lists.
     pub(super) fn is_revoked(&self, credential: &str) -> bool {
         let ldap = self.ldap.as_ref().filter(|_| credential.starts_with('{'));
         ldap.is_some_and(|ldap| ldap.tokens.is_revoked(credential))
@@ -307,7 +309,8 @@ impl Auth {
         Ok(())
     }
 
-    /// Logs each role mapping by name that does not apply to a user because several groups have that name.
+    /// Logs a warning for each role mapping that does not apply to the user because it identifies a
+    /// group by a name that several groups have.
     fn warn_about_ambiguous_groups(&self, user: &LdapUser) {
         let patterns = self.node.store().with_state(GroupPatterns::read);
         for (group, other) in &user.groups.ambiguous {

@@ -28,8 +28,8 @@ impl Auth {
             cached & 3
         } else {
             let auth_state = self.read_auth_state();
-            // Not cached: on a node that joins a cluster of an older release, any log entry can end
-            // this state.
+            // Do not cache `Pending`. On a node that joins a cluster of an older release, any log
+            // entry can end that state, even one that does not change `auth_generation`.
             if auth_state == AuthState::Pending {
                 return auth_state;
             }

@@ -169,7 +169,9 @@ impl OidcKeyCache {
                 "token has no unique key ID (kid), and its issuer has too many keys to try",
             );
         }
-        // Without a key ID, a bad signature looks the same as a key that the issuer has just added.
+        // Unless key IDs identify the signing key, an invalid signature may mean that the issuer
+        // has added a key that is not cached yet. The default error therefore makes the caller
+        // fetch the keys.
         let mut rejection = KEY_NOT_FOUND;
         for key in keys {
             // The key determines the algorithm, never the token.
@@ -199,8 +201,9 @@ impl OidcKeyCache {
         Err(rejection)
     }
 
-    /// Returns the cached keys that may have signed a token with this header: those with its key ID or,
-    /// if there are none, those of its algorithm where the token or the key has no ID.
+    /// Returns the cached keys that may have signed a token with this header. These are the keys
+    /// with the token's key ID. If there is no such key, they are the keys with the token's
+    /// algorithm, except those whose ID differs from an ID that the token has.
     fn candidate_keys(&self, issuer: &str, header: &Header, now: Instant) -> Keys {
         let candidates = |cache: &IssuerKeys| {
             let named = cache.keys.iter().filter(|key| key.id.is_some() && key.id == header.kid);

@@ -97,7 +97,9 @@ impl Passwords {
     /// Creates a verifier. `checks` counts the bcrypt verifications.
     pub(super) fn new(checks: Counter) -> Self {
         let mut key = [0; 32];
-        // Without a random key the tags would be predictable, so no check gets a permit.
+        // If the random number generator fails, the HMAC key is known and the cached tags would
+        // expose passwords to guessing. In that case create no permits, so that no password check
+        // runs.
         let is_random = rand::fill(&mut key).is_ok();
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {

@@ -16,7 +16,7 @@ use crate::codec::glob::matches;
 pub(crate) enum Action {
     Read,
     Write,
-    /// Manage a namespace's rules.
+    /// Manage a namespace, for example by publishing its validation rules for configs.
     Administer,
 }
 
@@ -81,10 +81,11 @@ impl ResourceKind {
     }
 }
 
-/// The group of the configs that hold a namespace's rules.
+/// The group of the configs that hold a namespace's validation rules. Writing to it requires
+/// [`Action::Administer`].
 pub(crate) const RULES_GROUP: &str = "QUORATE";
-/// Data ID of the state of `quorate migrate follow`, in [`RULES_GROUP`] of the public namespace. It names configs
-/// of every namespace.
+/// Data ID of the state of `quorate migrate follow`, in [`RULES_GROUP`] of the public namespace.
+/// That state names configs of every namespace, so even reading it requires [`Action::Administer`].
 pub(crate) const MIGRATION_DATA_ID: &str = "migration.json";
 /// The group of every lock. Locks are always in the public namespace.
 pub(crate) const LOCK_GROUP: &str = "*";
@@ -199,8 +200,8 @@ impl Glob {
             return true;
         }
         let prefix_len = self.text.as_bytes().get(..self.prefix_len).unwrap_or_default();
-        // A user's prefixes tend to start alike, so comparing the last byte first avoids most
-        // calls.
+        // The patterns of one user tend to start with the same characters. Comparing the last byte
+        // of the prefix first therefore rejects most strings without a full comparison.
         if text.as_bytes().get(..self.prefix_len).map(<[u8]>::last) != Some(prefix_len.last()) {
             return false;
         }
@@ -369,7 +370,8 @@ impl PermissionSet {
         })
     }
 
-    /// Returns whether an action is granted on some spelling of a resource in upper and lower case.
+    /// Like [`Self::allows`], but ignores letter case in the resource and in the permission
+    /// patterns.
     pub(crate) fn allows_ignoring_case(&self, action: Action, path: ResourcePath<'_>) -> bool {
         let [namespace, group, name] =
             [path.namespace, path.group, path.name].map(str::to_lowercase);

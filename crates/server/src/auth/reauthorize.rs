@@ -33,8 +33,9 @@ impl Auth {
             (_, "") => Ok(Arc::clone(previous)),
             ("", _) => Ok(self.reserved_session(ANONYMOUS_ROLE)),
             (user, id) => {
-                // Local credentials are checked against the replicated state. An LDAP or OIDC login is not
-                // stored there, so it ends with its token.
+                // A local credential is checked against the replicated state, which also determines
+                // its expiry. An LDAP or OIDC credential (its ID starts with `{`) is not stored
+                // there, so it keeps the expiry of its token.
                 let expires_at = if id.starts_with('{') { previous.expires_at } else { u64::MAX };
                 self.cached_session(
                     SessionKey::Internal(&format!("{user}\u{2}{id}\u{2}{expires_at}")),

@@ -193,8 +193,9 @@ pub(crate) struct Login {
     pub(crate) said: String,
 }
 
-/// The refresh token that revalidates a [`Login`]. It can change with every refresh without
-/// affecting permissions, so it is stored separately, in [`Table::Audit`].
+/// The refresh token that revalidates a [`Login`]. It can change with every refresh, which does not
+/// affect permissions. It is therefore stored in [`Table::Audit`], where a write does not clear the
+/// session cache.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RefreshToken {

@@ -10,8 +10,9 @@ use super::policy::PermissionSet;
 pub(crate) struct Session {
     /// Empty for an unauthenticated caller.
     pub(super) user: Box<str>,
-    /// The ID of the password or API token, or the reserved name for an unauthenticated caller. If
-    /// it is empty, the session is valid for the life of the process.
+    /// The ID of the password or API token, or the claims of an OIDC or LDAP user as JSON. For an
+    /// unauthenticated caller, it is the name of the reserved role (`anonymous` or `dns`), if any.
+    /// If it is empty, as for the operator key, the session is valid for the life of the process.
     pub(super) credential: Box<str>,
     pub(super) permissions: Arc<PermissionSet>,
     /// Expiry of the credential, in Unix seconds.
@@ -39,7 +40,8 @@ impl Session {
         Self::permanent("cluster-secret", permissions)
     }
 
-    /// Returns the session of a caller without valid credentials. `role` is its reserved role, if any.
+    /// Returns the session of a caller without valid credentials. `role` is the reserved role that
+    /// `permissions` come from (`anonymous` or `dns`), or empty.
     pub(super) fn unauthenticated(
         permissions: PermissionSet,
         role: &str,

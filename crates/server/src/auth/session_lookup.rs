@@ -90,8 +90,9 @@ impl Auth {
         let state = &snapshot.state;
         let local = LocalCredential { user: name, id };
         if id == NACOS_CREDENTIAL_ID {
-            // Nacos may still have a default password, so its tokens never grant administrator
-            // access and cannot create lasting credentials.
+            // The Nacos cluster that issued this token may still have a default password. Its
+            // tokens are therefore rejected for administrators, and cannot be used to create
+            // passwords or API tokens.
             let session = self.session(snapshot, local, None, expires_at)?;
             let is_admin = session.permissions.is_admin();
             return if is_admin {

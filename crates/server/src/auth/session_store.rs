@@ -24,8 +24,8 @@ pub(super) struct LocalCredential<'a> {
 }
 
 impl Auth {
-    /// Returns the session of a reserved name, which has the permissions of the role with that
-    /// name.
+    /// Returns an unauthenticated session with the permissions of the reserved role `name`, which
+    /// is `anonymous` or `dns`.
     pub(super) fn reserved_session(&self, name: &'static str) -> Arc<Session> {
         self.cached_session(SessionKey::Internal(name), |snapshot| {
             Ok(Session::unauthenticated(

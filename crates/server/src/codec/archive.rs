@@ -25,8 +25,8 @@ use self::entries::{ArchiveEntry, Entries};
 
 const OLD_METADATA: &str = ".meta.yml";
 const METADATA: &str = ".metadata.yml";
-/// The prefix of an entry comment that holds tags. Nacos rejects tags in the metadata of some
-/// formats, and never reads comments.
+/// The prefix of the ZIP entry comment in which Quorate stores a configuration's tags. Comments are
+/// used because Nacos rejects tags in the metadata of some formats, but never reads comments.
 const TAGS_COMMENT: &str = "quorate-tags:";
 /// The line separators of `.meta.yml`.
 const OLD_LINE_ENDS: [char; 3] = ['\r', '\n', '|'];
@@ -96,7 +96,7 @@ impl fmt::Display for Unrecognized {
 pub(crate) struct Archive {
     pub(crate) items: Vec<ArchiveItem>,
     pub(crate) unrecognized: Vec<Unrecognized>,
-    /// The directory around all entries, if there is one.
+    /// The top-level directory that contains all entries, if there is one.
     pub(crate) root: Option<String>,
     /// Whether the content types come from the metadata rather than from extensions.
     pub(crate) declares_types: bool,

@@ -155,8 +155,8 @@ impl<'a> FormParams<'a> {
         };
         while !rest.starts_with(b"--") {
             let (_, part) = split_once(rest, b"\r\n").ok_or(FormError::Multipart)?;
-            // The data slice keeps the line break after the headers, so that an empty part is found
-            // too.
+            // `data` starts with the line break of the blank line after the headers. The delimiter
+            // also starts with a line break, so it is found even if the part is empty.
             let (head, _) = split_once(part, b"\r\n\r\n").ok_or(FormError::Multipart)?;
             let data = part.get(head.len() + 2..).ok_or(FormError::Multipart)?;
             let (data, next) = split_once(data, &delimiter).ok_or(FormError::Multipart)?;

@@ -37,7 +37,8 @@ pub(crate) enum JsonError {
     Null,
 }
 
-/// An object split into fields. The ranges are memory addresses, not yet offsets.
+/// An object split into fields. Each range holds memory addresses in the request body, until
+/// [`JsonFields::from_parsed`] converts them to offsets.
 struct ParsedObject(Vec<(FieldName, Range<usize>)>);
 
 impl<'de> Deserialize<'de> for ParsedObject {
@@ -92,7 +93,7 @@ impl JsonFields {
             Some(Err(_)) | None => return Err(JsonError::Malformed),
         };
         let fields = Self::from_parsed(body, object);
-        // Check the type of the field that every request has.
+        // Every request has a `requestId`. Fail now if it has the wrong type.
         fields.borrowed("requestId")?;
         Ok(fields)
     }

@@ -83,7 +83,8 @@ impl HttpClient {
         };
         let proxies = Arc::new(proxies);
         let selector = Arc::clone(&proxies);
-        // `localhost` is exempt from TLS and proxies, so DNS must not decide where it leads.
+        // Resolve `localhost` to loopback without DNS. Requests to it may skip TLS and the proxy,
+        // so they must not reach another host.
         let localhost: [SocketAddr; 2] =
             [(Ipv4Addr::LOCALHOST, 0).into(), (Ipv6Addr::LOCALHOST, 0).into()];
         let inner = builder
@@ -91,7 +92,8 @@ impl HttpClient {
             .user_agent(USER_AGENT)
             .redirect(redirect::Policy::none())
             .retry(retry::never())
-            // `send` has already rejected requests for which `select` fails.
+            // Ignoring the error of `select` is safe, because `send` has already rejected the
+            // requests for which it fails.
             .proxy(Proxy::custom(move |url| selector.select(url).ok().flatten().cloned()))
             .resolve_to_addrs("localhost", &localhost)
             .connect_timeout(connect_timeout)

@@ -63,8 +63,8 @@ impl PollLine {
         self.write(elapsed, "fix", &"");
     }
 
-    /// Logs a poll that was ended by a change queued `since` ago. The line includes the namespace
-    /// only if the client sent one.
+    /// Logs a poll that ended because `key` changed. `since` is the time since that change was
+    /// queued for notification. The line includes the namespace only if the client sent one.
     pub(crate) fn in_advance(&self, since: Duration, key: &GroupKey, has_namespace: bool) {
         let (data_id, group) = (key.data_id(), key.group());
         if has_namespace {
@@ -100,7 +100,8 @@ impl RequestLine<'_> {
         );
     }
 
-    /// Logs a read. Nacos's handler has no return value, which it prints as `null`.
+    /// Logs a read. The field for the handler's return value is `null`, because Nacos's handler
+    /// returns nothing.
     pub(crate) fn get(&self, md5: Option<Md5>) {
         match md5 {
             Some(md5) => self.write("null", "get", &md5),

@@ -1,11 +1,13 @@
-//! Translates module paths of earlier releases in a log filter, so that it selects the same lines.
+//! Translates the module paths of earlier releases in a log filter, so that an existing filter
+//! still selects the same log lines.
 //!
-//! A directive applies to every target that starts with its own, and the longest one wins.
+//! A filter directive such as `quorate::grpc=debug` applies to every log target that starts with
+//! the directive's path. If several directives apply, the one with the longest path wins.
 
 use tracing::level_filters::LevelFilter;
 
-/// The earlier and the current path of each module that logs and has moved, or whose path starts
-/// with that of a moved module.
+/// Pairs of a module's earlier path and its current path. The list has each module that logs and
+/// has moved. It also has each module whose path starts with the path of a moved module.
 #[rustfmt::skip]
 const MODULES: &[(&str, &str)] = &[
     ("quorate::access::directory", "quorate::auth::ldap"),
@@ -100,7 +102,8 @@ pub(super) fn translate(filter: &str) -> String {
         MODULES.iter().filter(|(old, new)| !new.starts_with(winner(old, new).0)).collect();
     let mut directives = vec![filter.to_owned()];
     for (old, new) in MODULES {
-        // An added directive also matches longer paths, so those need their own level restated.
+        // A directive that is added for a moved module also matches the modules whose paths start
+        // with its path. Add a directive for each of those too, so that they keep their levels.
         if renamed.iter().any(|(_, prefix)| new.starts_with(prefix)) {
             directives.push(format!("{new}={}", winner(old, new).1));
         }

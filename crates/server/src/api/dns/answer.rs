@@ -95,7 +95,8 @@ fn resolve_into(
     let is_refused = match &resolution {
         Resolution::OutsideZone => true,
         Resolution::Service(service) => caller.authorize::<Read, _>(service.clone()).is_err(),
-        // Permissions that have not been replicated yet are no reason for a denial.
+        // A starting node may not have replicated the permissions yet, so it returns SERVFAIL
+        // instead of refusing the query.
         Resolution::Denied(_) if !app.node.has_started() => return Ok(ResponseCode::ServFail),
         Resolution::Denied(name) => caller.authorize::<Read, _>(name.clone()).is_err(),
         Resolution::Zone
@@ -193,8 +194,9 @@ fn add_srv_records(add_instance_records: &[&Instance], name: &Name, response: &m
     }
 }
 
-/// Converts a weight to an SRV weight. Multiplies by 100 to keep fractions, or by less if the
-/// largest weight would overflow.
+/// Converts an instance's weight to an SRV weight, which is a 16-bit integer. The weight is
+/// multiplied by 100 to keep fractions. The factor is smaller if `largest`, the highest weight
+/// among the listed instances, would otherwise overflow.
 fn srv_weight(weight: f64, largest: f64) -> u16 {
     let weight = (weight * (f64::from(u16::MAX) / largest).min(100.0)).round();
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "clamped to u16")]

@@ -29,10 +29,10 @@ use crate::auth::{Action, Caller, Resource, ResourceKind, ResourcePath};
 use crate::domain::cancel::Cancellation;
 use crate::domain::naming::services;
 
-/// Minimum age of the index before a miss rebuilds it. A new service resolves immediately with its
-/// exact spelling, and after this time in any letter case.
+/// Minimum age of the name index before a name that is not in it causes a rebuild. A new service
+/// resolves immediately with its exact spelling, and after this time in any letter case.
 const MISS_REBUILD_AFTER: Duration = Duration::from_secs(1);
-/// Maximum age of the index, even for a hit.
+/// Maximum age of the name index. An older index is rebuilt even if it contains the queried name.
 const MAX_INDEX_AGE: Duration = Duration::from_secs(30);
 /// The top-level label of Quorate's names.
 const ZONE: &[u8] = b"quorate";
@@ -61,8 +61,9 @@ pub(super) enum Resolution {
     Denied(QueriedName),
 }
 
-/// The resource that a query names, as the client spelled it. A missing group or service is `*`, which only a
-/// permission for all groups or services matches.
+/// The namespace, group and service in a queried name, as the client spelled them, for the
+/// authorization check. A missing group or service is `*`, which only a permission for all groups
+/// or services matches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct QueriedName {
     namespace: String,
@@ -91,7 +92,8 @@ impl Resource for QueriedName {
 struct NameIndex {
     names: HashMap<String, Option<ServiceKey>>,
     built_at: Option<Instant>,
-    /// Version of the permissions by which the services were selected.
+    /// The value of `Auth::permissions_version` when the index was built. The index has only the
+    /// services that the `dns` role could read at that version.
     permissions_version: u64,
 }
 
@@ -161,8 +163,9 @@ impl NameResolver {
         }
     }
 
-    /// Resolves a name in Nacos's form. If the last label is not a group, it is part of the service
-    /// name.
+    /// Resolves the labels left of `nacos.` in the `public` namespace. They are first read as
+    /// `<service>.<group>`. If that finds no service, all of them are read as a service name in the
+    /// default group.
     fn find_public(
         &self,
         app: &App,
@@ -255,8 +258,8 @@ fn build_index(
     let mut names: HashMap<String, Option<ServiceKey>> = HashMap::new();
     for service in services {
         let text = service.as_str().to_lowercase();
-        // Add the parents: `a.b` is below `b`, which is below its group, which is below its
-        // namespace.
+        // Index the parent names too, so that they exist as empty non-terminals. The parents of
+        // service `a.b` are the name `b`, the group and the namespace.
         let name_at = text.rfind(SEPARATOR).unwrap_or_default();
         let dots = text.match_indices('.').map(|(at, _)| at).filter(|at| *at > name_at);
         for dot in dots {

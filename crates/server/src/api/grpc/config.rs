@@ -35,8 +35,8 @@ const FAILED: u64 = 500;
 const TAG_IS_FLAG: [&str; 2] = ["Nacos-Go-Client", "Nacos-Python-Client"];
 /// Clients that send the type `text` when the application sets none.
 const ALWAYS_TEXT: [&str; 1] = ["Nacos-Java-Client"];
-/// Clients that fail to read a missing config, and then skip the remaining changed configs in the
-/// list.
+/// Clients that fail when they read a config that does not exist, and then skip the rest of the
+/// list of changed configs. For these clients, missing configs are listed last.
 const STOPS_AT_ABSENT: [&str; 1] = ["Nacos-Hyperf-Client"];
 
 /// A config key as the client sent it.
@@ -113,7 +113,8 @@ impl ConfigQuery {
         self.local_md5 == Some(resolved.md5())
     }
 
-    /// Builds the response, and marks any pending notification for the key as acted on.
+    /// Builds the response from `found`, the result of [`Self::find`]. Also records that the client
+    /// has acted on any pending change notification for the key.
     pub(super) fn respond(
         &self,
         node: &Node,
@@ -121,9 +122,11 @@ impl ConfigQuery {
         found: Result<ResolvedConfig, GrpcError>,
     ) -> HandlerOutput {
         let was_notified = self.key.as_ref().is_ok_and(|key| connection.outbox.lock().acted(key));
-        // The notification may be for a change made after the first read, so read again.
+        // The pending notification may be for a change made after `found` was read, so read the
+        // config again.
         let found = if was_notified { self.find(node, connection) } else { found };
-        // A read with an explicit tag can return a version that the listener does not receive.
+        // Record which version the client's listener has fetched. Skip a read with an explicit tag,
+        // because it can return a version that the listener does not receive.
         if let (Ok(key), None) = (&self.key, &self.tag) {
             connection.record_fetch(key, found.as_ref().ok().map(ResolvedConfig::md5));
         }
@@ -200,7 +203,8 @@ fn read_publish(
     cas: Option<String>,
     addition: Option<JsonFields>,
 ) -> Result<Result<PublishRequest, GrpcError>, JsonError> {
-    // Quirk "no additions": a request without `additionMap` resets the config's metadata.
+    // As in Nacos, a request without `additionMap` resets the config's metadata, including its type
+    // (the quirk "no additions").
     let can_keep = addition.is_some();
     let addition = addition.unwrap_or_default();
     let text = |name: &str| addition.text(name);
@@ -237,8 +241,9 @@ fn read_publish(
     }))
 }
 
-/// Returns the author of a change. The audit log shows it, so the reported address is used only with access
-/// control off.
+/// Returns the user, address and note to store with a change. The audit log shows the address, so
+/// the one that the client reports is used only while access control is off. Otherwise the
+/// connection's peer address is used.
 fn write_source(
     connection: &Connection,
     caller: &Caller,
@@ -361,8 +366,9 @@ pub(super) fn listen(
         let key = Allowed::unchecked(key);
         let current_md5 = config::md5_for(&server.app.node, &key, connection.labels());
         if !md5.matches(current_md5) {
-            // The client will read the config but may not listen again. Mark it outdated, so that a
-            // return to its old MD5 is also a change.
+            // The client will read the config, but may not send its new MD5 in another listen
+            // request. Mark the listener as outdated, so that the client is notified even if the
+            // config returns to the old MD5.
             connection.listen(&key, ClientMd5::Outdated, tag);
             let object =
                 JsonObject::new().text("group", &sent_key.group).text("dataId", &sent_key.data_id);

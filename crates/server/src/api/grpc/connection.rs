@@ -50,8 +50,8 @@ const SETUP_WAIT: Duration = Duration::from_millis(300);
 /// The client information from `ConnectionSetupRequest`.
 #[derive(Debug, Default)]
 pub(super) struct Setup {
-    /// The address that the client reports. Gray releases use it, and so does the history when
-    /// access control is off.
+    /// The address that the client reports. It selects gray releases. While access control is off,
+    /// it is also stored in the config history as the author's address.
     pub(super) client_ip: String,
     pub(super) version: String,
     /// The version followed by the application name, if the client sent one.
@@ -107,26 +107,28 @@ pub(super) struct Connection {
     /// The registrations and subscriptions, or `None` after the connection has closed. Lock order:
     /// before the registry.
     services: Mutex<Option<ConnectionServices>>,
-    /// Lock order: the notification dispatcher takes this while it holds a shard of the watch
-    /// index.
+    /// The pushes that are queued for the client or await its acknowledgment. Lock order: the
+    /// notification dispatcher takes this lock while it holds a shard of the watch index.
     pub(super) outbox: Mutex<Outbox>,
     opened_at: Instant,
     /// Time of the last activity, in milliseconds after `opened_at`.
     active_ms: AtomicU64,
-    /// Since when a message has been incomplete, and since when a response has been stalled, in
-    /// milliseconds after `opened_at`. 0 means that there is none.
+    /// The time at which a partly received message began (this field), and the time at which
+    /// sending a response stalled (the next field). Both are in milliseconds after `opened_at`, and
+    /// 0 if there is no such message or response.
     incomplete_since_ms: AtomicU64,
     stalled_since_ms: AtomicU64,
     streams: AtomicU32,
     /// The number of the stream that receives pushes, or 0 if there is none.
     push_stream: AtomicU32,
     is_closing: AtomicBool,
-    /// The connection is closed so that the client reconnects and authenticates. Its instances get
-    /// a grace period.
+    /// Whether the server closed the connection to make the client reconnect and authenticate. If
+    /// so, the client's instances stay registered for a grace period.
     is_reconnect_forced: AtomicBool,
     /// Whether a health check arrived before the setup.
     had_early_health_check: AtomicBool,
-    /// Whether the client has made an authorized request that is not open to everyone.
+    /// Whether the client has made an authorized request. Requests that need no permission, such as
+    /// health checks, do not count.
     was_authorized: AtomicBool,
     /// Wakes the task that serves the connection.
     task: AtomicWaker,
@@ -166,7 +168,7 @@ impl Connection {
         }
     }
 
-    /// Registers the connection with the client's setup.
+    /// Stores the client's setup and registers the connection for config notifications.
     pub(super) fn set_up(self: &Arc<Self>, setup: Setup) -> SetupResult {
         self.touch();
         let watches = self.watches.lock();
@@ -180,7 +182,8 @@ impl Connection {
         let Some(waiter) = self.node.subscribers().register(subscriber) else {
             return SetupResult::Rejected;
         };
-        // Only this function sets these, and it holds the lock.
+        // Neither `set` can fail: only this function sets the two fields, and it holds the
+        // `watches` lock.
         drop((self.setup.set(setup), self.waiter.set(waiter)));
         {
             let mut outbox = self.outbox.lock();
@@ -252,8 +255,10 @@ impl Connection {
         self.active_ms.fetch_max(now, Ordering::Relaxed);
     }
 
-    /// Records since when a message has been incomplete, and whether a response is stalled or
-    /// making progress.
+    /// Updates the timestamps that [`Self::is_stalled_for`] checks. `incomplete_since` is when a
+    /// partly received message began, if there is one. `is_stalled` means that response data is
+    /// waiting to be sent. `is_moving` means that some of it was sent, which restarts the stall
+    /// timer.
     pub(super) fn record_progress(
         &self,
         incomplete_since: Option<Instant>,
@@ -299,8 +304,8 @@ impl Connection {
         self.streams.fetch_add(1, Ordering::SeqCst) + 1
     }
 
-    /// Returns whether this stream receives the pushes. The first stream to call this does, until it
-    /// closes.
+    /// Tries to make the stream with this number the one that receives pushes, and returns whether
+    /// it is. The first stream to call this keeps that role until it closes.
     pub(super) fn claim_pushes(&self, number: u32) -> bool {
         let taken =
             self.push_stream.compare_exchange(0, number, Ordering::SeqCst, Ordering::SeqCst);
@@ -333,8 +338,9 @@ impl Connection {
         !self.was_authorized.load(Ordering::Relaxed) && self.opened_at.elapsed() >= time
     }
 
-    /// Adds a listener for a key, or updates its MD5. Compare the MD5 only after this call. Returns
-    /// false if a listener limit is reached.
+    /// Adds a listener for a key, or updates the client's MD5 in an existing one. Returns false if
+    /// a listener limit is reached. Compare the client's MD5 with the config's only after this
+    /// call, so that no change is missed.
     pub(super) fn listen(&self, key: &GroupKey, md5: ClientMd5, tag: u8) -> bool {
         let Some(waiter) = self.waiter.get() else { return false };
         let index = self.node.watch_index();

@@ -185,8 +185,9 @@ impl FuzzyPatterns {
         }
     }
 
-    /// Queues the written keys for their watchers. Returns the patterns that need a full
-    /// comparison.
+    /// Queues each written key in `topics` for the watchers whose pattern matches it. Returns the
+    /// patterns that need a full comparison ([`Self::compare`]): those with a watcher whose queue
+    /// overflowed, or all of the module's patterns if `topics` is `None`.
     fn queue_changes(
         &self,
         module: Module,
@@ -216,8 +217,9 @@ impl FuzzyPatterns {
         to_compare
     }
 
-    /// Compares a pattern's watchers with its current matches. Blocks while it scans all names of
-    /// the namespace: once for all unrestricted watchers, and once for each of the others.
+    /// Queues for each watcher of a pattern the difference between the keys that it knows and the
+    /// keys that match now. Blocks while it scans all names of the namespace. If access control is
+    /// enforced for a watcher, that watcher needs its own scan; the others share one.
     fn compare(&self, node: &Node, watched: &PatternKey, pattern: &WatchPattern) {
         let watchers: Vec<_> = match self.0.lock().get(watched) {
             Some(watching) => watching.watchers.values().cloned().collect(),
@@ -228,8 +230,8 @@ impl FuzzyPatterns {
         for watcher in watchers {
             let caller = watcher.caller();
             let own = caller.is_enforced().then(|| pattern.matching_keys(node, watched.0, &caller));
-            // Compute this before taking the outbox lock, which the notification dispatcher waits
-            // for.
+            // Evaluate `all_matches`, which may run a scan, before taking the outbox lock. The
+            // notification dispatcher waits for that lock.
             let matches = own.as_ref().unwrap_or_else(|| &*all_matches);
             watcher.outbox.lock().update_fuzzy(watched, |matching| {
                 matching.replace_written(matches);
@@ -285,7 +287,8 @@ pub(super) async fn watch(
             format!("too many receivedGroupKeys: the limit is {MAX_KNOWN}"),
         )),
         (Some(pattern), "WATCH") => {
-            // Do not report the deletion of keys that the caller may not read.
+            // Ignore the known keys that the caller may not read. Otherwise the pushes would reveal
+            // which of them have been deleted.
             let known = known.iter().filter_map(|key| module.topic(key));
             let known = known.filter(|topic| caller.can_list(topic)).collect();
             start_watch(server, connection, watched, pattern, known, is_first).await

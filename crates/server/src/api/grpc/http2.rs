@@ -27,8 +27,8 @@ use self::hpack::Decoder;
 pub(super) use self::message::Message;
 use super::status::Status;
 
-/// Maximum number of concurrent streams. Beyond the limit, the C# SDK opens a second connection
-/// that it never sets up.
+/// Maximum number of concurrent streams. It is high because the C# SDK, when it reaches the limit,
+/// opens a second connection and never sends a setup request on it.
 pub(super) const MAX_STREAMS: u16 = 1024;
 /// The receive windows of a stream and of the connection.
 const STREAM_WINDOW: u32 = 256 * 1024;
@@ -110,7 +110,8 @@ pub(super) struct Http2 {
     continued: Option<PartialHeaders>,
     streams: Vec<Stream>,
     last: u32,
-    /// The connection's send window. `initial_send_window` is the initial send window of a stream.
+    /// The send window of the connection, in bytes. The next field is the send window with which
+    /// each stream starts.
     send_window: i64,
     initial_send_window: i64,
     /// Bytes received since the last window update.

@@ -160,8 +160,9 @@ pub(super) async fn handle_instance(
     Ok(output(result.await, |object| object.text("type", &kind)))
 }
 
-/// Deregisters an instance. If the connection did not register it, tries a persistent instance,
-/// because clients treat instances as ephemeral by default.
+/// Deregisters an instance. If the connection has registered no instance of the service, this
+/// deregisters a persistent instance at the address instead. Clients treat instances as ephemeral
+/// by default, so they send this request for persistent instances too.
 async fn deregister(
     server: &Server,
     connection: &Connection,

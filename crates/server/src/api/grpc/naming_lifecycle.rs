@@ -20,8 +20,9 @@ const RECONNECT_GRACE: Duration = Duration::from_secs(15);
 /// Delay before a new subscriber gets the instance list as a push, in addition to the response.
 const FIRST_PUSH_DELAY: Duration = Duration::from_millis(200);
 
-/// Clients that disconnected while this process was paused or that were forced to reconnect, by
-/// service, each with its deadline to register again.
+/// The disconnected clients whose instances stay registered for a grace period, by service. Each
+/// has a deadline to register again. A client gets a grace period if it disconnected while this
+/// process was paused, or if the server forced it to reconnect.
 #[derive(Debug, Default)]
 pub(super) struct DisconnectedClients(HashMap<ServiceKey, Vec<(ClientId, Instant)>>);
 
@@ -44,8 +45,10 @@ impl DisconnectedClients {
     }
 }
 
-/// Pushes the instance lists of recent subscriptions. Clients that resubscribe after a reconnect
-/// ignore the response, and others treat a response that a push overtook as the newer list.
+/// Pushes the instance list of each subscription that is [`FIRST_PUSH_DELAY`] old, although the
+/// subscribe response already had the list. Some clients ignore that response when they resubscribe
+/// after a reconnect. Others let the response overwrite a newer list from a push that arrived
+/// before it.
 pub(super) fn push_first_lists(connection: &Connection, now: Instant) {
     let due = connection.with_services(|services| {
         let is_due = |(since, _): &(Instant, ServiceKey)| now >= *since + FIRST_PUSH_DELAY;
@@ -94,7 +97,7 @@ pub(super) fn clean_up(server: &Server, connection: &Connection) {
     let (node, client) = (&server.app.node, &connection.client);
     let grace =
         if connection.is_reconnect_forced() { RECONNECT_GRACE } else { node.disconnect_grace() };
-    // During shutdown, the other nodes clean up these instances.
+    // If this node is shutting down, leave the instances registered. The other nodes remove them.
     for service in services.published.iter().filter(|_| !server.app.naming.is_stopping()) {
         if grace.is_zero() {
             let service = Allowed::unchecked(service.clone());

@@ -170,7 +170,7 @@ pub(super) async fn handle_unary(
         return GrpcError::new(300, message).error_response();
     }
     if name == "ServerCheckRequest" {
-        // One Rust SDK sends no other heartbeat.
+        // Count this request as activity, because one Rust SDK uses it as its only heartbeat.
         connection.touch();
         let object = JsonObject::response(&Ok(()))
             .text("connectionId", &connection.id)
@@ -181,9 +181,10 @@ pub(super) async fn handle_unary(
         return GrpcError::new(302, "RequestHandler Not Found").error_response();
     };
     if connection.setup().is_none() && !Box::pin(connection.wait_for_setup()).await {
-        // The Python and Go SDKs treat codes 300 to 399 as healthy. A repeated health check means
-        // that the client missed its disconnect because the node restarted too quickly, so return
-        // 500.
+        // The normal error code for a connection without a setup is 301, but the Python and Go SDKs
+        // treat codes 300 to 399 as healthy. A second health check without a setup means that the
+        // node restarted too quickly for the client to notice the disconnect. Return 500 in that
+        // case, so that the client reconnects.
         let is_unaware =
             matches!(kind, RequestKind::Health) && connection.record_early_health_check();
         let code = if is_unaware { 500 } else { 301 };

@@ -20,8 +20,9 @@ use crate::audit::{AuditEvent, AuditLog, Outcome};
 use crate::auth::{Action, Area, Denied, RequiredAccess};
 use crate::domain::access::audit;
 
-/// Returns whether the route is an administrative action that the config history does not cover.
-/// Access control changes write their own audit records.
+/// Returns whether the auth middleware records this route's requests in the audit log. It records
+/// administrative actions, except for config changes, which the config history covers, and access
+/// control changes, which write their own audit records.
 pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
     match route_spec.required_access {
         RequiredAccess::Area(area, action) => area != Area::Access && action != Action::Read,
@@ -92,7 +93,8 @@ impl AuditGuard {
     fn record_outcome(&mut self, response: &mut Response) {
         let subject = response.extensions_mut().remove::<AuditSubject>();
         let is_done = response.status().as_u16() < 400 && !FailedMarker::is_marked(response);
-        // The authorization check has already recorded a denial.
+        // Discard the event of a denied request, because the authorization check has already
+        // recorded the denial.
         let is_denied = response.extensions().get::<Denied>().is_some();
         let event = self.event.take().filter(|_| !is_denied);
         self.event = event.map(|event| AuditEvent {

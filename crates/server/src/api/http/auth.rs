@@ -115,7 +115,8 @@ where
         None => {
             let app = app.clone();
             ResponseFuture::pending(async move {
-                // Boxed so that its memory is released before a long wait for the response.
+                // Box the authentication future, so that its memory is released before a long wait
+                // for the response.
                 match Box::pin(authenticate_slow(&app, peer, required, request)).await {
                     Ok((caller, request, permit)) => {
                         let future = authorize_and_serve(&app, peer, caller, route_spec, request);

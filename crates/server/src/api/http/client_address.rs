@@ -48,8 +48,9 @@ pub(crate) fn verified_address(app: &App, headers: &HeaderMap, peer: IpAddr) -> 
     header(headers, &FORWARDED_FOR).and_then(|text| text.parse().ok()).unwrap_or(peer)
 }
 
-/// Returns the address to store with a config change, which the audit log also shows. With access control off it
-/// is the reported address, as in Nacos.
+/// Returns the client address to store with a config change. While access control is off, this is
+/// the address that the client reports, as in Nacos. Otherwise it is the verified address, because
+/// the audit log shows it.
 pub(super) fn author_address(client: &Client, headers: &HeaderMap) -> String {
     if client.caller.is_unrestricted() {
         ip(headers, client.peer).into_owned()
@@ -77,9 +78,10 @@ pub(crate) fn is_local(headers: &HeaderMap, peer: IpAddr) -> bool {
 
 /// Returns whether a browser marks the request as coming from a non-loopback page.
 ///
-/// For loads such as images, browsers send no `Origin`, only `Sec-Fetch-Site` (Fetch Metadata). Its
-/// value `same-site` also covers other hosts of the domain and, on localhost, pages served by other
-/// programs.
+/// For loads such as images, browsers send no `Origin`, only `Sec-Fetch-Site` (Fetch Metadata). The
+/// value `same-site` is ambiguous. If `Host` is a loopback name, the page belongs to another
+/// program on this host. Otherwise the page may come from another host of the same domain, so it
+/// counts as remote.
 fn is_from_remote_page(headers: &HeaderMap) -> bool {
     let mut origins = headers.get_all(ORIGIN).iter().peekable();
     if origins.peek().is_none() {
@@ -91,10 +93,11 @@ fn is_from_remote_page(headers: &HeaderMap) -> bool {
 }
 
 /// Returns whether a browser sent the request for a page that this server did not serve. Pages of
-/// other programs on localhost are allowed.
+/// other programs on localhost do not count as cross-site.
 ///
-/// With DNS rebinding, a remote page can point its own name at this host and appear same-origin. A
-/// browser on this host must therefore use a loopback name.
+/// With DNS rebinding, a remote page can point its own host name at this host and appear
+/// same-origin. A direct request from a browser on this host therefore also counts as cross-site
+/// unless its `Host` header is a loopback name.
 pub(crate) fn is_cross_site(headers: &HeaderMap, peer: IpAddr) -> bool {
     let site = header(headers, &FETCH_SITE);
     let host = header(headers, &HOST).unwrap_or_default();

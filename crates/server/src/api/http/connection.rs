@@ -62,8 +62,8 @@ pub(crate) async fn serve(listener: TcpListener, app: App, stop: CancellationTok
     let connections = TaskTracker::new();
     let http = Builders::new(&app);
     stop.run_until_cancelled(accept_all(&listener, &app, &http, &connections, &stop)).await;
-    // Otherwise the kernel keeps accepting clients that get no response and cannot know that
-    // nothing was written.
+    // Close the listener now. Otherwise the kernel would keep accepting connections that get no
+    // response, and those clients could not tell that their writes were not applied.
     drop(listener);
     info!(open = connections.len(), "stopping HTTP listener");
     app.node.polls().close();
@@ -186,8 +186,8 @@ fn write_now(stream: &TcpStream, response: &[u8]) {
     }
 }
 
-/// Serves one connection. Takes the parts instead of a built connection, because a pinned argument
-/// would be stored in the future twice.
+/// Serves one connection. The hyper connection is built here instead of being passed in, because an
+/// async function that pins an argument stores it in its future twice.
 async fn run<S: AsyncRead + AsyncWrite + Unpin>(
     http: Arc<http1::Builder>,
     stream: S,

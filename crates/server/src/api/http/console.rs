@@ -31,7 +31,8 @@ const ASSET_HASH: &str = env!("CONSOLE_HASH");
 /// The ETag of the page.
 const PAGE_ETAG: &str = concat!("W/\"", env!("CONSOLE_HASH"), "\"");
 
-/// Limits the size of the page. No real page is nested this deeply.
+/// Maximum number of `../` segments in the page's asset URLs, so that a long request path cannot
+/// inflate the page. No real console path is nested this deeply.
 const MAX_PAGE_DEPTH: usize = 32;
 
 /// The Content Security Policy. It allows only this server's files and forbids creating markup from
@@ -96,7 +97,8 @@ pub(super) fn handle(headers: &HeaderMap, path: &str) -> Response {
             response.headers_mut().insert(CACHE_CONTROL, lasting);
             response
         }
-        // The request comes from a page of another release.
+        // The file is unknown, typically because a page that was loaded from another Quorate
+        // release requested it.
         None => error_page(
             StatusCode::NOT_FOUND,
             "file not found in this release of the console; reload the page",
@@ -163,8 +165,9 @@ pub(super) fn is_browser(headers: &HeaderMap) -> bool {
     header(headers, &ACCEPT).is_some_and(|kinds| kinds.contains("text/html"))
 }
 
-/// Handles the context root: redirects browsers to the console below it, and returns a short text
-/// to other clients. The console moves on to [`PATH`] if the browser can reach it.
+/// Handles the context root, such as `/nacos/`. Redirects browsers to `console/` below the context
+/// path, and returns a short text to other clients. The console's script then navigates to [`PATH`]
+/// if the browser can reach that path.
 pub(super) fn welcome(headers: &HeaderMap, context: &str, path: &str) -> Response {
     let is_browser = is_browser(headers);
     let mut response =

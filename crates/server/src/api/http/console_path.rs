@@ -1,15 +1,20 @@
-//! Recognizes the console's pages and API requests below a path prefix that a proxy has not removed.
+//! Recognizes the console's pages and API requests below a path prefix that a proxy has not
+//! removed.
 //!
-//! Operators restrict routes by path at their proxies, so a prefix is never accepted inside another API's paths.
+//! Operators allow or block routes by path at their proxies. A prefix that is itself a path of
+//! another API, such as `/nacos/v1`, is therefore never accepted: it would expose the console
+//! through a rule meant for that API.
 
-/// First segments of the server's other routes. Proxies commonly match them as string prefixes.
+/// Path segments with which the server's other routes start. No segment of a console prefix may
+/// start with one of them, because proxies commonly match paths as string prefixes.
 const RESERVED: [&str; 7] = ["v1", "v2", "v3", "actuator", "metrics", "prometheus", "serverlist"];
 
 const NATIVE_API: &str = "/quorate/v1/";
 const V3_API: &str = "/v3/";
 
-/// Returns whether a path may precede the console's paths. It must be in normal form, so that a proxy
-/// matches it in the same way.
+/// Returns whether `prefix` may precede the console's paths. It must have no [`RESERVED`] segment.
+/// It must also be in normal form (no empty, `.`, `..` or percent-encoded segment), so that a proxy
+/// and this server read it as the same path.
 fn is_prefix(prefix: &str) -> bool {
     prefix.split('/').skip(1).all(|segment| {
         let lowercase = segment.to_ascii_lowercase();
@@ -44,7 +49,8 @@ pub(super) fn api_path(context: &str, path: &str) -> Option<String> {
     Some(if route.starts_with(V3_API) { format!("/nacos{route}") } else { route.to_owned() })
 }
 
-/// Returns whether `path` has a prefix that the console uses only behind a proxy. `route` is its [`api_path`].
+/// Returns whether the request path `path` has a prefix that the console uses only behind a proxy.
+/// `context` is the context path, and `route` is the result of [`api_path`] for `path`.
 pub(super) fn has_proxy_prefix(context: &str, path: &str, route: &str) -> bool {
     match route.strip_prefix("/nacos") {
         Some(v3) => path != route && path != v3 && path.strip_prefix(context) != Some(v3),

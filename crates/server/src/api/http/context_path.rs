@@ -24,7 +24,8 @@ fn canonical_path(context: &str, path: &str) -> Option<String> {
     }
     match path.strip_prefix(context).filter(|rest| is_rest(rest)) {
         Some(rest) => Some(format!("{DEFAULT_CONTEXT_PATH}{rest}")),
-        // The default context path is not in use, so map the path to one that has no route.
+        // The path starts with `/nacos`, but another context path is configured. Prepend `/-` so
+        // that it matches no route.
         None if path.strip_prefix(DEFAULT_CONTEXT_PATH).is_some_and(is_rest) => {
             Some(format!("/-{path}"))
         }
@@ -57,7 +58,9 @@ pub(super) fn rewrite_request<B>(context: &str, request: &mut Request<B>) {
         .as_deref()
         .is_some_and(|route| console_path::has_proxy_prefix(context, path, route));
     let Some(path) = from_console.or_else(|| canonical_path(context, path)) else { return };
-    // A proxy on this host that forwards only the prefix must not expose the routes for local requests.
+    // The prefix shows that the request passed through a proxy, which may run on this host and add
+    // no header. Mark the request as forwarded, so that it cannot reach the routes that accept only
+    // local requests.
     if is_proxied {
         forwarded::mark_forwarded(request.headers_mut());
     }

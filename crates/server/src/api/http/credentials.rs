@@ -64,12 +64,13 @@ pub(super) fn from_session(app: &App, headers: &HeaderMap) -> Option<Credentials
     // Tabs share the cookie, so it may belong to a user who has logged in since this tab was loaded.
     let session = SessionCookie::new(app, &console, headers).session();
     let session = session.filter(|session| session.user == console.user);
-    // The empty token is invalid, so the request does not get the permissions of the anonymous role.
+    // If there is no matching session, use an empty token, which is invalid. Without any token, the
+    // request would get the permissions of the anonymous role.
     Some(Credentials::Token(session.map(|session| session.token).unwrap_or_default().into()))
 }
 
-/// Returns HTTP Basic credentials, which Prometheus sends. Browsers add them automatically, so they
-/// are valid only for reads.
+/// Returns HTTP Basic credentials, which Prometheus sends. They are accepted only for reads,
+/// because a browser adds them automatically, even to a request that another site causes.
 pub(super) fn basic(headers: &HeaderMap) -> Credentials<'static> {
     let text = authorization(headers, "Basic ").and_then(base64::decode);
     let Some(text) = text.and_then(|bytes| String::from_utf8(bytes).ok()) else {

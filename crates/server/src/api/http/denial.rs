@@ -10,7 +10,8 @@ use crate::codec::form::encode;
 
 static DENIED: HeaderName = HeaderName::from_static("quorate-denied");
 
-/// A reason is truncated at this size before encoding. Proxies commonly limit all response headers to 4 KiB.
+/// Size at which the reason for a denial is truncated, before it is percent-encoded for the header.
+/// Proxies commonly limit all response headers to 4 KiB.
 const MAX_REASON_BYTES: usize = 1024;
 
 /// Explains the denial of a request that is allowed only from the node's own host.

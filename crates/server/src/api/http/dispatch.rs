@@ -119,7 +119,8 @@ where
     }
 }
 
-/// Handles a v1 publish or remove, unless the form in the body selects another route.
+/// Reads the body of a v1 publish or remove and handles the request. If the form in the body has
+/// the selector parameter of another route, that route's handler runs instead.
 async fn serve_by_form<B>(
     app: App,
     client: Client,

@@ -84,7 +84,7 @@ fn reject_early<B>(
     if spec.route.serves_data() && !app.node.may_serve() {
         return Some(health::cluster_conflict());
     }
-    // Writes are not rejected here, because they wait for a leader.
+    // A node without state rejects only reads. A write can proceed, because it waits for a leader.
     if spec.route.serves_data() && !spec.required_access.is_write() && !app.node.has_state() {
         return Some(unavailable(STARTING));
     }
@@ -97,8 +97,8 @@ fn reject_early<B>(
     })
 }
 
-/// Handles a request on an overflow connection. Only health probes, metrics and cluster
-/// administration are served.
+/// Handles a request on an overflow connection, which is one that was accepted after the client
+/// connection limit was reached. Only health probes, metrics and cluster administration are served.
 pub(super) fn handle_overflow<B>(app: &App, peer: IpAddr, request: Request<B>) -> ResponseFuture
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,

@@ -13,7 +13,8 @@ use crate::domain::error::{ExceededCapacity, OperationError};
 static CODE: HeaderName = HeaderName::from_static("quorate-error");
 static DETAILS: HeaderName = HeaderName::from_static("quorate-error-details");
 
-/// A longer detail is omitted. Proxies commonly limit all response headers to 4 KiB.
+/// Maximum size of an error detail. A longer one is omitted, because proxies commonly limit all
+/// response headers to 4 KiB.
 const MAX_DETAIL_BYTES: usize = 600;
 
 /// Defines the codes with their names.
@@ -134,13 +135,13 @@ pub(crate) trait WithErrorCode: Sized {
     /// Sets the code, and removes the details of a previous one.
     fn with_code(self, code: ApiErrorCode) -> Self;
 
-    /// Adds a parameter of the code.
+    /// Adds a named detail of the error, such as the kind of resource that was not found.
     fn with_detail(self, name: &str, value: &str) -> Self;
 
     /// Derives the code from the status, unless the response has a code or is not an error.
     fn with_default_code(self) -> Self;
 
-    /// Sets the code and details of an access control record that exists or is missing.
+    /// Sets the code and details for an access control record that already exists or was not found.
     fn with_record(self, record: &RecordError) -> Self {
         let code = if record.exists { ApiErrorCode::AlreadyExists } else { ApiErrorCode::NotFound };
         self.with_code(code).with_detail("kind", record.kind).with_detail("name", &record.name)

@@ -33,8 +33,9 @@ pub(super) fn mark_forwarded(headers: &mut HeaderMap) {
 
 /// Prepares the forwarding headers of a request. Runs before anything else reads them.
 pub(super) fn normalize<B>(request: &mut Request<B>, peer: IpAddr, settings: &HttpSettings) {
-    // A bare `proxy_pass` in nginx adds no header and rewrites `Host`. It differs from a local client only in
-    // its use of HTTP/1.0.
+    // Treat HTTP/1.0 as a sign of a proxy. With only `proxy_pass` configured, nginx adds no header
+    // and rewrites `Host`, so the HTTP version is all that distinguishes its requests from a local
+    // client's.
     if request.version() == Version::HTTP_10 {
         mark_forwarded(request.headers_mut());
     }
@@ -112,7 +113,8 @@ fn split_from_right(bytes: &[u8], separator: u8) -> impl Iterator<Item = &[u8]> 
 
 /// Parses the `for` parameter of a `Forwarded` element (RFC 7239, section 4).
 fn parse_element(element: &[u8]) -> Option<IpAddr> {
-    // An escaped quote would invalidate the split, and no address or host needs one.
+    // Reject backslashes: [`split_from_right`] does not handle escaped quotes, and no address or
+    // host name needs an escape.
     if element.contains(&b'\\') {
         return None;
     }

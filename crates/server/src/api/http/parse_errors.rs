@@ -38,7 +38,8 @@ const SMALL_BYTES: usize = 1024;
 fn replacement_for(written: &[u8]) -> Option<&'static [u8]> {
     let (_, replacement) =
         REPLACEMENTS.into_iter().find(|(begin, _)| written.starts_with(begin))?;
-    // Quorate's own responses have a content type or a body.
+    // Distinguish hyper's rejections from Quorate's own responses with the same status, which have
+    // a content type or a body.
     let has = |line: &[u8]| written.windows(line.len()).any(|part| part.eq_ignore_ascii_case(line));
     (has(b"\r\ncontent-length: 0\r\n") && !has(b"\r\ncontent-type:")).then_some(replacement)
 }
@@ -56,7 +57,8 @@ impl<S: AsyncWrite + Unpin> ErrorBodyStream<S> {
         Self { stream, remaining: &[] }
     }
 
-    /// Sends the replacement, and reports `instead_of` bytes as written.
+    /// Sends the replacement. Reports `instead_of`, the length of the original rejection, as the
+    /// number of bytes written, so that hyper considers its response sent.
     fn write_replacement(
         &mut self,
         context: &mut Context<'_>,

@@ -16,8 +16,9 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Returns whether the `username` parameter may be stored as the author of a change. Once credentials are
-    /// checked, a name that did not authenticate may be a misplaced password.
+    /// Returns whether the `username` parameter may be stored as the author of a change, which is
+    /// the case only while access control is off. In the other modes clients send credentials, and
+    /// a `username` that did not authenticate may be a password in the wrong field.
     pub(super) const fn is_username_author(&self) -> bool {
         self.caller.is_unrestricted()
     }

@@ -31,7 +31,7 @@ fn routes() -> impl Iterator<Item = &'static RouteSpec> {
 /// The rows of one path.
 #[derive(Debug, Default)]
 struct PathRoutes {
-    /// The rows without a selector, one per method.
+    /// The rows that need no selector (a parameter such as `show=all`), one per method.
     plain: Vec<&'static RouteSpec>,
     with_selector: Vec<&'static RouteSpec>,
 }
@@ -72,11 +72,12 @@ pub(super) fn find(method: &Method, path: &str, query: Option<&str>) -> &'static
     query.and_then(|query| routes.selected(method, query, Form::None)).unwrap_or(plain)
 }
 
-/// Returns the row that the form in a body selects instead of the plain row.
+/// Returns the row whose selector parameter, such as `show=all`, is in the request's query or form
+/// body, if there is one.
 ///
-/// The caller was authorized for the plain row, so both rows must need the same permission.
-/// URL-encoded `POST` forms are not parsed here, because they carry config content, which may be
-/// large.
+/// The caller has already been authorized for the row without a selector, so both rows must require
+/// the same permission. URL-encoded `POST` forms are not parsed here, because they carry config
+/// content, which may be large.
 pub(super) fn find_by_form(parts: &Parts, bytes: &[u8]) -> Option<&'static RouteSpec> {
     let form = body::form(&parts.headers, bytes);
     let is_parsed = match form {

@@ -12,14 +12,17 @@ use crate::auth::tokens::token_digest;
 
 /// Browsers accept a cookie with this name prefix only over HTTPS.
 const SECURE_PREFIX: &str = "__Secure-";
-/// Browsers limit a cookie to 4096 bytes, so a longer value is split. Only users with many mapped groups have one.
+/// Maximum size of one cookie's value. Browsers limit a cookie to 4096 bytes, so a longer session
+/// is split over several cookies. That happens only for users with many groups that have role
+/// mappings.
 const PART_BYTES: usize = 3800;
-/// Enough for the longest valid token.
+/// Maximum number of cookies for one session, which is enough for the longest valid token.
 const MAX_PARTS: usize = 7;
 
 /// Returns a short hash that identifies the cluster without revealing its ID.
 pub(super) fn cluster_tag(app: &App) -> String {
-    // Without a cluster secret each node has its own sessions.
+    // Without a cluster secret, a session is valid only on the node that created it, so the hash
+    // includes the node ID.
     let node = if app.auth.has_shared_token_key() { 0 } else { app.node.id() };
     short_hash(&format!("{:?} {node}", app.node.status().cluster_id))
 }
@@ -32,7 +35,8 @@ fn part_name(name: &str, index: usize) -> String {
     if index == 0 { name.to_owned() } else { format!("{name}-{index}") }
 }
 
-/// Splits a value into the values of its cookies. The first starts with the number of parts.
+/// Splits an encrypted session into cookie values. The first value starts with the number of parts.
+/// Returns `None` if it needs more than [`MAX_PARTS`].
 fn split(sealed: &str) -> Option<Vec<String>> {
     let chunks = sealed.as_bytes().chunks(PART_BYTES);
     let mut parts: Vec<String> = chunks.map(|it| String::from_utf8_lossy(it).into()).collect();
@@ -56,8 +60,8 @@ fn join(cookies: &[Cookie<'_>], name: &str) -> Option<String> {
 pub(super) struct SessionCookie<'a> {
     app: &'a App,
     request: &'a HeaderMap,
-    /// Browsers do not separate cookies by port, so the name depends on the cluster. It depends on the
-    /// prefix because a cookie for `/` is also sent to `/nacos/`.
+    /// The cookie's name. It depends on the cluster, because browsers do not separate cookies by
+    /// port. It also depends on the path prefix, because a cookie for `/` is sent to `/nacos/` too.
     name: String,
     path: String,
 }

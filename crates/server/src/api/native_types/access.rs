@@ -107,7 +107,8 @@ pub(crate) struct AccessChangeResult {
 pub(crate) struct AccessList<U = UserSummary, R = RoleSummary, T = TokenSummary, I = IssuerSummary>
 {
     pub(crate) mode: Option<AuthMode>,
-    /// The effect of the mode on the responding node, in words.
+    /// A description of the effective auth mode on the responding node, such as "access control is
+    /// enforced".
     pub(crate) here: String,
     pub(crate) users: Vec<U>,
     pub(crate) roles: Vec<R>,

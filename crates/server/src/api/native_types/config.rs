@@ -224,7 +224,8 @@ pub(crate) struct EventList {
     pub(crate) next: String,
     pub(crate) configs: Vec<ConfigEvent>,
     pub(crate) services: Vec<ServiceName>,
-    /// The lists that the client must reload, because the changes cannot be named.
+    /// The lists that the client must reload completely, because the server cannot report their
+    /// changes individually.
     pub(crate) again: Vec<String>,
 }
 

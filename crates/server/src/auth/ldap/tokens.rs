@@ -17,7 +17,8 @@ use crate::auth::oidc::{GROUPS, LDAP_ISSUER};
 
 /// Maximum number of tracked credentials. One that is evicted is tracked again on its next use.
 const MAX_TRACKED: usize = 20_000;
-/// Minimum time between the early rechecks that the use of a revoked credential causes.
+/// Minimum time between two early rechecks of one revoked credential. Using such a credential
+/// requests a recheck before the next periodic round.
 const EARLY_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Returns the credential that a token carries for an LDAP user.
@@ -86,10 +87,12 @@ pub(super) struct LdapTokens {
 }
 
 impl LdapTokens {
-    /// Returns whether a credential is revoked, and starts to track an unknown one.
+    /// Returns whether a credential is revoked, and starts to track it if this node has not seen it
+    /// before.
     ///
-    /// An unknown credential is rechecked at once, because it may have been revoked before this node saw it. So
-    /// is a revoked one, because its user may have been unlocked and logged in at another node.
+    /// Two cases request an immediate recheck with the LDAP server. A new credential may have been
+    /// revoked before this node saw it. A revoked credential may be valid again, because its user
+    /// may have been unlocked and logged in at another node.
     pub(super) fn is_revoked(&self, credential: &str) -> bool {
         let mut tracked = self.tracked.lock();
         if let Some(entry) = tracked.get_mut(credential) {
@@ -105,7 +108,8 @@ impl LdapTokens {
             if tracked.len() >= MAX_TRACKED / 2 {
                 tracked.clear();
             }
-            // Makes idle connections present their credentials again.
+            // A new version makes idle connections reauthorize, so that their evicted credentials
+            // are tracked again.
             self.version.fetch_add(1, Ordering::Release);
         }
         let (subject, requested) = (claims.subject(), Instant::now());

@@ -26,7 +26,8 @@ pub(in crate::auth) struct IssuerClaims(pub(super) Value);
 
 /// The claim that holds the display name after a browser login.
 const DISPLAY_NAME_CLAIM: &str = "quorate:called";
-/// The claim that marks a browser login. If the login is revalidated, it holds the [`Login`]'s ID.
+/// The claim that marks a browser login. If Quorate periodically revalidates that login with the
+/// provider, the claim holds the ID of the stored [`Login`].
 const LOGIN_CLAIM: &str = "quorate:login";
 /// Claims that hold a display name, in order of preference (OpenID Connect Core 1.0 §5.1). None of
 /// them is a stable identifier.
@@ -137,9 +138,9 @@ impl IssuerClaims {
         })
     }
 
-    /// Builds the user name from the mapping name, the display name and the subject. Only the
-    /// display name is truncated. The result contains a space, so it cannot collide with a local
-    /// user.
+    /// Builds the user name from `entry`, which is the role mapping's name, and from the display
+    /// name and the subject. Only the display name is truncated. The result contains a space, so it
+    /// cannot equal a local user's name.
     fn name(&self, entry: &str) -> String {
         let subject = self.subject();
         let fixed_units = format!("{entry}  ({subject})").encode_utf16().count();
@@ -208,8 +209,9 @@ impl IssuerClaims {
         })
     }
 
-    /// Keeps only the identity, the display name and the claim values that the role mappings match,
-    /// because the result is sent with every request.
+    /// Keeps only the identity, the display name and the claim values that the role mappings match.
+    /// The result becomes part of the login token, which is sent with every request and must stay
+    /// small.
     pub(super) fn minimized(&self, mappings: &[Issuer], audience: &str) -> Self {
         let (subject, mut brief) = (self.subject(), Map::new());
         for (claim, pattern) in mappings.iter().flat_map(|it| &it.claims) {

@@ -28,7 +28,8 @@ use crate::platform::clock;
 
 /// Maximum number of concurrent code exchanges, which unauthenticated clients can trigger.
 pub(super) const MAX_CODE_EXCHANGES: usize = 16;
-/// Timeout for the provider's part of a login. It exceeds the timeout for discovery.
+/// Timeout for the provider's part of a login. It is longer than `FETCH_TIMEOUT`, the timeout for
+/// fetching the provider's metadata and keys.
 pub(super) const PROVIDER_TIMEOUT: Duration = Duration::from_secs(12);
 /// Timeout for a UserInfo request that is needed only for the display name.
 const DISPLAY_NAME_TIMEOUT: Duration = Duration::from_secs(3);
@@ -154,8 +155,9 @@ impl Auth {
         urls.next().is_some_and(|first| urls.any(|url| url != first))
     }
 
-    /// Returns the redirect URI: the shared one if a mix-up is impossible, otherwise an
-    /// issuer-specific one.
+    /// Returns the redirect URI for the role mapping `name`, below the console's base URL
+    /// `console`. Providers share one URI if a mix-up attack is impossible, because this provider
+    /// identifies itself with `iss` or is the only one. Otherwise the URI ends with `name`.
     fn redirect_uri(&self, console: &str, name: &str, discovery: &Discovery) -> String {
         if discovery.authorization_response_iss_parameter_supported || !self.has_several_issuers() {
             format!("{console}{REDIRECT_PATH}")
@@ -164,9 +166,9 @@ impl Auth {
         }
     }
 
-    /// Maps a request to an issuer-specific redirect URI to the shared one, with `iss` set to that
-    /// issuer. The result is relative, because a proxy may have removed a prefix from `path`.
-    /// Returns `None` for any other path.
+    /// If `path` is an issuer-specific redirect URI, returns the shared redirect URI with the same
+    /// query and with `iss` set to that issuer. Returns `None` for any other path. The result is
+    /// relative, because a proxy may have removed a prefix from `path`.
     pub(crate) fn shared_redirect_uri(&self, path: &str, query: &str) -> Option<String> {
         let name = path.strip_prefix(REDIRECT_PATH)?.strip_prefix('/')?;
         if name.contains('/') {
@@ -297,7 +299,8 @@ impl Auth {
                 let user_info = self.oidc_keys.fetch_user_info(&discovery, &tokens.access_token);
                 match timeout(max_wait, user_info).await {
                     Ok(Ok(user_info)) => claims.merge_user_info(user_info).map_err(denied)?,
-                    // A missing display name must not fail the login.
+                    // UserInfo was needed only for the display name, so its failure must not fail
+                    // the login.
                     _ if has_mapped_claims => {}
                     Ok(Err(reason)) => return Err(failed(reason)),
                     Err(_) => return Err(timed_out()),
@@ -344,7 +347,7 @@ impl Auth {
     }
 
     /// Issues a login token and returns it with the user name. `login` is the ID of the stored
-    /// login if it is revalidated.
+    /// login record, or `None` if the login will not be revalidated with the provider.
     ///
     /// # Errors
     /// [`OidcLoginError`].

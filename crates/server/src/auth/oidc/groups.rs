@@ -21,11 +21,13 @@ impl IssuerClaims {
         is_marked && !claim_matches(&self.0, GROUPS, |_| true)
     }
 
-    /// Checks whether the encoding of the groups denies access that `mappings` are meant to grant. Logs a
-    /// warning if omitted groups may cost the user some roles but another entry still matches.
+    /// Checks whether the way in which the provider encodes the `groups` claim keeps `mappings`
+    /// from matching: it may omit the groups if there are too many, or send them as paths. If the
+    /// groups were omitted but some role mapping still matches, this only logs a warning, because
+    /// the user may lack some roles.
     ///
     /// # Errors
-    /// The cause, if no entry matches and the encoding of the groups may be the reason.
+    /// No role mapping matches, and the encoding may be the reason. The error explains the cause.
     pub(super) fn check_groups(&self, mappings: &[Issuer]) -> Result<(), &'static str> {
         let applies = |mapping: &&Issuer| {
             mapping.url == self.string_claim("iss")

@@ -19,7 +19,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// `Accept` header for a JWK Set. kube-apiserver responds 406 unless the first type is accepted.
 pub(super) const ACCEPT_JWKS: &str = "application/jwk-set+json, application/json";
 
-/// The error code with which Entra ID refuses to redeem a single-page application's code for a server.
+/// The error code that Entra ID returns when a server redeems an authorization code for a client
+/// that is registered as a single-page application.
 const ENTRA_SPA_ERROR: &str = "AADSTS9002327";
 
 /// The reason a request to an OIDC provider failed.
@@ -108,7 +109,8 @@ impl ProviderUrl {
         request: ProviderRequest,
     ) -> Result<Bytes, ProviderError> {
         let ProviderRequest { accept, authorization, form } = request;
-        // Requests are minutes apart, and a token request that fails on a stale connection is lost.
+        // Close the connection after each request. Requests are minutes apart, and a token request
+        // that fails on a stale connection cannot be retried.
         let mut headers =
             vec![("accept", accept.unwrap_or("application/json")), ("connection", "close")];
         headers.extend(authorization.as_deref().map(|value| ("authorization", value)));

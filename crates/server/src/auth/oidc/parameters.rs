@@ -9,7 +9,8 @@ use crate::auth::records::Issuer;
 /// The scope that requests a refresh token (OpenID Connect Core 1.0 §11).
 pub(super) const OFFLINE_ACCESS: &str = "offline_access";
 
-/// The one extra parameter that is merged with Quorate's own value. Its scopes are always requested.
+/// The `scope` parameter. Unlike other extra parameters, an operator's value for it is merged with
+/// Quorate's own. The scopes in that value are requested even if the provider does not list them.
 const SCOPE: &str = "scope";
 
 /// Parameters that an operator cannot set, because the security or the format of the flow depends on
@@ -54,7 +55,8 @@ pub(super) fn scope(discovery: &Discovery, mappings: &[Issuer]) -> String {
     scopes.join(" ")
 }
 
-/// Returns the extra parameters of all `mappings`. If they conflict, the `selected` entry wins.
+/// Returns the extra parameters of all `mappings`. If two set the same parameter, the value of
+/// `selected`, the role mapping that the user chose to log in with, wins.
 pub(super) fn extra_parameters<'a>(
     selected: &'a Issuer,
     mappings: &'a [Issuer],
@@ -64,7 +66,7 @@ pub(super) fn extra_parameters<'a>(
     all.filter(|(name, _)| *name != SCOPE).collect()
 }
 
-/// Returns true if the entry requests a refresh token through an extra parameter.
+/// Returns true if the role mapping requests a refresh token through an extra parameter.
 pub(super) fn has_offline_parameter(mapping: &Issuer) -> bool {
     mapping.auth_params.get("access_type").is_some_and(|value| value == "offline")
         || mapping.auth_params.get(SCOPE).is_some_and(|value| value.contains(OFFLINE_ACCESS))

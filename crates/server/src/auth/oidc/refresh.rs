@@ -60,8 +60,9 @@ impl OidcLogin {
 }
 
 impl Auth {
-    /// Builds the records for a new login, reusing the ID of the user's previous one. Returns
-    /// `None` if the login cannot be revalidated.
+    /// Builds the records to store for a new login. If the user has a previous login, `before`, its
+    /// ID is reused, so that the tokens that carry the ID stay valid. Returns `None` if the login
+    /// cannot be revalidated, for example because there is no refresh token.
     pub(crate) fn login_records(
         &self,
         oidc_login: &OidcLogin,
@@ -127,7 +128,8 @@ impl Auth {
         match check.unwrap_or(Err(ProviderError::Timeout(PROVIDER_TIMEOUT))) {
             Ok(Some(reason)) => return RefreshOutcome::Revoked(reason.to_owned()),
             Ok(None) => {}
-            // The refresh succeeded, so continue: a rotated refresh token must not be lost.
+            // The claims could not be checked, but the token refresh succeeded. Continue, because
+            // the provider may have rotated the refresh token, and the new one must be stored.
             Err(cause) => {
                 tracing::debug!(error = %cause, "cannot fetch the user's current OIDC claims")
             }

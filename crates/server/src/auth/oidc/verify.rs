@@ -9,7 +9,8 @@ use super::{LDAP_ISSUER, discovery};
 use crate::auth::Auth;
 use crate::auth::records::Issuer;
 
-/// Short enough that the write still fits into the CLI's request timeout.
+/// Timeout for checking the provider. It leaves time to store the issuer before the CLI's request
+/// times out.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Auth {

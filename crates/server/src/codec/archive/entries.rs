@@ -25,7 +25,8 @@ pub(super) struct Entries {
     pub(super) files: Vec<ArchiveEntry>,
     /// The names of files that an operating system added.
     pub(super) system_files: Vec<String>,
-    /// The directory around all files, if there is one. It is removed from their names.
+    /// The top-level directory that contains all files, if there is one. It is removed from their
+    /// names.
     pub(super) root: Option<String>,
     /// The tags in entry comments, by the entry's name in the archive.
     pub(super) tags: BTreeMap<String, String>,
@@ -152,7 +153,8 @@ fn is_metadata(name: &str) -> bool {
 impl ArchiveEntry {
     fn is_system_file(&self) -> bool {
         let name = base_name(&self.name);
-        // These names are also valid data IDs, so the content decides.
+        // The names of system files are also valid data IDs, so most of these names mark a system
+        // file only if the content is binary.
         let is_binary = self.content.as_ref().is_none_or(|content| content.contains('\0'));
         let has_system_name = name.starts_with('.') && !is_metadata(name)
             || matches!(name, "Thumbs.db" | "desktop.ini");
@@ -160,8 +162,9 @@ impl ArchiveEntry {
     }
 }
 
-/// Finds the directory that results from extracting an export and compressing its directory: the
-/// one with the metadata or, without metadata, a directory that is named like a Nacos export.
+/// Finds the extra top-level directory that an archive has after a user extracts an export and
+/// compresses the resulting directory. It is the directory that contains the metadata file or, if
+/// there is no metadata, one that is named like a Nacos export.
 fn find_root(files: &[ArchiveEntry]) -> Option<String> {
     let depth = |entry: &ArchiveEntry| entry.name.matches('/').count();
     let metadata = files.iter().filter(|entry| is_metadata(base_name(&entry.name)));

@@ -63,7 +63,8 @@ impl ProxySettings {
     /// # Errors
     /// [`HttpError::InvalidProxy`]: a request that should use a proxy never bypasses it silently.
     pub(super) fn select(&self, url: &Url) -> Result<Option<&Url>, HttpError> {
-        // Connecting to 0.0.0.0 reaches the local host, which for a proxy is another machine.
+        // Treat 0.0.0.0 as local too. Connecting to it reaches the connecting host, so a proxy
+        // would reach itself instead of this host.
         let is_local = is_loopback(url) || ip_address(url).is_some_and(|ip| ip.is_unspecified());
         if is_local || self.exclusions.iter().any(|exclusion| exclusion.matches(url)) {
             return Ok(None);

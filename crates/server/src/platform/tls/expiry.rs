@@ -54,8 +54,9 @@ impl ExpiryMonitor {
         Arc::new(expiry)
     }
 
-    /// Records the certificates in a setting's file. Of several with the same subject only the
-    /// latest expiry applies, because the others have been renewed.
+    /// Records the earliest expiry among the certificates in the file that `setting` names. If
+    /// several certificates have the same subject, only the one that expires last counts, because
+    /// it is the renewal of the others.
     pub(crate) fn record(&self, setting: &'static str, certificates: &[CertificateDer<'_>]) {
         let mut by_subject = BTreeMap::new();
         for certificate in certificates {

@@ -259,8 +259,8 @@ impl TlsFiles {
         }
     }
 
-    /// Returns the CA certificates that verify the remote end. If there are none, it needs no
-    /// certificate.
+    /// Returns the CA certificates that verify the remote end. The list is empty if no CA file is
+    /// configured, and the remote end then needs no certificate.
     ///
     /// # Errors
     /// The CA file is invalid.

@@ -57,7 +57,8 @@ fn blocks(bytes: &[u8]) -> Result<Vec<PemBlock>, PemError> {
     let mut pieces = text.split(BEGIN);
     let mut previous = pieces.next().unwrap_or_default();
     for piece in pieces {
-        // A block that is commented out must not become trusted.
+        // Check that the BEGIN marker starts its line, so that a commented-out certificate is not
+        // trusted.
         let prefix = previous.rsplit(['\r', '\n']).next().unwrap_or_default().trim();
         let starts_line = prefix.is_empty() || prefix.starts_with("-----END ");
         previous = piece;

@@ -78,7 +78,8 @@ pub(super) fn parse<'a>(der: &'a CertificateDer<'_>) -> Option<X509Certificate<'
     parse_x509_certificate(der).ok().map(|(_, certificate)| certificate)
 }
 
-/// Returns whether `issuer` has the name that `certificate` gives for its issuer.
+/// Returns whether the issuer field of `certificate` equals the subject of `issuer`. No signature
+/// is checked.
 pub(super) fn names_issuer(
     certificate: &X509Certificate<'_>,
     issuer: &X509Certificate<'_>,

@@ -12,8 +12,10 @@ use crate::platform::clock;
 
 /// Maximum number of revoked resources remembered per connection.
 const MAX_REVOKED: usize = 100;
-/// Time for a client to obtain a token after access control was off. Clients log in again within
-/// this time; see `http::login`.
+/// Time that a connected client has to obtain a real token after access control changes from off to
+/// observe mode. It is longer than the lifetime of the placeholder token that the client got while
+/// access control was off (`PLACEHOLDER_TTL` in `http::nacos::login`), after which the client logs
+/// in again.
 const LOGIN_GRACE_PERIOD: Duration = Duration::from_mins(11);
 
 /// A resource that was removed from a connection because its user lost the permission.
@@ -98,8 +100,9 @@ impl Connection {
     /// Closes the connection because the credential of `previous` is no longer valid.
     fn end_session(&self, previous: &Caller) {
         if previous.expires_at() < clock::unix_ms() / 1000 {
-            // An idle naming client refreshes its token without sending it. Its instances stay registered
-            // while it reconnects.
+            // The token has expired, but an idle naming client may have refreshed it without
+            // sending the new one. A forced reconnect keeps the client's instances registered while
+            // it authenticates again.
             self.force_reconnect();
         } else {
             self.close();
@@ -135,7 +138,8 @@ impl Connection {
         };
         {
             let mut auth = self.auth.lock();
-            // `None` means that another caller was recorded meanwhile. The next pass authorizes it.
+            // `permissions_version` is `None` if a request has recorded a different caller in the
+            // meantime. The next call authorizes that caller.
             auth.permissions_version?;
             if !auth.caller.is_same(&previous) && auth.caller.expires_at() > caller.expires_at() {
                 // Keep the token that the client refreshed meanwhile, and authorize it next time.
@@ -152,8 +156,8 @@ impl Connection {
                 return None;
             }
             if is_observed && was_auth_off {
-                // The client may have credentials but no token yet, and would be recorded as
-                // anonymous.
+                // The client may have credentials but no real token yet. Checking its listeners now
+                // would record denials for an anonymous caller, so give it time to log in.
                 let spread = Duration::from_millis(self.created_ms % 600_000);
                 auth.login_deadline = Some(Instant::now() + LOGIN_GRACE_PERIOD + spread);
                 return None;

@@ -5,7 +5,8 @@ use bytes::BytesMut;
 use super::frame::{self, ErrorCode, MAX_PAYLOAD, flag, kind};
 use super::{Http2, MAX_OUT, Message, OK_TRAILERS, RESPONSE_HEADERS, Status, Stream, hpack};
 
-/// Minimum frame size that counts as progress and resets the count of useless frames.
+/// Minimum payload size of a sent frame that counts as progress. Progress resets the count of
+/// client frames that `MAX_IDLE_FRAMES` limits.
 const MIN_PROGRESS_BYTES: usize = 256;
 /// The highest stream ID, which covers any stream that a client may have opened.
 const MAX_STREAM_ID: u32 = (1 << 31) - 1;

@@ -108,8 +108,8 @@ impl FuzzySync {
         expected
     }
 
-    /// Returns the keys that the in-flight push adds, regardless of what the client reported as
-    /// known.
+    /// Returns the keys that the sent but unacknowledged push adds. If the client watches the
+    /// pattern again, they count as known to it, even if its request does not list them.
     pub(crate) fn in_flight(&self) -> impl Iterator<Item = &Topic> {
         let sent = self.in_flight.as_ref().filter(|_| self.sent().is_some());
         let keys = sent.map_or(&[][..], FuzzyPush::keys);
@@ -123,8 +123,8 @@ impl FuzzySync {
         self.written.len() <= MAX_WRITTEN
     }
 
-    /// Replaces the queued keys with the difference to `matches`, for when any key may have
-    /// changed.
+    /// Replaces the queued keys with those that differ between `matches`, the keys that match now,
+    /// and the keys that the client will know. Use it when any key may have changed.
     pub(crate) fn replace_written(&mut self, matches: &BTreeSet<Topic>) {
         self.written = matches.symmetric_difference(&self.expected()).cloned().collect();
     }

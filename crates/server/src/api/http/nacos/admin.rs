@@ -132,7 +132,8 @@ async fn handle_buffered(
         Err(error) => error.render(version),
     };
     AuditSubject::attach(subject, &mut response);
-    // `Get` is a client route, and must not pay for the cluster status.
+    // Skip the staleness header for `Get`. Applications call that route often, and computing the
+    // cluster status would slow it down.
     if !writes && operation != ConfigOperation::Get {
         mark_if_stale(&app.node, response.headers_mut());
     }

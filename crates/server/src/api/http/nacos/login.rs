@@ -25,13 +25,16 @@ use crate::auth::{AuthState, Caller, Credentials, LoggedIn, PLACEHOLDER_TOKEN};
 use crate::codec::form::FormParams;
 use crate::domain::access::users::has_user;
 
-/// The `tokenTtl`, in seconds, for a client that got no real token. Its user may exist by the next
-/// login.
+/// The `tokenTtl`, in seconds, of the placeholder token that a client gets if its credentials are
+/// wrong while access control is not enforced. It is short so that the client soon logs in again,
+/// and gets a real token if its user has been created by then.
 const PLACEHOLDER_TTL: u64 = 600;
-/// Longest `tokenTtl` reported to Java clients, in seconds. The token itself stays valid for `token_ttl`.
+/// Longest `tokenTtl` reported to Java clients, in seconds. The token itself stays valid for
+/// `token_ttl`.
 ///
-/// nacos-client before 2.5.0 does not log in again after a 403, only when `tokenTtl` has nearly passed. This limit
-/// bounds its outage after its token is revoked. The login request does not reveal the client's version.
+/// nacos-client before 2.5.0 does not log in again after a 403, only when `tokenTtl` has nearly
+/// passed. This limit bounds how long such a client is locked out after its token is revoked. It
+/// applies to all Java clients, because the login request does not reveal the client's version.
 const MAX_JAVA_TTL: u64 = 600;
 /// Recorded in place of a user name that does not exist. No real name contains a space.
 const UNKNOWN_USER: &str = "(unknown user)";
@@ -124,7 +127,8 @@ pub(in crate::api::http) async fn verify(
         Credentials::None => Default::default(),
     };
     if logged_in.is_some() || app.auth.auth_state() != AuthState::Off {
-        // Any other text in this field may be a password or a token.
+        // Record the name only if it is empty or belongs to a real user. Any other text may be a
+        // password or a token that was entered as the user name.
         let is_safe = logged_in.is_some() || name.is_empty() || has_user(&app.node, &name);
         audit_login(
             app,

@@ -49,7 +49,7 @@ pub(crate) enum AccessRoute {
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of denials listed in an error message.
 const MAX_LISTED_DENIALS: usize = 20;
-/// The query that adds each token's last use to the list.
+/// The query string with which a list request also returns the time of each token's last use.
 const WITH_USES: &str = "uses=true";
 const NO_SECRET: &str = "cannot enforce access control without a cluster secret, because nodes would reject each \
      other's tokens; set cluster_secret_file on every node first";
@@ -173,8 +173,9 @@ async fn list(app: &App, with_uses: bool) -> AccessList {
     AccessList { mode, here: description.to_owned(), users, roles, tokens, issuers }
 }
 
-/// Returns the actual and observed denials of all reachable nodes, newest first, and the number of
-/// unreachable nodes.
+/// Collects the denials from all reachable nodes, newest first. They include the requests that were
+/// denied, and those that observe mode allowed but enforce mode would deny. Also returns the number
+/// of nodes that did not respond.
 async fn denials(app: &App) -> (Vec<DenialSummary>, usize) {
     let until = Some(Instant::now() + PEER_TIMEOUT);
     let (responses, unreachable) =
@@ -192,7 +193,8 @@ async fn change(
 ) -> Result<Value, AccessChangeError> {
     let transaction = app.access_transaction(actor);
     let (mut secret, mut warnings) = (None, Vec::new());
-    // False if the item to remove did not exist, which may indicate a typo.
+    // A removal sets this to false if its item did not exist, so that the client can report a
+    // possible typo.
     let mut is_done = true;
     match request {
         AccessChange::Mode { mode, anyway } => {
@@ -291,7 +293,8 @@ async fn grant(
     permission: &Permission,
 ) -> Result<Vec<String>, AccessChangeError> {
     let resource = &permission.resource;
-    // `access::grant` rejects lock resources with a more specific message.
+    // Let a lock resource that can match no lock pass here, because `roles::grant` rejects it with
+    // a more specific message.
     if !is_valid_resource(resource) && !is_unmatchable_lock(resource) {
         return Err(AccessChangeError::Invalid(format!(
             "invalid resource {resource}: expected NAMESPACE:GROUP:TYPE/NAME, where TYPE is \

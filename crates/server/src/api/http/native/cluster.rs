@@ -1,8 +1,8 @@
 //! Cluster administration routes: status, membership changes, snapshots and replica comparison.
 //!
 //! They accept local requests, callers with the cluster secret, and callers with the required
-//! permission. Unless access control is enforced, anyone may read the status, like Nacos's node
-//! lists, but without its alarms.
+//! permission. Unless access control is enforced, anyone may also read the status, just as anyone
+//! may read Nacos's node lists. For such callers, the status omits the alarms.
 
 mod backup;
 
@@ -167,7 +167,8 @@ impl From<MembersChange> for MembershipChange {
     }
 }
 
-/// Renders the result of `join` or `keep`, which affect only this node.
+/// Renders the result of a `join` or `keep` request. Both resolve a cluster ID conflict, and affect
+/// only this node.
 fn conflict_response(
     result: Result<(Option<HexId>, String), MembershipError>,
     path: &str,

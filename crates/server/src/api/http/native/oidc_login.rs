@@ -98,7 +98,8 @@ async fn end(
     let from = client_address::verified_address(app, &parts.headers, peer);
     let login_result = match app.auth.complete_login(&authorization, &base_url, from).await {
         Ok(login_result) => {
-            // No actor is needed, because the login itself is recorded in the audit log.
+            // Storing the login needs no actor for the audit log, because the login gets its own
+            // audit record.
             let no_actor = Actor::default();
             let login =
                 oidc_refresh::store_login(app.access_transaction(&no_actor), &login_result).await;
@@ -130,14 +131,15 @@ async fn end(
     }
 }
 
-/// Redirects a browser that has returned to the redirect URI of a specific provider.
+/// Handles a browser that returns from an OIDC provider to that provider's own redirect URI, by
+/// redirecting it to the console's shared login page. Returns `None` for any other request.
 pub(crate) fn redirect_callback(app: &App, path: &str, query: &str) -> Option<Response> {
     let query = Some(query).filter(|query| !query.is_empty())?;
     let next = HeaderValue::try_from(app.auth.shared_redirect_uri(path, query)?).ok()?;
     let mut response = respond(StatusCode::FOUND, &TEXT, "");
     let headers = response.headers_mut();
     headers.insert(LOCATION, next);
-    // The URL contains the authorization code.
+    // The URL contains the authorization code, so it must not be sent as a referrer or cached.
     headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     default_to_no_store(headers);
     Some(response)

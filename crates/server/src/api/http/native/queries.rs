@@ -133,8 +133,8 @@ where
     response
 }
 
-/// Builds the response and charges a large one to the memory budget. The result of a change is
-/// always sent.
+/// Builds the response, and charges a large one to the memory budget. The response to an instance
+/// update bypasses the budget, because the client must learn the result of its change.
 fn respond_within_budget(
     app: &App,
     route: ViewRoute,

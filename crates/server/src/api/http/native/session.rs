@@ -154,7 +154,8 @@ async fn log_out(app: &App, client: &Client, console: &ConsoleRequest, parts: &P
     let cookie = SessionCookie::new(app, console, &parts.headers);
     let mut response = session_response(app, None);
     if let Some(session) = cookie.session() {
-        // Another user has logged in since this tab was loaded.
+        // The cookie belongs to another user, who has logged in since this tab was loaded. Leave
+        // that session alone.
         if session.user != console.user {
             return response;
         }

@@ -104,7 +104,8 @@ impl HandlerId {
             | Self::Locks(_)
             | Self::Targets
             | Self::RaftDatum => true,
-            // The status must explain why a node cannot serve data.
+            // The status route stays available on a node that cannot serve data, because it
+            // explains why.
             Self::View(route) => !matches!(route, ViewRoute::Status),
             Self::Readiness(_)
             | Self::Liveness(_)

@@ -15,8 +15,9 @@ pub(in crate::api::http) struct RouteSpec {
     pub(super) place: PathRoot,
     /// `{name}` matches one segment, and `{*name}` the rest of the path.
     pub(super) path: &'static str,
-    /// A parameter and value that select this row instead of the plain row with the same method and
-    /// path. The first matching row wins.
+    /// A parameter name and value, such as `show=all`. A request that has them matches this row
+    /// instead of the row with the same method and path but no selector. The first matching row
+    /// wins.
     pub(super) selector: Option<(&'static str, &'static str)>,
     pub(super) generation: ApiFamily,
     /// The handler.
@@ -30,8 +31,8 @@ pub(in crate::api::http) struct RouteSpec {
 }
 
 impl RouteSpec {
-    /// Returns whether a large response needs a reservation in the memory budget. The result of a
-    /// change is always sent.
+    /// Returns whether a large response needs a reservation in the memory budget. Responses to
+    /// writes never do, because the client must learn the result of its change.
     pub(in crate::api::http) const fn needs_budget(&self) -> bool {
         !self.route.bypasses_budget() && !self.required_access.is_write()
     }
@@ -107,8 +108,9 @@ pub(super) const fn admin(replacement: &'static str) -> Deprecation {
 /// Defines rows, one per line:
 /// `METHOD place "path" ["name" = "value"] generation route, need, switch => counted;`.
 ///
-/// The selector, the switch and the metric label (default `Other`) are optional. The permission is
-/// required.
+/// Each part sets the [`RouteSpec`] field of the same name, except that the pair in brackets sets
+/// `selector` and `need` sets `required_access`. The selector, `switch` and `counted` (default
+/// `Other`) are optional. The permission, `need`, is required.
 macro_rules! table {
     (@optional) => { None };
     (@optional $given:expr) => { Some($given) };

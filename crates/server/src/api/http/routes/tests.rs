@@ -220,7 +220,8 @@ fn route_family_matches_path_prefix() {
     }
 }
 
-/// Otherwise one API version could bypass the permissions of another.
+/// If the paths of one operation required different permissions, a caller could bypass the check by
+/// using another API version.
 #[test]
 fn operation_requires_same_access_on_all_paths() {
     let mut needs = HashMap::new();
@@ -242,7 +243,8 @@ fn operation_requires_same_access_on_all_paths() {
     }
 }
 
-/// The body is read after authorization, and selects a row only for v1 publish and remove.
+/// The body is read after authorization, so a route that it selects must not require a different
+/// permission. Only the bodies of v1 publish and remove select a route.
 #[test]
 fn body_selected_route_requires_same_access_as_default() {
     let selected = routes()

@@ -80,7 +80,8 @@ impl CopyOutcome {
         ApiError::Rendered(Box::new(self.classify(response)))
     }
 
-    /// Adds the error code, which the status 200 does not imply.
+    /// Adds Quorate's error code header. It cannot be derived from the HTTP status, which is always
+    /// 200.
     fn classify(self, response: Response) -> Response {
         if self.v3 == ResultCode::NO_NAMESPACE {
             response.with_code(ApiErrorCode::NotFound).with_detail("kind", "namespace")

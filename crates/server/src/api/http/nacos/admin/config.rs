@@ -229,7 +229,9 @@ pub(super) async fn remove_many(request: AdminRequest) -> Result<Response, ApiEr
             ApiVersion::V1 => rest(500, Some(&text), false),
             ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {
                 let response = result(error.failure.status(), ResultCode::SERVER, text);
-                // A code such as `no_leader` would wrongly say that nothing was deleted.
+                // Add the failure's error code only if nothing was deleted. After a partial
+                // deletion, a code such as `no_leader` would wrongly imply that the request had no
+                // effect.
                 if error.done == 0 { response.with_code_of(&error.failure) } else { response }
             }
         });

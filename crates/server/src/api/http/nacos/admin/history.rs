@@ -35,7 +35,8 @@ pub(super) fn list(request: &AdminRequest) -> Result<Response, ApiError> {
     let (number, size) = request.page(&params, 100, MAX_PAGE_SIZE)?;
     let is_blank = |name| params.first(name).ok().flatten().is_some_and(|it| it.trim().is_empty());
     let found = if !request.version.is_v3() && ["dataId", "group"].into_iter().any(is_blank) {
-        // No config has a blank data ID or group.
+        // No config has a blank data ID or group, so return an empty page. Both parameters must
+        // still be present.
         request.require_present(&params, "dataId")?;
         request.require_present(&params, "group")?;
         Page { total: 0, number, size, items: Vec::new() }

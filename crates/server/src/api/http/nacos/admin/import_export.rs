@@ -76,7 +76,8 @@ pub(super) async fn export(request: AdminRequest) -> Result<Response, ApiError> 
             ApiError::Status(status, ResultCode::SERVER, error.to_string())
         });
         let zip_bytes = zip_bytes?;
-        // An empty selection is a valid export, although import has no use for it.
+        // Check that the archive could be imported again. Skip an empty archive, which is a valid
+        // export although an import rejects it.
         if !found.is_empty() {
             check_importable(app, &zip_bytes)?;
         }

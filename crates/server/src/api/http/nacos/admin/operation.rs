@@ -93,10 +93,11 @@ pub(crate) struct ConfigRoute {
 }
 
 impl ConfigRoute {
-    /// Returns whether the route is restricted to operators even when access control is off.
-    /// Operations that v1 and v2 clients can perform stay open.
+    /// Returns whether the route requires a local request or a permission even when access control
+    /// is off. That applies to v3 writes and to operations that change the server's behavior. The
+    /// other v1 and v2 operations stay open to every client.
     pub(super) const fn is_for_operators(self) -> bool {
-        // Refreshing the local cache has no effect.
+        // Refreshing the local cache does nothing in Quorate, so it does not count as a write.
         let writes = self.writes && !matches!(self.operation, ConfigOperation::LocalCache);
         self.operation.affects_server() || (writes && self.version.is_v3())
     }

@@ -113,7 +113,8 @@ pub(super) fn listed_v3(key: &GroupKey, entry: &ConfigEntry) -> Value {
     let mut fields = Map::new();
     for (name, value) in row.as_object().into_iter().flatten() {
         fields.insert(name.clone(), value.clone());
-        // Nacos 3.2 adds these two fields. Insert them here so that the last field stays last.
+        // Nacos 3.2 adds `desc` and `configTags`. Insert them after `md5` instead of appending
+        // them, so that the row still ends with the same field.
         if name == "md5" {
             fields.insert("desc".to_owned(), null_if_empty(&detail.description));
             fields.insert("configTags".to_owned(), null_if_empty(&detail.tags));

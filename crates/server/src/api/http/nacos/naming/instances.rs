@@ -74,7 +74,8 @@ pub(super) async fn deregister(request: &NamingRequest) -> Result<Response, ApiE
     Ok(request.done())
 }
 
-/// Replaces the whole override of an instance. The instance does not have to be registered.
+/// Replaces the whole override of an instance, that is, the attributes that an operator sets in
+/// place of the registered ones. The instance does not have to be registered.
 pub(super) async fn update(request: &NamingRequest) -> Result<Response, ApiError> {
     let (key, instance, is_ephemeral) = parse_target(request)?;
     let (node, deadline) = (&request.app.node, request.app.deadline());
@@ -191,8 +192,8 @@ pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, A
         MetadataEdit::Remove
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
-    // Quirk "metadata resets": in v1, the first override of an instance sets its weight to 1 and
-    // enables it.
+    // As in Nacos, the first override of an instance through v1 also sets the instance's weight to
+    // 1 and enables it (the quirk "metadata resets").
     let default_override: fn(&Instance) -> InstanceOverride = if request.is_v1() {
         |_| InstanceOverride::default()
     } else {

@@ -145,14 +145,15 @@ impl NamingRoute {
         !self.writes && !affects_server
     }
 
-    /// Returns whether the route is restricted to operators even when access control is off.
-    /// Operations that v1 and v2 clients can perform stay open.
+    /// Returns whether the route requires a local request or a permission even when access control
+    /// is off. That applies to v3 writes and to operations that change the server's behavior. The
+    /// other v1 and v2 operations stay open to every client.
     pub(super) const fn is_for_operators(self) -> bool {
         self.operation.affects_server() || (self.writes && self.version.is_v3())
     }
 
-    /// Returns whether the service name must have the form `group@@name`. These v2 routes were
-    /// copied from v1.
+    /// Returns whether the service name must have the form `group@@name`. That applies to two v2
+    /// routes that Nacos copied from v1.
     pub(super) fn requires_grouped_name(self) -> bool {
         self.version == ApiVersion::V2
             && matches!(self.operation, NamingOperation::Beat | NamingOperation::Patch)

@@ -36,7 +36,8 @@ impl From<NamingValueError> for ApiError {
     }
 }
 
-/// Parses most v1 instance flags. Unlike in [`flag`](crate::codec::boolean), `1` is false.
+/// Parses a boolean as v1 does for most instance flags. Unlike
+/// [`boolean::parse`](crate::codec::boolean::parse), this treats `1` as false.
 pub(super) fn parse_v1_flag(text: &str) -> bool {
     ["true", "y", "yes", "on", "t"].iter().any(|yes| text.eq_ignore_ascii_case(yes))
 }

@@ -48,8 +48,9 @@ impl<'a> NamingParams<'a> {
             // Earlier releases stored addresses with control characters, which must stay removable.
             ip = ip.replace(char::is_control, "").into();
         }
-        // On list routes `clusterName` may name several clusters and is not stored. Deregistration
-        // must accept any name that was registered.
+        // Skip the check of the cluster name in two cases. On list routes, `clusterName` may name
+        // several clusters and is not stored. Deregistration must accept any name that was ever
+        // registered.
         let is_free = request.route.operation.accepts_cluster_list()
             || request.route.operation == NamingOperation::Deregister;
         let cluster = if is_free { Cow::Borrowed("") } else { any(&["clusterName", "cluster"])? };
@@ -105,8 +106,8 @@ impl<'a> NamingParams<'a> {
         )
     }
 
-    /// Parses a boolean. v2 and v3 reject invalid values. v1 never does, and uses one of two
-    /// parsers, given as `in_v1`.
+    /// Parses a boolean. v2 and v3 reject an invalid value. v1 accepts any value, and `in_v1` is
+    /// the parser that it uses for this parameter.
     fn parse_bool(&self, text: &str, in_v1: fn(&str) -> bool) -> Result<bool, ApiError> {
         if self.request.is_v1() {
             return Ok(in_v1(text));

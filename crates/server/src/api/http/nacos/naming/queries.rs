@@ -90,7 +90,8 @@ fn subscribe_over_udp(
         agent.or_else(|| client_address::header(headers, &CLIENT_VERSION)).unwrap_or_default();
     let app = parameters.text("app")?.unwrap_or_default();
     let is_legacy_client = is_legacy_client(request);
-    // A forwarded request is not local, so it may not direct pushes to another address.
+    // Only a trusted local client may direct UDP pushes to an address other than its own. A
+    // forwarded request is not local, even if the proxy connects over loopback.
     let is_untrusted = request.client.caller.is_enforced() || is_forwarded(headers);
     let peer = request.client.peer;
     let udp_client = UdpClient {

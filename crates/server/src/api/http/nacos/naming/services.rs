@@ -123,8 +123,8 @@ pub(super) async fn set_cluster(request: &NamingRequest) -> Result<Response, Api
         let checker = parameters.required("healthChecker", "String")?;
         let checker: Checker = serde_json::from_str(&checker)
             .map_err(|error| ApiError::invalid(format!("invalid healthChecker: {error}")))?;
-        // An HTTP checker sends its headers to any registered address, so it requires the
-        // administer permission.
+        // An HTTP health checker makes the server send the configured headers to any registered
+        // address. Setting one therefore requires the administer permission on the namespace.
         if matches!(checker, Checker::Http { .. }) {
             request.client.caller.authorize_namespace_admin(key.namespace())?;
         }

@@ -15,7 +15,8 @@ use crate::domain::config::search::TextMatcher;
 
 /// Default number of releases per response.
 const DEFAULT_LIMIT: usize = 50;
-/// Maximum number of releases per response. An address list can have 64 KiB.
+/// Maximum number of gray releases per response. It is low because the address list of each can
+/// take 64 KiB.
 const MAX_LIMIT: usize = 200;
 
 pub(super) async fn list(

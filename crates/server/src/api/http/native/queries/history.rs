@@ -40,7 +40,8 @@ pub(super) async fn handle(
         history::scan_page(&app.node, &caller, &filter, cancellation)
     })
     .await?;
-    // The total lets a client detect entries that have expired or that the caller cannot read.
+    // `total` is the number of changes that the revision made. A client that receives fewer entries
+    // knows that the others have expired or that it may not read them.
     let total = records.iter().filter_map(|(_, entry)| Some(entry.as_ref()?.parts)).max();
     Ok(json!(HistoryList {
         records: records.iter().map(to_row).collect(),

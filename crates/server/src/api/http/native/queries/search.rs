@@ -9,7 +9,8 @@ use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::config::content_search::{self, LineMatch, LineQuery, MatchedLine, Needle};
 
-/// Default and maximum number of matches per response. `LINE_LIMITS` holds the same limits per config.
+/// Default and maximum number of matches per response. `LINE_LIMITS` is the default and maximum
+/// number of matching lines per config.
 const MATCH_LIMITS: (usize, usize) = (100, 500);
 const LINE_LIMITS: (usize, usize) = (5, 100);
 

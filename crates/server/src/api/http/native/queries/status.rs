@@ -12,8 +12,8 @@ use crate::domain::cluster_health::{self, AlarmDetail, MemberLag};
 use crate::domain::traffic::{self, TrafficPoint};
 
 pub(super) fn handle(app: &App, client: &Client, parts: &Parts) -> Value {
-    // As on the cluster route, anyone may see the members unless access control is enforced, but
-    // only a local caller sees the alarm texts then.
+    // The rule is that of `/quorate/v1/cluster`: while access control is not enforced, anyone may
+    // see the members, but only a local caller sees the alarm texts.
     let detail = if !client.caller.can_in_area(Area::Members, Action::Read) {
         AlarmDetail::Codes
     } else if client.caller.is_enforced() || client_address::is_local(&parts.headers, client.peer) {

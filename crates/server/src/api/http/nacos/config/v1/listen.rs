@@ -302,7 +302,8 @@ fn hold_fixed(
     interval: Duration,
     log_line: Option<Box<PollLogLine>>,
 ) -> PollStep {
-    // Register without keys, because changes are ignored until the interval ends.
+    // Register the poll without keys. It must count against the limit of held polls, but no change
+    // may end it before the fixed interval does.
     let none = Allowed::unchecked(Vec::new());
     match long_poll::register(app.node.polls(), app.node.store(), none, &ClientLabels::default()) {
         RegisteredPoll::Held(poll) => {
@@ -395,8 +396,9 @@ fn write_key(key: &GroupKey, tag: u8, into: &mut String) {
     write_changed(key.data_id(), key.group(), tenant, into);
 }
 
-/// Returns one changed key. The body is rendered once for all polls that wait for the key in the
-/// same form.
+/// Responds to a waiting poll with the one key that changed. `tag` is [`NAMED`] or [`UNNAMED`], and
+/// determines whether the response includes the namespace. The body is rendered once per tag and
+/// shared by all polls that wait for the key.
 fn in_advance(app: &App, change: &Notification, tag: u8) -> Response {
     let body = change.rendered(usize::from(tag), |key| {
         let mut text = String::new();

@@ -23,8 +23,9 @@ fn client_seed(seed: u64) -> TestRng {
     TestRng::from_seed(seed)
 }
 
-/// Writes until the run is over. The first writers use one node each, so that an unresponsive node
-/// cannot block all writers and cause a write gap. The others pick a node for each request.
+/// Writes until the run is over. Writers whose `number` is below [`NODES`] each use one fixed node,
+/// so that an unresponsive node cannot block all writers and cause a write gap. The other writers
+/// pick a node for each request.
 pub(crate) async fn write(world: Arc<World>, number: usize, seed: u64) {
     let mut seed = client_seed(seed);
     while !world.is_over() {

@@ -11,9 +11,10 @@ use crate::harness::{Key, Node, Role, TestRng, signal};
 use crate::net::{self, Cut};
 use crate::world::{NODES, SMALL_DISK, World};
 
-/// Longer than the election timeout.
+/// Minimum duration of the long faults, which pause nodes or fill a disk. It exceeds the election
+/// timeout.
 const LONG_STOP: Duration = Duration::from_secs(6);
-/// Longer than the longest write gap that the test accepts.
+/// Duration of a long outage of a node. It exceeds the longest write gap that the test accepts.
 const LONG_DOWNTIME: Duration = Duration::from_secs(8);
 
 const KINDS: [&str; 14] = [
@@ -159,14 +160,15 @@ async fn cut(victim: usize, kind: Cut, duration: Duration) {
     net::heal(victim);
 }
 
-/// Fills the small disk while the other nodes purge their logs, then frees it and kills another
-/// node. Writes resume only once the freed node has installed a snapshot.
+/// Keeps one node's small disk full while the other nodes purge their logs, then frees the disk and
+/// kills another node. The quorum then needs the node that was full, so writes resume only once it
+/// has installed a snapshot.
 async fn disk_full_then_kill(world: &World, nodes: &mut [Node], duration: Duration) {
     let other = (SMALL_DISK + 1) % NODES;
     let outrun_log = async {
         let (key, content) = (Key::new("filler"), "x".repeat(64 << 10));
         loop {
-            // A write that fails here is followed by the next one.
+            // These writes only make the log grow, so failures are ignored.
             world.clients[other].publish(&key, &content).await;
             sleep(Duration::from_millis(100)).await;
         }

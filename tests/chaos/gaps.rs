@@ -1,7 +1,7 @@
 //! Write gaps: periods in which no publish was acknowledged, and the faults that were active in them.
 //!
-//! A gap fails the test if the same majority of nodes was free of faults for more than [`MAX_GAP`] of
-//! it. Time in which the test machine itself stalled does not count.
+//! A gap fails the test if, during the gap, the same majority of nodes was free of faults for
+//! longer than [`MAX_GAP`]. Time in which the test machine itself stalled does not count.
 
 use std::fmt;
 use std::ops::Range;
@@ -14,7 +14,8 @@ use crate::world::{NODES, World};
 const MAX_GAP: Duration = Duration::from_secs(5);
 /// Shorter pauses between two writes are normal and are not logged.
 const MIN_GAP: Duration = Duration::from_millis(500);
-/// Pause between two probes of the machine, and the longest probe that is not a stall.
+/// Pause between two probes that detect stalls of the test machine. A probe that takes longer than
+/// [`MAX_PROBE`] counts as a stall.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_PROBE: Duration = Duration::from_millis(200);
 

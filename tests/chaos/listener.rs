@@ -11,8 +11,9 @@ use tokio::time::{sleep, timeout};
 use crate::harness::{Client, ListenEntry, ReadConsistency, TestRng};
 use crate::world::{LONG_LIVED_KEYS, NODES, World, key};
 
-/// Long-poll timeout. It exceeds the wait at the end of a run, so that a new poll cannot hide a
-/// missed notification.
+/// Long-poll timeout. It is longer than the time that the final check waits for listeners.
+/// Otherwise a poll could time out, and its successor would find the change and hide a missed
+/// notification.
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval of the liveness check that stands in for a real client's keep-alive.
 const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);

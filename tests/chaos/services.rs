@@ -20,7 +20,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const BACK_OFF: Duration = Duration::from_millis(50);
 /// Time for a registration to be replicated and persisted on all nodes. Longer than any fault.
 const PROPAGATION_TIME: Duration = Duration::from_secs(15);
-/// Longer than the heartbeat expiry. A deregistration less than a second before all nodes are
+/// Time limit for deregistered instances to disappear. It exceeds the time in which an instance
+/// without heartbeats expires, because a deregistration less than a second before all nodes are
 /// killed is not persisted, so that instance must expire instead.
 const EXPIRY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -99,8 +100,8 @@ pub(crate) async fn run_connected_instance(world: Arc<World>, port: u64, seed: u
             continue;
         };
         record_long_lived(&world, port);
-        // If the library reconnects on its own, the new connection is unregistered and this check
-        // fails.
+        // Check the connection until it fails, then register again. If the gRPC library reconnects
+        // on its own, the new connection has not been set up, so the check fails then too.
         let empty_body = json!({});
         while let Ok(Ok(response)) =
             timeout(REQUEST_TIMEOUT, client.request("HealthCheckRequest", &empty_body)).await

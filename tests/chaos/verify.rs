@@ -28,7 +28,8 @@ pub(crate) async fn remote_admin_denied(world: &World) {
     }
 }
 
-/// Logs every write gap up to `end`, and fails those that a healthy majority should have ended.
+/// Logs every write gap up to `end`, and fails the test for each gap in which a healthy majority
+/// should have acknowledged a write.
 pub(crate) fn write_gaps(world: &World, end: Duration) {
     let gaps = world.timeline.lock().finish(end);
     for gap in gaps {

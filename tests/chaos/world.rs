@@ -33,7 +33,7 @@ const MIN_WRITE_RATE: u64 = 10;
 const MIN_READ_RATE: u64 = 10;
 const MIN_NOTIFICATION_RATE: u64 = 2;
 const MIN_LIST_RATE: u64 = 2;
-/// Writes count as recovered when the last one is more recent than this.
+/// Writes count as recovered when the last acknowledged write is at most this old.
 const RECOVERED_GAP: Duration = Duration::from_millis(200);
 
 /// State shared by all clients.
@@ -177,7 +177,8 @@ async fn run_scenario(length: Duration) {
     });
     verify::remote_admin_denied(&world).await;
     let mut busy = JoinSet::new();
-    // Not a blocking task: after a panic, the runtime would wait for that forever.
+    // Use a plain thread. After a panic, the runtime would wait forever for a `spawn_blocking`
+    // task.
     let probed = Arc::clone(&world);
     let probe = std::thread::spawn(move || gaps::record_stalls(&probed));
     for number in 0..WRITERS {
@@ -234,7 +235,8 @@ async fn run_scenario(length: Duration) {
 async fn start(secret: &str) -> Vec<Node> {
     let peers: Vec<_> = (0..NODES).map(|node| net::addresses(node)[0]).collect();
     let options = Options::small_log().with("--cluster-secret-file", secret);
-    // Clients are in other network namespaces.
+    // Clients connect from another network namespace, so the nodes listen on non-loopback addresses
+    // and would enforce access control by default.
     let options = options.with("--auth", "off");
     let mut nodes = Vec::new();
     for number in 0..NODES {

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use super::harness::timed;
 use super::vector::{RawResponse, RequestSpec};
 
-/// Longer than any vector's long poll is held.
+/// Timeout for a response. It is longer than the server holds any vector's long poll.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Sends a vector's request and reads the complete response.

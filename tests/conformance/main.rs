@@ -29,7 +29,8 @@ use crate::vector::{Step, Vector};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-/// Longer than the server may take to stop.
+/// Timeout of the long polls in the shutdown test. It is longer than the server may take to stop,
+/// so that only the shutdown can end them.
 const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs the vectors of one file sequentially against a new node.

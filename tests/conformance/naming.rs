@@ -79,7 +79,7 @@ async fn naming_requests_are_served_by_any_node() {
     let response = subscriber.request("SubscribeServiceRequest", &body).await.expect("an answer");
     assert!(response.is_success(), "{response:?}");
     let path = "/v1/ns/service/subscribers?serviceName=s";
-    // The result includes only nodes that respond in time.
+    // Wait for the subscriber to be listed, because a response omits nodes that respond too slowly.
     wait_for_body(third, "the subscriber", path, "\"cluster\":\"c\"}],\"count\":1}").await;
     let local_only = request(third, "GET", &format!("{path}&aggregation=false")).await;
     assert_eq!(local_only, "{\"subscribers\":[],\"count\":0}");

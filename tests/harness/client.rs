@@ -16,7 +16,8 @@ use super::connection_pool::{ConnectionPool, SendError};
 use super::raft_state::RaftState;
 
 const CONFIGS: &str = "/nacos/v1/cs/configs";
-/// Longer than the server's write deadline (5 s), so that its response arrives.
+/// Request timeout. It is longer than the server's write deadline (5 s), so that the server's own
+/// timeout error reaches the test.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A config's data ID and group.

@@ -20,7 +20,8 @@ static CLUSTER_PERMITS: Semaphore = Semaphore::const_new(4);
 #[derive(Debug)]
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
-    /// `None` for a test's second cluster. Waiting for a second permit could deadlock.
+    /// This cluster's permit from [`CLUSTER_PERMITS`]. A test's second cluster has none, because
+    /// tests that hold one permit and wait for another could deadlock.
     _permit: Option<SemaphorePermit<'static>>,
 }
 
@@ -113,8 +114,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until the cluster reaches this release's feature level, which is the last entry that a
-    /// new cluster writes on its own.
+    /// Waits until the cluster reaches this release's feature level. Raising the level is the last
+    /// write that a new cluster makes on its own, so later revisions come from the test.
     pub(crate) async fn wait_for_feature_level(&self) {
         wait_until("the feature level of this release", READY_TIMEOUT, async || {
             (cluster_status(self.client(0)).await["featureLevel"] == FEATURE_LEVEL).then_some(())

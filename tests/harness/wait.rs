@@ -81,8 +81,9 @@ pub(crate) fn wait_until_eq<T: PartialEq + Debug, F: Future<Output = T>>(
     }
 }
 
-/// Awaits `event` and returns its output, the elapsed time, and the worst scheduling delay of a 10
-/// ms timer in that time. Add the delay to any upper bound on the elapsed time.
+/// Awaits `event` and returns its output, the elapsed time, and the longest time by which a 10 ms
+/// timer fired late meanwhile. That delay measures how busy the machine was, so add it to any upper
+/// bound on the elapsed time.
 pub(crate) async fn timed<T>(event: impl Future<Output = T>) -> (T, Duration, Duration) {
     let (started, mut scheduling_delay) = (tokio::time::Instant::now(), Duration::ZERO);
     let mut event = pin!(event);

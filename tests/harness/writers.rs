@@ -130,8 +130,8 @@ impl WriteHistory {
 
 async fn write(writer: usize, clients: Vec<Client>, stats: Arc<WriterStats>) -> Vec<ExpectedKey> {
     let mut keys = Vec::new();
-    // Record a key only once it is written: an earlier writer with the same number may have used
-    // it.
+    // Add a key to `keys` only once this writer has sent a write for it. An unused key cannot be
+    // expected to be absent, because an earlier writer with the same number may have written it.
     let mut current: Option<ExpectedKey> = None;
     let (mut turn, mut writes) = (writer, 0);
     while !stats.stopped.load(Ordering::Relaxed) {

@@ -26,8 +26,8 @@ async fn balance(listener: TcpListener, nodes: [SocketAddr; 2]) {
     }
 }
 
-/// The only node that the client knows is replaced. The load balancer has no gRPC port, so the
-/// client can reach the new node only by reading the list again.
+/// Replaces the only node that the client knows. The load balancer has no gRPC port, so the client
+/// can reach the new node only by reading the server list again.
 #[tokio::test]
 #[ignore = "long: the client refreshes the list every 30 s"]
 async fn java_client_follows_a_membership_change_through_the_endpoint() {

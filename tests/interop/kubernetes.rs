@@ -77,7 +77,8 @@ impl ApiServer {
                 &format!("--initial-cluster=default={peers}"),
             ],
         );
-        // The certificate covers this address, and no outgoing connection takes a port on it.
+        // The test certificate is valid for 127.0.0.2. Outgoing connections use 127.0.0.1, so they
+        // cannot take the free port before the server binds it.
         let address = TcpListener::bind("127.0.0.2:0").unwrap().local_addr().unwrap();
         let url = format!("https://{address}");
         let api_server = spawn(
@@ -87,7 +88,7 @@ impl ApiServer {
                 &format!("--bind-address={}", address.ip()),
                 &format!("--advertise-address={}", address.ip()),
                 &format!("--secure-port={}", address.port()),
-                // The reconciler rejects a loopback address.
+                // Disable the endpoint reconciler, which rejects a loopback advertise address.
                 "--endpoint-reconciler-type=none",
                 "--service-cluster-ip-range=192.0.2.0/24",
                 &format!("--tls-cert-file={}", fixture("server.pem")),

@@ -71,7 +71,8 @@ async fn subscriber(cluster: &Cluster, token: &str) -> GrpcClient {
     client
 }
 
-/// Acknowledges pushes, so that the server has no other reason to close the connection, until it closes.
+/// Waits until the server closes the connection. Pushes are acknowledged meanwhile, so that a
+/// missing acknowledgment cannot be the reason for the close.
 async fn wait_for_close(mut client: GrpcClient, deadline: Duration) {
     within("the connection to close", deadline, async {
         while let Ok(Some(push)) = client.next().await {

@@ -60,8 +60,9 @@ async fn run_client(name: &str, command: Command, cluster: &mut Cluster) -> Vec<
     run_client_at(name, command, cluster, &nodes).await
 }
 
-/// Runs a client program with these addresses and returns its output, one line per case. When it
-/// prints KILL, kills a node and sends it a line to continue.
+/// Runs a client program with these addresses and returns its output, one line per case. When the
+/// program prints KILL, this kills a node and writes a line to the program's standard input to let
+/// it continue.
 async fn run_client_at(
     name: &str,
     mut command: Command,

@@ -1,4 +1,5 @@
-//! A node behind Debian's nginx: clients are never local and cannot choose their audit address.
+//! Tests a node behind Debian's nginx. The node must never treat a proxied client as local, and a
+//! client must not be able to forge its address in the audit log.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};

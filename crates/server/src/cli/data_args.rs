@@ -40,7 +40,8 @@ impl GroupFlag {
         self.group.clone().filter(|group| !group.is_empty())
     }
 
-    /// Prefixes the name of a configuration or a service with the group, unless it has its own.
+    /// Prefixes the name of a configuration or a service with `--group`, unless the name already
+    /// includes a group.
     pub(super) fn qualify(&self, name: &str) -> String {
         match self.selected() {
             Some(group) if !name.contains('/') => format!("{group}/{name}"),

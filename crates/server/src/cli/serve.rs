@@ -21,10 +21,11 @@ const COMMON_SETTINGS: [&str; 11] = [
     "first_password_file",
     "log",
 ];
-/// clap indents long help by 10 columns, so the lines fit in 100.
+/// Line width of the long help. clap indents it by 10 columns, so the lines fit in 100.
 const HELP_WIDTH: usize = 88;
 
-/// The flags that were given. They are generated from the settings catalog, so they cannot be derived.
+/// The flags that were given to `quorate serve`. They are generated from the settings catalog, so
+/// this type cannot use clap's derive macro.
 #[derive(Debug, Clone)]
 pub(super) struct ServeArgs {
     config: Option<String>,

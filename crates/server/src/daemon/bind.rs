@@ -67,7 +67,8 @@ pub(crate) async fn check_reachable(node_settings: &Settings, node: &Node) -> an
     if !node_settings.is_standalone {
         return Ok(());
     }
-    // The list is available at once unless the disk stalls, which is reported separately.
+    // The member list is available at once unless the disk stalls. A stall is reported elsewhere,
+    // so a timeout just skips this check.
     let members = tokio::time::timeout(MEMBERS_TIMEOUT, node.wait_for_members()).await;
     let remote = remote_peers(&members.unwrap_or_default(), node.id());
     anyhow::ensure!(

@@ -24,8 +24,8 @@ pub(crate) fn notify_stopping() {
     send(&[NotifyState::Stopping]);
 }
 
-/// Reports that the process is about to re-execute under the same PID. `STOPPING=1` would start systemd's stop
-/// timer, which a later `READY=1` does not cancel.
+/// Reports that the process is about to re-execute under the same PID. Only a status text is sent,
+/// because `STOPPING=1` would start systemd's stop timer, which a later `READY=1` does not cancel.
 pub(crate) fn notify_restart() {
     send(&[NotifyState::Status("restarting to join a cluster")]);
 }

@@ -22,7 +22,7 @@ pub(crate) struct Quorum {
     reachable_voters: usize,
     has_quorum: bool,
     has_leader: bool,
-    /// The number of further voter failures that leave a quorum.
+    /// The number of additional voters that can fail without loss of the quorum.
     fault_tolerance: usize,
     /// Whether this node's data may be behind the cluster's.
     pub(crate) is_stale: bool,
@@ -66,8 +66,9 @@ enum AlarmCode {
 }
 
 impl AlarmCode {
-    /// Returns the code of a Raft alarm, or `None` if [`health`] derives that condition from the
-    /// members, which every node can do without delay.
+    /// Returns the code of a Raft alarm. Returns `None` for an unreachable member or a lost quorum:
+    /// [`health`] derives those from the members' reachability instead, which every node can do
+    /// without waiting for Raft to raise an alarm.
     const fn new(kind: &AlarmKind, quorum: Quorum) -> Option<Self> {
         Some(match kind {
             AlarmKind::Leader if quorum.has_quorum => Self::NoLeader,
@@ -87,7 +88,7 @@ impl AlarmCode {
     }
 }
 
-/// An alarm that a client can translate.
+/// An alarm with a stable code, from which a client can build a message in its own language.
 #[derive(Debug, Serialize)]
 struct CodedAlarm {
     code: AlarmCode,
@@ -168,7 +169,8 @@ pub(crate) struct MemberLag {
     lag: Option<u64>,
 }
 
-/// Queries the progress of all members, so that the result does not depend on this node's role.
+/// Returns each member's replication lag. It queries every member for its progress, so that it
+/// works on a follower as well as on the leader.
 pub(crate) async fn replication_lag(node: &Node) -> Vec<MemberLag> {
     let until = Some(Instant::now() + PEER_TIMEOUT);
     let responses: Vec<NodeProgress> = query_all(node, PeerQuery::Progress, until).await;

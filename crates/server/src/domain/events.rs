@@ -2,8 +2,8 @@
 //! carries no content.
 //!
 //! Config changes come from the history, which is the same on every node. All other changes are
-//! recorded here, once per subject with the sequence number of its last change. A page that was
-//! idle or switched nodes may see an event twice, but never misses one.
+//! recorded here: for each [`EventSubject`], the sequence number of its last change. A page that
+//! was idle or switched nodes may see an event twice, but never misses one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,10 +33,11 @@ const MEMBERS_INTERVAL: u32 = 4;
 const MAX_SUBJECTS: usize = 10_000;
 /// Maximum number of history entries scanned for one response.
 const MAX_HISTORY_SCAN: usize = 1000;
-/// Maximum clock difference between nodes. Sequence numbers are microseconds of monotonic cluster
-/// time.
+/// Maximum clock difference between nodes, in the unit of sequence numbers: microseconds of
+/// monotonic cluster time. A cursor from another node is moved back by this much, so that it misses
+/// no event.
 const SKEW: u64 = 5_000_000;
-/// Cursor age in microseconds beyond which config changes are not listed individually.
+/// Maximum age of a cursor in microseconds. An older one gets a full reload of the config list.
 const MAX_CURSOR_AGE_US: u64 = 300_000_000;
 
 /// The subject of an event other than a config change.
@@ -141,8 +142,8 @@ impl EventIndex {
         self.last
     }
 
-    /// Restarts the numbering after cluster time was set back. A cursor that stayed ahead would make
-    /// another node skip changes.
+    /// Restarts the numbering if cluster time was set back. Otherwise this node would issue cursors
+    /// that lie in the future, and another node that receives one would skip changes.
     fn reset_if_ahead(&mut self, now: u64) {
         if now.saturating_add(SKEW) < self.last {
             *self = Self { last: now, evicted_up_to: now, ..Self::default() };
@@ -267,7 +268,8 @@ impl EventFeed {
         let after = if is_own { cursor.number } else { cursor.number.saturating_sub(SKEW) };
         let mut batch = EventBatch::empty(EventCursor {
             cluster,
-            // A lagging node must not move the cursor back, which would repeat events.
+            // If this node lags behind the cursor, keep the cursor's revision. A lower one would
+            // repeat events.
             revision: state.header().revision.max(cursor.revision),
             number: index.advance(now),
             issued_by,
@@ -305,7 +307,7 @@ fn written_since(state: &State, revision: Revision) -> Option<BTreeMap<GroupKey,
         written.entry(record.key.clone()).or_insert(record.revision);
         oldest = Some(record.id);
     }
-    // If the scan reached entry 1, nothing has been trimmed.
+    // History IDs start at 1, so if the scan reached that ID, nothing has been trimmed.
     (is_complete || oldest.is_none_or(|id| id == 1)).then_some(written)
 }
 

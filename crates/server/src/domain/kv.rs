@@ -5,8 +5,8 @@ use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition};
 use quorate_core::time::Revision;
 use serde::Serialize;
 
-/// Returns a write that succeeds only if the entry is still at revision `revision`, or absent for
-/// `None`.
+/// Returns a write that succeeds only if the entry was last modified at `revision`. If `revision`
+/// is `None`, the entry must not exist.
 pub(crate) fn put(key: KvKey, value: &impl Serialize, revision: Option<Revision>) -> KvOp {
     let expected = revision.map_or(Precondition::Absent, Precondition::Written);
     // Serializing strings and numbers cannot fail.

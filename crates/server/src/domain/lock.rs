@@ -135,7 +135,8 @@ pub(crate) async fn renew(
     ttl: Duration,
     deadline: Instant,
 ) -> Result<(), OperationError> {
-    // Once this node has applied the token's revision, its state of the lock is recent enough.
+    // The token is the revision that created the lock. If this node has not applied that revision
+    // yet, it must catch up to find the lock.
     if node.store().revision() < token {
         node.read_barrier(deadline).await.map_err(OperationError::Read)?;
     }
@@ -174,7 +175,8 @@ pub(crate) async fn force_release(
         Err(OperationError::NotFound { .. }) => {}
         Err(failure) => return Err(failure),
     }
-    // This node has applied the rejected command, so it knows whether an expired entry remains.
+    // The lock is free or expired. This node has applied the rejected delete, so its state is
+    // recent enough to tell which.
     let key = name.kv_key();
     let state = node.store().snapshot();
     let is_left =
@@ -212,7 +214,8 @@ async fn sweep_once(node: &Node) -> bool {
             tracing::debug!(count, "removed expired locks");
             count == SWEEP_BATCH
         }
-        // One lock was just acquired again. The next run removes the others.
+        // One expired lock was just acquired again, which fails the whole batch. The next run
+        // removes the others.
         Err(OperationError::Exists { .. }) => false,
         Err(error) => {
             tracing::warn!(%error, "cannot remove expired locks");

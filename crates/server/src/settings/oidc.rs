@@ -10,7 +10,8 @@ use crate::auth::{ClientSecrets, IssuerFiles};
 use crate::platform::tls::files;
 
 impl SettingsReader {
-    /// Reads both files. Returns the CA certificates as they are at startup, and the reloadable state.
+    /// Reads the CA file and the client secret file. Returns the CA certificates as they are at
+    /// startup, and an [`IssuerFiles`] that can reload both files later.
     pub(super) fn issuers(&mut self) -> (Vec<CertificateDer<'static>>, Arc<IssuerFiles>) {
         let authorities = self.value("issuer_ca_file", |text| {
             let path = PathBuf::from(text);

@@ -14,7 +14,8 @@ pub(crate) use self::catalog::{SETTINGS, Setting};
 use self::spelling::is_similar;
 use super::file::{self, FileSettings, UnparsedKeys};
 
-/// Former keys and flags, each with its current key. They still work, but are hidden from the help.
+/// Renamed settings, as (former key, former flag, current key). The former names still work, but
+/// are hidden from the help.
 const RENAMED: &[(&str, &str, &str)] = &[
     ("heartbeat", "heartbeat", "raft_heartbeat"),
     ("election_min", "election-min", "raft_election_min"),
@@ -117,8 +118,8 @@ fn listen_setting_for_port(name: &str) -> Option<&'static Setting> {
     SETTINGS.iter().find(|setting| setting.env == suggestion)
 }
 
-/// Returns the setting whose variable shares a prefix of at least three quarters of the shorter
-/// name.
+/// Suggests a setting for the unknown variable `name`. Ignoring `QUORATE_`, the setting's variable
+/// and `name` must share a prefix that covers at least three quarters of the shorter one.
 fn setting_with_common_prefix(name: &str) -> Option<&'static Setting> {
     let prefix = env_name("").len();
     let alike = |it: &&Setting| {
@@ -164,8 +165,8 @@ pub(crate) struct RawSettings {
 
 impl RawSettings {
     /// Collects values from the three sources. An empty environment variable counts as unset.
-    /// Unknown `QUORATE_` variables are not errors, because Kubernetes injects some for a Service
-    /// with that name.
+    /// Unknown `QUORATE_` variables are not errors, because Kubernetes injects such variables for a
+    /// Service named `quorate`.
     pub(crate) fn collect(
         flags: impl Fn(&Setting) -> Option<String>,
         environment: impl Fn(&str) -> Option<String>,
@@ -221,7 +222,8 @@ impl RawSettings {
         }
     }
 
-    /// Removes the value of `key`. Returns the name under which the user set it, and the value.
+    /// Removes and returns the value of `key`, as (name, value). The name is the flag, environment
+    /// variable or file key with which the user set it.
     pub(crate) fn take(&mut self, key: &'static str) -> Option<(String, String)> {
         let RawValue { text, source, key } = self.values.remove(key)?;
         Some((source_name(key, &source), text))
@@ -243,7 +245,7 @@ impl RawSettings {
         hidden.map(|setting| setting.key)
     }
 
-    /// Returns the keys that were not taken.
+    /// Returns the keys whose values [`Self::take`] has not removed.
     #[cfg(test)]
     pub(crate) fn remaining(&self) -> Vec<&'static str> {
         self.values.keys().copied().collect()

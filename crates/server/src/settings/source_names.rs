@@ -1,8 +1,10 @@
-//! Names each setting as the user set it: as a flag, an environment variable or a file key.
+//! Remembers whether the user set each setting with a flag, an environment variable or a key in the
+//! settings file, so that error messages can use the name that the user wrote.
 
 use super::schema::flag_name;
 
-/// Source names of the settings that were set.
+/// The settings that the user set. Each entry pairs a setting's key, such as `data_dir`, with the
+/// name that the user wrote, such as `--data-dir` or `QUORATE_DATA_DIR`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SettingNames(Vec<(&'static str, String)>);
 
@@ -16,7 +18,8 @@ impl SettingNames {
         self.0.iter().any(|(named, _)| *named == key)
     }
 
-    /// Returns the name under which the setting was set, or its flag if it was not set.
+    /// Returns the name for a setting in error messages: the flag, variable or file key that the
+    /// user wrote, or the setting's flag if the user did not set it.
     pub(crate) fn get(&self, key: &str) -> String {
         let source = self.0.iter().find(|(named, _)| *named == key);
         source.map_or_else(|| flag_name(key), |(_, name)| name.clone())

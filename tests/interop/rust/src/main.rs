@@ -18,8 +18,8 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 const GROUP: &str = "interop";
-/// Longer than the one-minute interval at which the client resends its MD5s, including after a
-/// failover.
+/// Timeout of one wait. The client resends its MD5s only once a minute, even after a failover, so
+/// the timeout must be longer than that.
 const TIMEOUT: Duration = Duration::from_secs(75);
 
 type CaseError = Box<dyn Error>;
@@ -68,8 +68,8 @@ async fn remove(client: &ConfigService, key: &str) -> CaseResult {
     if done { Ok(()) } else { Err(format!("removal of {key}: false").into()) }
 }
 
-/// Retries a read until it returns `wanted`, because another node may lag briefly. An empty string
-/// means absent.
+/// Retries a read until it returns `expected`, because another node may lag briefly. An empty
+/// string means that the config must not exist.
 async fn await_value(client: &ConfigService, key: &str, expected: &str) -> CaseResult {
     let mut found = String::new();
     for _ in 0..100 {
@@ -177,8 +177,8 @@ impl Fixture {
 
     async fn listen(&mut self, listener: Arc<RecordingListener>) -> CaseResult {
         self.client.add_listener("watched".into(), GROUP.into(), listener).await?;
-        // The client sends the listen request before it stores the key, so a push in between is
-        // lost.
+        // Wait before publishing. The client sends the listen request before it records the key
+        // locally, and loses a push that arrives in between.
         sleep(Duration::from_secs(1)).await;
         // The client does not notify listeners of the first content or of a removal.
         publish(&self.other, "watched", "created").await?;
@@ -186,8 +186,8 @@ impl Fixture {
         sleep(Duration::from_secs(1)).await;
         publish(&self.other, "watched", "changed").await?;
         self.receives("changed").await?;
-        // The client's reported MD5 can be a minute old. A return to earlier content must still be
-        // pushed.
+        // The MD5 that the client last reported can be a minute old. The server must push this
+        // change even if the new content has that MD5 again.
         publish(&self.other, "watched", "created").await?;
         self.receives("created").await?;
         remove(&self.other, "watched").await?;

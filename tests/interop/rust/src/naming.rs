@@ -206,7 +206,8 @@ impl Fixture {
         register(&namespaced, "apart", instance(1, "a")).await?;
         let another = Some("another".to_owned());
         self.client.register_instance("apart".into(), another, instance(3, "a")).await?;
-        // A node's changes replicate in order, so seeing this one implies the previous one.
+        // A node's changes replicate in order, so once the next registration is visible, the
+        // previous one is too.
         register(&self.client, "apart", instance(2, "a")).await?;
         lists(&namespaced, "apart", "1=a").await?;
         lists(&self.other, "apart", "2=a").await?;

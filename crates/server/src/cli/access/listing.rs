@@ -133,7 +133,8 @@ fn format_table(access: &ReceivedAccess, kind: AccessListing) -> String {
             rows.push(row(["ID", "USER", "ROLES", "EXPIRES", "LAST USED"]));
             for token in &access.tokens {
                 let roles = token.roles.as_ref().map_or_else(|| "all".to_owned(), join_roles);
-                // A replaced password token has an expiry time during the overlap period.
+                // A token that serves as a password has no expiry time, unless the password was
+                // changed and the token is in its `--overlap` period.
                 let expires = if token.is_password && token.until.is_none() {
                     "on password change".to_owned()
                 } else {

@@ -89,8 +89,8 @@ impl<'a> ClientFlags<'a> {
         Self { connection, is_json, environment, profile: Profile::new() }
     }
 
-    /// Loads the selected profile. Its credentials are dropped if another server is selected or the
-    /// cluster secret is passed as a flag.
+    /// Loads the selected profile. The profile's credentials are dropped if a server other than the
+    /// profile's is selected, or if the cluster secret is passed as a flag.
     pub(in crate::cli) fn with_profile(self) -> Result<Self> {
         let mut profile =
             profile::load_selected(self.connection.profile.as_deref(), self.environment)?;

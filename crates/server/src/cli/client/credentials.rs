@@ -79,8 +79,9 @@ impl ApiClient {
         *self.credentials.lock() = Some(ClientCredentials::Token(token.to_owned()));
     }
 
-    /// Exchanges the password for a token. Returns `None` if there is no password, or if the server
-    /// does not recognize it and does not enforce access control.
+    /// Exchanges the password for a token. Returns `None` if this client has no password, or if the
+    /// server issues only a placeholder token, as it does for unknown credentials while access
+    /// control is not enforced.
     pub(in crate::cli) async fn request_token(&self) -> Result<Option<IssuedToken>> {
         let Some(UserPassword { user: name, password }) = &self.login else { return Ok(None) };
         let form = format!("username={}&password={}", encoded(name), encoded(password));

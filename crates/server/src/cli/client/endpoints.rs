@@ -99,8 +99,8 @@ impl ServerEndpoints {
         self.nodes.iter().map(ServerEndpoint::url).collect()
     }
 
-    /// Returns true if all nodes are on a loopback address, or are the node that uses `data_dir`,
-    /// which may listen on a non-loopback address only.
+    /// Returns true if every endpoint is on this host: it has a loopback address, or it is the node
+    /// that uses `data_dir`. The second case covers a node that does not listen on loopback.
     pub(super) fn are_local(&self, data_dir: &Path) -> bool {
         self.nodes.iter().all(ServerEndpoint::is_loopback) || {
             let local_addresses = node_addresses(data_dir).unwrap_or_default();

@@ -59,7 +59,7 @@ fn read(path: &Path) -> anyhow::Result<LoginsFile> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(LoginsFile::default()),
         read => read.with_context(|| format!("cannot read {}", path.display()))?,
     };
-    // The parser's message could quote a token.
+    // Report only the position, because the parser's message could quote a token.
     serde_json::from_slice(&bytes).map_err(|error| {
         let (path, line) = (path.display(), error.line());
         anyhow::anyhow!(
@@ -79,7 +79,7 @@ fn update<T>(path: &Path, change: impl FnOnce(&mut Vec<SavedLogin>) -> T) -> any
     let mut content = read(path)?;
     let result = change(&mut content.logins);
     let temporary = path.with_extension("part");
-    // A file left by an interrupted login would keep its mode.
+    // Remove any file left by an interrupted login, because reusing it would keep its permissions.
     drop(std::fs::remove_file(&temporary));
     let write = || {
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;

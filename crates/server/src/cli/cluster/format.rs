@@ -6,8 +6,8 @@ use serde_json::Value;
 use crate::api::native_types::cluster::{ClusterCheck, ClusterStatus, MemberBody};
 use crate::cli::output::{or_dash, plain_text, row, table, yes_or_no};
 
-/// The fields of the contacted node's status that `--json` repeats. They are passed through, and a
-/// field that the node's release lacks is null.
+/// The fields of the contacted node's own status that `--json` prints in addition to the leader's.
+/// Their values are copied unchanged. A field that an older release does not send is null.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct ContactedNode {

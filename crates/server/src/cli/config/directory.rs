@@ -16,8 +16,8 @@ use super::text_file;
 use super::transfer::input::{InputConfig, Layout, TransferInput, too_large};
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 
-/// A larger file cannot fit in a configuration: UTF-8 needs at most three bytes per UTF-16 code
-/// unit, and three for a byte order mark.
+/// Maximum size of a file whose content can fit in a configuration. The content limit is in UTF-16
+/// code units, each of which takes at most three bytes in UTF-8. A byte order mark adds three.
 const MAX_FILE_BYTES: u64 = 3 * MAX_CONTENT_UNITS as u64 + 3;
 
 /// The number of path components in `NAMESPACE/GROUP/DATA-ID`.
@@ -29,9 +29,10 @@ const EXPECTED_LAYOUT: &str = "expected the layout NAMESPACE/GROUP/DATA-ID";
 pub(super) struct Folder<'a> {
     pub(super) path: &'a Path,
     pub(super) encoding: Option<&'a str>,
-    /// Selects one namespace of a tree, or sets the namespace of files that have none.
+    /// For a tree, the only namespace to read. For a flat directory or a single file, the namespace
+    /// of its configurations.
     pub(super) namespace: Option<&'a str>,
-    /// The group of files that have none.
+    /// The group of the configurations in a flat directory or a single file.
     pub(super) group: &'a str,
 }
 
@@ -65,7 +66,8 @@ impl FolderListing {
             let name = file_name(&path)?;
             let parts = [parents, std::slice::from_ref(&name)].concat();
             if is_hidden(&name) {
-                // Git's own files would appear in the output of every run.
+                // Do not report Git's own files as hidden, or they would appear in the output of
+                // every run.
                 self.hidden.extend((!name.starts_with(".git")).then(|| parts.join("/")));
             } else if parts.len() < TREE_DEPTH && path.is_dir() {
                 self.scan(&path, &parts)?;
@@ -147,8 +149,9 @@ impl Folder<'_> {
         listing: &FolderListing,
         metadata: &mut MetadataFile,
     ) -> Result<TransferInput> {
-        // A directory that holds only other files, such as docs/index.md, is not a namespace. If it
-        // were, --prune would empty the namespace with that name.
+        // A top-level directory whose files are all above the depth of `NAMESPACE/GROUP/DATA-ID`,
+        // such as docs/index.md, is not a namespace. If it were, --prune would empty the namespace
+        // with that name.
         let mut namespaces = listing.top_directories.clone();
         let (deep, shallow): (Vec<_>, Vec<_>) =
             listing.entries.iter().partition(|entry| entry.parts.len() == TREE_DEPTH);
@@ -172,7 +175,9 @@ impl Folder<'_> {
                     let source = entry.source();
                     input.invalid.push(format!("{source}: misplaced file, {EXPECTED_LAYOUT}"));
                 }
-                // Otherwise one nested file would hide the files of a flat Spring directory.
+                // Report top-level Spring files instead of ignoring them. Otherwise one deeply
+                // nested file would make a flat Spring directory look like a tree, and its files
+                // would be skipped.
                 [file]
                     if (file.starts_with("application") || file.starts_with("bootstrap"))
                         && matches!(content_type_for(file), "yaml" | "properties") =>

@@ -59,7 +59,8 @@ impl EditBuffer {
         let variable = |name| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
         let editor =
             variable("VISUAL").or_else(|| variable("EDITOR")).unwrap_or_else(|| "vi".to_owned());
-        // The variable can include flags, such as `code --wait`.
+        // Run the editor through a shell, because `$VISUAL` or `$EDITOR` can include flags, as in
+        // `code --wait`.
         let run = Command::new("sh")
             .args(["-c", &format!("{editor} \"$1\""), "sh"])
             .arg(&self.file)

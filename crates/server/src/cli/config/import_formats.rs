@@ -35,7 +35,8 @@ const MAX_DESCRIPTION_UNITS: usize = 128;
 /// Supplies the parts of a configuration's name that the input does not contain.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DefaultNames {
-    /// Selects the keys below this path, and is removed from them. Empty selects all keys.
+    /// Only keys below this path are imported, with the path removed from their names. Empty
+    /// selects all keys.
     pub(crate) prefix: String,
     /// The group for keys without a `/`, and for the files of a flat directory.
     pub(crate) group: Option<String>,
@@ -99,7 +100,8 @@ impl ExportFile<'_> {
         }
         let text = decode(bytes, self.encoding)?;
         ensure!(!text.trim().is_empty(), "the file is empty");
-        // The content decides first, because Apollo names its JSON exports *.properties or *.yaml.
+        // Check the content before the file extension, because Apollo names its JSON exports
+        // *.properties or *.yaml.
         let is_json = text.trim_start().starts_with(['[', '{']) || has_extension(self.path, "json");
         let (description, pairs) = match self.format {
             Some(FileFormat::Apollo) => self.json_pairs(&text, Some(ExportSource::Apollo))?,
@@ -317,8 +319,9 @@ fn conflict(name: &ResourceName, pairs: &[ExportedPair]) -> String {
     }
 }
 
-/// Returns the namespace in the name of an Apollo export, `[APP+CLUSTER+]NAMESPACE.EXTENSION`, if the
-/// namespace is a whole file. Apollo stores such a file under the key `content`.
+/// For an Apollo namespace that holds a whole file, such as a YAML document, returns the namespace
+/// name from the export's file name, `[APP+CLUSTER+]NAMESPACE.EXTENSION`. Apollo stores the text of
+/// such a file under the key `content`.
 fn apollo_file_namespace(file_name: &str) -> Option<&str> {
     let name = file_name.rsplit('+').next()?;
     let (_, extension) = name.rsplit_once('.')?;
@@ -345,7 +348,7 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>> {
     let file = File::open(path)?;
     let size = file.metadata()?.len();
     ensure!(size <= MAX_FILE_BYTES, "the file has {size} bytes, but {limit}");
-    // A pipe has no size.
+    // Limit the read itself, because a pipe has no size to check beforehand.
     let mut bytes = Vec::new();
     let size = file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
     ensure!(size as u64 <= MAX_FILE_BYTES, "the input is too large: {limit}");

@@ -10,9 +10,12 @@ use quorate_core::content::MAX_CONTENT_UNITS;
 
 use crate::cli::output::print_error;
 
-/// The largest file that can still decode to valid content: 4 bytes per UTF-16 unit (CRLF in UTF-16,
-/// or GB 18030), plus a byte order mark. The limit on content is fixed. The server's limit on request
-/// bodies is configurable, so the CLI leaves that check to the server.
+/// Maximum size of a file that can still decode to valid content. The content limit is in UTF-16
+/// code units, and one unit takes at most 4 bytes in a file (in GB 18030, or as a CRLF in UTF-16
+/// that becomes LF). A byte order mark adds 4.
+///
+/// The CLI checks only this fixed limit. The limit on request bodies is configurable, so the server
+/// checks that.
 const MAX_CONTENT_FILE_BYTES: u64 = 4 * MAX_CONTENT_UNITS as u64 + 4;
 
 /// The largest text file of any other kind, such as an export that holds many configurations.
@@ -53,7 +56,7 @@ pub(super) fn read_content(path: &Path, encoding: Option<&str>) -> Result<String
     let limit = format!("the limit for a configuration is {MAX_CONTENT_UNITS} characters");
     let content = read_text(path, encoding, MAX_CONTENT_FILE_BYTES, &limit)?;
     if content.len() > MAX_CONTENT_UNITS {
-        // CRLF may still be converted to LF.
+        // Count CRLF as one character, because it may be converted to LF before publishing.
         let length = content.encode_utf16().count() - content.matches("\r\n").count();
         if length > MAX_CONTENT_UNITS {
             bail!("{} is too large ({length} characters): {limit}", label(path));
@@ -146,15 +149,16 @@ pub(super) fn read_one_of_many(path: &Path, encoding: Option<&str>) -> Result<St
     if encoding.is_none() || is_utf8 { plain } else { read_content(path, encoding) }
 }
 
-/// Returns true if valid UTF-8 is unlikely to be in another encoding. About one in six GBK characters
-/// is also a valid two-byte UTF-8 sequence, but four such characters or a three-byte sequence are rare.
+/// Returns true if text that decodes as UTF-8 was probably written as UTF-8. About one in six GBK
+/// characters is also a valid two-byte UTF-8 sequence, but GBK text rarely decodes to four such
+/// characters or to a three-byte sequence.
 fn is_likely_utf8(text: &str) -> bool {
     let others = text.chars().filter(|character| !character.is_ascii());
     others.clone().count() > 3 || others.clone().any(|character| character.len_utf8() > 2)
 }
 
-/// Converts line endings to LF, or to CRLF if `current` uses only CRLF. Otherwise a file saved on another
-/// operating system would change every line.
+/// Converts the line endings of `text` to LF, or to CRLF if the stored content, `current`, uses
+/// only CRLF. Otherwise a file saved on another operating system would change every line.
 pub(super) fn match_line_endings(text: &str, current: Option<&str>) -> String {
     if current == Some(text) {
         return text.to_owned();

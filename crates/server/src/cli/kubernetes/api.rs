@@ -21,7 +21,8 @@ const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Kubernetes stores objects of up to 1.5 MiB.
 const MAX_RESPONSE_BYTES: usize = 4 << 20;
-/// Attempts per request, one second apart, so that a restart of the API server fails no upgrade.
+/// Attempts per request, one second apart, so that an upgrade survives a restart of the Kubernetes
+/// API server.
 const MAX_ATTEMPTS: u32 = 20;
 
 /// An object as the API returns it. Absent fields have their default values, as in Go.
@@ -168,7 +169,7 @@ impl KubernetesApi {
     }
 
     /// Returns the response body, or `None` if the object is missing or a write was not applied.
-    /// Writes can be repeated because they name the pod's UID.
+    /// Retrying a write is safe: it names the pod's UID, so it cannot affect a replacement pod.
     async fn send(&self, method: Method, url: Url, body: Bytes) -> Result<Option<Bytes>> {
         let mut attempt = 1;
         loop {

@@ -10,7 +10,8 @@ use tokio::time::Instant;
 use super::api::{ContainerStatus, KubernetesApi, ObjectMeta, Pod, StatefulSet};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A new pod that has exited this often will not start. Two restarts take about 15 seconds.
+/// Number of container restarts after which a new pod is considered unable to start. Two restarts
+/// take about 15 seconds.
 const MAX_RESTARTS: u32 = 2;
 
 /// The next action of a restart.
@@ -76,12 +77,14 @@ fn next_step<'a>(set: &StatefulSet, pods: &'a [Pod]) -> RestartStep<'a> {
     let (updated, outdated): (Vec<_>, Vec<_>) = pods.iter().partition(|pod| {
         pod.metadata.labels.get("controller-revision-hash") == Some(&set.status.update_revision)
     });
-    // A template that does not start must cost at most one pod.
+    // Replace no further pod until every updated one has started, so that a broken template takes
+    // down at most one pod.
     if let Some(pod) = updated.iter().find(|pod| !all_containers(pod, |it| it.started)) {
         return not_started(pod);
     }
     let is_ready = |pod: &Pod| all_containers(pod, |it| it.ready);
-    // A pod that still runs serves reads even without a quorum, so it is replaced last.
+    // Of the unready pods, replace those that have started last, because they still serve reads
+    // even without a quorum.
     let unready = outdated.iter().filter(|pod| !is_ready(pod));
     if let Some(pod) = unready.min_by_key(|pod| all_containers(pod, |it| it.started)) {
         return RestartStep::Delete(&pod.metadata);

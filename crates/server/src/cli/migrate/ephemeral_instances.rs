@@ -88,7 +88,8 @@ impl Mirror {
             let registered = self.registered.lock().clone();
             let beats = registered.iter().map(|((name, _), instance)| target.beat(name, instance));
             let results: Vec<_> = stream::iter(beats).buffer_unordered(CONCURRENCY).collect().await;
-            // The next pass registers an expired instance again, so only a general failure is reported.
+            // Report an error only if every heartbeat failed. A single instance that expired is
+            // registered again by the next pass.
             let error = results.iter().find_map(|result| result.as_ref().err());
             let error = error.filter(|_| results.iter().all(Result::is_err));
             if let Some(error) = error.filter(|_| !is_failing) {
@@ -125,7 +126,8 @@ impl Mirror {
 
         let obsolete = registered.iter().filter(|(key, _)| !expected.contains_key(*key));
         let removals = obsolete.map(|(key, instance)| async move {
-            // If the provider has moved to the target, a deregistration could remove the provider itself.
+            // If the application has since registered this address in the target cluster itself, do
+            // not deregister it: that would remove the real instance, not the mirrored one.
             if target.mirrored.contains(key) || !target.native.contains_key(key) {
                 let sent = server.send_instance(Method::DELETE, &key.0, instance).await;
                 sent.with_context(|| format!("service {}", key.0))?;

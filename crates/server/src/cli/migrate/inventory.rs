@@ -117,7 +117,8 @@ pub(super) async fn namespace_ids(
     ids
 }
 
-/// Returns the names whose beta release the baseline knows. Their configs may have been deleted.
+/// Returns the names of the configs that have a beta release in the baseline. The configs
+/// themselves may have been deleted.
 pub(super) fn known_betas(baseline: &Baseline, selection: &MigrationScope) -> Vec<ResourceName> {
     let keys = baseline.entries().map(|(key, _)| key);
     let betas =
@@ -149,7 +150,8 @@ impl GrayReleases {
         };
         for tag in tags {
             let Some(release) = nacos.tag_release(name, &tag).await? else { continue };
-            // Nacos serves the beta release instead if this host is one of its clients.
+            // If the beta release selects this host, Nacos returns it instead of the tag release,
+            // so equal content is ambiguous.
             if releases.beta.as_ref().is_some_and(|beta| beta.content == release.content) {
                 releases.warning = Some(format!(
                     "{name} (tag {tag}): Nacos returned the content of the beta release, so the tag release is \
@@ -240,7 +242,8 @@ impl Inventory {
         let progress = progress_bar("reading configurations", names.len());
         let reads = names.iter().map(|name| async move {
             let live = match nacos.config(name).await {
-                // Nacos lists names that were stored before it began to check them, but does not serve them.
+                // Nacos still lists configs with invalid names that were stored before it checked
+                // names, but it rejects reads of them.
                 Err(error) if error.is_invalid_request() => return Ok((name, Err(error))),
                 live => live?,
             };

@@ -104,7 +104,8 @@ pub(super) async fn copy_service(
         if target.is_some_and(|target| target.contains(instance)) {
             continue;
         }
-        // An earlier update overrides a registration, so an existing instance must be updated.
+        // Update an existing instance instead of registering it again, because the values of an
+        // earlier update would override the registration.
         let mut existing = target.into_iter().flat_map(NacosService::persistent);
         let exists = existing.any(|other| other.address() == instance.address());
         let method = if exists { Method::PUT } else { Method::POST };

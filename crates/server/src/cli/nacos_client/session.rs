@@ -54,8 +54,8 @@ impl NacosTransport for ApiClient {
 pub(in crate::cli) struct NacosLogin {
     pub(in crate::cli) user: String,
     pub(in crate::cli) password: String,
-    /// A connection that never gets a token. Nacos checks a token in preference to the password, so
-    /// a login that carries an expired token always fails.
+    /// A separate connection for logins, which never carries a token. Nacos checks a token in
+    /// preference to the password, so a login that carries an expired token always fails.
     pub(in crate::cli) transport: Box<dyn NacosTransport>,
 }
 
@@ -69,7 +69,8 @@ pub(super) struct NacosSession {
     logins: Cell<u64>,
     renewal: Mutex<()>,
     pub(super) max_retries: u32,
-    /// True once the address is known to be right.
+    /// True once the server has responded at this address. Connection errors then omit the advice
+    /// to use another address.
     pub(super) is_established: bool,
 }
 
@@ -189,7 +190,8 @@ impl NacosSession {
             };
             response.status = effective_status(response.status, fields.code);
             let is_transient = match response.status {
-                // A rejected change exceeds a quota; waiting does not help.
+                // A 429 that names a change of a batch means that a quota is exceeded, so retrying
+                // does not help.
                 429 => fields.change.is_none(),
                 503 => true,
                 502 | 504 => request.method == Method::GET,

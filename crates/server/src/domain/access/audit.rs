@@ -28,13 +28,13 @@ use crate::platform::clock;
 
 /// Maximum number of records in a response.
 pub(crate) const MAX_RECORDS: usize = 10_000;
-/// Maximum number and total size of the history entries read for one response. Each includes
-/// content.
+/// Maximum number and total size in bytes of the config history entries read for one response. The
+/// size needs a limit because each entry includes a config's content.
 const HISTORY_LIMITS: (usize, usize) = (2000, 64 << 20);
 /// Timeout for the responses of peers.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for replicating the record of an operator's action, which may have removed this node
-/// from the cluster.
+/// Timeout for replicating the audit record of an operator's action. It is short because the action
+/// may have removed this node from the cluster, and then the write cannot succeed.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(2);
 const MINUTE: Duration = Duration::from_mins(1);
 /// Interval between checkpoints, in minutes.
@@ -63,7 +63,8 @@ pub(crate) fn list_local(
     Ok((found.into(), is_truncated))
 }
 
-/// Merges the events of all nodes, the access control changes and the config history.
+/// Returns the audit records that match `filter`, merged from three sources: each node's audit
+/// files, the replicated log of access control changes, and the config history.
 pub(crate) async fn list(
     node: &Node,
     mut filter: AuditFilter,
@@ -89,7 +90,7 @@ pub(crate) async fn list(
         });
     for (node_records, is_node_cut) in responses {
         horizons.extend(node_records.first().filter(|_| is_node_cut).map(|it| it.time_ms));
-        // A node with an older release applies only part of the filter.
+        // A node with an older release applies only part of the filter, so filter again.
         records.extend(node_records.into_iter().filter(|record| filter.matches(record)));
         is_cut |= is_node_cut;
     }
@@ -108,7 +109,8 @@ pub(crate) async fn list(
 #[derive(Default)]
 struct FoundRecords {
     records: Vec<AuditRecord>,
-    /// The time at which each truncated source stopped.
+    /// For each source of records that hit its limit, the time in Unix milliseconds at which it
+    /// stopped reading. Older records of that source are missing.
     horizons: Vec<u64>,
     is_cut: bool,
 }
@@ -126,7 +128,8 @@ pub(crate) async fn replicate(node: &Node, audit: &AuditLog, event: &AuditEvent)
         let writes = replicated::writes(&node.store().snapshot(), &record);
         match propose(node, Subject::Access, Command::KvTransaction(writes), until).await {
             Ok(_) => return true,
-            // Another record was appended first. This node has applied it, so retry.
+            // Another audit record was appended first. This node has already applied that record,
+            // so a retry builds on it.
             Err(
                 OperationError::CasMismatch { .. }
                 | OperationError::Exists { .. }
@@ -156,7 +159,7 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
             AuditEvent { actor: Actor::default(), action, resource, outcome: Outcome::Done };
         let mut record =
             AuditRecord { time_ms: entry.time.0, node: String::new(), event, count: 1 };
-        // Only the author has to be read from disk.
+        // Filter before reading the entry from disk. Only the author is not in memory.
         if !filter.matches_ignoring_user(&record) {
             continue;
         }
@@ -242,7 +245,9 @@ async fn verify_local_log(node: &Node, audit: &Arc<AuditLog>) -> bool {
     cause.is_none()
 }
 
-/// Ends the aggregation window every minute, and periodically replicates a checkpoint.
+/// Every minute, ends the window in which the audit log aggregates repeated events. Every
+/// [`CHECKPOINT_MINUTES`], also replicates a checkpoint: the current end of this node's audit
+/// files, against which they are verified later.
 pub(crate) async fn run_checkpoints(node: Node, audit: Arc<AuditLog>) {
     let mut minutes = interval(MINUTE);
     // The first tick completes immediately.

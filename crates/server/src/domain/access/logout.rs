@@ -11,7 +11,8 @@ use crate::domain::kv::put;
 use crate::domain::propose::update_kv;
 use crate::platform::clock;
 
-/// Ends a session on all nodes. The record expires with the user's last ended session.
+/// Ends a session on all nodes by adding it to the user's replicated list of logouts. The list is
+/// kept until every session in it would have expired anyway.
 ///
 /// # Errors
 /// [`OperationError`] of the write.

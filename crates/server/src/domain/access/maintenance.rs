@@ -39,7 +39,8 @@ pub(crate) async fn run_maintenance(node: &Node, access: &Auth) {
         if !writes.is_empty() {
             let command = Command::KvTransaction(writes);
             match propose(node, Subject::Access, command, Instant::now() + WRITE_TIMEOUT).await {
-                // `Exists` means that an entry was just rewritten. The next run removes the others.
+                // `Exists` means that one expired entry was just rewritten, which fails the whole
+                // batch. The next run removes the other entries.
                 Ok(_) | Err(OperationError::Exists { .. }) => {}
                 Err(error) => {
                     tracing::warn!(%error, "cannot remove expired tokens, logins and services")
@@ -62,7 +63,8 @@ pub(crate) async fn run_maintenance(node: &Node, access: &Auth) {
     }
 }
 
-/// Returns the writes that remove expired entries, unless they have been rewritten.
+/// Returns the writes that remove expired entries. Each write fails if its entry has been rewritten
+/// in the meantime.
 fn expired_removals(state: &State, now: MonotonicTime) -> Vec<KvOp> {
     let expired_key = |(key, entry): (&KvKey, &std::sync::Arc<KvEntry>)| {
         (!entry.is_live(now)).then(|| key.clone())
@@ -86,7 +88,7 @@ fn expired_removals(state: &State, now: MonotonicTime) -> Vec<KvOp> {
 fn is_key_old(state: &State, now: MonotonicTime) -> bool {
     let chosen: Option<ModeRecord> = records::read(state, &mode_key());
     let is_auth_on = chosen.and_then(|it| it.mode).is_some_and(|mode| mode != AuthMode::Off);
-    // The first key dates from when the auth mode was set.
+    // Until the first rotation, the key's age counts from when the auth mode was set.
     let since = state.kv_entry(&salts_key()).or_else(|| state.kv_entry(&mode_key()));
     let age_ms = since.map_or(0, |entry| now.0.saturating_sub(entry.modified.0));
     is_auth_on && Duration::from_millis(age_ms) >= KEY_ROTATION_INTERVAL

@@ -13,8 +13,8 @@ use crate::auth::tokens::random_string;
 use crate::domain::kv::put;
 use crate::platform::clock;
 
-/// Maximum number of previous keys. Exceeding it takes that many rotations within two token
-/// lifetimes.
+/// Maximum number of previous signing keys that stay valid. A previous key expires after two token
+/// lifetimes, so the limit matters only if there are more rotations than this in that time.
 const MAX_OLD_KEYS: usize = 16;
 
 /// Sets the auth mode. With `only_if_unset`, does nothing if a mode is already set.

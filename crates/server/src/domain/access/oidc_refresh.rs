@@ -39,7 +39,7 @@ pub(crate) async fn store_login(
     let AccessTransaction { node, access, deadline, actor: _ } = transaction;
     let user_id = oidc_login.user_id();
     let (key, token_key) = (login_key(&user_id), refresh_token_key(&user_id));
-    // The same user may be logging in through another node.
+    // The same user may be logging in through another node, so use compare-and-set.
     let written = update_kv(node, Subject::Access, deadline, |state| {
         let login_ttl_ms = login_ttl_ms(state, &key, node.monotonic_time(), access.token_ttl());
         let (before, at) = read_versioned::<Login>(state, &key).unzip();
@@ -70,7 +70,8 @@ fn remaining_ms(state: &State, key: &KvKey, now: MonotonicTime) -> u64 {
     expires.map_or(0, |expires| expires.0.saturating_sub(now.0))
 }
 
-/// Returns the lifetime for a [`Login`]. It covers the user's existing tokens and one issued now.
+/// Returns the lifetime in milliseconds for a [`Login`] record, which must outlive both the user's
+/// existing tokens and a token issued now.
 fn login_ttl_ms(state: &State, key: &KvKey, now: MonotonicTime, token_ttl: Duration) -> u64 {
     let newest = token_ttl.saturating_add(MAX_CLOCK_SKEW).as_millis();
     remaining_ms(state, key, now).max(u64::try_from(newest).unwrap_or(u64::MAX))
@@ -114,8 +115,8 @@ async fn revalidate(
     user_id: String,
     failures: &RefreshFailures,
 ) -> Option<String> {
-    // Leadership may have moved, and some providers revoke a login whose refresh token is used
-    // twice.
+    // Check leadership again, so that two nodes do not refresh the same login. Some providers
+    // revoke a login whose refresh token is used twice.
     if node.status().role != Role::Leader {
         return None;
     }
@@ -157,8 +158,9 @@ async fn revalidate(
     }
 }
 
-/// Returns the writes that revoke all of a user's tokens. There are none if a new login has
-/// replaced the refresh token that was written at revision `at`.
+/// Returns the writes that revoke a user's login tokens, by replacing the login record with `next`
+/// and deleting the refresh token. `at` is the revision of the refresh token that the provider
+/// rejected. If a new login has replaced that token since, there are no writes.
 fn revocation_writes(
     state: &State,
     user_id: &str,
@@ -227,7 +229,8 @@ mod tests {
         }
     }
 
-    /// Any write to an access table invalidates all cached sessions.
+    /// Any write to an access control table invalidates all cached sessions, so refresh tokens,
+    /// which change often, must be in another table.
     #[test]
     fn storing_refresh_token_does_not_invalidate_auth_cache() {
         assert!(login_key("p").table.is_auth());

@@ -30,7 +30,7 @@ impl From<OperationError> for AccessChangeError {
     }
 }
 
-/// A record that exists although it must not, or the reverse.
+/// The error for a record to create that already exists, or a record to change that does not exist.
 #[derive(Debug)]
 pub(crate) struct RecordError {
     pub(crate) exists: bool,
@@ -89,7 +89,8 @@ pub(crate) struct AccessTransaction<'a> {
 }
 
 impl AccessTransaction<'_> {
-    /// Commits the writes from `decide` atomically with an audit record. Retries on a conflict.
+    /// Calls `decide` with the current state, and commits the writes that it returns atomically
+    /// with an audit record. On a conflict, calls `decide` again with the newer state.
     pub(super) async fn commit<T>(
         self,
         action: &str,

@@ -1,8 +1,8 @@
 //! Quotas for namespaces and groups. There are no limits until an administrator sets them. They
 //! apply to formal configs, not to gray releases.
 //!
-//! The node that receives a publish checks the quota before proposing, so concurrent publishes can
-//! exceed it by their number.
+//! The node that receives a publish checks the quota before proposing it, so N concurrent publishes
+//! can exceed a quota by up to N configs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::domain::propose::update_kv;
 
 /// Key prefix of the capacity records.
 const PREFIX: &str = "capacity\u{2}";
-/// Timeout of the linearizable read that confirms a rejection.
+/// Timeout for catching up with the leader before a publish is rejected as over capacity.
 const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The limits of a namespace or group. The default, 0, means unlimited.
@@ -168,7 +168,8 @@ pub(crate) async fn check(node: &Node, parts: &[WritePart<'_>]) -> Result<(), Op
 }
 
 fn check_in(state: &State, parts: &[WritePart<'_>]) -> Result<(), OperationError> {
-    // The net number of added configs per owner, and the last part that adds one.
+    // For each namespace or group: the net number of configs that the command adds, and the
+    // position in `parts` of the last write that adds one, which an error reports.
     let mut added: BTreeMap<CapacityOwner, (i64, u64)> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     for (number, (key, content)) in (1..).zip(parts) {

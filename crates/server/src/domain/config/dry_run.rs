@@ -35,7 +35,7 @@ struct AffectedListeners {
     total: usize,
     /// Number of listeners that would be notified.
     told: usize,
-    /// The `told` count by client address.
+    /// Number of listeners that would be notified, by client address.
     addresses: BTreeMap<String, usize>,
     /// Number of nodes that did not respond.
     #[serde(skip_serializing_if = "listeners::is_zero")]
@@ -67,7 +67,8 @@ pub(crate) async fn predict(
     let command = request.into_command();
     let (applied, _) = node.store().snapshot().dry_run(&command);
     let can_be_applied = propose::check_level(node, &command, deadline).await;
-    // Report a conflict before a validation error: the content was based on another version.
+    // If the publish has both a conflict and a validation error, report the conflict, because it
+    // means that the content was based on an outdated version.
     let result = can_be_applied
         .and_then(|()| propose::reply_to_result(applied.reply, Subject::Config(key.clone())))
         .and(checked);

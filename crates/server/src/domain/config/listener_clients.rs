@@ -27,8 +27,8 @@ pub(crate) struct ListeningClient {
     pub(crate) polls: bool,
     /// MD5 of the client's content. `None` if it has no content or the MD5 is unknown.
     pub(crate) md5: Option<String>,
-    /// Whether the client has read the content that it should receive, or listens with its MD5. An
-    /// acknowledged notification is not enough.
+    /// Whether the client is up to date: it has read the content that it should receive, or it
+    /// listens with the MD5 of that content. Acknowledging a change notification is not enough.
     pub(crate) is_current: bool,
 }
 
@@ -72,7 +72,8 @@ pub(crate) fn list_local(node: &Node, key: &GroupKey, max: usize) -> ListenerLis
         if listed.len() >= max {
             return;
         }
-        // Clone labels only for listed clients, because publishes wait for this lock.
+        // Clone the labels only of clients that will be listed, because this runs under a lock of
+        // the watch index, which publishes wait for.
         let Some(labels) = waiters.with_labels(waiter, ClientLabels::clone) else { return };
         listed.push((at.clone(), ListeningClient::new(waiter, &labels, client_md5, is_current)));
     });

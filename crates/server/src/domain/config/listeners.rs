@@ -1,5 +1,5 @@
-//! Queries config listeners on this node and across the cluster: by key, by address, and how many
-//! have received a change.
+//! Queries config listeners on this node and across the cluster. Lists them by config key or by
+//! client address, and counts how many have received a change.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,24 +23,27 @@ use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failure
 /// Timeout for peers to list their listeners.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A node that had less time than this to respond is not reported as unreachable.
+/// The minimum time that a node must have had to respond before it is reported as unreachable. The
+/// last query before a deadline can have less.
 const MIN_RESPONSE_TIME: Duration = Duration::from_millis(100);
-/// Timeout for peers to count their listeners. A publish waits for the counts.
+/// Timeout for peers to count their listeners. It is short because a publish waits for the counts.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Initial and maximum delay between checks of a change's delivery.
+/// Initial and maximum delay between checks of how many listeners have received a change.
 const POLL_DELAYS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 
-/// Client MD5s by address or by key. Of duplicates, the last one found wins.
+/// The MD5s that listeners report, keyed by client address or by config key, depending on the
+/// query. If several listeners share a map key, the last one found wins.
 pub(crate) type ClientHashes = BTreeMap<String, String>;
 
-/// The listeners of a key at one address.
+/// The number of listeners of one config at one client address.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ListenerCount {
     /// Number of listeners that are up to date.
     pub(crate) current: usize,
     pub(crate) all: usize,
-    /// Whether a client has read the change, although it may not be listening again yet.
+    /// Whether a client at this address has read the new content. An HTTP client reads it between
+    /// two long polls, when it is not counted as a listener.
     #[serde(default)]
     pub(crate) has_read: bool,
 }
@@ -124,7 +127,8 @@ fn count_matching(
     let waiters = waiters(node);
     let mut counts = ListenerCounts::new();
     node.watch_index().listeners_of(key, &mut |waiter, client_md5| {
-        // Clone the labels, because `is_current` may need the waiter's lock.
+        // Clone the labels instead of calling `is_current` inside `with_labels`, because both may
+        // take the waiter's lock.
         let Some(labels) = waiters.with_labels(waiter, ClientLabels::clone) else { return };
         let count = counts.entry(labels.ip().to_owned()).or_default();
         count.all += 1;
@@ -162,8 +166,11 @@ async fn merged(node: &Node, query: PeerQuery, is_aggregated: bool) -> ClientHas
     responses.into_iter().flatten().collect()
 }
 
-/// Counts each key's listeners on all nodes, once they have processed `after` if it is set. Also
-/// returns the number of nodes that did not respond.
+/// Counts the listeners of each config key on all nodes. Also returns the number of nodes that did
+/// not respond.
+///
+/// `after` is the revision of a publish. If it is set, each node counts only once it has applied
+/// that revision and notified its listeners.
 async fn count(
     node: &Node,
     config_keys: &[GroupKey],
@@ -198,8 +205,9 @@ fn sum(responses: Vec<ListenerCounts>) -> ListenerCounts {
     all
 }
 
-/// Counts this node's listeners of a key. Those that a publish of `md5` would not affect count as
-/// current.
+/// Counts this node's listeners of a key for a dry run of a publish. `md5` is the MD5 of the new
+/// content, and `rule` is set for a gray release. Listeners that the publish would not notify count
+/// as `current`.
 pub(crate) fn affected_local(
     node: &Node,
     key: &GroupKey,
@@ -258,7 +266,7 @@ pub(crate) struct Wait {
     pub(crate) timeout: Duration,
 }
 
-/// The listeners that a publish waits for, counted just before it.
+/// The listeners that a publish waits for. They are counted just before the publish.
 #[derive(Debug)]
 pub(crate) struct AwaitedListeners {
     keys: Vec<GroupKey>,
@@ -267,7 +275,7 @@ pub(crate) struct AwaitedListeners {
     percent: ListenerPercent,
 }
 
-/// The delivery report of a change.
+/// The number of listeners that have received a change, out of those that existed before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct DeliveryReport {
@@ -294,7 +302,7 @@ impl AwaitedListeners {
         deadline: Instant,
     ) -> Self {
         let (mut before, unreachable) = count(node, &keys, None, deadline).await;
-        // Do not query keys without listeners again.
+        // Drop the keys that have no listeners, so that `wait` does not query them.
         let mut watched = before.iter().map(|counts| !counts.is_empty());
         keys.retain(|_| watched.next().unwrap_or_default());
         before.retain(|counts| !counts.is_empty());
@@ -303,8 +311,8 @@ impl AwaitedListeners {
 
     /// Waits until enough listeners are up to date with `revision`, or until the deadline.
     ///
-    /// Clients are identified only by address, so each address counts at most as many listeners as
-    /// it had before.
+    /// Clients are identified only by address. To keep new listeners from inflating the result, an
+    /// address counts at most as many listeners as it had before the publish.
     pub(crate) async fn wait(
         self,
         node: &Node,
@@ -329,7 +337,8 @@ impl AwaitedListeners {
                 .zip(&now)
                 .map(|(before, now)| count_delivered(before, now))
                 .sum();
-            // Keep the maximum, so that a late response from a node does not lower the count.
+            // Keep the highest count so far, because a round in which a node responds too late
+            // misses that node's listeners.
             delivery = delivery.max(now);
             if delivery >= required || Instant::now() + delay >= deadline {
                 return DeliveryReport {
@@ -345,11 +354,12 @@ impl AwaitedListeners {
     }
 }
 
-/// Returns how many of the earlier listeners are up to date.
+/// Returns how many of the listeners counted `before` a publish are up to date `now`.
 fn count_delivered(before: &ListenerCounts, now: &ListenerCounts) -> usize {
     let for_ip = |(ip, before): (&String, &ListenerCount)| {
         let now = now.get(ip).copied().unwrap_or_default();
-        // A reader may also be listening again on some node, so do not count it twice.
+        // A client that has read the new content may already be listening again on some node. Take
+        // the maximum rather than the sum, so that it is not counted twice.
         now.current.max(usize::from(now.has_read)).min(before.all)
     };
     before.iter().map(for_ip).sum()

@@ -20,8 +20,8 @@ pub(crate) struct PollTiming {
     pub(crate) lead: Duration,
     /// `MIN_LONG_POOLING_TIMEOUT`: the minimum hold time.
     pub(crate) min_hold: Duration,
-    /// `isFixedPolling` with `fixedPollingInertval` (Nacos's spelling). If set, a poll is compared
-    /// only once, after this interval.
+    /// `isFixedPolling` with `fixedPollingInertval` (Nacos's spelling). If set, a poll is held for
+    /// this interval, and only then are its MD5s compared with the store.
     pub(crate) fixed: Option<Duration>,
 }
 

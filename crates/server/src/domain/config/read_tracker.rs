@@ -1,5 +1,6 @@
-//! Tracks the readers of a config while a publish waits for its listeners. An HTTP client is not a
-//! listener between two polls, which is when it fetches the new content.
+//! Tracks which clients read a config while a publish waits for its listeners. An HTTP client
+//! fetches the new content between two long polls, when it is not registered as a listener, so
+//! counting listeners alone would miss it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +13,8 @@ use tokio::time::Instant;
 
 use super::listeners::ListenerCounts;
 
-/// Maximum duration of a publish and the wait for its listeners.
+/// Time for which a key's readers are tracked. It covers the longest publish plus the longest wait
+/// for its listeners.
 const MAX_TRACKING_TIME: Duration = Duration::from_secs(66);
 /// Maximum number of tracked keys, and of readers across all keys. Further ones are not tracked.
 const LIMITS: (usize, usize) = (10_000, 100_000);
@@ -35,7 +37,8 @@ struct ReaderIndex {
 #[derive(Debug)]
 pub(crate) struct ReadTracker {
     started: Instant,
-    /// End of all tracking, in milliseconds after `started`. It lets most reads skip the lock.
+    /// The time at which tracking ends for all keys, in milliseconds after `started`. After that
+    /// time, config reads do not have to lock `index`.
     until_ms: AtomicU64,
     index: Mutex<ReaderIndex>,
 }

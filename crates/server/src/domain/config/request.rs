@@ -17,7 +17,8 @@ use crate::codec::archive::ArchiveItem;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct PublishRequest {
     pub(crate) key: Allowed<Write, GroupKey>,
-    /// The content in its own exact-size allocation, because the log and the store retain it.
+    /// The content. It must be an allocation of exactly its size, because the log and the store
+    /// retain it, and a slice would keep a larger buffer alive.
     pub(crate) content: Bytes,
     /// MD5 of `content`.
     pub(crate) md5: Md5,
@@ -194,8 +195,8 @@ pub(crate) fn from_archive_item(item: ArchiveItem) -> (Bytes, ContentType, Confi
     (content, ContentType::parse_or_text(&kind), metadata)
 }
 
-/// Reads a request's content type, if it is valid, and its metadata. `text` looks up a parameter,
-/// and `tags` is the protocol's name for the tags parameter.
+/// Reads a request's content type, if it is valid, and its metadata. `text` returns the value of a
+/// request parameter by name, and `tags` is the name of the tags parameter in this protocol.
 pub(crate) fn read_metadata<E>(
     tags: &str,
     text: impl Fn(&str) -> Result<Option<String>, E>,

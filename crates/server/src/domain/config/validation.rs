@@ -161,7 +161,8 @@ impl ValidationRules {
                     .iter_errors(document)
                     .take(MAX_LISTED_VIOLATIONS)
                     .map(|error| {
-                        // The value may be a secret, and clients log the errors that they receive.
+                        // Mask the rejected value, because it may be a secret and clients log the
+                        // errors that they receive.
                         format!(
                             "{}: {}",
                             display_pointer(&error.instance_path().to_string()),
@@ -247,7 +248,8 @@ pub(crate) async fn check(
     let (Some(rules), _) = node.store().config(&rules_key) else { return Ok(()) };
     let rules = match compiled(rules.md5(), &rules.content()) {
         Ok(rules) => rules,
-        // The rules may predate validation support, so they must not block every publish.
+        // Invalid rules may have been published before the server checked them. Skip validation, or
+        // they would block every publish in the namespace.
         Err(reason) => {
             tracing::warn!(key = %rules_key, why = %reason, "invalid validation rules; skipping validation");
             return Ok(());

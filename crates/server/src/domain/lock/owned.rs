@@ -93,7 +93,8 @@ pub(crate) async fn acquire(
     deadline: Instant,
 ) -> Result<Option<u32>, OperationError> {
     let key = kind.kv_key(name);
-    // This node may lag, so report the lock as held only after a write has been rejected.
+    // This node's state may be outdated, so the first attempt proposes a write even if the lock
+    // appears to be held. Only a retry, which follows a rejected write, reports it as held.
     let mut was_rejected = false;
     let taken = update_kv(node, Subject::Lock(name.0.clone()), deadline, |state| {
         let current = read_ownership(state, &key, node.monotonic_time());

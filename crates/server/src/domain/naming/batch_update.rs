@@ -1,4 +1,5 @@
-//! Atomic updates of the overrides of several instances in one service.
+//! Atomically updates the overrides (attributes set by an operator) of several instances in one
+//! service.
 
 use quorate_core::naming::{Instance, InstanceAddress, Metadata, ServiceKey};
 use quorate_core::time::Revision;

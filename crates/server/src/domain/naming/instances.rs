@@ -98,9 +98,9 @@ pub(crate) fn deregister(
     node.naming().deregister(key, client, address, Instant::now());
 }
 
-/// Deregisters the instance at an address, even if it was just registered on another node.
-/// `is_ephemeral` is only a hint: a service has one kind of instance, so the address is
-/// unambiguous.
+/// Deregisters the instance at an address, even if it was just registered on another node. If no
+/// instance of the kind given by `is_ephemeral` exists, the other kind is tried. That is
+/// unambiguous, because a service has only one kind of instance.
 pub(crate) async fn deregister_at(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -123,8 +123,9 @@ pub(crate) async fn deregister_at(
     let last = StaleOverrides::for_addresses(node, key, std::slice::from_ref(address));
     deregister(node, key, &client, Some(address));
     if is_ephemeral && !was_known {
-        // It may have been registered over a gRPC connection that is still open. An instance in a
-        // batch is kept, because a batch is registered as a unit.
+        // No HTTP client owns the instance, but a gRPC connection that is still open may. An
+        // instance that is part of a batch registration is kept, because a batch is registered as a
+        // unit.
         for (client, existing) in node.naming().publishers(key) {
             if matches!(&existing[..], [it] if it.instance_address() == *address) {
                 deregister(node, key, &client, Some(address));
@@ -151,8 +152,9 @@ pub(crate) async fn deregister_persistent_fallback(
     address: &InstanceAddress,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    // It may have just been registered through another node. Without a quorum that is unknown, and
-    // the request succeeds, since the ephemeral instance that it named is gone.
+    // A persistent instance may have just been registered through another node, so catch up before
+    // concluding that there is none. If that fails for lack of a quorum, still succeed: the request
+    // named an ephemeral instance, and none exists at this address.
     let exists = is_persistent(node, key, address)
         || node.read_barrier(deadline.min(Instant::now() + BEST_EFFORT_TIMEOUT)).await.is_ok()
             && is_persistent(node, key, address);
@@ -182,7 +184,8 @@ impl StaleOverrides {
         }))
     }
 
-    /// Returns the overrides of the client's instances that registering `next` will drop.
+    /// Returns the overrides of the instances that `client` will lose when it replaces its
+    /// registration with the instances in `next`.
     pub(crate) fn dropped_by(
         node: &Node,
         key: &ServiceKey,
@@ -289,8 +292,9 @@ pub(crate) async fn deregister_persistent(
     Ok(true)
 }
 
-/// Keeps a service listed after its last persistent instance is removed, for as long as an
-/// ephemeral service would be. Scripts delete a service after its instances.
+/// Keeps a service listed after its last persistent instance is removed, for as long as an empty
+/// ephemeral service stays listed. Otherwise a script that deregisters the instances and then
+/// deletes the service would find no service to delete.
 async fn retain_empty_service(node: &Node, key: &ServiceKey, deadline: Instant) {
     let Service { settings, instances, .. } = snapshot(node, key);
     if settings.is_some() || !instances.is_empty() {
@@ -315,7 +319,8 @@ pub(crate) struct BeatOutcome {
     pub(crate) interval_ms: u64,
 }
 
-/// Handles a heartbeat. If the instance is unknown, registers `fallback`.
+/// Handles a heartbeat. If the instance is unknown and the heartbeat describes it (`fallback`),
+/// registers it.
 pub(crate) fn beat(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,

@@ -206,8 +206,9 @@ pub(crate) fn instance_override(state: &State, key: &KvKey) -> Option<Versioned<
     state.kv_entry(key).and_then(|kv_key| read(kv_key))
 }
 
-/// Returns the effective metadata for an instance's expiry, if an override or a service setting
-/// affects it.
+/// Returns the metadata that determines when an instance expires: the service's [`CLIENT_BEAT`]
+/// setting, overlaid with the instance's metadata and then with its override. Returns `None` if
+/// there is neither such a setting nor an override.
 pub(crate) fn effective_metadata(
     store: &Store,
     service: &ServiceKey,
@@ -258,7 +259,7 @@ pub(crate) struct Service {
     pub(crate) key: ServiceKey,
     /// The registry's change counter. Data derived from this snapshot is valid until it changes.
     pub(crate) changed: u64,
-    /// `lastRefTime`
+    /// The time that instance lists report as `lastRefTime`, in milliseconds.
     pub(crate) refreshed_ms: u64,
     pub(crate) settings: Option<ServiceSettings>,
     /// The instances with their overrides applied, ordered by address.
@@ -305,7 +306,8 @@ fn snapshot_in(
 ) -> Service {
     let stored = settings(state, key).map(|stored| stored.value);
     let persistent = instances(state, key);
-    // The stored kind applies only while the service has no instances.
+    // Instances determine whether a service is ephemeral. The stored setting applies only while the
+    // service has none.
     let is_declared_ephemeral = || stored.as_ref().is_none_or(|stored| stored.is_ephemeral);
     let is_ephemeral =
         persistent.is_empty() && (!view.instances.is_empty() || is_declared_ephemeral());

@@ -26,10 +26,10 @@ pub(crate) enum ListFormat {
     Grpc,
     /// Like `Http`, plus the 1.x fields: `dom`, and `valid` on each instance.
     Legacy,
-    /// `name` includes the group, and `groupName` is omitted. The instances match `Http`, because
-    /// clients compare them.
+    /// `name` includes the group, and `groupName` is omitted. The instances are serialized as in
+    /// `Http`, because clients compare a pushed list with the one that they requested.
     Udp,
-    /// Like `Udp`, with the instances of `Old`.
+    /// Like `Udp`, but the instances are serialized as in `Legacy`.
     LegacyUdp,
     /// Only the array of instances.
     Hosts,

@@ -15,7 +15,8 @@ use crate::domain::peer_query::{PeerQuery, query_all_counting_failures};
 /// Maximum number of subscriptions on one node.
 const MAX_SUBSCRIPTIONS: usize = 4_000_000;
 
-/// A receiver of service changes. It must not block: it marks the service and sends the list later.
+/// A receiver of service changes. It must not block: it only notes that the service has changed,
+/// and sends the instance list later.
 pub(crate) trait ServiceListener: Send + Sync {
     /// Called after a service has changed.
     fn service_changed(&self, service: &ServiceKey);
@@ -129,7 +130,8 @@ pub(crate) async fn list_subscribers(
     let (responses, silent): (Vec<Vec<Subscriber>>, _) =
         query_all_counting_failures(node, query, peer_deadline).await;
     let mut all: Vec<Subscriber> = responses.into_iter().flatten().collect();
-    // One process may subscribe through several connections.
+    // One process may subscribe through several connections, so ignore the client ID when removing
+    // duplicates.
     let identity = |it: &Subscriber| {
         let Subscriber { client: _, ip, port, agent, app, clusters } = it.clone();
         (ip, port, agent, app, clusters)
@@ -154,7 +156,8 @@ mod tests {
         Subscriber { client: client.to_owned(), ip, port: 0, agent, app, clusters }
     }
 
-    /// A notified connection locks its outbox, which precedes this lock in the lock order.
+    /// A connection locks its outbox when it is notified. The lock order forbids taking that lock
+    /// while the subscriptions are locked.
     #[test]
     fn listeners_are_notified_outside_lock() {
         struct LockProbe(Arc<Subscriptions>, Mutex<Vec<bool>>);

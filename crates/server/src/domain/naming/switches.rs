@@ -120,7 +120,7 @@ impl Default for Switches {
 pub(crate) static SWITCHES_KEY: LazyLock<KvKey> =
     LazyLock::new(|| KvKey::new(Table::Switches, "naming"));
 
-/// Sets a switch on all nodes. An unknown entry is ignored.
+/// Sets the switch named `entry` on all nodes. An unknown name is ignored.
 pub(crate) async fn set(
     node: &Node,
     entry: &str,

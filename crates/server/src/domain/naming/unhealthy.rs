@@ -97,7 +97,8 @@ pub(crate) fn local_causes(
         let cause = failed_check.map(UnhealthyCause::from_check).or_else(|| {
             let client = ClientId::for_address(&address.ip, address.port);
             let silence = naming.node.naming().last_heartbeat(service, &client)?.elapsed();
-            // The owner decides, because the clock of the requesting node may differ.
+            // Compare with the timeout here, on the node that receives the heartbeats, because the
+            // clock of the querying node may differ.
             Some(if silence >= *timeouts.get(address)? {
                 UnhealthyCause::from_silence(silence)
             } else {
@@ -128,7 +129,7 @@ pub(crate) async fn causes(
     let mut responses: Vec<_> = responses.into_iter().map(Vec::into_iter).collect();
     let causes = instances.iter().map(|instance| {
         (!instance.healthy).then(|| {
-            // Two nodes can report a cause just after a check is reassigned.
+            // Two nodes can report a cause just after a check is reassigned. Use the newer one.
             let reported = responses.iter_mut().filter_map(|response| response.next().flatten());
             resolve(service, instance, reported.max_by_key(|cause| cause.time), unreachable)
         })

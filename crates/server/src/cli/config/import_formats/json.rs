@@ -57,7 +57,7 @@ pub(crate) enum JsonExportError {
     Truncated,
 }
 
-/// Parses an export, and detects its origin unless `store` specifies it.
+/// Parses an export. `store` is the system that wrote it, which is detected if it is `None`.
 ///
 /// # Errors
 /// Returns [`JsonExportError`] if the text is not a complete export of a known kind.

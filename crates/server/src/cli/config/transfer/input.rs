@@ -98,8 +98,9 @@ impl TransferInput {
     }
 }
 
-/// Returns whether a configuration holds the baseline of `quorate migrate`. It is never transferred: with an
-/// old baseline, `follow` would revert the configurations that were restored with it.
+/// Returns whether a configuration holds the baseline of `quorate migrate`, its record of what both
+/// clusters last agreed on. That configuration is never exported or imported: with an old baseline,
+/// `migrate follow` would revert the configurations that were imported along with it.
 pub(super) fn is_migration_state(name: &ResourceName) -> bool {
     name.namespace == DEFAULT_NAMESPACE
         && name.group == RULES_GROUP
@@ -134,7 +135,8 @@ async fn name_problem(ctx: &CommandContext, name: &ResourceName) -> Result<Optio
     if passes_strict_check(name) {
         return Ok(None);
     }
-    // Validity depends on the server's settings. A read applies the same check as a write.
+    // Which names are valid depends on the server's settings, so ask the server with a read, which
+    // checks the name in the same way as a write.
     let [namespace, group, data_id] = [namespace, group, data_id].map(|part| encoded(part));
     let path =
         format!("/v3/console/cs/config?namespaceId={namespace}&groupName={group}&dataId={data_id}");

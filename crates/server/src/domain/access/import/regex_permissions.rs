@@ -25,7 +25,8 @@ fn read(resource: &str) -> Option<Regex> {
     RegexBuilder::new(&anchored).size_limit(MAX_REGEX_BYTES).build().ok()
 }
 
-/// Returns a note for each resource. Blocks for up to [`MAX_DURATION`].
+/// Returns, for each permission resource, a note on the configurations that it matches as a regular
+/// expression. Blocks for up to [`MAX_DURATION`].
 pub(super) fn matched(state: &State, resources: Vec<String>) -> BTreeMap<String, String> {
     let read = resources.into_iter().take(MAX_EXPRESSIONS).filter_map(|it| Some((read(&it)?, it)));
     let mut found: Vec<_> = read.map(|(regex, it)| (regex, it, 0_usize, String::new())).collect();

@@ -83,7 +83,8 @@ impl MessageFormatter for YamlFormatter {
             return Cow::Borrowed("unsupported value or tag");
         }
         let message = UserMessageFormatter.format_message(error);
-        // The scanner quotes the first character of an unquoted value that starts with a reserved one.
+        // The YAML scanner's message for an unquoted value that starts with a reserved character
+        // includes that character, which is part of the value.
         if message.starts_with("unexpected character") {
             return Cow::Borrowed("unexpected character; quote the value");
         }

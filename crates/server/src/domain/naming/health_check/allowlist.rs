@@ -11,7 +11,8 @@ use tokio::net::lookup_host;
 /// The address policy for health checks.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HealthCheckPolicy {
-    /// The allowed networks. If empty, the policy depends on the auth mode.
+    /// The allowed networks. If empty, all addresses are allowed, except that enforced access
+    /// control excludes special ones, such as link-local and cloud metadata addresses.
     pub(crate) networks: Vec<IpNet>,
     /// Whether only local clients can reach this node. If so, loopback targets are allowed.
     pub(crate) is_on_loopback: bool,

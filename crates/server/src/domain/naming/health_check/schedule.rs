@@ -115,13 +115,14 @@ pub(crate) struct Schedule {
     checks: HashMap<Arc<str>, CheckState>,
     /// Instances with no check in flight, ordered by due time.
     waiting: BTreeSet<(Instant, Arc<str>)>,
-    /// The KV snapshot and work assignment that the schedule reflects. It is rebuilt when either
-    /// changes.
+    /// The KV snapshot, and the assignment of instances to nodes, that the schedule was built from.
+    /// The schedule is rebuilt when either changes.
     built_from: Option<(KvSnapshot, WorkAssignment)>,
 }
 
 impl Schedule {
-    /// Returns the instances that are due, most overdue first. [`Self::complete`] schedules each again.
+    /// Returns the instances whose check is due, most overdue first, and marks them as running.
+    /// [`Self::complete`] schedules the next check of each.
     pub(super) fn take_due(
         &mut self,
         state: &State,
@@ -199,8 +200,8 @@ impl Schedule {
     }
 }
 
-/// Returns the delay before an instance's first check: 2 to 7 s, as in Nacos. Some instances
-/// register just before they listen, and the jitter spreads the checks out.
+/// Returns the delay before an instance's first check: 2 to 7 s, as in Nacos. The minimum helps
+/// instances that register just before they open their port, and the jitter spreads the checks out.
 fn initial_delay(name: &str) -> Duration {
     let spread = name.bytes().fold(0_u64, |sum, byte| (sum * 31 + u64::from(byte)) % 5000);
     Duration::from_millis(2000 + spread)

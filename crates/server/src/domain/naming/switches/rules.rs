@@ -89,7 +89,7 @@ fn limited_urls(text: &str) -> SwitchResult<Map<String, Value>> {
 }
 
 impl Switches {
-    /// Sets a switch. An unknown entry is ignored.
+    /// Sets the switch named `entry`. An unknown name is ignored.
     pub(crate) fn set(&mut self, entry: &str, value: &str) -> Result<(), NamingError> {
         let result =
             match entry {

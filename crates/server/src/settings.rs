@@ -4,7 +4,8 @@
 //! settings file and the secret and certificate files that the settings name.
 //!
 //! - [`schema`]: the list of settings, with their defaults.
-//! - [`file`](mod@file), [`reader`], [`source_names`]: read the values and name their source in errors.
+//! - [`file`](mod@file), [`reader`], [`source_names`]: read the values and record where each was
+//!   set.
 //! - [`values`], [`endpoint`], [`units`], [`log`], [`secret`], [`proxies`], [`ldap`], [`oidc`]: parse the
 //!   values. [`error`] lists the reasons for rejecting one.
 
@@ -60,7 +61,8 @@ pub(crate) struct Settings {
     /// Networks of the reverse proxies that may report a client's address.
     pub(crate) trusted_proxies: Vec<IpNet>,
     pub(crate) client_address_header: ProxyHeader,
-    /// Networks in which instances are health-checked. If empty, the auth mode decides.
+    /// Networks that health checks may connect to. If empty, any address is allowed, except for
+    /// special ones while access control is enforced.
     pub(crate) probe_networks: Vec<IpNet>,
     /// TLS for the HTTP and gRPC ports.
     pub(crate) tls: Option<Arc<Tls>>,
@@ -83,11 +85,12 @@ pub(crate) struct Settings {
     pub(crate) join_only: bool,
     /// Replace a voter that lost its disk with the empty node at the same address.
     pub(crate) auto_replace: bool,
-    /// Time for which that voter must have been unreachable.
+    /// Time for which a voter must have been unreachable before `auto_replace` replaces it.
     pub(crate) auto_replace_after: Duration,
     /// Retention of the configuration history.
     pub(crate) history: HistoryRetention,
-    /// Auth mode of a new cluster. With `None`, the listen addresses decide.
+    /// Auth mode of a new cluster. With `None`, access control is enforced if a client listener is
+    /// on a non-loopback address.
     pub(crate) auth: Option<AuthMode>,
     /// Password file for creating the first administrator.
     pub(crate) first_password_file: Option<PathBuf>,
@@ -123,17 +126,18 @@ pub(crate) struct Settings {
 /// Limits and options for client requests.
 #[derive(Debug, Clone)]
 pub(crate) struct LimitSettings {
-    /// With `None`, the open-file limit decides.
+    /// Maximum number of held long polls. `None` derives it from the open-file limit.
     pub(crate) max_held_polls: Option<usize>,
-    /// With `None`, the open-file limit decides.
+    /// Maximum number of gRPC connections. `None` derives it from the open-file limit.
     pub(crate) max_grpc_connections: Option<usize>,
-    /// Counted by the address that the client reports. `None` is unlimited.
+    /// Maximum number of gRPC connections per client IP address, as the client reports it. `None`
+    /// is unlimited.
     pub(crate) max_grpc_connections_per_ip: Option<usize>,
     /// Requests per second. `None` is unlimited.
     pub(crate) max_requests_per_user: Option<usize>,
     /// Requests per second. `None` is unlimited.
     pub(crate) max_requests_per_address: Option<usize>,
-    /// Maximum characters of instance metadata. With `None`, the protocol decides.
+    /// Maximum characters of instance metadata. `None` uses the default of the request's API.
     pub(crate) max_metadata: Option<usize>,
     pub(crate) max_keys_per_poll: usize,
     /// Maximum size of one request body.
@@ -146,7 +150,8 @@ pub(crate) struct LimitSettings {
     pub(crate) poll_hold_min: Duration,
     /// Time after a push during which further changes to the service are batched.
     pub(crate) push_merge_window: Duration,
-    /// Percentage of a service's instances above which the loss of a node delays their removal.
+    /// If the loss of a node would remove more than this percentage of a service's instances, their
+    /// removal is delayed.
     pub(crate) held_back_percent: usize,
     /// Restrict data IDs and groups to ASCII.
     pub(crate) param_check: bool,
@@ -223,8 +228,8 @@ impl Settings {
         let advertise = reader.advertise(&peer_listen);
         let advertise_http = reader.client_address("advertise_http", &http_listen, &advertise);
         let advertise_grpc = reader.client_address("advertise_grpc", &grpc_listen, &advertise);
-        // `peers` only bootstraps. A node that already has an identity may have another address
-        // now.
+        // Check this node's address against `peers` only on its first start. `peers` is used only
+        // to bootstrap, and a node that already has an identity may have changed its address since.
         if !data_dir.join("node.json").exists() {
             reader.check_membership(&peers, &advertise, join_only);
         }

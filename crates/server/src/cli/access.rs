@@ -155,7 +155,8 @@ async fn apply(server: &ApiClient, is_json: bool, change: AccessChangeRequest) -
     })
 }
 
-/// Creates an empty role with an import, the only operation of the API that can do so.
+/// Creates a role without permissions. It sends an import request, because no other operation of
+/// the API can create an empty role.
 async fn create_role(server: &ApiClient, is_json: bool, role: &str) -> Result<String> {
     let roles = vec![NewRole { name: role.to_owned(), ..NewRole::default() }];
     let request = AccessChange::Import(AccessImport { roles, ..AccessImport::default() });

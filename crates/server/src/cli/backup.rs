@@ -96,8 +96,8 @@ async fn fetch(
     let BackupInfo { name, size_bytes: size, .. } =
         server.post_json("/quorate/v1/backup", &()).await?;
     let cannot_write = || format!("cannot write {}", out.display());
-    // A file left by an interrupted backup would keep its mode. If it cannot be removed, creating
-    // the new one reports that.
+    // Remove any file left by an interrupted backup, because reusing it would keep its permissions.
+    // If the removal fails, creating the new file reports an error.
     drop(std::fs::remove_file(temporary));
     let mut options = File::options();
     let mut file = options
@@ -126,7 +126,8 @@ async fn fetch(
     Ok(report)
 }
 
-/// Verifies the backup in `file` and describes it under `name`.
+/// Verifies the backup in `file` and returns a summary. `name` is the path to show, which differs
+/// from `file` while a download has its temporary name.
 fn verify_backup(file: &Path, name: &Path) -> Result<BackupOutput> {
     let name = name.display().to_string();
     let context = || format!("backup {name} failed verification");

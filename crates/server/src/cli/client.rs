@@ -190,7 +190,8 @@ impl ApiClient {
         })
     }
 
-    /// Returns true if a node was found to be behind a reverse proxy's mount point.
+    /// Returns true if a node is known to be behind a reverse proxy that serves it under a path
+    /// prefix (its mount point).
     fn is_mounted(&self) -> bool {
         self.endpoints.nodes.iter().any(|node| node.mount.get().is_some_and(|it| !it.is_empty()))
     }
@@ -227,8 +228,8 @@ impl ApiClient {
         self.send(&OutgoingRequest { method, path, content_type, body, headers: &[] }).await
     }
 
-    /// Sends a request. Repeats it once if it is rejected and the operator key or token can be renewed,
-    /// or if the server reports another context path.
+    /// Sends a request. Repeats it once in two cases: it was denied and the operator key or token
+    /// could be renewed, or the server reported a different context path.
     pub(super) async fn send(&self, outgoing: &OutgoingRequest<'_>) -> Result<ApiResponse> {
         self.first_login.get_or_try_init(|| self.log_in()).await?;
         let mut response = self.send_with_failover(outgoing).await?;
@@ -283,7 +284,7 @@ impl ApiClient {
         let revision = response.headers().get("quorate-revision");
         let revision = revision.and_then(|it| it.to_str().ok()?.parse().ok());
         let denied = response.headers().get("quorate-denied").cloned();
-        // Backups and exports are as large as the cluster's data.
+        // No size limit, because backups and exports are as large as the cluster's data.
         let body = response.body(usize::MAX).await?;
         let denial = (status == 403 && self.context.is_some()).then(|| Denial {
             credential: self.credential(),

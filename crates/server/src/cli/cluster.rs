@@ -27,7 +27,8 @@ use crate::api::native_types::cluster::{
 const CHANGE_PATH: &str = "/quorate/v1/cluster/change";
 /// Interval between status requests while a node catches up.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// Maximum pause between attempts to replace a voter. Each attempt adds an audit record.
+/// Maximum pause between attempts to replace a voter. Attempts are spaced out because each adds an
+/// audit record.
 const MAX_REPLACE_PAUSE: Duration = Duration::from_secs(5);
 /// Part of the leader's message when it rejects a replacement because the learner lags behind.
 const NOT_CAUGHT_UP: &str = "caught up";
@@ -208,7 +209,8 @@ async fn add_member(
              cluster status`"
         )
     })?;
-    // The leader's response describes only the first step, in which every node is a learner.
+    // Every node is first added as a learner, and the leader's response reports only that step.
+    // Report the promotion to voter instead.
     if !is_learner && !before.is_ok_and(|status| find_member(&status, &name).is_ok()) {
         let done = format!("added {} at {} as a voter", member.id, member.peer);
         return Ok(serde_json::from_value(response.with_fields(json!({"done": done})))?);

@@ -39,7 +39,8 @@ use crate::api::native_types::config::{
 use crate::codec::date::iso8601;
 use crate::codec::form::encoded;
 
-/// Content above this size may not fit in the socket buffers, so the server can interrupt its upload.
+/// Content above this size may not fit in the socket buffers. A server that rejects it can then
+/// close the connection while the upload is still in progress.
 const LARGE_CONTENT_BYTES: usize = 64 << 10;
 
 const NOTES_UNSUPPORTED: &str =
@@ -146,7 +147,8 @@ impl CommandContext {
         );
         let response = self.server.post_form("/v3/console/cs/config?dry-run=true", form).await?;
         if response.status == 403 {
-            // A user with read permission only can still preview the diff.
+            // The dry run needs write permission. Ignore a denial, so that a read-only user can
+            // still preview the diff.
             return Ok(None);
         }
         let dry_run: DataEnvelope<Option<Value>> = parse_response(&response)?;

@@ -78,7 +78,8 @@ impl DataTask {
 
     async fn perform(self) -> Result<CommandOutput> {
         let Self { connect_options, is_json, namespace, note, command } = self;
-        // The first line of the content would be taken as the password.
+        // Standard input cannot supply both the password and the content: the first line of the
+        // content would be taken as the password.
         if connect_options.username.is_some()
             && command.reads_input()
             && !std::io::stdin().is_terminal()

@@ -77,7 +77,8 @@ impl KubernetesCommand {
         Ok(if self.is_json { pretty_json(&json!({"done": done})) } else { format!("{done}\n") })
     }
 
-    /// Contacts the cluster only if it shrinks, so that an upgrade can repair a cluster that is down.
+    /// Removes the members whose pods a lower replica count will delete. It contacts the cluster
+    /// only if the count decreases, so that an upgrade can still repair a cluster that is down.
     async fn scale_down(&self, api: &KubernetesApi, name: &str, replicas: u32) -> Result<String> {
         let Some(set) = api.stateful_set(name).await? else {
             return Ok(format!("nothing to do: StatefulSet {name} does not exist yet"));

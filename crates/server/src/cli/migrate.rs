@@ -1,7 +1,9 @@
 //! `quorate migrate`: moves data from Nacos to Quorate and keeps both in sync while clients switch over.
 //!
-//! `copy` writes an [`inventory`] of Nacos to Quorate. `follow` runs one [`pass`] after another, in which
-//! [`sync`] applies a three-way [`decision`] to each [`item`]. Both maintain the [`baseline`].
+//! `copy` reads all data from Nacos (an [`inventory`]) and writes it to Quorate. `follow` runs one
+//! [`pass`] after another, in which [`sync`] makes a three-way [`decision`] for each [`item`]: a
+//! config, beta release, persistent instance or namespace. Both commands maintain the [`baseline`],
+//! the state of each item when the two clusters last agreed.
 
 pub(super) mod args;
 mod baseline;
@@ -82,13 +84,15 @@ pub(crate) struct MigrateTask {
     pub(crate) step: MigrationStep,
 }
 
-/// Returns whether a config is left out of the migration. Writing this group requires the `a` action in Quorate
-/// but only `w` in Nacos, so migrating it would let any Nacos writer change validation rules.
+/// Returns whether a config is left out of the migration because it is in the group that holds
+/// Quorate's validation rules. Writing that group requires the `a` action in Quorate but only `w`
+/// in Nacos, so migrating it would let any Nacos writer change the rules.
 fn is_reserved(name: &ResourceName) -> bool {
     name.group == RULES_GROUP
 }
 
-/// Returns the report line for a reserved config. The migration's own state needs none.
+/// Returns the report line for a config that [`is_reserved`] excludes, or `None` for other configs
+/// and for the one that holds the migration's own state.
 fn reserved_note(name: &ResourceName) -> Option<String> {
     (is_reserved(name) && *name != state_name()).then(|| {
         format!(
@@ -182,10 +186,12 @@ impl MigrateTask {
         let mut source = Inventory::from_tables(mysql_dump::all(paths)?, &self.selection);
         let quorate = NacosClient::open_quorate(admin.duplicate()).await?;
         let baseline = readable_baseline(&quorate).await?.unwrap_or_default();
-        // A dump on its own is a one-time import. It is part of a migration only if one has been started.
+        // Copying a dump is a one-time import that records no baseline, unless a migration has
+        // already been started.
         let saves_baseline = baseline.exists();
         if saves_baseline || matches!(self.step, MigrationStep::Verify) {
-            // A namespace without a name may never have been created, and `follow` would create it in Nacos.
+            // A namespace without a name may never have been created in Nacos. Leave it out, or
+            // `follow` would create it there.
             source.namespaces.retain(|_, namespace| !namespace.name.is_empty());
         }
         let mut copier = self.copier(&quorate, admin, baseline, saves_baseline);
@@ -235,7 +241,8 @@ impl MigrateTask {
     }
 }
 
-/// Loads the baseline. Returns `None` if the caller lacks the permission, which only `follow` and `finish` need.
+/// Loads the baseline. Returns `None` if the caller may not read it, because only `follow` and
+/// `finish` require it.
 async fn readable_baseline(quorate: &NacosClient) -> Result<Option<Baseline>> {
     match Baseline::load(quorate).await {
         Err(error) if error.downcast_ref().and_then(NacosApiError::status) == Some(403) => Ok(None),

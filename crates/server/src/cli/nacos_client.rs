@@ -103,7 +103,8 @@ impl NacosClient {
     }
 
     /// Connects to Nacos, logs in, and detects the API version and the context path. Without
-    /// credentials, it requests `listing` to do so.
+    /// credentials there is no login to detect them with, so it requests the list route `listing`
+    /// instead.
     ///
     /// # Errors
     /// The server is unreachable, rejects the login, or has no Nacos API at this URL.
@@ -212,7 +213,8 @@ impl NacosClient {
         if !self.is_quorate() {
             return self.send(&get_request(path), body).await;
         }
-        // A stale read from a lagging node would look like a change.
+        // Request a linearizable read, because a stale read from a lagging node would look like a
+        // change.
         let separator = if path.contains('?') { '&' } else { '?' };
         self.send(&get_request(&format!("{path}{separator}consistency=linearizable")), body).await
     }
@@ -296,8 +298,9 @@ fn split_path(urls: &str) -> (String, String) {
     (servers.join(","), paths.into_iter().next().unwrap_or_default())
 }
 
-/// Returns true if a response reports that the resource does not exist. A 404 for the route itself, from
-/// a proxy or from a server that is starting, does not: it must never be taken for a deletion.
+/// Returns true if a response reports that the resource does not exist. Returns false for a 404
+/// that means that the route is missing, as from a proxy or a server that is starting, because the
+/// sync must never take that for a deletion.
 fn is_not_found(response: &ApiResponse) -> bool {
     let ErrorDetails { message, path, .. } = ErrorDetails::parse(&response.body);
     let message = message.unwrap_or_default();

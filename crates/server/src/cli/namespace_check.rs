@@ -1,8 +1,8 @@
 //! Warns when a command uses a namespace that has not been created.
 //!
 //! As in Nacos, the server accepts any namespace ID, so a typo or a display name would go unnoticed.
-//! The shared request helpers [`note`] the namespace of each write and of each read that finds
-//! nothing. Outside a [`scope`], as in `quorate migrate`, nothing is recorded or checked.
+//! The shared request helpers call [`note`] with the namespace of each write and of each read that
+//! finds nothing. Outside a [`scope`], as in `quorate migrate`, nothing is recorded or checked.
 
 use std::cell::RefCell;
 
@@ -30,10 +30,11 @@ pub(super) struct NamespaceRow {
     pub(super) config_count: Option<u64>,
 }
 
-/// Runs `command`, then warns about the namespaces that it noted.
+/// Runs `command`, then warns about each namespace that it used and that has not been created.
 pub(super) async fn scope<T>(ctx: &CommandContext, command: impl Future<Output = T>) -> T {
     let checked = async {
-        // Display names often contain spaces or Chinese characters, which most routes reject outright.
+        // An invalid ID is probably a display name with spaces or Chinese characters. Most routes
+        // reject it outright, so record it for the check in advance.
         ctx.namespace.iter().filter(|id| !is_valid(id)).for_each(|id| note(id));
         let result = command.await;
         warn(ctx).await;

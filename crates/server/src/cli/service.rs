@@ -52,7 +52,7 @@ pub(crate) struct Registration {
 
 const PATH: &str = "/quorate/v1/services";
 const NACOS_SERVICE: &str = "/v3/console/ns/service";
-/// Exists only below the context path.
+/// The path of Nacos's instance route, which is served only below the context path.
 const NACOS_INSTANCE: &str = "/v3/admin/ns/instance";
 
 impl ServiceTask {

@@ -14,7 +14,7 @@ use crate::codec::encoding;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
 use crate::domain::access::{mode, users};
 
-/// Timeout of one attempt.
+/// Timeout of one attempt to read or write the access control records.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Advice on creating an administrator manually.
 const ADVICE: &str = "run `quorate user add nacos --admin` on this host";
@@ -37,7 +37,7 @@ pub(crate) async fn run(app: App, settings: AuthBootstrapSettings) {
 async fn warn_about_mode_mismatch(app: &App, configured: Option<AuthMode>) {
     let Some(configured) = configured else { return };
     let actual = loop {
-        // The mode may have changed while this node was down.
+        // The mode may have changed while this node was down, so catch up before comparing.
         if app.is_ready() && app.node.read_barrier(Instant::now() + ATTEMPT_TIMEOUT).await.is_ok() {
             match app.auth.auth_state() {
                 AuthState::Off => break AuthMode::Off,
@@ -101,8 +101,9 @@ async fn bootstrap(app: &App, settings: AuthBootstrapSettings) {
     }
 }
 
-/// Creates the administrator and then sets the mode. The order matters: clients retry while the
-/// mode is unset, but some treat a rejected login as permanent.
+/// Creates the first administrator and then sets the auth mode. The order matters: clients retry
+/// their login while the mode is unset. Once it is set, a login as a user that does not exist yet
+/// is rejected, and some clients treat that as permanent.
 async fn initialize_mode(app: &App, mode: AuthMode, password_file: Option<&Path>) {
     let node = &app.node;
     let mut is_admin_created = false;
@@ -118,7 +119,8 @@ async fn initialize_mode(app: &App, mode: AuthMode, password_file: Option<&Path>
         {
             match create_first_admin(app, path).await {
                 Err(AccessChangeError::Busy | AccessChangeError::Failed(_)) => {}
-                // `bootstrap` tries again and reports the error.
+                // Continue even if the password file is unusable. `bootstrap` tries again to create
+                // the administrator, and reports the error.
                 Ok(_) | Err(AccessChangeError::Invalid(_) | AccessChangeError::Record(_)) => {
                     is_admin_created = true
                 }
@@ -140,7 +142,8 @@ async fn initialize_mode(app: &App, mode: AuthMode, password_file: Option<&Path>
     }
 }
 
-/// Returns the audit actor for changes that the settings cause.
+/// Returns the actor that the audit log names for changes made from the node's settings, which no
+/// user requested.
 fn actor() -> Actor {
     Actor { client: "the settings".to_owned(), ..Actor::default() }
 }

@@ -13,8 +13,8 @@ use rustix::fs::{Access, access};
 use crate::auth::tokens::random_string;
 use crate::settings::Settings;
 
-/// The entries that must be writable. Others are ignored, such as the root-owned `lost+found` of a
-/// new disk.
+/// The entries of the data directory that must be writable. Others are ignored, such as the
+/// root-owned `lost+found` of a new disk.
 const WRITABLE_ENTRIES: [&str; 4] = ["LOCK", "raft", "snapshot", "sled"];
 
 /// Name of the file that holds the operator key.
@@ -52,7 +52,8 @@ pub(crate) fn prepare(settings: &Settings) -> anyhow::Result<()> {
 }
 
 fn check(data_dir: &Path) -> Result<(), DataDirError> {
-    // Use an absolute path, because the reader may not know the working directory.
+    // Show an absolute path in errors, because the operator may not know this process's working
+    // directory.
     let data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
     let shown = data_dir.display();
     let uid = rustix::process::geteuid().as_raw();

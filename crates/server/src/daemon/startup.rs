@@ -44,7 +44,8 @@ use crate::telemetry::metrics::Metrics;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(9);
 /// Maximum pause while a request body is received.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum number of keys in all held polls. At 64 bytes each, they take 256 MiB.
+/// Maximum number of config keys in all held long polls together. At 64 bytes each, they take 256
+/// MiB.
 const MAX_WATCHED_KEYS: usize = 4 << 20;
 
 impl Listeners {
@@ -218,7 +219,8 @@ async fn stop_all(
     if transfer_leadership {
         node.transfer_leadership().await;
     }
-    // This must precede closing the connections, which would deregister their instances.
+    // Stop naming first. Otherwise, closing the client connections would deregister their
+    // instances.
     app.naming.stop().await;
     node.polls().close();
     stop.cancel();
@@ -310,7 +312,8 @@ fn member(settings: &Settings, ports: &Ports) -> Member {
     }
 }
 
-/// Returns the maximum number of Raft log segments.
+/// Returns the maximum number of Raft log segments, so that file descriptors can be reserved for
+/// them.
 fn segments(raft: &RaftSettings) -> u64 {
     let bytes = raft.snapshot_every_bytes.saturating_add(raft.log_keep_bytes);
     // Add the active segment, a preallocated one, and one that is being deleted.
@@ -398,7 +401,7 @@ fn warn_about_unknown_variables() {
     }
 }
 
-/// Returns the cluster secrets in their header form, with the primary secret first.
+/// Returns the cluster secrets in hexadecimal, with the primary secret first.
 fn secret_texts(settings: &Settings) -> Vec<String> {
     let secrets = settings.cluster_secret.iter().chain(&settings.other_cluster_secret);
     secrets.map(ClusterSecret::header_text).collect()

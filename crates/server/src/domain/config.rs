@@ -79,7 +79,8 @@ pub(crate) async fn await_consistency(
 }
 
 /// Returns the version of a config that this client should receive, and the revision of the read.
-/// An explicit tag never falls back to the formal content.
+/// `is_explicit` means that the request names a gray release's tag. Such a request never falls back
+/// to the formal content.
 pub(crate) fn get<'a>(
     node: &Node,
     key: &Allowed<Read, GroupKey>,
@@ -130,7 +131,8 @@ pub(crate) async fn publish(
     let started = Instant::now();
     let request = with_resolved_type(node, request);
     check(node, &request).await?;
-    // Validating large content is slow, and the deadline applies only to consensus.
+    // The deadline is meant only for consensus, so extend it by the time spent on validation, which
+    // is slow for large content.
     let deadline = deadline + started.elapsed();
     let (key, is_gray) = (GroupKey::clone(&request.key), request.rule.is_some());
     let result = propose(node, Subject::Config(key), request.into_command(), deadline).await;
@@ -145,8 +147,9 @@ pub(crate) fn with_resolved_type(node: &Node, mut request: PublishRequest) -> Pu
     request
 }
 
-/// Performs a linearizable read if a key flagged `true` will be validated against its stored type,
-/// which may have just changed through another node.
+/// Catches up with the leader if validation will depend on a config's stored content type, which
+/// may have just changed through another node. In `keys`, each key is paired with whether its
+/// publish uses the stored type instead of declaring one.
 ///
 /// # Errors
 /// [`OperationError::Read`]: nothing was written.
@@ -174,8 +177,9 @@ pub(crate) fn resolve_type(
     if let Some(existing) = node.store().config(key).0 {
         *content_type = existing.content_type();
     }
-    // This node may lag, so apply resolves the stored type. Until all members support that, the
-    // type known to this node is used.
+    // This node's copy of the stored type may be outdated, so `keeps_type` tells the state machine
+    // to look it up when it applies the command. Until all members support that, the command
+    // carries the type known to this node.
     metadata.keeps_type = node.feature_level() >= KEEP_TYPE_LEVEL;
 }
 
@@ -262,8 +266,8 @@ pub(crate) async fn update_metadata(
     compare_and_set(node, Subject::Config(GroupKey::clone(key)), deadline, decide).await.map(drop)
 }
 
-/// Returns the gray release names that `tag` can refer to: the literal name, or the release for
-/// that tag.
+/// Returns the gray release names that a request's `tag` can refer to: `tag` itself, and the name
+/// of the release whose rule selects that tag.
 pub(crate) fn gray_names_for(tag: String) -> Vec<String> {
     let tag_name = GrayRule::Tag(tag.as_str().into()).release_name();
     vec![tag, tag_name]
@@ -330,8 +334,9 @@ fn ignore_not_found(
     }
 }
 
-/// Checks the length of the metadata fields, in UTF-16 code units. In Nacos, the application name,
-/// the encrypted data key and the author are limited only by their column widths.
+/// Checks the length of the metadata fields, in UTF-16 code units. Nacos has no explicit limit for
+/// the application name, the encrypted data key and the author, so their limits here are the widths
+/// of its database columns.
 ///
 /// # Errors
 /// [`OperationError::FieldTooLong`], [`OperationError::FieldDoesNotFit`], and those of

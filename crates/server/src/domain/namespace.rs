@@ -91,8 +91,8 @@ pub(crate) fn names(node: &Node, caller: &Caller) -> Vec<(String, String)> {
     all.filter(|(id, _)| is_visible(caller, id)).collect()
 }
 
-/// Returns the namespaces that contain configs. It seeks past each one, so it reads one key per
-/// namespace.
+/// Returns the namespaces that contain configs. After finding a config, it skips the rest of that
+/// namespace, so it reads only one key per namespace.
 fn used(state: &State) -> impl Iterator<Item = String> {
     let mut after = None;
     std::iter::from_fn(move || {

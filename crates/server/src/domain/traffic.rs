@@ -52,10 +52,12 @@ impl TrafficSeries {
 /// The cumulative counters at one moment.
 struct TrafficTotals {
     http_requests: u64,
-    /// The newest history entry. Every config change writes one, and IDs are sequential.
+    /// The ID of the newest history entry. Every config change writes one entry and IDs are
+    /// sequential, so the difference between two IDs is the number of changes.
     history_id: Option<u64>,
     history_count: u64,
-    /// False while the node replays or receives changes from before this interval.
+    /// Whether the node had caught up. If not, the entries that it applies next may be old changes,
+    /// which must not count as traffic.
     is_ready: bool,
 }
 

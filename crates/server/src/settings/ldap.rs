@@ -111,7 +111,8 @@ fn parse_dn(text: &str) -> Result<String, ValueError> {
 }
 
 fn filter(text: &str) -> Result<String, ValueError> {
-    // The login name must be compared with whole values, never with substrings.
+    // The placeholder `{}` for the login name must be a whole attribute value, as in `(uid={})`, so
+    // that it never matches a substring.
     let compares_whole_values = text.matches("{}").count() == text.matches("={})").count();
     let is_valid = text.starts_with('(') && text.contains("={})") && compares_whole_values;
     if is_valid {
@@ -128,7 +129,8 @@ fn login_attributes(filter: &str) -> Vec<String> {
     parts.into_iter().filter_map(|before| before.rsplit('(').next()).map(str::to_owned).collect()
 }
 
-/// Chooses the filter's account name attribute if it has one, and otherwise its first login attribute.
+/// Returns the default attribute for user names, chosen from those that the filter compares with
+/// the login name: `uid` or `sAMAccountName` if present, and otherwise the first.
 fn default_user_attribute(login_attributes: &[String]) -> String {
     let is_account_name =
         |name: &&String| ["uid", "sAMAccountName"].iter().any(|it| it.eq_ignore_ascii_case(name));

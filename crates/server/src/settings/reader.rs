@@ -28,7 +28,7 @@ pub(super) struct SettingsReader {
     /// Keys whose value is invalid or unreadable. Rules between settings skip these keys, because a
     /// follow-up error about a default value would mislead.
     pub(super) invalid: BTreeSet<&'static str>,
-    /// Source names of the settings that were set.
+    /// The flag, environment variable or file key with which the user set each setting.
     pub(super) names: SettingNames,
 }
 
@@ -93,8 +93,8 @@ impl SettingsReader {
         self.errors.push(format!("{}: {reason}", self.names.get(key)));
     }
 
-    /// Checks a rule between two settings. A violation is reported for the second setting if the
-    /// user set it, and otherwise for the first.
+    /// Records the error `rule` if `holds` is false, for a rule that relates the two settings in
+    /// `keys`. The error names the second setting if the user set it, and otherwise the first.
     pub(super) fn check_order(&mut self, keys: [&'static str; 2], holds: bool, rule: &str) {
         if holds || !self.are_valid(&keys) {
             return;
@@ -104,8 +104,9 @@ impl SettingsReader {
         self.errors.push(format!("{}: {rule}", self.names.get(reported)));
     }
 
-    /// Returns the HTTP listen address, and the address from which the default `peer_listen` is
-    /// derived. `listen_all` affects only the first.
+    /// Returns two addresses: the HTTP listen address, and the address from which the default
+    /// `peer_listen` is derived. `listen_all` affects only the HTTP address, so it does not expose
+    /// the peer port.
     pub(super) fn http_listen(&mut self) -> (Endpoint, Endpoint) {
         let default = Endpoint::loopback(8848);
         let all = self.value("listen_all", units::parse_bool).unwrap_or(false);

@@ -22,7 +22,8 @@ use crate::domain::access::names::{ADMIN_ROLE, check_name};
 
 /// Number of users or roles per request.
 const BATCH_SIZE: usize = 500;
-/// Number of password hashes above which the check is slow enough to announce.
+/// Number of password hashes above which checking them for the default password is slow enough to
+/// tell the user about.
 const SLOW_CHECK_HASHES: usize = 100;
 /// The prefix that Nacos adds to the names of LDAP users.
 const LDAP_PREFIX: &str = "LDAP_";
@@ -207,7 +208,8 @@ pub(in crate::cli) fn credentials(login: Option<NacosUser>) -> Result<Option<Use
     Ok(Some(UserPassword { user: name, password: text }))
 }
 
-/// Returns the hashes of the default password. Each check takes about 0.1 s of CPU time.
+/// Returns those of `hashes` that are hashes of Nacos's default password. Checking one takes about
+/// 0.1 s of CPU time.
 fn default_password_hashes(hashes: BTreeSet<String>) -> BTreeSet<String> {
     let hashes: Vec<_> = hashes.into_iter().collect();
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
@@ -245,7 +247,8 @@ impl ImportPlan {
         for (name, row) in users {
             let mut roles = roles_by_user.remove(&name).unwrap_or_default();
             let is_admin = roles.remove(ADMIN_ROLE);
-            // The server reports invalid role names when it imports the roles.
+            // Drop invalid role names from the user. The server reports each of them when it
+            // imports the roles themselves.
             roles.retain(|role| check_name("role", role).is_ok());
             if let Some(ldap_user) = name.strip_prefix(LDAP_PREFIX) {
                 plan.unsupported.push(ldap_advice(ldap_user, &roles));

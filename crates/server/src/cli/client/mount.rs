@@ -1,8 +1,9 @@
 //! Determines what the path of a server URL means.
 //!
-//! The path can be a reverse proxy's mount point, a Nacos context path such as `/nacos`, or one
-//! followed by the other. Quorate's own API is outside the context path, so the two must be told
-//! apart. The probes carry no credentials.
+//! The path can be a reverse proxy's mount point (the prefix under which the proxy serves the
+//! node), a Nacos context path such as `/nacos`, or one followed by the other. Quorate's own API is
+//! outside the context path, so the two must be told apart. This module does so with probe
+//! requests, which carry no credentials.
 
 use std::time::Duration;
 
@@ -54,10 +55,10 @@ struct LoginProviders {
     _issuers: IgnoredAny,
 }
 
-/// Returns the part of the endpoint's path that precedes every request path.
+/// Returns the mount point: the part of the endpoint's path that must precede every request path.
 ///
-/// A context path is dropped only if the server confirms it. Otherwise a mistyped prefix could send
-/// requests to another cluster behind the same proxy.
+/// The rest of the path is ignored only if the server confirms that it is the context path.
+/// Otherwise a mistyped prefix could send requests to another cluster behind the same proxy.
 pub(super) async fn find(
     client: &HttpClient,
     endpoint: &ServerEndpoint,

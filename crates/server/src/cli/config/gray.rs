@@ -1,8 +1,8 @@
 //! `quorate config gray`: starts, lists, promotes and stops gray releases through the Nacos routes.
 //!
-//! A configuration has at most one release by IP address (the beta release) and one per tag. Servers of
-//! earlier releases do not list tag releases, so there the tags come from the history. The content of
-//! a tag release comes from a client read.
+//! A configuration has at most one gray release by IP address (the beta release) and one per tag.
+//! Older servers cannot list tag releases, so for them the tags are taken from the history. The
+//! content of a tag release is read as a client with that tag would read it.
 
 pub(in crate::cli) mod args;
 mod list;
@@ -80,7 +80,8 @@ struct Release {
     rule: GrayTarget,
     /// `None` for a tag release whose content is indistinguishable from the beta release's.
     content: Option<String>,
-    /// `None` for a tag release, because the client read returns it in a header.
+    /// `None` for a tag release, because the request that reads its content returns the key only in
+    /// a header.
     encrypted_data_key: Option<String>,
 }
 
@@ -222,8 +223,8 @@ async fn stop(ctx: &CommandContext, name: &ResourceName, rule: &GrayTarget) -> R
     Ok(())
 }
 
-/// Returns `--note` as a parameter of a Nacos route. A server of an earlier release would ignore it,
-/// and is recognized by its lack of the list of gray releases.
+/// Returns `--note` as a parameter of a Nacos route. Fails for an older server, which would
+/// silently ignore the note. Such a server is recognized by its 404 for the list of gray releases.
 async fn note_parameter(ctx: &CommandContext) -> Result<String> {
     let Some(note) = &ctx.note else { return Ok(String::new()) };
     ensure!(
@@ -266,8 +267,9 @@ impl Releases<'_> {
         }))
     }
 
-    /// Reads a tag release as a client with that tag would. The beta release takes precedence in such
-    /// a read, so content that equals the content of `beta` is reported as unknown.
+    /// Reads a tag release as a client with that tag would. If the beta release selects this host,
+    /// the server returns that instead. Content that equals the content of `beta` is therefore
+    /// reported as unknown.
     async fn tagged(
         &self,
         name: &ResourceName,
@@ -322,7 +324,8 @@ impl Releases<'_> {
         let beta = self.beta(name).await?;
         let Some(tag) = tag else { return Ok(beta) };
         let release = self.tagged(name, tag, beta.as_ref()).await?;
-        // A read that returned the beta release does not show that the tag release exists.
+        // If the read may have returned the beta release, check in the history that the tag release
+        // exists.
         let is_uncertain = release.as_ref().is_some_and(|it| it.content.is_none());
         if is_uncertain && !self.tags(name).await?.contains(tag) { Ok(None) } else { Ok(release) }
     }
@@ -337,7 +340,8 @@ impl Releases<'_> {
         })
     }
 
-    /// Publishes before it stops the release, so that the release's clients never see the old content.
+    /// Publishes a gray release's content to all clients and then stops the gray release. In the
+    /// reverse order, its clients would briefly see the old content.
     async fn promote(
         &self,
         name: &ResourceName,

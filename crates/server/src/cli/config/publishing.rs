@@ -105,7 +105,8 @@ pub(super) async fn edit_and_publish(
     ))
 }
 
-/// Prints a warning if `content` has a syntax error. Only validation rules reject such content.
+/// Prints a warning if `content` has a syntax error. It is not an error, because the server accepts
+/// such content unless the namespace has validation rules.
 pub(super) async fn warn_if_invalid(
     ctx: &CommandContext,
     name: &ResourceName,

@@ -92,8 +92,9 @@ impl RollbackTask {
         Ok(ctx.format_result(&result, format!("{summary}\n")))
     }
 
-    /// Returns true if the rollback publishes the version that an entry stores, whatever the entry's
-    /// change was. The server does this for a forced rollback of a single entry.
+    /// Returns true if the rollback publishes the content stored in a history entry instead of
+    /// undoing the entry's change. The two differ for a creation, which is undone by a deletion.
+    /// The server does this for a forced rollback of a single entry.
     const fn restores(&self) -> bool {
         match self.target {
             RollbackSelector::Version { .. } => true,
@@ -109,7 +110,8 @@ impl RollbackTask {
         let scope =
             scope.iter().filter_map(|(kind, it)| Some(format!("{kind} {:?}", it.as_ref()?)));
         let scope = scope.collect::<Vec<_>>().join(", ");
-        // A script with write permission only can still roll back: the server checks the rest.
+        // An incomplete plan is an error only if it must be shown or filtered. This lets a script
+        // that cannot read the history still roll back, and the server checks for conflicts.
         if !plan.is_complete && (should_prompt || self.is_dry_run || !scope.is_empty()) {
             ensure!(!plan.steps.is_empty() || !plan.skipped.is_empty(), not_found(subject));
             bail!(
@@ -163,7 +165,8 @@ impl RollbackTask {
         ctx: &CommandContext,
         plan: &RollbackPlan,
     ) -> Result<Received<ChangesResult>> {
-        // The rollback route reverts whole revisions, so a part of one needs an ordinary change.
+        // The rollback route reverts whole revisions. To revert only some of a revision's changes,
+        // send them as an ordinary atomic change.
         if !plan.skipped.is_empty() {
             let mut changes = Vec::with_capacity(plan.steps.len());
             for step in &plan.steps {
@@ -226,7 +229,8 @@ async fn diff(ctx: &CommandContext, plan: &RollbackPlan) -> Result<String> {
         DiffSide::new("current", live.content().unwrap_or_default()),
         DiffSide::new("after rollback", &after),
     );
-    // The diff may go to stderr, which `unified_diff` does not check for a terminal.
+    // `unified_diff` escapes control characters only if stdout is a terminal, but this diff may be
+    // printed to stderr.
     Ok(if std::io::stdout().is_terminal() { diff } else { escape_control_chars(&diff) })
 }
 

@@ -1,4 +1,5 @@
-//! The migration state: the baseline of every synced item, stored as one config in Quorate.
+//! The migration state, stored as one config in Quorate. Its main part is the baseline: the state
+//! of every synced item when Nacos and Quorate last agreed on it.
 //!
 //! Each save is one compare-and-set write, so it is atomic. `copy` and `follow` can both save: a writer
 //! that loses the race reloads the state and reapplies its own changes.
@@ -31,7 +32,8 @@ pub(super) fn state_name() -> ResourceName {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "StoredEntry", into = "StoredEntry")]
 pub(super) struct BaselineEntry {
-    /// The state of each side at the last agreement.
+    /// The item's state in each cluster when they last agreed. `None` means that it did not exist
+    /// there.
     pub(super) agreed: PerSide<Option<Fingerprint>>,
     pub(super) pending: Option<PendingWrite>,
 }
@@ -93,10 +95,11 @@ struct BaselineDocument {
 pub(super) struct BaselineHeader {
     /// The `--from` value of the last `follow`.
     pub(super) from: Option<String>,
-    /// The random ID of the `follow` process that owns the sync.
+    /// The random ID of the `follow` process that owns the sync. Only one process may sync at a
+    /// time.
     pub(super) follower: Option<String>,
-    /// True if the migration began with an earlier release. Applications may then have changed either side since
-    /// an agreement that was never recorded.
+    /// True if the migration began with an earlier release, which recorded no baseline. For an item
+    /// that differs, it is then unknown which side changed.
     pub(super) is_upgraded: bool,
     /// Namespaces that hold data but were never created in Nacos.
     pub(super) unlisted_namespaces: BTreeSet<String>,
@@ -123,7 +126,8 @@ pub(super) struct Baseline {
     md5: Option<String>,
     header: BaselineHeader,
     entries: BTreeMap<ItemKey, BaselineEntry>,
-    /// The stored value of each entry that has been changed.
+    /// For each entry with an unsaved change, its value in the stored state. It reveals whether
+    /// another writer has changed the entry too.
     unsaved: BTreeMap<ItemKey, BaselineEntry>,
     unsaved_namespaces: BTreeSet<String>,
     /// The `from` and `follower` values that the next save writes.
@@ -167,12 +171,13 @@ impl Baseline {
         }
     }
 
-    /// Records an agreement.
+    /// Records that both clusters agree on an item, and clears its pending write.
     pub(super) fn agree(&mut self, key: &ItemKey, agreed: PerSide<Option<Fingerprint>>) {
         self.set(key, BaselineEntry { agreed, pending: None });
     }
 
-    /// Remembers a namespace that no list returns, so that later runs include it.
+    /// Remembers a namespace that holds data but is missing from the namespace list, so that later
+    /// runs include it.
     pub(super) fn add_unlisted_namespace(&mut self, id: &str) {
         if self.header.unlisted_namespaces.insert(id.to_owned()) {
             self.unsaved_namespaces.insert(id.to_owned());

@@ -76,14 +76,16 @@ impl Copier<'_> {
         }
     }
 
-    /// Returns true if an item that Quorate lacks was copied before. Copying it again would undo a deletion.
+    /// Returns true if an item that Quorate lacks must not be copied: it was copied before, so it
+    /// has been deleted in Quorate since. `--replace` overrides this.
     fn keeps_deleted(&self, key: &ItemKey) -> bool {
         !self.replaces && self.baseline.get(key).agreed.quorate.is_some()
     }
 
     /// Records that both clusters have an item.
     fn record(&mut self, key: &ItemKey, nacos: Fingerprint, quorate: Fingerprint) {
-        // If the item has a baseline, a difference is a change that `follow` has yet to sync.
+        // If the item already has a baseline and the sides differ, `follow` has yet to sync a
+        // change. Recording the difference as agreed would hide that change.
         let hides_change = nacos != quorate && self.baseline.get(key).agreed != PerSide::default();
         if !hides_change {
             self.baseline.agree(key, PerSide { nacos: Some(nacos), quorate: Some(quorate) });
@@ -95,7 +97,8 @@ impl Copier<'_> {
         let mut tally = Tally { found: source.namespaces.len(), ..Tally::default() };
         for (id, namespace) in &source.namespaces {
             let key = ItemKey::Namespace(id.clone());
-            // A namespace that a dump only mentions has no name.
+            // A namespace has no name if a dump has configs in it but no record of the namespace
+            // itself.
             let is_named = !namespace.name.is_empty();
             let stored = match existing.get(id) {
                 Some(target) if target.name == namespace.name || !is_named => {

@@ -4,7 +4,8 @@
 
 use super::clusters::{PerSide, Side};
 
-/// A side that lost more items than this, and more than a tenth of them, may have been reset.
+/// A cluster that lost more than this many items, and more than a tenth of all its items, may have
+/// been reset.
 const MAX_TRUSTED_LOSSES: usize = 10;
 
 /// The policy for an item that changed on both sides.
@@ -28,8 +29,9 @@ pub(super) enum SyncDecision {
 
 /// Decides what to do with an item. `None` means that the item does not exist.
 ///
-/// The baseline has a value per side, because a side may not store exactly what it was sent. An item
-/// without a baseline has `None` for both sides. A missing item is then unchanged, so nothing is deleted.
+/// `baseline` has a value for each side, because a side may not store exactly what it was sent. For
+/// an item that was never synced, both values are `None`. A side that lacks such an item counts as
+/// unchanged, so the item is copied rather than deleted.
 pub(super) fn decide<T: PartialEq>(
     current: &PerSide<Option<T>>,
     baseline: &PerSide<Option<T>>,
@@ -39,7 +41,8 @@ pub(super) fn decide<T: PartialEq>(
         return SyncDecision::InSync;
     }
     let changed = |side: Side| current[side] != baseline[side];
-    // Nacos applies writes to instances asynchronously, so one may appear after it was recorded.
+    // Nacos applies instance writes asynchronously, so a synced write can appear there after the
+    // baseline was recorded. Nacos then has Quorate's baseline value, which is not a user's change.
     let caught_up = |side: Side| current[side] == baseline[side.other()];
     match (changed(Side::Nacos), changed(Side::Quorate)) {
         (false, false) => SyncDecision::InSync,

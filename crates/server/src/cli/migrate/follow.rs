@@ -1,4 +1,5 @@
-//! `quorate migrate follow`: runs sync passes until it is stopped, finished or replaced, or keeps failing.
+//! `quorate migrate follow`: runs sync passes until a signal stops it, `finish` ends the migration,
+//! another `follow` process takes over, or the passes keep failing.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -21,7 +22,8 @@ use crate::cli::outcome::CommandOutput;
 
 /// Retries per request. They are few, because the next pass tries again.
 pub(super) const MAX_RETRIES: u32 = 4;
-/// Retry period for a rejected login. Unlike an outage, it rarely ends by itself.
+/// Time for which a rejected login is retried. It has its own limit because wrong credentials,
+/// unlike an outage, rarely get fixed without an operator.
 const MAX_LOGIN_FAILURE: Duration = Duration::from_secs(60);
 /// The pause after a failed pass doubles up to this limit, unless `--every` is longer.
 const MAX_FAILURE_PAUSE: Duration = Duration::from_secs(5);

@@ -140,7 +140,8 @@ impl TryFrom<Vec<String>> for ItemKey {
 
 /// A digest of an item's state: the MD5 of its content, a colon, and a hash of its attributes.
 ///
-/// Both clusters store content exactly, but they may normalize attributes.
+/// The two parts are separate because both clusters store content exactly, but may normalize
+/// attributes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Fingerprint(String);
 
@@ -159,7 +160,8 @@ impl Fingerprint {
         self.0.split(':').next().unwrap_or_default()
     }
 
-    /// Covers the metadata that every API version returns.
+    /// Returns the fingerprint of a config. It includes only the metadata that every API version
+    /// returns.
     pub(super) fn from_metadata(md5: &str, metadata: &FileMetadata) -> Self {
         let FileMetadata { content_type, description, tags, app, .. } = metadata;
         let [content_type, description, tags, app] =
@@ -187,7 +189,8 @@ impl Fingerprint {
     }
 }
 
-/// Returns the name that the APIs accept for a stored type. Seed files contain variants such as `yml`.
+/// Returns the content type name that the APIs accept for a stored type. SQL scripts that seed a
+/// Nacos database contain variants such as `yml`.
 pub(super) fn canonical_type(stored: &str) -> &'static str {
     match &*stored.to_ascii_lowercase() {
         "yml" => "yaml",
@@ -225,7 +228,8 @@ impl MigrationItem {
         }
     }
 
-    /// Describes the state of an item that has no history, so that a conflict can log it.
+    /// Returns the attributes of an item whose kind has no history, so that the values that a
+    /// conflict overwrites can be logged.
     pub(super) fn attributes(&self) -> Option<Value> {
         match self {
             Self::Namespace(it) => Some(json!({"name": it.name, "description": it.description})),

@@ -20,7 +20,8 @@ use super::{is_reserved, reserved_note};
 use crate::cli::nacos_client::{NacosApiError, NacosClient};
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 
-/// Lists omit metadata and beta releases, so each pass reads those of this many configs, in rotation.
+/// Number of configs whose metadata and beta release are read in each pass. Config lists omit both,
+/// so successive passes rotate through all configs to find changes.
 const ROTATION_CONFIGS: usize = 100;
 /// Passes between searches for namespaces that were never created. A search lists all configs again.
 const DISCOVERY_PASSES: u64 = 20;
@@ -35,11 +36,12 @@ pub(super) struct MigrationSync<'a> {
     selection: &'a MigrationScope,
     /// The mirror of each side's ephemeral instances.
     mirrors: &'a PerSide<Mirror>,
-    /// The last config of the previous rotation.
+    /// The last config whose metadata the previous pass read. The rotation continues after it.
     cursor: Option<ResourceName>,
     /// Namespaces that hold data, whether or not they were created.
     discovered: BTreeSet<String>,
-    /// The conditions that were logged in the previous pass and in this one.
+    /// The ongoing problems that were reported in the previous pass. `conditions` has those of this
+    /// pass. Together they keep a problem from being logged in every pass.
     previous_conditions: BTreeSet<String>,
     conditions: BTreeSet<String>,
 }

@@ -1,8 +1,9 @@
 //! Applies the three-way decision to items and keeps the baseline correct across crashes.
 //!
-//! A batch has five steps: read both sides, decide, save the intended writes, write, and save the new
-//! baseline. Decisions use reads of single items, so an incomplete list cannot cause a deletion. A deletion
-//! also requires that the list lacks the item, because the guard against mass deletion sees only lists.
+//! A batch has five steps: read both sides, decide, save the intended writes, write, and save the
+//! new baseline. Decisions are based on reading each item individually, so an incomplete list
+//! cannot cause a deletion. An item is deleted only if it is also missing from the list, because
+//! the guard against mass deletion examines only lists.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,17 +24,19 @@ use crate::cli::resource_name::ResourceName;
 const BATCH_ITEMS: usize = 100;
 /// An item that cannot be synced is retried after 1, 2, 4 and up to this many passes.
 const MAX_DEFERRED_PASSES: u64 = 16;
-/// Nacos shows a write to an instance after about 500 ms. These bound the wait for it.
+/// The pause between reads that check whether an instance write is visible, and below, their
+/// maximum number. Nacos takes about 500 ms to show such a write.
 const READ_BACK_PAUSE: Duration = Duration::from_millis(100);
 const MAX_READ_BACKS: usize = 30;
 const HISTORY_ATTEMPTS: usize = 2;
-/// A pass in which every read failed is a failed pass once this many reads in a row have failed.
+/// Number of consecutive failed item reads after which a pass without any successful read counts as
+/// failed.
 const MAX_FAILED_READS: usize = 10;
 
 type Fingerprints = PerSide<Option<Fingerprint>>;
 
-/// An item that may need syncing, with the digests that the lists show for it. A beta release has the
-/// digests of its config.
+/// The items that may need syncing, each with its digest in each cluster's list. Beta releases are
+/// not listed, so they have the digests of their config.
 pub(super) type Candidates = BTreeMap<ItemKey, PerSide<Option<String>>>;
 
 /// Options that control how `follow` resolves differences.
@@ -56,11 +59,12 @@ impl SyncOptions {
 
 /// An item that could not be synced or is deliberately left different.
 struct Deferred {
-    /// The item is retried at once when the lists show something else.
+    /// The item's digests in both lists when it was deferred. If they change, it is retried at
+    /// once.
     listed: PerSide<Option<String>>,
     delay: u64,
     retry_at_pass: u64,
-    /// The last event, which is not logged again.
+    /// The event that was last logged for this item, so that it is not logged again.
     event: SyncEvent,
 }
 
@@ -76,7 +80,7 @@ struct SyncWrite {
 /// The decision for one item.
 enum SyncStep {
     Agree(Fingerprints),
-    /// The sides stay different, and the baseline is this one.
+    /// The sides stay different. Holds the baseline to record and the event to log.
     Hold(Fingerprints, SyncEvent),
     Write(Box<SyncWrite>),
 }
@@ -150,7 +154,8 @@ impl<'a> Syncer<'a> {
         let Some(error) = self.reads.last_error.take().filter(|_| is_failing) else {
             return Ok(());
         };
-        // A pass that skipped the deferred items would look like a recovery.
+        // Retry all deferred items in the next pass. A pass that skipped them would have no failed
+        // reads, and would look like a recovery.
         for deferred in self.deferred.values_mut() {
             deferred.retry_at_pass = 0;
         }
@@ -420,7 +425,8 @@ async fn send(
     let read = async |side: Side| {
         Ok::<_, NacosApiError>(fingerprint(MigrationItem::read(servers[side], key).await?.as_ref()))
     };
-    // Confirm a deletion with a second read. Read the target last: most writes cannot be conditional.
+    // Confirm a deletion by reading the source again. Most writes cannot be conditional, so check
+    // that the target is unchanged last, just before the write.
     if (new.is_none() && read(source).await?.is_some()) || read(target).await? != replaced {
         return Ok(None);
     }
@@ -439,8 +445,9 @@ async fn send(
         tokio::time::sleep(READ_BACK_PAUSE).await;
         stored = read(target).await?;
     }
-    // Different attributes are the target's normalization. Different content is a user's change, which the
-    // next pass must see as one.
+    // If only the attributes differ from what was written, the target has normalized them, so its
+    // state becomes the baseline. Different content is a user's change. It stays out of the
+    // baseline, so that the next pass detects it.
     if content_md5(stored.as_ref()) == content_md5(written.as_ref())
         || (is_async && stored == replaced)
     {

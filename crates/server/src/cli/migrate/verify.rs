@@ -98,8 +98,8 @@ impl Verification {
         Ok(result)
     }
 
-    /// Converts the plan for copying a database dump. The releases that Quorate does not support count as
-    /// missing.
+    /// Builds the result for a database dump from a dry run of copying it. Gray releases that
+    /// Quorate does not support count as missing.
     pub(super) fn from_plan(plan: CopyReport, unsupported_releases: Vec<String>) -> Self {
         let mut result = Self {
             warnings: plan.warnings,
@@ -137,7 +137,8 @@ impl Verification {
         let names = md5s.nacos.keys().chain(md5s.quorate.keys()).chain(&betas);
         let names: BTreeSet<_> = names.filter(|name| !is_reserved(name)).collect();
         let progress = progress_bar("comparing configurations", names.len());
-        // Every config is checked, however long that takes: a missed listener would lose its server.
+        // Check every config, however long that takes. If a listener were missed, Nacos might be
+        // shut down while that client still uses it.
         let checks = names.iter().map(|name| check_config(servers, name));
         let mut checks = stream::iter(checks).buffered(CONCURRENCY);
         let mut warnings = BTreeSet::new();

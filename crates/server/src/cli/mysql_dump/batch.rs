@@ -39,7 +39,8 @@ pub(super) fn parse(bytes: &[u8], required: &[&str]) -> anyhow::Result<Vec<SqlRo
             found == expected,
             "line {line} has {found} values for {expected} columns. Export without --raw"
         );
-        // `content` is never NULL, so there the word is the content.
+        // `mysql` prints NULL as the word `NULL`. The `content` column cannot be NULL, so in that
+        // column the word is literal text.
         let present = columns
             .iter()
             .zip(text.split('\t'))

@@ -61,7 +61,8 @@ impl<'a> MergedTable<'a> {
         if let Some(column) = required.find(|column| !row.values.contains_key(*column)) {
             bail!("line {}: the row of table {} has no {column}", row.line, kind.name);
         }
-        // `kp` is a constant of Nacos, and rows that differ only in it are the same namespace.
+        // Leave `kp` out of the key. Nacos writes a constant to that column of the namespace table,
+        // so rows that differ only in it are the same namespace.
         let columns = kind.key.iter().filter(|column| **column != "kp");
         let mut key: Vec<_> = columns.map(|column| value(&row, column).to_owned()).collect();
         if kind.key.contains(&"gray_name") && row.get("gray_name").is_empty() {

@@ -60,8 +60,9 @@ pub(super) fn read(script: &[u8]) -> Result<Dump, SqlError> {
     Ok(dump)
 }
 
-/// Reads a script that does not reveal its dialect. Only syntax and MD5 values decide between two
-/// different results.
+/// Reads a script whose dialect cannot be detected, by executing it in both. If the results differ,
+/// one is chosen only if the other dialect has a syntax error, or if the `md5` column confirms more
+/// of its rows. Otherwise the script is rejected as ambiguous.
 fn read_in_both_dialects(script: &[u8]) -> Result<Dump, SqlError> {
     let mysql = session::execute(script, SqlDialect::MySql);
     let standard = session::execute(script, SqlDialect::Standard);

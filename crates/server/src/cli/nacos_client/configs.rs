@@ -54,8 +54,8 @@ pub(in crate::cli) struct GrayRelease {
 }
 
 impl GrayRelease {
-    /// Returns true if `copy` has the same rule, content and data key. Where a key is not visible, any
-    /// key but the empty one matches.
+    /// Returns true if `copy` has the same rule, content and data key. A data key that the API
+    /// hides (`None`) matches any key except the empty one.
     pub(in crate::cli) fn matches(&self, copy: &Self) -> bool {
         let is_key_equal = match (&self.data_key, &copy.data_key) {
             (Some(key), Some(other)) => key == other,

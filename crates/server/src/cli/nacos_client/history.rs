@@ -119,8 +119,8 @@ impl NacosClient {
         Ok(self.records(name, 1).await?.first().map_or(0, |record| record.id))
     }
 
-    /// Returns true if the records after `after` show that the config had content with this MD5, or,
-    /// for `None`, that it was deleted.
+    /// Returns true if the history records with IDs above `after` show that the config had content
+    /// with the given MD5. If the MD5 is `None`, they must show a deletion.
     pub(in crate::cli) async fn history_shows(
         &self,
         name: &ResourceName,

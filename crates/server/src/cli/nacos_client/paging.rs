@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{NacosApiError, NacosClient};
 use crate::cli::lenient::{from_object, or_default};
 
-/// Stops a listing from a server that ignores the page number.
+/// Maximum number of pages. It ends the loop if a server ignores the page number.
 const MAX_PAGES: u64 = 10_000;
 /// Maximum retries of a list when rows were deleted during paging.
 const MAX_LIST_RETRIES: usize = 3;
@@ -68,7 +68,8 @@ impl NacosClient {
             rows.extend(items);
             let received = u64::try_from(rows.len()).unwrap_or(u64::MAX);
             let total = page.total_count.or(page.count);
-            // A list that is now empty has no row to skip.
+            // If the list has shrunk, a row may have moved to a page that was already read. That
+            // cannot happen if it is now empty.
             if total.zip(previous_total).is_some_and(|(now, before)| (1..before).contains(&now)) {
                 return Ok(None);
             }
@@ -89,7 +90,8 @@ impl NacosClient {
         Err(self.malformed(path, format!("the list has more than {MAX_PAGES} pages")))
     }
 
-    /// Returns all rows of a list of one namespace. A namespace whose ID Quorate rejects is empty in Quorate.
+    /// Returns all rows of a paged list within one namespace. If Quorate rejects the namespace ID
+    /// as invalid, the list is empty.
     pub(super) async fn namespace_pages(
         &self,
         path: &str,

@@ -30,7 +30,7 @@ pub(crate) fn restrict_if_empty(dir: &Path) {
         && is_empty_dir(dir).unwrap_or(false)
         && let Err(error) = fs::set_permissions(dir, Permissions::from_mode(0o700))
     {
-        // The startup check reports the mode that remains.
+        // Not fatal: `warn_if_exposed` warns at startup if the mode is still too permissive.
         tracing::debug!(%error, "cannot restrict the mode of the data directory");
     }
 }
@@ -55,7 +55,8 @@ fn is_own(metadata: &Metadata) -> bool {
     metadata.uid() == geteuid().as_raw()
 }
 
-/// Returns the shell commands that make the node's data private. The operator's files are left out.
+/// Returns the shell commands that make the node's data private. They do not touch files that the
+/// operator has put in the directory.
 fn fix_commands(dir: &Path) -> io::Result<Vec<String>> {
     let root = fs::metadata(dir)?;
     // Kubernetes gives a volume to the pod's fsGroup: root owns it, it has the setgid bit, and the
@@ -64,7 +65,8 @@ fn fix_commands(dir: &Path) -> io::Result<Vec<String>> {
     let (mask, change) =
         if is_group_volume { (OTHERS, "o-rwx") } else { (GROUP_AND_OTHERS, "go-rwx") };
     let mut commands = Vec::new();
-    // If another user owns the directory, this process depends on the wider mode.
+    // Suggest restricting the directory only if this user owns it. Otherwise this process may need
+    // the group or other permissions to access it.
     if is_own(&root) && root.mode() & mask != 0 {
         commands.push(format!("chmod {change} {}", shell_quote(dir)));
     }

@@ -113,7 +113,8 @@ pub(crate) async fn import(
         (unsupported.cloned().collect(), transaction.node.store().snapshot());
     let matched =
         tokio::task::spawn_blocking(move || regex_permissions::matched(&state, unsupported));
-    // The matches only add detail to the report, so a failure is not fatal.
+    // The configs that match each regular expression only add detail to the report, so a failed
+    // scan is not fatal.
     let matched = matched.await.unwrap_or_default();
     let what = format!("{} users, {} roles", users.len(), roles.len());
     transaction
@@ -152,7 +153,8 @@ fn plan_role(
     report: &mut ImportReport,
 ) {
     let title = format!("role {name}");
-    // These roles apply to unauthenticated callers or to administrators.
+    // These roles apply to unauthenticated callers or to administrators, so an import must not
+    // change them.
     if [ANONYMOUS_ROLE, DNS_ROLE, ADMIN_ROLE].contains(&&**name) {
         report
             .not_understood
@@ -184,7 +186,8 @@ fn plan_role(
             report.taken.push(title);
         }
         Some((stored, _)) if stored == role || role.permissions.is_empty() => {}
-        // The role was bound to a user before it received any permissions.
+        // The stored role has no permissions, as when it was created only by binding it to a user.
+        // Filling it in is not a conflict.
         Some((stored, at)) if stored.permissions.is_empty() => {
             writes.push(put(key, &role, Some(at)));
             report.taken.push(title);
@@ -226,7 +229,8 @@ fn plan_user(
         credentials: valid_hash.map(credential).into_iter().collect(),
         roles: roles.clone(),
         is_admin: *is_admin,
-        // A user without a password cannot log in, so it must not count as the last administrator.
+        // A user without a password cannot log in. Disable it, so that it does not count as an
+        // enabled administrator when the last one is protected from removal.
         is_disabled: *is_disabled || valid_hash.is_none(),
     };
     let key = user_key(name);
@@ -246,7 +250,8 @@ fn plan_user(
         (is_other_password, "password"),
         (stored.roles != *roles, "roles"),
         (stored.is_admin != *is_admin, "administrator"),
-        // A user imported without a password may have been given one and enabled since.
+        // Compare the disabled flag only if the import has a password. An earlier import without
+        // one disabled the user, and an operator may have enabled it since.
         (valid_hash.is_some() && stored.is_disabled != *is_disabled, "disabled"),
     ]
     .into_iter()

@@ -26,7 +26,7 @@ fn is_scope(text: &str) -> bool {
 
 fn check(issuer: &Issuer) -> Result<(), AccessChangeError> {
     let Issuer { url, audience, claims, roles, is_for_login, scopes, .. } = issuer;
-    // LDAP users have no token with an audience.
+    // An audience is a claim of OIDC tokens, which LDAP users do not have.
     if url != LDAP_ISSUER {
         ProviderUrl::parse(url).map_err(|error| AccessChangeError::Invalid(error.to_string()))?;
     } else if !audience.is_empty() {
@@ -129,7 +129,8 @@ pub(crate) async fn add(
             "{error}: the URL must equal the declared issuer exactly"
         ))
     })?;
-    // A slow provider must not use up the time for the write.
+    // Extend the deadline by the time spent on discovery, so that a slow provider does not use up
+    // the time for the write.
     let transaction =
         AccessTransaction { deadline: transaction.deadline + started.elapsed(), ..transaction };
     transaction.commit("issuer add", &format!("{name}: {}", issuer.url), |state| {

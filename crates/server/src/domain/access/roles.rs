@@ -82,8 +82,8 @@ pub(crate) async fn unbind(
             }
             let entry = read_versioned::<Role>(state, &role_key(role)).filter(|_| name.is_none());
             writes.extend(entry.and_then(|(record, revision)| match role {
-                // Keep the role but empty it. Otherwise the next mode change would restore its
-                // defaults.
+                // Keep the anonymous role, but without permissions. If it were deleted, the next
+                // change of the auth mode would recreate it with its default permissions.
                 ANONYMOUS_ROLE if record.permissions.is_empty() => None,
                 ANONYMOUS_ROLE => Some(put(role_key(role), &Role::default(), Some(revision))),
                 _ => Some(delete_op(role_key(role), revision)),

@@ -129,7 +129,8 @@ pub(crate) fn has_admin(node: &Node) -> bool {
 }
 
 /// Replaces a user's password. If `password` is `None`, generates and returns an API token that
-/// serves as the password. Previous passwords and their login tokens stay valid for `overlap`.
+/// serves as the password. Previous passwords, and the login tokens obtained with them, stay valid
+/// for the grace period `overlap`.
 ///
 /// # Errors
 /// [`AccessChangeError`].
@@ -238,7 +239,8 @@ pub(crate) async fn set_disabled(
                     "cannot disable admin: {name} is the last enabled administrator"
                 ));
             }
-            // Login tokens carry a credential ID, so new IDs revoke them.
+            // A login token names the ID of the password that it was obtained with, so giving the
+            // passwords new IDs revokes all login tokens.
             for (credential, id) in user.credentials.iter_mut().zip(&ids).filter(|_| is_disabled) {
                 credential.id.clone_from(id);
             }

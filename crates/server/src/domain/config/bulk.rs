@@ -66,7 +66,8 @@ impl BulkError {
 }
 
 impl BulkOutcome {
-    /// Removes and records the items that the policy skips.
+    /// Drops the items that the conflict policy skips, records their keys in this outcome, and
+    /// returns the remaining items.
     fn apply_policy(
         &mut self,
         policy: ConflictPolicy,
@@ -136,7 +137,8 @@ pub(crate) async fn change_all(
         let command = Command::Changes(batch.clone());
         match propose(node, Subject::Changes(count), command, deadline).await {
             Ok(_) => outcome.done += count,
-            // A config was created concurrently. This node has applied that, so filter again.
+            // One of the configs was created concurrently. This node has applied that write, so run
+            // the conflict policy on the remaining items again.
             Err(OperationError::Exists { .. }) => {
                 let remaining = batch.into_iter().chain(items).collect();
                 items = outcome.apply_policy(policy, remaining, exists);

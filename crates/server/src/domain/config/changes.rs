@@ -22,7 +22,8 @@ use crate::auth::{Allowed, Write};
 use crate::domain::error::{OperationError, Subject};
 use crate::domain::propose::propose;
 
-/// Maximum number of parts in a change, which is applied in one step.
+/// Maximum number of parts (publishes and deletions) in one atomic change. The state machine
+/// applies all of them in one step.
 pub(crate) const MAX_PARTS: usize = 1000;
 
 /// Applies all changes atomically under one revision.
@@ -130,8 +131,8 @@ impl UndoMode {
     }
 }
 
-/// Returns the history entries to roll back, in their original order. The caller must authorize
-/// them before revealing anything about them.
+/// Returns the history entries to roll back, in their original order. Access is not checked here:
+/// the calling code must authorize their keys before it reveals anything about them.
 ///
 /// # Errors
 /// The linearizable read failed.
@@ -157,8 +158,9 @@ pub(crate) async fn find(
 
 /// Builds the atomic change that reverts these history entries.
 ///
-/// Without `force`, the whole rollback fails with [`OperationError::CasMismatch`] if a config has changed
-/// since. With `force`, a single entry restores the content that it shows.
+/// Without `force`, the whole rollback fails with [`OperationError::CasMismatch`] if a config has
+/// changed since its entry was written. With `force` and a single entry as the target, the content
+/// stored in that entry is published, even if the entry created the config.
 ///
 /// # Errors
 /// [`OperationError::NotFound`] if there are no entries, some have been trimmed, or all are for gray
@@ -200,7 +202,8 @@ pub(crate) async fn build_rollback(
     let is_whole_revision = matches!(target, RollbackTarget::Revision(_));
     let items = tokio::task::spawn_blocking(move || {
         let (items, parts) = inverses(&found, mode, &write_source)?;
-        // History is trimmed entry by entry. Never roll back only part of a change.
+        // History is trimmed entry by entry, so some entries of an atomic change may be gone. Never
+        // roll back only the rest.
         let is_truncated = is_whole_revision && items.len() < parts as usize;
         if is_truncated { Err(OperationError::NotFound { part: 0, revision }) } else { Ok(items) }
     });

@@ -17,7 +17,8 @@ use crate::domain::cancel::Cancellation;
 
 /// Maximum bytes scanned per call, which takes tens of milliseconds.
 const MAX_SCAN_BYTES: usize = 64 << 20;
-/// The cost in bytes charged per config for its key and the permission check.
+/// The bytes that each config counts toward [`MAX_SCAN_BYTES`] in addition to its content, for the
+/// work of matching its key and checking permissions.
 const KEY_BYTES: usize = 256;
 /// Maximum number of context characters before and after a match.
 const CONTEXT_CHARS: (usize, usize) = (60, 200);

@@ -17,7 +17,7 @@ pub(crate) struct GrayFilter {
     pub(crate) namespace: Option<NamespaceId>,
     pub(crate) group: TextMatcher,
     pub(crate) data_id: TextMatcher,
-    /// A filter for [`matches_name`].
+    /// A lowercase substring or glob that the data ID or group must match ([`matches_name`]).
     pub(crate) name: String,
     pub(crate) skip: usize,
     pub(crate) limit: usize,
@@ -30,7 +30,8 @@ pub(crate) struct ActiveGray {
     pub(crate) release: Arc<GrayRelease>,
 }
 
-/// Returns the active releases that the caller may read, by config and then in matching order.
+/// Returns the active gray releases that the caller may read, ordered by config. The releases of
+/// one config are in the order in which they are matched against a client.
 pub(crate) fn list(
     node: &Node,
     caller: &Caller,

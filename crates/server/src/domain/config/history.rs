@@ -33,7 +33,7 @@ pub(crate) struct HistoryFilter {
     pub(crate) namespace: Option<NamespaceId>,
     pub(crate) group: TextMatcher,
     pub(crate) data_id: TextMatcher,
-    /// A filter for [`matches_name`].
+    /// A lowercase substring or glob that the data ID or group must match ([`matches_name`]).
     pub(crate) name: String,
     /// Only the latest deletion of each configuration that no longer exists.
     pub(crate) is_removed: bool,
@@ -54,8 +54,8 @@ pub(crate) fn scan_page(
     filter: &HistoryFilter,
     cancellation: &Cancellation,
 ) -> (Vec<LoadedEntry>, Option<u64>) {
-    /// Maximum entries scanned and bytes read per page. Each record holds a configuration's
-    /// content.
+    /// Maximum entries scanned and bytes read per page. The bytes need a limit because each record
+    /// holds a configuration's content.
     const MAX_SCAN_ENTRIES_AND_BYTES: (usize, usize) = (50_000, 32 << 20);
     let HistoryFilter { namespace, group, data_id, name, is_removed, revision, before, limit } =
         filter;
@@ -71,7 +71,8 @@ pub(crate) fn scan_page(
     };
     let (mut page, mut bytes) = (Vec::new(), 0);
     let all = cancellation.until_canceled(state.history_before(before.unwrap_or(u64::MAX)));
-    // Revisions grow with IDs, so the scan can end at the first older entry.
+    // The scan runs newest first, so it can end at the first entry that is older than the requested
+    // revision.
     let all = all.take_while(|entry| revision.is_none_or(|revision| entry.revision.0 >= revision));
     let mut all = all.zip(1..).peekable();
     while let Some((entry, scanned)) = all.next() {
@@ -124,8 +125,9 @@ pub(crate) fn previous(node: &Node, key: &Allowed<Read, GroupKey>) -> Option<Arc
     state.config_history(key).find(is_previous_version).cloned()
 }
 
-/// Returns the version that replaced the one in `record`: the payload of the next entry for the
-/// same release, or else the current content.
+/// Returns the version that replaced the one stored in `record`. It comes from the next history
+/// entry of the formal config or of the same gray release, or is the current content if there is no
+/// such entry.
 ///
 /// # Errors
 /// Returns [`OperationError::History`] if a record cannot be read.

@@ -1,7 +1,7 @@
 //! The config list with filtering, sorting and cursor pagination. Blocking.
 //!
-//! Continuing in key order reads only as far as the page reaches. Any other order scans all
-//! matches.
+//! With the key order (namespace, group, data ID) and a cursor, only one page of configs is read.
+//! Any other order scans all matches.
 
 use std::cmp::Ordering;
 
@@ -47,7 +47,7 @@ pub(crate) struct CatalogCursor {
 #[derive(Debug, Clone)]
 pub(crate) struct CatalogFilter {
     pub(crate) filter: ConfigFilter,
-    /// A filter for [`matches_name`].
+    /// A lowercase substring or glob that the data ID or group must match ([`matches_name`]).
     pub(crate) name: String,
     pub(crate) sort: Sort,
     pub(crate) is_descending: bool,
@@ -144,7 +144,8 @@ fn list_page_in(
     CatalogPage { total, rows: configs.into_iter().map(row).collect(), next }
 }
 
-/// A page's rows plus one more if it exists, and the total number of matches.
+/// A page's rows, and the total number of matches if they were counted. One extra row at the end
+/// shows that there is a next page.
 type Rows<'a> = (Vec<StoredConfig<'a>>, Option<usize>);
 
 fn by_name<'a>(

@@ -33,11 +33,12 @@ use crate::platform::clock;
 
 /// Maximum number of concurrent checks, each of which uses a file descriptor.
 const MAX_CONCURRENT_CHECKS: usize = 256;
-/// Under a low open file limit, one check is allowed per this many client connections.
+/// At most one concurrent check is allowed per this many permitted client connections, so that
+/// checks do not exhaust a low open-file limit.
 const CLIENTS_PER_CHECK: usize = 4;
 /// Interval at which due checks are started.
 const TICK_INTERVAL: Duration = Duration::from_millis(200);
-/// Delay in milliseconds before an instance without a checker is considered again.
+/// Delay in milliseconds before an instance whose cluster has no health check is considered again.
 const UNCHECKED_MS: u64 = 5000;
 /// Timeout for connecting, and separately for the response.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -56,7 +57,8 @@ pub(crate) async fn run(naming: Arc<Naming>, clients: usize, tasks: TaskTracker)
             continue;
         }
         let (shared, free) = (Arc::clone(&naming), permits.available_permits());
-        // After a change, this scans all persistent instances.
+        // Use a blocking thread, because `take_due` scans all persistent instances whenever it has
+        // to rebuild the schedule.
         let found = spawn_blocking(move || {
             let (state, assignment) =
                 (shared.node.store().snapshot(), shared.node.work_assignment());
@@ -86,7 +88,7 @@ async fn check(
     let cluster = settings.and_then(|mut settings| settings.clusters.remove(instance.cluster()));
     let cluster = cluster.unwrap_or_default();
     if matches!(cluster.checker, Checker::None) {
-        // A checker may be configured later.
+        // Keep the instance scheduled, because its cluster may get a health check later.
         schedule.lock().complete(name, |probe| probe.delay_ms = UNCHECKED_MS);
         return;
     }

@@ -20,7 +20,8 @@ pub(crate) struct Publisher {
     pub(crate) instances: Vec<Instance>,
 }
 
-/// A client's instances in a service, and the node record set that holds them.
+/// A client's ephemeral instances in a service. The [`SetId`] identifies the node process that owns
+/// the registration.
 type Publication = (ClientId, SetId, ServiceKey, Box<[Instance]>);
 
 fn persistent(service: &ServiceKey, instance: Instance) -> Publisher {
@@ -28,7 +29,8 @@ fn persistent(service: &ServiceKey, instance: Instance) -> Publisher {
     Publisher { client, service: service.clone(), instances: vec![instance] }
 }
 
-/// Returns the registrations of the client `only`, or of all clients, across all nodes.
+/// Returns the registrations on all nodes. If `only` is set, returns only those of the client with
+/// that ID.
 pub(crate) fn publishers(
     node: &Node,
     only: Option<&str>,
@@ -47,7 +49,8 @@ fn with_persistent(
     let mut seen = BTreeSet::new();
     let mut all = Vec::new();
     for (client, _, service, instances) in published {
-        // A client that was adopted or has moved can appear in the record sets of two nodes.
+        // Two nodes can hold the same registration, if the client has moved or one node has taken
+        // it over from the other. List it once.
         if seen.insert((client.clone(), service.clone())) {
             let client = client.as_str().to_owned();
             all.push(Publisher { client, service, instances: instances.into_vec() });

@@ -58,7 +58,8 @@ pub(crate) struct Naming {
 impl Naming {
     pub(crate) fn new(node: Node, metrics: Arc<Metrics>, settings: NamingSettings) -> Self {
         let events = Arc::new(EventFeed::new(node.clone()));
-        // Capture only the store. The node owns this closure, so capturing it would form a cycle.
+        // Capture only the store. The node owns this closure, so capturing the node would form a
+        // reference cycle.
         let store = Arc::clone(node.store());
         node.naming().set_override_lookup(Box::new(move |key, instance| {
             records::effective_metadata(&store, key, instance)
@@ -105,13 +106,14 @@ impl Naming {
         self.node.is_initial_sync_done()
     }
 
-    /// Waits until instance lists are reliable, which takes a moment after startup.
+    /// Waits until this node has received the other nodes' ephemeral instances, or until the
+    /// deadline. Just after startup, its instance lists can be incomplete.
     pub(crate) async fn wait_for_sync(&self, deadline: Instant) {
         self.node.wait_for_instance_sync(deadline).await;
     }
 
-    /// Prepares for shutdown. Instances registered through this node's connections are retained by
-    /// the other nodes, where their clients reconnect.
+    /// Prepares for shutdown, so that closing this node's client connections does not deregister
+    /// their instances. The other nodes keep those instances while the clients reconnect to them.
     pub(crate) async fn stop(&self) {
         self.is_stopping.store(true, Ordering::SeqCst);
         self.node.save_instances().await;

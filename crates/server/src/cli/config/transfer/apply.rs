@@ -78,7 +78,8 @@ struct ApplyPlan {
     text: String,
     /// The `--json` output: entries by outcome.
     outcomes: BTreeMap<&'static str, Vec<String>>,
-    /// Whether a node failed to report its listeners. Every further query would wait for that node.
+    /// Whether a node failed to report its listeners. If so, listeners are not queried again,
+    /// because every query would wait for that node.
     has_unreachable_node: bool,
 }
 
@@ -302,7 +303,8 @@ impl ApplyTask {
         let prune = matches!(self.mode, ApplyMode::Apply { prune: true });
         let mut rows = BTreeMap::new();
         for namespace in &input.namespaces {
-            // The name of a namespace whose entries were all skipped may be invalid.
+            // Skip a namespace that has nothing left to publish. Its ID may be invalid, which would
+            // fail the request.
             if !prune && !input.configs.keys().any(|name| name.namespace == *namespace) {
                 continue;
             }
@@ -373,7 +375,7 @@ fn content_for(layout: &Layout, config: &InputConfig, stored: Option<&str>) -> S
 }
 
 /// Returns whether a row of the configuration list proves that a publish would change nothing. Rows
-/// omit some metadata, so `false` is inconclusive.
+/// omit some metadata, so `false` means only that the full configuration must be compared.
 pub(in crate::cli) fn row_matches(
     row: &ConfigSummary,
     content: &str,

@@ -23,7 +23,7 @@ use crate::cli::migrate::report::Tally;
 use crate::cli::nacos_client::NacosApiError;
 use crate::cli::resource_name::{ResourceName, check_content};
 
-/// Configs whose earlier versions are written together.
+/// Number of configs whose earlier versions are written in one batch.
 const HISTORY_BATCH: usize = 200;
 
 /// The reason for each config that Quorate rejected.
@@ -73,7 +73,8 @@ impl Copier<'_> {
         let rejections = if self.is_dry_run {
             self.dry_run(&planned).await?
         } else {
-            // If the copy is interrupted, `follow` can still identify the copied configs.
+            // Save the writes as pending before sending them, so that `follow` can tell them from a
+            // user's changes if the copy is interrupted.
             for it in &planned {
                 let value = Some(it.source.fingerprint());
                 let pending = PendingWrite { target: Side::Quorate, value, last_record_id: None };
@@ -115,7 +116,8 @@ impl Copier<'_> {
     ) {
         for &(name, config) in configs {
             let nacos = config.fingerprint();
-            // Other content is a change made since the copy, so it is not part of the baseline.
+            // If Quorate's content differs from Nacos's, it was changed after the copy and must not
+            // become the baseline.
             let stored = rows.get(name).map(row_fingerprint);
             let stored = stored.filter(|stored| stored.content_md5() == nacos.content_md5());
             self.record(&ItemKey::Config(name.clone()), nacos.clone(), stored.unwrap_or(nacos));
@@ -136,7 +138,9 @@ impl Copier<'_> {
         Ok(rows)
     }
 
-    /// Returns true if all that Quorate ever had of a config is a prefix of its earlier versions.
+    /// Returns true if an earlier copy stopped while it was writing this config's history:
+    /// Quorate's content is one of the earlier versions, and its history has exactly one entry for
+    /// each version up to that one.
     async fn was_interrupted(
         &self,
         name: &ResourceName,
@@ -231,7 +235,8 @@ fn row_fingerprint(row: &ConfigSummary) -> Fingerprint {
     Fingerprint::from_metadata(&row.md5, &FileMetadata::from_summary(row))
 }
 
-/// Returns write number `step` for a new config: first its earlier versions, then the current one.
+/// Returns the change for one step of copying a new config. The steps publish its earlier versions,
+/// oldest first, and then its current version.
 fn version_change(
     name: &ResourceName,
     source: &SourceConfig,

@@ -42,7 +42,8 @@ impl World {
         let mut keys: Vec<_> = names.map(ItemKey::Config).collect();
         keys.extend(["dev", "test"].map(|id| ItemKey::Namespace(id.to_owned())));
         keys.extend([1, 2].map(instance_key));
-        // A beta release can be found only through its config, so this one is never deleted.
+        // A beta release can be found only through its config, so the simulation never deletes this
+        // config.
         let base = ResourceName::new("public", "G", "base");
         keys.push(ItemKey::Beta(base.clone()));
         let world = Self {
@@ -90,7 +91,9 @@ impl World {
         let mut expected = self.expected.borrow_mut();
         let at = self.below(expected.len());
         let (key, (side, value)) = expected.iter_mut().nth(at).unwrap();
-        // Only configs have a history that proves an interrupted write; see "Crash safety" in the guide.
+        // After a crash, only a config's history can prove that an interrupted write was applied
+        // ("Crash safety" in the guide). Other items can switch sides only once the baseline has
+        // their value.
         let is_provable =
             || key.kind() == ItemKind::Config || self.is_recorded(key, value.as_ref());
         if may_switch

@@ -1,6 +1,6 @@
 //! Applies `CREATE TABLE` and `ALTER TABLE` to a Nacos table.
 //!
-//! Each function starts after the table name.
+//! Each function expects the statement's cursor to be just after the table name.
 
 use super::error::Cause;
 use super::expression::Expression;

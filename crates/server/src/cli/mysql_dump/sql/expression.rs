@@ -9,7 +9,8 @@ use super::literal;
 use super::statement::{Statement, lowercase};
 use super::value::{self, FUNCTIONS, NOT_EVALUATED, SqlValue, SqlValues};
 
-/// Bounds the recursion of the parser and the evaluator. Operator chains are flat lists.
+/// Maximum nesting depth, which bounds the recursion of the parser and the evaluator. A chain such
+/// as `a OR b OR c` is stored as a flat list and adds no depth.
 const MAX_DEPTH: usize = 32;
 
 const COMPARISONS: [(&str, &[Ordering]); 7] = [
@@ -123,7 +124,8 @@ impl Expression {
     }
 }
 
-/// Combines truth values. One `decisive` operand decides: true for OR, false for AND.
+/// Evaluates OR or AND. `decisive` is the operand value that determines the result by itself: true
+/// for OR, false for AND.
 fn combine(operands: impl Iterator<Item = SqlValue>, decisive: bool) -> SqlValue {
     let mut result = SqlValue::from_bool(!decisive);
     for operand in operands {

@@ -1,6 +1,6 @@
 //! Applies `INSERT`, `REPLACE`, `UPDATE`, `DELETE` and `COPY` to a Nacos table.
 //!
-//! Each function starts after the table name.
+//! Each function expects the statement's cursor to be just after the table name.
 
 use super::error::Cause;
 use super::expression::{Expression, Scope};
@@ -12,7 +12,7 @@ use super::value::{SqlValue, SqlValues};
 
 /// The behavior of an insert on a duplicate key.
 pub(super) enum OnConflict {
-    /// Stores both rows. The caller of the reader reports those that differ.
+    /// Stores both rows. When the results are merged later, duplicates that differ are reported.
     KeepBoth,
     Ignore,
     Replace,
@@ -36,7 +36,8 @@ fn expression(
     let start = *statement;
     let parsed = Expression::parse(statement, variables)?;
     match parsed.missing_column(&|name| table.has_column(name)) {
-        // This is a string in MySQL, so the dialect may be wrong.
+        // MySQL would read this quoted name as a string. Report a syntax error, which indicates
+        // that the dialect may be wrong.
         Some(_) if matches!(start.token, Token::Name(_)) => Err(start.expected("a column name")),
         Some(name) => Err(no_such_column(name)),
         None => Ok(parsed),
@@ -268,7 +269,8 @@ pub(super) fn delete(
     Ok(())
 }
 
-/// Applies `COPY … FROM stdin` in text format. `data` is at the first row.
+/// Applies `COPY … FROM stdin` in text format. `data` is positioned at the first row, which follows
+/// the statement.
 pub(super) fn copy(
     table: &mut Table,
     statement: &mut Statement<'_>,

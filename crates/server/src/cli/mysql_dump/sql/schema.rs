@@ -146,7 +146,8 @@ pub(crate) struct Dump {
 #[derive(Debug, Default)]
 pub(crate) struct TableData {
     pub(crate) rows: Vec<SqlRow>,
-    /// The line of the first statement that would also change rows from another file.
+    /// The line of the first statement that changes or deletes rows of a table that this file did
+    /// not create. In a database, it would also affect rows loaded from other files.
     pub(crate) modified_at: Option<usize>,
 }
 

@@ -42,7 +42,8 @@ const NEUTRAL: [&str; 18] = [
     "unlock",
     "vacuum",
 ];
-/// Statements that are never executed. They are errors if they refer to a Nacos table.
+/// Statements that this reader cannot execute. They are errors if they refer to a Nacos table, and
+/// are skipped otherwise.
 const OPAQUE: [&str; 10] =
     ["begin", "call", "declare", "do", "exec", "execute", "load", "merge", "rename", "with"];
 const WRITES: [&str; 6] = ["copy", "delete", "insert", "replace", "truncate", "update"];
@@ -107,7 +108,8 @@ pub(super) fn execute(script: &[u8], dialect: SqlDialect) -> Result<Dump, SqlErr
     session.catalog.finish(session.warnings)
 }
 
-/// Returns the target if `statement`, which is after `verb`, is a write.
+/// Returns the table that a statement writes to, or `None` if it is not a write. `verb` is its
+/// first keyword, and `statement` is positioned just after that.
 fn write_target(verb: Token<'_>, mut statement: Statement<'_>) -> Option<QualifiedName> {
     if verb.is("replace") && !statement.token.is("into")
         || verb.is("drop") && !statement.token.is("table")

@@ -108,7 +108,9 @@ impl<'a> SqlSession<'a> {
                 self.lexer.mode.ansi_quotes = has("ansi") || has("ansi_quotes");
             }
             ("@@sql_mode", None) => {
-                // Excerpts of dumps restore a mode that they never saved.
+                // The value is unknown, as when an excerpt of a dump restores `sql_mode` from a
+                // variable that it never set. Ignore that, unless backslash escapes could be
+                // affected.
                 let text = lowercase(self.text);
                 if !self.lexer.mode.backslash_escapes || text.contains("no_backslash_escapes") {
                     return Err(Cause::unsupported("computing sql_mode"));

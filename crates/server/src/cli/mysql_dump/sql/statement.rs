@@ -32,7 +32,8 @@ pub(super) fn lowercase(word: &[u8]) -> String {
 }
 
 impl<'a> Statement<'a> {
-    /// Starts at the next token. The session reports lexical errors before it parses a statement.
+    /// Creates a cursor at the lexer's next token. Lexical errors are ignored here, because the
+    /// session has already reported them while scanning the statement.
     pub(super) fn new(mut lexer: Lexer<'a>) -> Self {
         let token = lexer.next().unwrap_or(Token::End);
         Self { lexer, token, line: lexer.line }

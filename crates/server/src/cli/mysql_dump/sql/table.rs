@@ -45,7 +45,8 @@ pub(super) struct Table {
 enum IndexKey {
     /// `None` if the database generates the value.
     Serial(Option<i64>),
-    /// The folded values of [`NacosTable::key`].
+    /// The values of [`NacosTable::key`], in lowercase and without trailing spaces, as MySQL
+    /// compares them.
     Unique(Vec<String>),
 }
 
@@ -68,7 +69,8 @@ impl Table {
         !self.is_unrelated && (!self.rows.is_empty() || self.failure.is_some())
     }
 
-    /// Without a definition, assumes that the table has the columns of Nacos's schema.
+    /// Returns whether the table has a column. If the script does not create the table, the columns
+    /// of Nacos's schema are assumed.
     pub(super) fn has_column(&self, name: &str) -> bool {
         match &self.columns {
             Some(columns) => columns.iter().any(|column| column.name == name),
@@ -116,7 +118,8 @@ impl Table {
             return Err(Cause::Inexact(format!("the value of column {column} {reason}")));
         }
         let value = if self.kind.serial == Some(column) {
-            // NULL requests a generated ID. Whether 0 does depends on `sql_mode`.
+            // NULL makes the database generate an ID. Whether 0 does too depends on `sql_mode`, so
+            // the ID is unknown in both cases.
             value.integer().filter(|id| *id != 0).map_or(GENERATED, SqlValue::Integer)
         } else {
             value

@@ -79,7 +79,8 @@ pub(super) fn check(kind: ContentType, content: &[u8]) -> Result<(), ContentErro
         ContentError::new(error.to_string(), &head, head.len())
     })?;
     read(kind, text).map_err(|cause| match text.strip_prefix(BOM) {
-        // The mark is invisible, so the parser's own message would be confusing.
+        // Name the byte order mark, because it is invisible and the parser's own message would be
+        // confusing.
         Some(rest) if read(kind, rest).is_ok() => {
             let name = kind.as_str().to_uppercase();
             ContentError::new(
@@ -136,7 +137,8 @@ pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, Co
 }
 
 fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, ContentError> {
-    // The content size is already limited. The limits on alias expansion stay in effect.
+    // Lift the parser's size limits, because the content size is already limited. Its limits on
+    // alias expansion stay in effect.
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! {
             max_nodes: usize::MAX,
@@ -181,8 +183,8 @@ fn toml(text: &str) -> Result<toml::Table, ContentError> {
 /// Returns the offset at which nesting becomes deep enough to risk a stack overflow. The parser
 /// limits brackets and dotted keys separately, but not their combination.
 fn deep_toml(text: &str) -> Option<usize> {
-    // The depth that each open bracket adds, including its key's parts, and the parts of the
-    // current key.
+    // `open` holds, for each open bracket, the depth that it adds: one level, plus one for each dot
+    // in its key. `parts` counts the dots in the current key.
     let (mut open, mut parts) = (Vec::new(), 0);
     let mut depth = 0;
     for token in Source::new(text).lex() {

@@ -1,6 +1,7 @@
-//! Scheduling of UDP pushes. A client gets a push shortly after it subscribes and after each
-//! change, with one retry if it does not acknowledge. Its lease expires when it stops requesting
-//! the list. The time is a parameter, so that tests can control it.
+//! Scheduling of UDP pushes. A lease is one client's subscription to one service, and expires when
+//! the client stops requesting the instance list. A client gets a push shortly after it subscribes
+//! and after each change, with one retry if it does not acknowledge. The current time is a
+//! parameter, so that tests can control it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;

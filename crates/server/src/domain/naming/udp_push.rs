@@ -54,14 +54,15 @@ pub(crate) struct UdpClient<'a> {
     pub(crate) app: &'a str,
     /// Whether it expects the 1.x list format.
     pub(crate) is_legacy: bool,
-    /// Whether access control is enforced. If so, loopback is not trusted, because it may be a
-    /// proxy.
+    /// Whether access control is enforced. If so, even a client on loopback cannot direct pushes to
+    /// another address, because the connection may come from a local proxy.
     pub(crate) is_untrusted: bool,
 }
 
 impl UdpClient<'_> {
-    /// Returns the push destination. To prevent reflection, it must be the connection's own
-    /// address, unless the client is a local process that could send the packets itself.
+    /// Returns the address to push to, or `None` if it is not allowed. To prevent UDP reflection
+    /// attacks, it must be the remote address of the HTTP connection, unless the client is a local
+    /// process, which could send such packets itself.
     fn address(&self) -> Option<SocketAddr> {
         let peer = self.peer.to_canonical();
         let reported =
@@ -157,7 +158,8 @@ pub(crate) async fn run(naming: Arc<Naming>) {
     }
 }
 
-/// Binds any port on any address. Clients acknowledge to the packet's source.
+/// Opens the push socket on a free port of all interfaces. The port need not be fixed, because
+/// clients send acknowledgments to the source address of a push.
 async fn open() -> UdpSocket {
     loop {
         match UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await {
@@ -187,7 +189,8 @@ async fn execute_step(naming: &Naming, socket: &UdpSocket, lease_key: &LeaseKey,
         LeaseStep::Abandon => {
             naming.metrics.udp.lost.inc();
         }
-        // A client that renews at this very moment is subscribed again by its next request.
+        // This can race with a renewal and unsubscribe a live client. That client's next request
+        // subscribes it again.
         LeaseStep::Expire => {
             naming.subscriptions.unsubscribe(&lease_key.service, &client(lease_key.address))
         }

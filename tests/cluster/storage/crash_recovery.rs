@@ -1,4 +1,4 @@
-//! Crashes at each failpoint (`quorate_core::crash`) of segment rolling, log purge, log truncation,
+//! Crashes at each failpoint (`quorate_core::failpoint`) of segment rolling, log purge, log truncation,
 //! snapshot creation, snapshot installation and store rebuild. No acknowledged write may be lost,
 //! and the node must recover on its own. `tests/simulation` covers power loss at arbitrary writes.
 

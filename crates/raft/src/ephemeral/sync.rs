@@ -77,21 +77,23 @@ enum SyncRequest {
     /// Waits until the receiver's own set has changes after version `known`, and returns them as a
     /// [`Delta`]. `beats` forwards the heartbeats that the sender received for the receiver's
     /// clients, each identified by the version of the client's record.
-    News { known: RecordVersion, beats: Vec<u64> },
-    /// Like `News`, but returns immediately even without changes.
+    #[serde(rename = "News")]
+    Changes { known: RecordVersion, beats: Vec<u64> },
+    /// Like `Changes`, but returns immediately even without changes.
     Now { known: RecordVersion },
     /// Lists the receiver's copies of orphaned sets, whose owner is unreachable or has restarted,
-    /// as [`Silent`]. `own` is the sender's current set. It tells the receiver that the sender's
+    /// as [`OrphanedSets`]. `own` is the sender's current set. It tells the receiver that the sender's
     /// earlier sets are orphaned, even if the receiver did not notice the restart.
-    Silent { own: SetId },
+    #[serde(rename = "Silent")]
+    Orphans { own: SetId },
     /// Returns the records of `set` after version `since` as a [`Delta`], or an empty response if
     /// the receiver does not have that set.
     Part { set: SetId, since: u64 },
 }
 
-/// The response to [`SyncRequest::Silent`]: the orphaned record sets that a node has copies of.
+/// The response to [`SyncRequest::Orphans`]: the orphaned record sets that a node has copies of.
 #[derive(Debug, Serialize, Deserialize)]
-struct Silent {
+struct OrphanedSets {
     /// The set in which the responding node records its own clients' registrations.
     own: SetId,
     /// Whether the node has finished its initial sync.
@@ -353,7 +355,7 @@ impl InstanceSync {
                 fetched_from = self.fetch_orphaned_sets(id).await.ok().flatten();
             }
             let request =
-                SyncRequest::News { known, beats: registry.take_pending_heartbeats(known.set) };
+                SyncRequest::Changes { known, beats: registry.take_pending_heartbeats(known.set) };
             let sent_at = Instant::now();
             let response = self.send_request(id, &request).await;
             match response.and_then(|response| Ok(Delta::decode(&response)?)) {
@@ -392,10 +394,10 @@ impl InstanceSync {
     /// before its restart. Returns the ID of the peer's current set, or `None` if the peer has not
     /// finished its initial sync and must be asked again.
     async fn fetch_orphaned_sets(&self, id: NodeId) -> Result<Option<SetId>, InstanceSyncError> {
-        let request = SyncRequest::Silent { own: self.registry.local_set() };
+        let request = SyncRequest::Orphans { own: self.registry.local_set() };
         let orphaned = self.send_request(id, &request).await?;
         let orphaned = serde_json::from_slice(&orphaned)?;
-        let Silent { own, is_settled, sets } = orphaned;
+        let OrphanedSets { own, is_settled, sets } = orphaned;
         for (set, orphaned_ms) in sets {
             let since = Instant::now().checked_sub(Duration::from_millis(orphaned_ms));
             let mut from = Some(0);
@@ -433,20 +435,23 @@ impl InstanceSync {
         let request = serde_json::from_slice(request)?;
         let registry = &self.registry;
         let delta = match request {
-            SyncRequest::News { known, beats } => {
+            SyncRequest::Changes { known, beats } => {
                 registry.apply_forwarded_heartbeats(known.set, &beats, Instant::now());
                 registry.wait_for_delta(known, LONG_POLL_TIMEOUT).await
             }
             SyncRequest::Now { known } => registry.wait_for_delta(known, Duration::ZERO).await,
-            SyncRequest::Silent { own } => {
+            SyncRequest::Orphans { own } => {
                 registry.observe_peer_set(own, Instant::now());
                 let ago = |since: Instant| since.elapsed().as_millis();
                 let ago = |since| u64::try_from(ago(since)).unwrap_or(u64::MAX);
                 let known = registry.peer_sets().into_iter();
                 let sets = known.filter_map(|(set, since)| Some((set, ago(since?)))).collect();
                 let is_settled = *self.initial_sync.borrow();
-                let orphaned =
-                    serde_json::to_vec(&Silent { own: registry.local_set(), is_settled, sets });
+                let orphaned = serde_json::to_vec(&OrphanedSets {
+                    own: registry.local_set(),
+                    is_settled,
+                    sets,
+                });
                 return Ok(Bytes::from(orphaned?));
             }
             SyncRequest::Part { set, since } => registry.delta_since(set, since),
@@ -473,7 +478,7 @@ mod tests {
             assert_eq!(serde_json::to_value(parsed).unwrap(), request);
         }
         let response = serde_json::json!({"own": set, "is_settled": true, "sets": [[set, 4]]});
-        let parsed: Silent = serde_json::from_value(response.clone()).unwrap();
+        let parsed: OrphanedSets = serde_json::from_value(response.clone()).unwrap();
         assert_eq!(serde_json::to_value(parsed).unwrap(), response);
     }
 }

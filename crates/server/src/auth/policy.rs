@@ -199,14 +199,14 @@ impl Glob {
         if self.is_any() {
             return true;
         }
-        let prefix_len = self.text.as_bytes().get(..self.prefix_len).unwrap_or_default();
+        let prefix = self.text.as_bytes().get(..self.prefix_len).unwrap_or_default();
         // The patterns of one user tend to start with the same characters. Comparing the last byte
         // of the prefix first therefore rejects most strings without a full comparison.
-        if text.as_bytes().get(..self.prefix_len).map(<[u8]>::last) != Some(prefix_len.last()) {
+        if text.as_bytes().get(..self.prefix_len).map(<[u8]>::last) != Some(prefix.last()) {
             return false;
         }
         let is_prefix = self.prefix_len + 1 == self.text.len();
-        text.as_bytes().starts_with(prefix_len) && (is_prefix || matches(&self.text, text))
+        text.as_bytes().starts_with(prefix) && (is_prefix || matches(&self.text, text))
     }
 
     fn has_wildcard(&self) -> bool {

@@ -176,10 +176,10 @@ fn address(ip: IpAddr, record_type: RecordType) -> Option<RData> {
 }
 
 /// Adds SRV records, and the addresses of their targets as additional records.
-fn add_srv_records(add_instance_records: &[&Instance], name: &Name, response: &mut Message) {
-    let largest = add_instance_records.iter().map(|it| it.weight).fold(1.0, f64::max);
+fn add_srv_records(instances: &[&Instance], name: &Name, response: &mut Message) {
+    let largest = instances.iter().map(|it| it.weight).fold(1.0, f64::max);
     let mut seen = BTreeSet::new();
-    for instance in add_instance_records {
+    for instance in instances {
         let ip = instance.address();
         let target = ip.map_or_else(|| format!("{}.", instance.ip), address_name);
         let Ok(target) = Name::from_ascii(&target) else { continue };

@@ -268,21 +268,21 @@ impl Http2 {
             self.continued = Some(PartialHeaders { stream: frame.stream, end_stream, block });
             return Ok(None);
         }
-        let (handle_headers, size) = self.decode_headers(&block)?;
-        self.open(frame.stream, handle_headers, size, end_stream)
+        let (headers, size) = self.decode_headers(&block)?;
+        self.open(frame.stream, headers, size, end_stream)
     }
 
     /// Decodes a header block. Also returns the total size of its fields.
     fn decode_headers(&mut self, block: &[u8]) -> Result<(RequestHeaders, usize), ErrorCode> {
-        let (mut handle_headers, mut size) = (RequestHeaders::default(), 0);
+        let (mut headers, mut size) = (RequestHeaders::default(), 0);
         let read = self.decoder.read(block, |name, value| {
             size += name.len() + value.len() + 32;
             let field = match name {
-                b":path" => &mut handle_headers.path,
-                b"grpc-encoding" => &mut handle_headers.encoding,
-                b"content-type" => &mut handle_headers.content_type,
+                b":path" => &mut headers.path,
+                b"grpc-encoding" => &mut headers.encoding,
+                b"content-type" => &mut headers.content_type,
                 b"origin" => {
-                    handle_headers.has_origin = true;
+                    headers.has_origin = true;
                     return;
                 }
                 _ => return,
@@ -291,13 +291,13 @@ impl Http2 {
                 *field = String::from_utf8_lossy(value).into_owned();
             }
         });
-        read.map(|()| (handle_headers, size)).map_err(|_| ErrorCode::Compression)
+        read.map(|()| (headers, size)).map_err(|_| ErrorCode::Compression)
     }
 
     fn open<'a>(
         &mut self,
         id: u32,
-        handle_headers: RequestHeaders,
+        headers: RequestHeaders,
         size: usize,
         end_stream: bool,
     ) -> Result<Option<Event<'a>>, ErrorCode> {
@@ -336,7 +336,7 @@ impl Http2 {
             end: None,
             has_ended: false,
         });
-        Ok(Some(Event::Opened { stream: id, headers: handle_headers, end_stream }))
+        Ok(Some(Event::Opened { stream: id, headers, end_stream }))
     }
 
     fn settings(&mut self, frame: Frame<'_>) -> Result<(), ErrorCode> {

@@ -33,7 +33,7 @@ fn nth_with_history(index: u64) -> Command {
 /// The child process of the compaction crash test, which aborts it at a failpoint. Does nothing
 /// when run directly.
 #[test]
-fn cleaning_child() {
+fn compaction_child() {
     let Some(dir) = std::env::var_os(CHILD).map(PathBuf::from) else { return };
     let state = load(&dir);
     run(async {
@@ -67,7 +67,7 @@ fn history_survives_crash_during_compaction() {
     let points = ["history-rolled", "history-copied", "history-durable", "history-deleted"];
     for (round, point) in (1..4).flat_map(|round| points.map(|point| (round * 3, point))) {
         let child = Process::new(std::env::current_exe().unwrap())
-            .args(["--exact", "store::disk::tests::compaction::cleaning_child"])
+            .args(["--exact", "store::disk::tests::compaction::compaction_child"])
             .env(CHILD, &dir)
             .env("QUORATE_CRASH_AT", format!("{point}:{round}"))
             .stdout(Stdio::null())

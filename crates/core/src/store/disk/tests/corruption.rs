@@ -195,6 +195,6 @@ fn load_detects_corruption() {
 
 #[test]
 #[ignore = "minutes"]
-fn much_damage_is_noticed() {
+fn corruption_is_detected_with_many_seeds() {
     run_corruption_rounds(48..3000);
 }

@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("settings", &["settings"]),
     ("domain basics", &["domain"]),
     ("domain data", &["domain::config", "domain::lock", "domain::namespace", "domain::naming"]),
-    ("domain administration", &["domain::access", "domain::overview"]),
+    ("domain administration", &["domain::access", "domain::resource_counts"]),
     ("domain format tests", &["domain::released_queries", "domain::released_records"]),
     ("api basics", &["api"]),
     ("api state", &["api::state"]),

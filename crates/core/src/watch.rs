@@ -18,8 +18,8 @@
 //! Lock order: a shard lock is always taken before a waiter's lock (see [`Waiters`]). It is never
 //! held during a store lookup or while a waker runs.
 
+mod changed_keys;
 mod dispatch;
-mod feed;
 mod shard;
 mod slab;
 #[cfg(test)]
@@ -31,9 +31,9 @@ use std::num::NonZeroU32;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+pub use self::changed_keys::{ChangedKeys, KeyFeed};
 pub(crate) use self::dispatch::yield_now;
 pub use self::dispatch::{Notification, NotifyQueue, Waiters};
-pub use self::feed::{ChangedKeys, KeyFeed};
 use self::shard::{KeyHasher, LISTENER_BITS, Shard};
 pub(crate) use self::slab::{NIL, Slab, slot_bytes};
 use crate::content::Md5;

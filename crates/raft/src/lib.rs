@@ -12,7 +12,7 @@
 //! - [`types`], [`error`]: shared types and errors.
 //!
 //! A node consists of parts that own their state. [`node::Node`] delegates to them, and
-//! `node/state.rs` creates them. Each part calls only parts that are listed before it:
+//! `node/assembly.rs` creates them. Each part calls only parts that are listed before it:
 //!
 //! 1. `NodeTasks`, `Replica`, `IdentityStore`, `PeerPool`, `Leadership`, `Alarms`: the shared
 //!    foundation, passed to constructors as `NodeContext`.

@@ -10,26 +10,26 @@
 //! - `progress`, `voters`: the leader's view of the other members.
 //! - `leader`, `transfer`, `leader_eligibility`: track the leader, and transfer leadership.
 
+pub(crate) mod alarm_monitor;
 pub(crate) mod bootstrap;
 pub(crate) mod change;
+pub(crate) mod change_request;
 mod codec;
 pub(crate) mod conflict;
+pub(crate) mod current_leader;
 pub(crate) mod disk_space;
 pub(crate) mod feature_level;
 pub(crate) mod format;
 pub(crate) mod handshake;
+pub(crate) mod handshake_results;
+pub(crate) mod handshake_schedule;
 pub(crate) mod incarnations;
 pub(crate) mod join;
-pub(crate) mod leader;
 pub(crate) mod leader_eligibility;
-pub(crate) mod monitor;
-pub(crate) mod peer_status;
-pub(crate) mod probe;
 mod progress;
 pub(crate) mod reconcile;
-pub(crate) mod request;
 pub(crate) mod transfer;
-pub(crate) mod voters;
+pub(crate) mod voter_health;
 
-pub use self::request::{MembershipChange, MembershipError};
+pub use self::change_request::{MembershipChange, MembershipError};
 pub use crate::node::version::{FEATURE_LEVEL, RELEASE};

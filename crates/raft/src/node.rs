@@ -1,6 +1,6 @@
 //! A Raft node. This file has its public handle: status queries and shutdown.
 //!
-//! - [`startup`], `recovery`, [`identity`], [`data_dir`]: open the data directory and start the node.
+//! - [`startup`], `recovery`, [`identity`], [`data_dir_layout`]: open the data directory and start the node.
 //! - [`settings`], `timing`, `version`: settings, timeouts and feature levels.
 //! - `state`, `context`, `operations`: create and connect the parts, and delegate to them.
 //! - `tasks`, `identity_store`, `readiness`, `notifications`: parts that belong to no other module.
@@ -9,11 +9,12 @@
 //! - [`status`], [`alarms`], `metrics`, [`connection_limit`]: reports and the connection limit.
 
 pub mod alarms;
+mod assembly;
+pub(crate) mod base_parts;
 pub(crate) mod clock;
 pub(crate) mod compaction;
 pub mod connection_limit;
-pub(crate) mod context;
-pub mod data_dir;
+pub mod data_dir_layout;
 pub mod history_retention;
 pub mod identity;
 pub(crate) mod identity_store;
@@ -24,7 +25,6 @@ pub(crate) mod readiness;
 pub(crate) mod recovery;
 pub mod settings;
 pub mod startup;
-mod state;
 pub(crate) mod state_machine;
 pub mod status;
 pub(crate) mod tasks;
@@ -47,8 +47,8 @@ use quorate_core::watch::{NotifyQueue, WatchIndex};
 use tokio::time::Instant;
 
 use self::alarms::{Alarm, AlarmKind};
-use self::context::NodeContext;
-use self::state::NodeState;
+use self::assembly::NodeState;
+use self::base_parts::NodeContext;
 use self::status::{MemberStatus, Role, Status};
 use self::version::{FEATURE_LEVEL, RELEASE};
 use crate::ephemeral::sync::WorkAssignment;

@@ -16,9 +16,10 @@ pub mod certificates;
 mod client;
 pub(crate) mod codec;
 mod connector;
-pub(crate) mod control;
+pub(crate) mod control_connection;
+pub(crate) mod generated;
 pub(crate) mod heartbeat;
-pub(crate) mod latency;
+pub(crate) mod latency_monitor;
 pub(crate) mod listen;
 pub(crate) mod pool;
 pub mod query;
@@ -27,7 +28,6 @@ pub(crate) mod service;
 pub(crate) mod snapshot;
 mod stall_guard;
 pub(crate) mod tls;
-pub(crate) mod wire;
 pub(crate) mod wrong_port;
 
 use std::future::ready;
@@ -55,7 +55,7 @@ use codec::{
     MalformedMessage, append_reply_from_wire, append_to_wire, transfer_to_wire,
     vote_reply_from_wire, vote_request_to_wire,
 };
-use control::ControlConnections;
+use control_connection::ControlConnections;
 use snapshot::transfers::SnapshotTransfers;
 use stall_guard::StallGuard;
 

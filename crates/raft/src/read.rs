@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use self::read_index::ReadIndex;
 use crate::error::ReadError;
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Replica;
 use crate::node::tasks::NodeTasks;
 use crate::types::revision_of;

@@ -14,7 +14,7 @@
 //! - [`login`], [`passwords`], [`tokens`], [`request_signing`], [`oidc`], [`ldap`]: credentials.
 //! - [`records`], [`encryption`]: the stored records and their secrets.
 //! - [`cache`], [`connection_cache`]: caches of authenticated callers.
-//! - [`denial`], [`denials`], [`last_used`]: reasons for a denial, recent denials and last use.
+//! - [`denial_reason`], [`denial_summary`], [`last_used`]: reasons for a denial, recent denials and last use.
 
 mod authenticate;
 mod authorized;
@@ -22,8 +22,8 @@ mod cache;
 mod caller;
 mod connection_cache;
 mod console_session;
-mod denial;
-mod denials;
+mod denial_reason;
+mod denial_summary;
 mod dn;
 mod encryption;
 mod last_used;
@@ -56,7 +56,7 @@ use self::cache::SessionCache;
 pub(crate) use self::caller::{Caller, Denied, MAX_AUTHOR_UNITS, RequestOrigin, RequiredAccess};
 pub(crate) use self::connection_cache::LastCaller;
 pub(crate) use self::console_session::{ConsoleSession, Logouts};
-pub(crate) use self::denials::{DenialSummary, Denials, RECENT_MS};
+pub(crate) use self::denial_summary::{DenialSummary, Denials, RECENT_MS};
 use self::last_used::LastUsed;
 use self::ldap::LdapClient;
 pub(crate) use self::ldap::{BindAccount, LdapSettings};
@@ -64,8 +64,8 @@ pub(crate) use self::login::{Credentials, LoggedIn};
 pub(crate) use self::mode::AuthState;
 pub(crate) use self::nacos_token_key::{NacosTokenKey, TokenKeyError};
 use self::oidc::OidcKeyCache;
+pub(crate) use self::oidc::ca_and_secret_files::{ClientSecrets, IssuerFiles};
 pub(crate) use self::oidc::code_flow::{AuthorizationResponse, OidcLogin, OidcLoginError};
-pub(crate) use self::oidc::files::{ClientSecrets, IssuerFiles};
 pub(crate) use self::oidc::refresh::{RefreshFailures, RefreshOutcome};
 use self::passwords::Passwords;
 pub(crate) use self::passwords::{AuthUnavailable, MAX_PASSWORD_BYTES, is_hash};

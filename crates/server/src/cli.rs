@@ -3,19 +3,20 @@
 //! A command's module executes it, and its `args` submodule defines and parses its arguments.
 //!
 //! - Data: [`config`], [`service`] and [`namespace`], which [`data_command`] dispatches. They share
-//!   [`data_args`], [`command_context`], [`paging`], [`watch`], [`resource_name`],
+//!   [`data_args`], [`command_context`], [`paging`], [`watch_loop`], [`resource_name`],
 //!   [`seen_namespaces`] and [`namespace_check`].
 //! - Administration: [`cluster`], [`backup`], [`health`], [`access`], [`audit`] and [`session`].
 //! - [`kubernetes`]: the upgrade hooks of the Helm chart.
-//! - Migration: [`migrate`], which reads Nacos through [`nacos_client`] or [`mysql_dump`].
+//! - Migration: [`migrate`], which reads Nacos through [`nacos_client`] or [`sql_dump`].
 //! - [`serve`]: the flags of `quorate serve`. [`crate::settings`] validates them later, so that all
 //!   invalid values are reported together.
-//! - Shared: [`client`] calls a node, [`response`] and [`lenient`] parse its JSON, [`output`] prints
-//!   results, [`outcome`] sets the exit code, [`prompt`] reads passwords, [`args`] has common
-//!   arguments, and [`shortcuts`] rewrites the arguments before parsing.
+//! - Shared: [`client`] calls a node, [`response`] and [`lenient_serde`] parse its JSON, [`output`] prints
+//!   results, [`exit_code`] sets the exit code, [`prompt`] reads passwords, [`args`] has common
+//!   arguments, and [`argument_rewrite`] rewrites the arguments before parsing.
 
 pub(crate) mod access;
 mod args;
+mod argument_rewrite;
 mod audit;
 pub(crate) mod backup;
 pub(crate) mod client;
@@ -24,28 +25,27 @@ mod command_context;
 mod config;
 mod data_args;
 pub(crate) mod data_command;
+mod exit_code;
 mod health;
 mod kubernetes;
-mod lenient;
+mod lenient_serde;
 pub(crate) mod migrate;
-mod mysql_dump;
 mod nacos_client;
 mod namespace;
 mod namespace_check;
-mod outcome;
 pub(crate) mod output;
 mod paging;
 mod prompt;
 #[cfg(test)]
-mod reference;
+mod reference_page;
 mod resource_name;
 mod response;
 mod seen_namespaces;
 mod serve;
 mod service;
 pub(crate) mod session;
-mod shortcuts;
-mod watch;
+mod sql_dump;
+mod watch_loop;
 
 use std::ffi::OsString;
 
@@ -207,7 +207,7 @@ fn read(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl Fn(&str) -> Option<String>,
 ) -> Result<Invocation, clap::Error> {
-    let line = CommandLine::try_parse_from(shortcuts::expand(arguments))?;
+    let line = CommandLine::try_parse_from(argument_rewrite::expand(arguments))?;
     line.command.invocation(&environment).map_err(|error| error.format(&mut command()))
 }
 

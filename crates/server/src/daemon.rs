@@ -1,14 +1,14 @@
 //! The process of `quorate serve`.
 //!
 //! - [`startup`]: builds the node and its servers, and shuts them down.
-//! - [`data_dir`], [`bind`]: prepare the data directory and the listening sockets.
+//! - [`prepare_data_dir`], [`bind`]: prepare the data directory and the listening sockets.
 //! - [`auth_bootstrap`]: creates the first administrator of a new cluster.
 //! - [`peer_query_handler`]: responds to queries from other nodes.
 //! - [`sd_notify`]: reports readiness to systemd.
 
 mod auth_bootstrap;
 mod bind;
-pub(crate) mod data_dir;
 mod peer_query_handler;
+pub(crate) mod prepare_data_dir;
 mod sd_notify;
 pub(crate) mod startup;

@@ -3,13 +3,12 @@
 //!
 //! - [`config`], [`naming`], [`namespace`], [`lock`]: the data that clients read and write.
 //! - [`access`]: changes to users, roles, tokens and the auth mode.
-//! - [`events`], [`overview`], [`traffic`], [`cluster_health`]: recent changes, totals, the last
+//! - [`events`], [`resource_counts`], [`traffic_history`], [`cluster_health`]: recent changes, totals, the last
 //!   hour's traffic, and the quorum.
-//! - [`error`], [`propose`], [`kv`], [`cancel`], [`peer_query`]: the error type, replicated writes,
+//! - [`error`], [`propose`], [`kv`], [`scan_cancellation`], [`peer_query`]: the error type, replicated writes,
 //!   KV records, cancellation of scans, and queries to other nodes.
 
 pub(crate) mod access;
-pub(crate) mod cancel;
 pub(crate) mod cluster_health;
 pub(crate) mod config;
 pub(crate) mod error;
@@ -18,14 +17,15 @@ pub(crate) mod kv;
 pub(crate) mod lock;
 pub(crate) mod namespace;
 pub(crate) mod naming;
-pub(crate) mod overview;
 pub(crate) mod peer_query;
 pub(crate) mod propose;
 #[cfg(test)]
 mod released_queries;
 #[cfg(test)]
 mod released_records;
-pub(crate) mod traffic;
+pub(crate) mod resource_counts;
+pub(crate) mod scan_cancellation;
+pub(crate) mod traffic_history;
 
 /// A slice of a list, selected by offset.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,7 +6,7 @@
 //! - [`schema`]: the list of settings, with their defaults.
 //! - [`file`](mod@file), [`reader`], [`source_names`]: read the values and record where each was
 //!   set.
-//! - [`values`], [`endpoint`], [`units`], [`log`], [`secret`], [`proxies`], [`ldap`], [`oidc`]: parse the
+//! - [`value_parsers`], [`endpoint`], [`units`], [`log`], [`secret`], [`proxies`], [`ldap`], [`oidc`]: parse the
 //!   values. [`error`] lists the reasons for rejecting one.
 
 pub(crate) mod endpoint;
@@ -21,7 +21,7 @@ pub(crate) mod schema;
 mod secret;
 mod source_names;
 mod units;
-mod values;
+mod value_parsers;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -38,11 +38,11 @@ use self::reader::SettingsReader;
 use self::schema::RawSettings;
 pub(crate) use self::secret::ClusterSecret;
 pub(crate) use self::source_names::SettingNames;
-use self::values::{
+use self::value_parsers::{
     JoinOnly, auth_mode, context_path, data_directory, dns_address, join_only, password_file,
     peer_list,
 };
-pub(crate) use self::values::{duration, probe_timeout};
+pub(crate) use self::value_parsers::{duration, probe_timeout};
 use crate::audit::AuditRetention;
 use crate::auth::records::AuthMode;
 use crate::auth::{IssuerFiles, LdapSettings, NacosTokenKey};

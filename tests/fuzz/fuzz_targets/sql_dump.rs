@@ -5,7 +5,7 @@
 use libfuzzer_sys::fuzz_target;
 
 #[allow(dead_code, unfulfilled_lint_expectations, reason = "the server uses the rest")]
-#[path = "../../../crates/server/src/cli/mysql_dump/sql.rs"]
+#[path = "../../../crates/server/src/cli/sql_dump/sql.rs"]
 mod sql;
 
 fuzz_target!(|bytes: &[u8]| sql::fuzz(bytes));

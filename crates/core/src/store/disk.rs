@@ -7,14 +7,14 @@
 
 pub(super) mod directory;
 pub(super) mod history;
+mod load;
 mod merged_batch;
 mod queue;
 mod rebuild;
 mod rows;
-mod scan;
-mod shared;
 mod sled_tree;
 mod writer;
+mod writer_state;
 
 #[cfg(test)]
 pub(super) mod fixtures;
@@ -32,8 +32,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use self::queue::Message;
-use self::shared::WriterShared;
 use self::writer::DiskWriter;
+use self::writer_state::WriterShared;
 use super::{RowChange, State, Store};
 use crate::file_io;
 use crate::proto::RecordError;
@@ -204,7 +204,7 @@ impl DiskStore {
             if !directory::record_open_attempt(dir)? {
                 return Err(StorageError::OpenInterrupted);
             }
-            let state = sled_tree::catch_sled_panic(|| scan::read(dir, options));
+            let state = sled_tree::catch_sled_panic(|| load::read(dir, options));
             directory::clear_open_attempts(dir)?;
             state.map(Some)
         });

@@ -2,8 +2,8 @@
 //! the history, diff two states, and rebuild a state from rows.
 
 mod apply;
-mod build;
 mod diff;
+mod from_rows;
 mod history;
 
 use std::ops::Bound;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdMap;
 
-pub use self::build::StateBuilder;
+pub use self::from_rows::StateBuilder;
 use self::history::HistoryIndex;
 use crate::command::{ChangeEvent, Command, Proposal, Reply, TrimHistory};
 use crate::content::Md5;

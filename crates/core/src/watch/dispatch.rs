@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::Instant;
 
-use super::feed::KeyFeed;
+use super::changed_keys::KeyFeed;
 use super::{ClientMd5, RETAINED_CAPACITY, SHARDS, WaiterId, WatchIndex, WatchedVersion};
 use crate::key::GroupKey;
 use crate::model::gray::{ClientLabels, PublishedVersions};

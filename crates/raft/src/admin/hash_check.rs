@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use crate::error::{PeerQueryError, ProposeError};
 use crate::node::state_machine::Replica;
+use crate::peer::generated;
 use crate::peer::pool::{ClusterMember, PeerPool};
-use crate::peer::wire;
 use crate::types::{Member, NodeId};
 use crate::write::propose::Proposer;
 
@@ -62,7 +62,7 @@ pub(crate) async fn compare(
 
 impl MemberHash {
     fn from_reply(
-        reply: Result<wire::FingerprintReply, PeerQueryError>,
+        reply: Result<generated::FingerprintReply, PeerQueryError>,
         revision: Revision,
     ) -> Self {
         match reply {
@@ -82,10 +82,10 @@ impl PeerPool {
         id: NodeId,
         member: &Member,
         revision: Revision,
-    ) -> Result<wire::FingerprintReply, PeerQueryError> {
+    ) -> Result<generated::FingerprintReply, PeerQueryError> {
         let address = self.address_of(id, &member.peer);
         let mut client = self.connect(&address, id)?;
-        let pending = client.fingerprint(wire::FingerprintRequest { revision: revision.0 });
+        let pending = client.fingerprint(generated::FingerprintRequest { revision: revision.0 });
         let reply = tokio::time::timeout(CATCH_UP_TIMEOUT * 2, pending).await;
         Ok(reply.map_err(|_| PeerQueryError::TimedOut)??.into_inner())
     }
@@ -93,11 +93,11 @@ impl PeerPool {
 
 impl Replica {
     /// Waits until this node has applied a checkpoint, and returns its state hash at that revision.
-    pub(crate) async fn fingerprint_at(&self, revision: Revision) -> wire::FingerprintReply {
+    pub(crate) async fn fingerprint_at(&self, revision: Revision) -> generated::FingerprintReply {
         let progress = &self.progress;
         let reached = tokio::time::timeout(CATCH_UP_TIMEOUT, progress.wait_for(revision)).await;
         let hash = reached.ok().and_then(|()| self.checkpoints.at(revision));
-        wire::FingerprintReply {
+        generated::FingerprintReply {
             revision: revision.0,
             hash: hash.map_or_else(Default::default, |hash| hash.to_vec().into()),
             applied: progress.applied().0,

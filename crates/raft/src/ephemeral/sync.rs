@@ -24,8 +24,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::PeerQueryError;
+use crate::node::base_parts::NodeContext;
 use crate::node::clock::ClusterClock;
-use crate::node::context::NodeContext;
 use crate::node::settings::NodeSettings;
 use crate::node::tasks::NodeTasks;
 use crate::peer::pool::PeerPool;

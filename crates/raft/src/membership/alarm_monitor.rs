@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::current_leader::Leadership;
 use super::handshake::state::{Handshakes, LocalNode};
-use super::leader::Leadership;
-use super::peer_status::PeerStatuses;
+use super::handshake_results::PeerStatuses;
 use crate::node::alarms::{Alarm, AlarmKind, Alarms, join_names};
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::tasks::NodeTasks;
-use crate::peer::latency::latency_alarm;
+use crate::peer::latency_monitor::latency_alarm;
 use crate::peer::pool::{ClusterMember, PeerPool};
 use crate::types::NodeId;
 

@@ -13,17 +13,17 @@ use openraft::errors::{InitializeError, RaftError};
 
 use super::handshake::Handshaker;
 use super::handshake::state::LocalNode;
+use super::handshake_results::PeerStatuses;
 use super::join::{JoinObstacle, request_join};
-use super::peer_status::PeerStatuses;
 use crate::node::alarms::{Alarm, AlarmKind, Alarms, join_names};
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::identity::{IdentityError, JoinTarget};
 use crate::node::identity_store::IdentityStore;
 use crate::node::state_machine::Raft;
 use crate::node::tasks::NodeTasks;
 use crate::peer::codec::member_from_wire;
+use crate::peer::generated::HelloReply;
 use crate::peer::pool::PeerPool;
-use crate::peer::wire::HelloReply;
 use crate::peer::wrong_port;
 use crate::types::{Member, NodeId, TypeConfig};
 

@@ -16,13 +16,13 @@ use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use self::forward::forward;
+use super::change_request::{ChangeOutcome, MembershipChange, MembershipError};
+use super::current_leader::Leadership;
 use super::handshake::Handshaker;
 use super::handshake::state::{LocalNode, explain_failed_hello};
-use super::leader::Leadership;
 use super::progress::MemberProgress;
-use super::request::{ChangeOutcome, MembershipChange, MembershipError};
 use super::transfer::LeaderTransfer;
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::{Raft, Replica};
 use crate::peer::codec::member_from_wire;
 use crate::peer::pool::{ClusterMember, PeerPool};

@@ -15,19 +15,19 @@ use quorate_core::time::Revision;
 
 use self::state::{Handshakes, LocalNode, peer_hello_from_wire};
 use super::conflict::state::ConflictState;
+use super::current_leader::Leadership;
+use super::handshake_results::{PeerInfo, PeerStatuses};
 use super::incarnations::{Admission, HandshakeRejection, PeerHello};
-use super::leader::Leadership;
-use super::peer_status::{PeerInfo, PeerStatuses};
 use crate::node::alarms::Alarm;
+use crate::node::base_parts::NodeContext;
 use crate::node::clock::ClockReading;
-use crate::node::context::NodeContext;
 use crate::node::identity_store::IdentityStore;
 use crate::node::readiness::Readiness;
 use crate::node::state_machine::{Raft, Replica};
 use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::member_to_wire;
+use crate::peer::generated;
 use crate::peer::pool::PeerPool;
-use crate::peer::wire;
 use crate::types::{LogId, NodeId};
 
 /// Timeout of the hello that checks whether a node's previous incarnation is still running.
@@ -44,7 +44,7 @@ pub(super) enum HelloOutcome {
 }
 
 /// Returns the reason for rejecting this node, if the reply is a rejection from its own cluster.
-fn rejection_reason(reply: &wire::HelloReply, cluster: u64) -> Option<String> {
+fn rejection_reason(reply: &generated::HelloReply, cluster: u64) -> Option<String> {
     (reply.cluster_id == Some(cluster) && !reply.refused.is_empty()).then(|| reply.refused.clone())
 }
 
@@ -81,7 +81,10 @@ impl Handshaker {
     }
 
     /// Sends a hello to an address, and records the status and clocks in the response.
-    pub(crate) async fn hello(&self, address: &str) -> Result<wire::HelloReply, tonic::Status> {
+    pub(crate) async fn hello(
+        &self,
+        address: &str,
+    ) -> Result<generated::HelloReply, tonic::Status> {
         let cluster = self.peers.cluster.get().copied();
         let reply = self.local.hello(cluster, address).await;
         self.peer_statuses.record_hello(address, &reply);
@@ -94,7 +97,7 @@ impl Handshaker {
         Ok(reply)
     }
 
-    fn observe_clocks(&self, peer: NodeId, clocks: wire::Clocks) {
+    fn observe_clocks(&self, peer: NodeId, clocks: generated::Clocks) {
         let clock = &self.replica.clock;
         clock.observe_wall_clock(peer, clocks.date_ms);
         // A clock reading is usable only with the sender's applied revision, which an earlier
@@ -107,10 +110,10 @@ impl Handshaker {
         }
     }
 
-    fn clocks(&self) -> wire::Clocks {
+    fn clocks(&self) -> generated::Clocks {
         let (date_ms, ClockReading { monotonic_us: steady_us, applied }) =
             self.replica.clock.read();
-        wire::Clocks { date_ms, steady_us, applied: Some(applied.0) }
+        generated::Clocks { date_ms, steady_us, applied: Some(applied.0) }
     }
 
     /// Returns this node's summary as its peers see it.
@@ -125,14 +128,17 @@ impl Handshaker {
     }
 
     /// Handles a hello.
-    pub(crate) async fn hello_reply(&self, request: wire::HelloRequest) -> wire::HelloReply {
+    pub(crate) async fn hello_reply(
+        &self,
+        request: generated::HelloRequest,
+    ) -> generated::HelloReply {
         let is_bootstrapped = self.peers.is_initialized().await;
         // Report the cluster ID only once the log has its first entry. Until then, this node may
         // still bootstrap.
         let is_leaving = self.conflict.is_leaving();
         let cluster_id =
             self.peers.cluster.get().copied().filter(|_| is_bootstrapped && !is_leaving);
-        let wire::HelloRequest { node_id, member, run, feature_level, release, .. } = request;
+        let generated::HelloRequest { node_id, member, run, feature_level, release, .. } = request;
         let rejection = if cluster_id.is_some() && request.cluster_id == cluster_id {
             let hello = peer_hello_from_wire(node_id, member, run, release, feature_level);
             self.admit(&hello).await.err()
@@ -140,7 +146,7 @@ impl Handshaker {
             None
         };
         let local_info = self.local_peer_info();
-        wire::HelloReply {
+        generated::HelloReply {
             node_id: self.id,
             cluster_id,
             member: Some(member_to_wire(&self.local.member)),
@@ -225,7 +231,7 @@ impl Handshaker {
         (address, result)
     }
 
-    async fn check_reply(&self, reply: wire::HelloReply, cluster: u64) -> HelloOutcome {
+    async fn check_reply(&self, reply: generated::HelloReply, cluster: u64) -> HelloOutcome {
         if let Some(reason) = rejection_reason(&reply, cluster) {
             self.handshakes.record_rejection(reason);
             return HelloOutcome::Absent;
@@ -233,7 +239,7 @@ impl Handshaker {
         if reply.cluster_id != Some(cluster) {
             return HelloOutcome::Absent;
         }
-        let wire::HelloReply { node_id, member, run, feature_level, release, .. } = reply;
+        let generated::HelloReply { node_id, member, run, feature_level, release, .. } = reply;
         let hello = peer_hello_from_wire(node_id, member, run, release, feature_level);
         if let Err(reason) = self.admit(&hello).await {
             let condition = format!(

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
-use crate::peer::{wire, wrong_port};
+use crate::peer::{generated, wrong_port};
 use crate::types::NodeId;
 
 /// Time after its last call for which a caller with a different cluster secret is still reported.
@@ -30,8 +30,8 @@ pub(crate) struct PeerInfo {
     pub(crate) is_ready: bool,
 }
 
-impl From<&wire::HelloReply> for PeerInfo {
-    fn from(reply: &wire::HelloReply) -> Self {
+impl From<&generated::HelloReply> for PeerInfo {
+    fn from(reply: &generated::HelloReply) -> Self {
         Self {
             id: reply.node_id,
             cluster: reply.cluster_id,
@@ -81,7 +81,7 @@ impl PeerStatuses {
     pub(crate) fn record_hello(
         &self,
         address: &str,
-        reply: &Result<wire::HelloReply, tonic::Status>,
+        reply: &Result<generated::HelloReply, tonic::Status>,
     ) {
         let mut addresses = self.addresses.lock();
         let peer_status = addresses.entry(address.to_owned()).or_default();
@@ -168,7 +168,7 @@ mod tests {
         let both = BTreeSet::from(["a:1".to_owned(), "b:1".to_owned()]);
         assert_eq!(statuses.secret_mismatches(), both);
         tokio::time::advance(MISMATCH_TTL).await;
-        statuses.record_hello("a:1", &Ok(wire::HelloReply::default()));
+        statuses.record_hello("a:1", &Ok(generated::HelloReply::default()));
         statuses.record_secret_mismatch(UnauthenticatedPeer::Unknown("a peer at ::1".to_owned()));
         assert_eq!(statuses.secret_mismatches().len(), 1);
         statuses.record_secret_mismatch(UnauthenticatedPeer::Known("b:1".to_owned()));
@@ -190,7 +190,7 @@ mod tests {
     #[test]
     fn peer_info_is_retained_while_unreachable() {
         let statuses = PeerStatuses::default();
-        let reply = wire::HelloReply { node_id: 7, cluster_id: Some(9), ..Default::default() };
+        let reply = generated::HelloReply { node_id: 7, cluster_id: Some(9), ..Default::default() };
         statuses.record_hello("a:1", &Ok(reply));
         statuses.record_hello("a:1", &Err(tonic::Status::unavailable("gone")));
         let peer_status = statuses.get("a:1");

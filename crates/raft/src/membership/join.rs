@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::change::MembershipChanger;
+use super::change_request::{ChangeOutcome, MembershipChange};
 use super::conflict::state::ConflictState;
+use super::current_leader::Leadership;
 use super::handshake::Handshaker;
 use super::handshake::state::peer_hello_from_wire;
-use super::leader::Leadership;
-use super::request::{ChangeOutcome, MembershipChange};
 use crate::node::alarms::Alarm;
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Replica;
 use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{member_from_wire, member_to_wire};
 use crate::peer::pool::PeerPool;
-use crate::peer::{client, wire};
+use crate::peer::{client, generated};
 use crate::types::NodeId;
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ pub(super) async fn request_join(peers: &PeerPool, peer: &str) -> Option<JoinObs
     let mut address = peer.to_owned();
     for _ in 0..2 {
         match join_at(peers, &address).await {
-            Ok(wire::JoinReply { accepted: true, .. }) => {
+            Ok(generated::JoinReply { accepted: true, .. }) => {
                 tracing::info!("join request accepted");
                 // Wait for the leader's first call before repeating the request.
                 let _initialized_or_timed_out = tokio::time::timeout(JOIN_TIMEOUT, async {
@@ -50,7 +50,7 @@ pub(super) async fn request_join(peers: &PeerPool, peer: &str) -> Option<JoinObs
                     format!("this node is not ready: {address} rejected its join request");
                 return Some(JoinObstacle::Rejected(Alarm::new(condition, reply.refused)));
             }
-            Ok(wire::JoinReply { leader: Some(leader), .. }) => address = leader.peer,
+            Ok(generated::JoinReply { leader: Some(leader), .. }) => address = leader.peer,
             Ok(_) => {
                 let condition = format!(
                     "this node is not ready: it cannot join the cluster of {address}, which \
@@ -69,8 +69,8 @@ pub(super) async fn request_join(peers: &PeerPool, peer: &str) -> Option<JoinObs
     None
 }
 
-async fn join_at(peers: &PeerPool, address: &str) -> Result<wire::JoinReply, tonic::Status> {
-    let request = wire::JoinRequest {
+async fn join_at(peers: &PeerPool, address: &str) -> Result<generated::JoinReply, tonic::Status> {
+    let request = generated::JoinRequest {
         node_id: peers.id,
         member: Some(member_to_wire(&peers.local.member)),
         run: Some(peers.local.incarnation_to_wire()),
@@ -110,12 +110,13 @@ impl JoinHandler {
     }
 
     /// Handles a join request from an empty node.
-    pub(crate) async fn handle(&self, request: wire::JoinRequest) -> wire::JoinReply {
-        let reject = |reason| wire::JoinReply { refused: reason, ..wire::JoinReply::default() };
+    pub(crate) async fn handle(&self, request: generated::JoinRequest) -> generated::JoinReply {
+        let reject =
+            |reason| generated::JoinReply { refused: reason, ..generated::JoinReply::default() };
         if self.conflict.is_leaving() {
-            return wire::JoinReply::default();
+            return generated::JoinReply::default();
         }
-        let wire::JoinRequest { node_id, member, run, feature_level, release } = request;
+        let generated::JoinRequest { node_id, member, run, feature_level, release } = request;
         let hello = peer_hello_from_wire(node_id, member.clone(), run, release, feature_level);
         if let Err(reason) = self.handshaker.admit(&hello).await {
             return reject(reason.to_string());
@@ -132,17 +133,17 @@ impl JoinHandler {
             Some(leader) if leader.id == self.id => {}
             Some(leader) => {
                 let leader = Some(member_to_wire(&leader.member));
-                return wire::JoinReply { leader, ..wire::JoinReply::default() };
+                return generated::JoinReply { leader, ..generated::JoinReply::default() };
             }
-            None => return wire::JoinReply::default(),
+            None => return generated::JoinReply::default(),
         }
         let change = MembershipChange::Admit { id: node_id, member: member_from_wire(member) };
         match self.changer.change(change).await {
             ChangeOutcome::Applied(_) => {
-                wire::JoinReply { accepted: true, ..wire::JoinReply::default() }
+                generated::JoinReply { accepted: true, ..generated::JoinReply::default() }
             }
             ChangeOutcome::Rejected(reason) => reject(reason),
-            ChangeOutcome::NotLeader | ChangeOutcome::Unknown(_) => wire::JoinReply::default(),
+            ChangeOutcome::NotLeader | ChangeOutcome::Unknown(_) => generated::JoinReply::default(),
         }
     }
 }

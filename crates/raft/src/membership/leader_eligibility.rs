@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::current_leader::Leadership;
 use super::handshake::state::Handshakes;
-use super::leader::Leadership;
 use super::transfer::LeaderTransfer;
-use super::voters::Voters;
+use super::voter_health::Voters;
 use crate::log::{ExhaustedResource, LogHandle, SpaceLevel};
 use crate::node::alarms::{Alarm, AlarmKind, Alarms};
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Raft;
 use crate::node::tasks::NodeTasks;
 use crate::peer::pool::PeerPool;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Raft;
 use crate::peer::pool::PeerPool;
 use crate::types::NodeId;

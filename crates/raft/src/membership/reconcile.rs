@@ -13,14 +13,14 @@ use quorate_core::model::kv::AUTH_LEVEL;
 use tokio::time::Instant;
 
 use super::change::MembershipChanger;
+use super::change_request::ChangeOutcome;
+use super::current_leader::Leadership;
 use super::feature_level::common_level;
 use super::handshake::Handshaker;
 use super::handshake::state::LocalNode;
-use super::leader::Leadership;
 use super::progress::MemberProgress;
-use super::request::ChangeOutcome;
 use crate::node::alarms::{Alarm, AlarmKind, Alarms};
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::identity_store::IdentityStore;
 use crate::node::settings::NodeSettings;
 use crate::node::state_machine::Replica;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::current_leader::Leadership;
 use super::handshake::Handshaker;
-use super::leader::Leadership;
-use super::voters::Voters;
-use crate::node::context::NodeContext;
+use super::voter_health::Voters;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Raft;
 use crate::peer::pool::PeerPool;
 use crate::types::NodeId;

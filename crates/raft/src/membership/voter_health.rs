@@ -12,7 +12,7 @@ use openraft::{Instant as _, ServerState};
 use super::disk_space::PeerDiskSpace;
 use super::handshake::state::Handshakes;
 use crate::log::{ExhaustedResource, LogHandle, SpaceLevel};
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Raft;
 use crate::peer::pool::PeerPool;
 use crate::types::{LogId, LogIndex, NodeId};

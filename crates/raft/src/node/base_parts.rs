@@ -8,9 +8,9 @@ use super::state_machine::{Raft, Replica};
 use super::tasks::NodeTasks;
 use crate::log::LogHandle;
 use crate::membership::conflict::state::ConflictState;
+use crate::membership::current_leader::Leadership;
 use crate::membership::handshake::state::Handshakes;
-use crate::membership::leader::Leadership;
-use crate::membership::peer_status::PeerStatuses;
+use crate::membership::handshake_results::PeerStatuses;
 use crate::peer::pool::PeerPool;
 
 /// The parts that most other parts depend on. A constructor clones the ones that its part needs;

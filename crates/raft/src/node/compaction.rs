@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use self::snapshotter::Snapshotter;
 use super::alarms::{Alarm, AlarmKind, Alarms};
-use super::context::NodeContext;
+use super::base_parts::NodeContext;
 use super::settings::NodeSettings;
 use super::state_machine::{Raft, Replica};
 use super::tasks::NodeTasks;

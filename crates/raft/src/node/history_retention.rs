@@ -9,10 +9,10 @@ use quorate_core::model::history;
 use quorate_core::time::{LogTime, MAX_SKEW_MS};
 use tokio::time::Instant;
 
-use super::context::NodeContext;
+use super::base_parts::NodeContext;
 use super::state_machine::Replica;
 use super::tasks::NodeTasks;
-use crate::membership::leader::Leadership;
+use crate::membership::current_leader::Leadership;
 use crate::write::propose::Proposer;
 
 const TRIM_INTERVAL: Duration = Duration::from_mins(1);

@@ -16,7 +16,7 @@ use quorate_core::file_io::retry_on_fd_exhaustion;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 
-use super::data_dir::{self, MoveError, SET_ASIDE_PREFIX, SecretSource};
+use super::data_dir_layout::{self, MoveError, SET_ASIDE_PREFIX, SecretSource};
 use super::version::FEATURE_LEVEL;
 use crate::host::Host;
 use crate::types::NodeId;
@@ -195,7 +195,7 @@ impl Identity {
     /// place, so the next start resumes the move.
     fn set_aside(&self, data_dir: &Path, secret: SecretSource) -> Result<(), IdentityError> {
         let set_aside_dir = self.set_aside_dir();
-        data_dir::set_aside(data_dir, &set_aside_dir, secret)?;
+        data_dir_layout::set_aside(data_dir, &set_aside_dir, secret)?;
         // This write also syncs the directory, which makes the moved names durable.
         Self { path: set_aside_dir.join(FILE), target: None, ..self.clone() }.write()?;
         let synced = File::open(data_dir).and_then(|dir| dir.sync_all());
@@ -375,7 +375,7 @@ impl Identity {
             && let Some(data_dir) = self.path.parent()
         {
             // Once the target is recorded, the node cannot start until the move succeeds.
-            data_dir::check_movable(data_dir)?;
+            data_dir_layout::check_movable(data_dir)?;
         }
         self.target = Some(target);
         self.write()

@@ -10,7 +10,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
-use super::state::NodeState;
+use super::assembly::NodeState;
 use crate::peer::pool::ClusterMember;
 
 /// A collector that reads a node's state on each scrape.

@@ -9,11 +9,11 @@ use quorate_core::time::Revision;
 use tokio::time::Instant;
 
 use super::Node;
-use super::context::NodeContext;
+use super::base_parts::NodeContext;
 use crate::admin::backup::{Backup, BackupError};
 use crate::admin::hash_check::{self, HashComparison};
 use crate::error::{ProposeError, ReadError};
-use crate::membership::request::{MembershipChange, MembershipError};
+use crate::membership::change_request::{MembershipChange, MembershipError};
 
 impl Node {
     /// Replicates a command. Returns after a majority has it on disk and this node has applied it.

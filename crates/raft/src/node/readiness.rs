@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use openraft::async_runtime::watch::WatchReceiver;
 use quorate_core::time::Revision;
 
-use super::context::NodeContext;
+use super::base_parts::NodeContext;
 use super::state_machine::Raft;
 use super::tasks::NodeTasks;
 use crate::log::{LogHandle, SpaceLevel};
 use crate::membership::conflict::state::ConflictState;
-use crate::membership::leader::{LEASE, Leadership};
+use crate::membership::current_leader::{LEASE, Leadership};
 use crate::types::LogIndex;
 
 /// Maximum number of committed entries that a ready node may have left to apply.

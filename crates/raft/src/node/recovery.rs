@@ -12,7 +12,7 @@ use quorate_core::file_io::slow_delete;
 use quorate_core::store::State;
 use quorate_core::store::disk::{DiskOptions, DiskStore, LoadResult};
 
-use super::data_dir::SecretSource;
+use super::data_dir_layout::SecretSource;
 use super::identity::{Identity, IdentityError};
 use super::settings::NodeSettings;
 use super::version::FEATURE_LEVEL;

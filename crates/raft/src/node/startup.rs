@@ -16,29 +16,29 @@ use tonic::body::Body;
 use tonic::codegen::{Service as _, http};
 
 use super::Node;
+use super::assembly::{ClusterTasks, NodeState};
+use super::base_parts::NodeContext;
 use super::clock::ClusterClock;
 use super::connection_limit::ConnectionLimiter;
-use super::context::NodeContext;
 use super::identity::Identity;
 use super::identity_store::IdentityStore;
 use super::metrics::NodeMetrics;
 use super::notifications::Notifications;
 use super::recovery::{Opened, io_error, open};
 use super::settings::NodeSettings;
-use super::state::{ClusterTasks, NodeState};
 use super::state_machine::{Checkpoints, Raft, Replica, StateMachine};
 use super::tasks::NodeTasks;
 use super::timing::Timing;
 use crate::host::Host;
 use crate::log::LogStore;
+use crate::membership::current_leader::{self, Leadership};
 use crate::membership::handshake::state::{Handshakes, LocalNode};
 use crate::membership::incarnations::Incarnation;
-use crate::membership::leader::{self, Leadership};
+use crate::peer::generated::peer_server::PeerServer;
 use crate::peer::listen::incoming;
 use crate::peer::pool::PeerPool;
 use crate::peer::service::PeerService;
 use crate::peer::tls::PeerSecurity;
-use crate::peer::wire::peer_server::PeerServer;
 use crate::peer::{
     CONNECTION_WINDOW_BYTES, Credentials, MAX_MESSAGE_BYTES, Network, STREAM_WINDOW_BYTES,
 };
@@ -172,7 +172,7 @@ fn credentials(settings: &NodeSettings, identity: &Identity) -> Result<Credentia
 /// Steps down from any earlier leadership, and truncates entries that conflict with the applied
 /// state.
 async fn prepare_log(log: &mut LogStore, id: NodeId, applied: Option<LogId>) -> io::Result<()> {
-    leader::step_down_after_restart(log, id).await?;
+    current_leader::step_down_after_restart(log, id).await?;
     log.truncate_conflicting(applied).await
 }
 

@@ -14,9 +14,9 @@ use super::{
     WRONG_SECRET,
 };
 use crate::membership::handshake::state::{Handshakes, LocalNode};
+use crate::membership::handshake_results::{PeerStatuses, UnauthenticatedPeer};
 use crate::membership::incarnations::Incarnation;
-use crate::membership::peer_status::{PeerStatuses, UnauthenticatedPeer};
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::identity_store::IdentityStore;
 use crate::node::state_machine::Replica;
 use crate::types::NodeId;

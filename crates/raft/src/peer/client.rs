@@ -9,8 +9,8 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Endpoint;
 
 use super::connector::PeerTransport;
+use super::generated::peer_client::PeerClient;
 use super::tls::PeerSecurity;
-use super::wire::peer_client::PeerClient;
 use super::{
     ADDRESS_KEY, CLUSTER_KEY, CONNECTION_WINDOW_BYTES, FROM_KEY, INCARNATION_KEY,
     MAX_MESSAGE_BYTES, SECRET_KEY, STREAM_WINDOW_BYTES, TO_KEY,

@@ -6,7 +6,7 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::vote::RaftLeaderId;
 
-use super::wire;
+use super::generated;
 use crate::log::{ExhaustedResource, SpaceLevel};
 use crate::membership::format;
 use crate::types::{Entry, LogId, Member, Record, TypeConfig, Vote, log_id, term_of};
@@ -22,66 +22,68 @@ impl From<MalformedMessage> for tonic::Status {
     }
 }
 
-pub(crate) fn log_id_to_wire(id: &LogId) -> wire::LogId {
-    wire::LogId { term: term_of(id), index: id.index }
+pub(crate) fn log_id_to_wire(id: &LogId) -> generated::LogId {
+    generated::LogId { term: term_of(id), index: id.index }
 }
 
-pub(crate) fn log_id_from_wire(id: wire::LogId) -> LogId {
+pub(crate) fn log_id_from_wire(id: generated::LogId) -> LogId {
     log_id(id.term, id.index)
 }
 
-pub(crate) fn vote_to_wire(vote: &Vote) -> wire::Vote {
-    wire::Vote {
+pub(crate) fn vote_to_wire(vote: &Vote) -> generated::Vote {
+    generated::Vote {
         term: vote.leader_id.term,
         node_id: vote.leader_id.voted_for,
         committed: vote.committed,
     }
 }
 
-pub(crate) fn vote_from_wire(vote: Option<wire::Vote>) -> Result<Vote, MalformedMessage> {
+pub(crate) fn vote_from_wire(vote: Option<generated::Vote>) -> Result<Vote, MalformedMessage> {
     let vote = vote.ok_or(MalformedMessage("vote"))?;
     Ok(Vote { leader_id: RaftLeaderId::new(vote.term, vote.node_id), committed: vote.committed })
 }
 
-pub(crate) fn member_to_wire(member: &Member) -> wire::Member {
+pub(crate) fn member_to_wire(member: &Member) -> generated::Member {
     let Member { peer, http, grpc, stays_learner } = member.clone();
-    wire::Member { peer, http, grpc, stays_learner }
+    generated::Member { peer, http, grpc, stays_learner }
 }
 
-pub(crate) fn member_from_wire(member: Option<wire::Member>) -> Member {
-    let wire::Member { peer, http, grpc, stays_learner } = member.unwrap_or_default();
+pub(crate) fn member_from_wire(member: Option<generated::Member>) -> Member {
+    let generated::Member { peer, http, grpc, stays_learner } = member.unwrap_or_default();
     Member { peer, http, grpc, stays_learner }
 }
 
-fn entry_to_wire(entry: Entry) -> wire::Entry {
+fn entry_to_wire(entry: Entry) -> generated::Entry {
     let payload = match entry.payload {
-        EntryPayload::Blank => wire::entry::Payload::Blank(true),
-        EntryPayload::Normal(Record(bytes)) => wire::entry::Payload::Record(bytes),
+        EntryPayload::Blank => generated::entry::Payload::Blank(true),
+        EntryPayload::Normal(Record(bytes)) => generated::entry::Payload::Record(bytes),
         EntryPayload::Membership(membership) => {
-            wire::entry::Payload::Membership(format::encode(&membership).into())
+            generated::entry::Payload::Membership(format::encode(&membership).into())
         }
     };
-    wire::Entry { id: Some(log_id_to_wire(&entry.log_id)), payload: Some(payload) }
+    generated::Entry { id: Some(log_id_to_wire(&entry.log_id)), payload: Some(payload) }
 }
 
-fn entry_from_wire(entry: wire::Entry) -> Result<Entry, MalformedMessage> {
+fn entry_from_wire(entry: generated::Entry) -> Result<Entry, MalformedMessage> {
     let log_id = log_id_from_wire(entry.id.ok_or(MalformedMessage("entry id"))?);
     let payload = match entry.payload.ok_or(MalformedMessage("entry payload"))? {
-        wire::entry::Payload::Blank(_) => EntryPayload::Blank,
+        generated::entry::Payload::Blank(_) => EntryPayload::Blank,
         // The bytes are a slice of the receive buffer: copied once, so that they do not pin it.
-        wire::entry::Payload::Record(bytes) => {
+        generated::entry::Payload::Record(bytes) => {
             EntryPayload::Normal(Record(Bytes::copy_from_slice(&bytes)))
         }
-        wire::entry::Payload::Membership(json) => EntryPayload::Membership(
+        generated::entry::Payload::Membership(json) => EntryPayload::Membership(
             format::decode(&json).map_err(|_| MalformedMessage("membership"))?,
         ),
     };
     Ok(Entry { log_id, payload })
 }
 
-pub(crate) fn append_to_wire(request: AppendEntriesRequest<TypeConfig>) -> wire::AppendRequest {
+pub(crate) fn append_to_wire(
+    request: AppendEntriesRequest<TypeConfig>,
+) -> generated::AppendRequest {
     let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
-    wire::AppendRequest {
+    generated::AppendRequest {
         vote: Some(vote_to_wire(&vote)),
         prev: prev_log_id.as_ref().map(log_id_to_wire),
         leader_commit: leader_commit.as_ref().map(log_id_to_wire),
@@ -90,9 +92,9 @@ pub(crate) fn append_to_wire(request: AppendEntriesRequest<TypeConfig>) -> wire:
 }
 
 pub(crate) fn append_from_wire(
-    request: wire::AppendRequest,
+    request: generated::AppendRequest,
 ) -> Result<AppendEntriesRequest<TypeConfig>, MalformedMessage> {
-    let wire::AppendRequest { vote, prev, leader_commit, entries } = request;
+    let generated::AppendRequest { vote, prev, leader_commit, entries } = request;
     Ok(AppendEntriesRequest {
         vote: vote_from_wire(vote)?,
         prev_log_id: prev.map(log_id_from_wire),
@@ -110,7 +112,7 @@ pub(crate) fn content_bytes(entries: &[Entry]) -> usize {
     contents.sum()
 }
 
-impl From<SpaceLevel> for wire::Space {
+impl From<SpaceLevel> for generated::Space {
     fn from(space: SpaceLevel) -> Self {
         match space {
             SpaceLevel::Enough => Self::Enough,
@@ -120,12 +122,12 @@ impl From<SpaceLevel> for wire::Space {
     }
 }
 
-impl From<wire::Space> for SpaceLevel {
-    fn from(space: wire::Space) -> Self {
+impl From<generated::Space> for SpaceLevel {
+    fn from(space: generated::Space) -> Self {
         match space {
-            wire::Space::Enough => Self::Enough,
-            wire::Space::Little => Self::Low,
-            wire::Space::Spent => Self::Exhausted,
+            generated::Space::Enough => Self::Enough,
+            generated::Space::Little => Self::Low,
+            generated::Space::Spent => Self::Exhausted,
         }
     }
 }
@@ -134,31 +136,37 @@ pub(crate) fn append_reply_to_wire(
     result: &StreamAppendResult<TypeConfig>,
     space: SpaceLevel,
     resource: ExhaustedResource,
-) -> wire::AppendReply {
+) -> generated::AppendReply {
     let result = match result {
-        Ok(last) => wire::append_reply::Result::Accepted(wire::Accepted {
+        Ok(last) => generated::append_reply::Result::Accepted(generated::Accepted {
             last: last.as_ref().map(log_id_to_wire),
         }),
         Err(StreamAppendError::Conflict(id)) => {
-            wire::append_reply::Result::Conflict(log_id_to_wire(id))
+            generated::append_reply::Result::Conflict(log_id_to_wire(id))
         }
         Err(StreamAppendError::HigherVote(vote)) => {
-            wire::append_reply::Result::HigherVote(vote_to_wire(vote))
+            generated::append_reply::Result::HigherVote(vote_to_wire(vote))
         }
     };
     let lacks_files = space != SpaceLevel::Enough && resource == ExhaustedResource::FileDescriptors;
-    wire::AppendReply { result: Some(result), space: wire::Space::from(space).into(), lacks_files }
+    generated::AppendReply {
+        result: Some(result),
+        space: generated::Space::from(space).into(),
+        lacks_files,
+    }
 }
 
 pub(crate) fn append_reply_from_wire(
-    reply: wire::AppendReply,
+    reply: generated::AppendReply,
 ) -> Result<StreamAppendResult<TypeConfig>, MalformedMessage> {
     Ok(match reply.result.ok_or(MalformedMessage("append result"))? {
-        wire::append_reply::Result::Accepted(accepted) => Ok(accepted.last.map(log_id_from_wire)),
-        wire::append_reply::Result::Conflict(id) => {
+        generated::append_reply::Result::Accepted(accepted) => {
+            Ok(accepted.last.map(log_id_from_wire))
+        }
+        generated::append_reply::Result::Conflict(id) => {
             Err(StreamAppendError::Conflict(log_id_from_wire(id)))
         }
-        wire::append_reply::Result::HigherVote(vote) => {
+        generated::append_reply::Result::HigherVote(vote) => {
             Err(StreamAppendError::HigherVote(vote_from_wire(Some(vote))?))
         }
     })
@@ -167,8 +175,8 @@ pub(crate) fn append_reply_from_wire(
 pub(crate) fn vote_request_to_wire(
     request: &VoteRequest<TypeConfig>,
     is_pre_vote: bool,
-) -> wire::VoteRequest {
-    wire::VoteRequest {
+) -> generated::VoteRequest {
+    generated::VoteRequest {
         vote: Some(vote_to_wire(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id_to_wire),
         leadership_transfer: request.leadership_transfer,
@@ -177,7 +185,7 @@ pub(crate) fn vote_request_to_wire(
 }
 
 pub(crate) fn vote_request_from_wire(
-    request: wire::VoteRequest,
+    request: generated::VoteRequest,
 ) -> Result<VoteRequest<TypeConfig>, MalformedMessage> {
     Ok(VoteRequest {
         vote: vote_from_wire(request.vote)?,
@@ -186,8 +194,8 @@ pub(crate) fn vote_request_from_wire(
     })
 }
 
-pub(crate) fn vote_reply_to_wire(reply: &VoteResponse<TypeConfig>) -> wire::VoteReply {
-    wire::VoteReply {
+pub(crate) fn vote_reply_to_wire(reply: &VoteResponse<TypeConfig>) -> generated::VoteReply {
+    generated::VoteReply {
         vote: Some(vote_to_wire(&reply.vote)),
         granted: reply.vote_granted,
         last_log_id: reply.last_log_id.as_ref().map(log_id_to_wire),
@@ -195,7 +203,7 @@ pub(crate) fn vote_reply_to_wire(reply: &VoteResponse<TypeConfig>) -> wire::Vote
 }
 
 pub(crate) fn vote_reply_from_wire(
-    reply: wire::VoteReply,
+    reply: generated::VoteReply,
 ) -> Result<VoteResponse<TypeConfig>, MalformedMessage> {
     Ok(VoteResponse {
         vote: vote_from_wire(reply.vote)?,
@@ -206,8 +214,8 @@ pub(crate) fn vote_reply_from_wire(
 
 pub(crate) fn transfer_to_wire(
     request: &TransferLeaderRequest<TypeConfig>,
-) -> wire::TransferLeaderRequest {
-    wire::TransferLeaderRequest {
+) -> generated::TransferLeaderRequest {
+    generated::TransferLeaderRequest {
         from_leader: Some(vote_to_wire(request.from_leader())),
         to_node_id: *request.to_node_id(),
         last_log_id: request.last_log_id().map(log_id_to_wire),
@@ -215,7 +223,7 @@ pub(crate) fn transfer_to_wire(
 }
 
 pub(crate) fn transfer_from_wire(
-    request: wire::TransferLeaderRequest,
+    request: generated::TransferLeaderRequest,
 ) -> Result<TransferLeaderRequest<TypeConfig>, MalformedMessage> {
     Ok(TransferLeaderRequest::new(
         vote_from_wire(request.from_leader)?,

@@ -14,10 +14,10 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::control::ControlConnections;
+use super::control_connection::ControlConnections;
 use super::pool::PeerPool;
-use crate::membership::leader::Leadership;
-use crate::node::context::NodeContext;
+use crate::membership::current_leader::Leadership;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Raft;
 use crate::node::tasks::NodeTasks;
 

@@ -9,11 +9,11 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::control::ControlConnections;
+use super::control_connection::ControlConnections;
+use super::generated;
 use super::pool::{ClusterMember, PeerPool};
-use super::wire;
 use crate::node::alarms::{Alarm, join_names};
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Raft;
 use crate::node::tasks::NodeTasks;
 use crate::node::timing::Timing;
@@ -135,7 +135,7 @@ impl LatencyProber {
         let address = self.peers.address_of(id, &self.peers.membership().get_node(&id)?.peer);
         let mut client = self.control.client(id, &address).ok()?;
         let (sent, limit) = (Instant::now(), self.peers.timing().connect_timeout() + PING_TIMEOUT);
-        let response = timeout(limit, client.ping(wire::PingRequest {})).await.ok()?;
+        let response = timeout(limit, client.ping(generated::PingRequest {})).await.ok()?;
         // An earlier release has no such RPC, but its rejection takes one round trip too.
         let has_responded = response.err().is_none_or(|it| it.code() == tonic::Code::Unimplemented);
         has_responded.then(|| sent.elapsed())

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
+use super::generated;
 use super::pool::{ClusterMember, PeerPool};
-use super::wire;
 use crate::error::PeerQueryError;
 use crate::types::{Member, NodeId};
 
@@ -60,7 +60,7 @@ impl PeerPool {
         let others = self.others();
         self.retain_clients(&others);
         let requests = others.into_iter().map(|ClusterMember { id, member, .. }| async move {
-            let request = wire::AskRequest { question: query.clone(), is_of_instances: false };
+            let request = generated::AskRequest { question: query.clone(), is_of_instances: false };
             (id, self.send_query(id, &member, request, deadline).await)
         });
         join_all(requests).await
@@ -75,7 +75,7 @@ impl PeerPool {
     ) -> Result<Bytes, PeerQueryError> {
         let member = self.members().into_iter().find(|it| it.id == id);
         let member = member.ok_or(PeerQueryError::NotMember)?.member;
-        let request = wire::AskRequest { question: query, is_of_instances: true };
+        let request = generated::AskRequest { question: query, is_of_instances: true };
         self.send_query(id, &member, request, deadline).await
     }
 
@@ -83,7 +83,7 @@ impl PeerPool {
         &self,
         id: NodeId,
         member: &Member,
-        request: wire::AskRequest,
+        request: generated::AskRequest,
         deadline: Instant,
     ) -> Result<Bytes, PeerQueryError> {
         let mut client = self.client_for(id, member)?;

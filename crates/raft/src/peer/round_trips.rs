@@ -1,4 +1,4 @@
-//! The measured round-trip time to each peer. [`crate::peer::latency`] takes the measurements.
+//! The measured round-trip time to each peer. [`crate::peer::latency_monitor`] takes the measurements.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

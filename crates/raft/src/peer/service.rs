@@ -22,14 +22,14 @@ use super::codec::{
 };
 use super::query::QueryHandlerSlot;
 use super::snapshot::install::SnapshotInstaller;
-use super::{snapshot, wire};
+use super::{generated, snapshot};
 use crate::ephemeral::sync::InstanceSync;
 use crate::log::{ExhaustedResource, LogHandle};
 use crate::membership::change::MembershipChanger;
+use crate::membership::current_leader::Leadership;
 use crate::membership::handshake::Handshaker;
 use crate::membership::join::JoinHandler;
-use crate::membership::leader::Leadership;
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::{Raft, Replica};
 use crate::node::tasks::NodeTasks;
 use crate::read::read_index::ReadIndex;
@@ -109,21 +109,30 @@ fn unimplemented(error: impl fmt::Display) -> Status {
 }
 
 #[tonic::async_trait]
-impl wire::peer_server::Peer for PeerService {
-    type AppendStream = BoxStream<wire::AppendReply>;
-    type ForwardStream = BoxStream<wire::ForwardReply>;
+impl generated::peer_server::Peer for PeerService {
+    type AppendStream = BoxStream<generated::AppendReply>;
+    type ForwardStream = BoxStream<generated::ForwardReply>;
 
-    async fn hello(&self, request: Request<wire::HelloRequest>) -> RpcResult<wire::HelloReply> {
+    async fn hello(
+        &self,
+        request: Request<generated::HelloRequest>,
+    ) -> RpcResult<generated::HelloReply> {
         self.authenticator.check_secret(Caller::from_request(&request))?;
         Ok(Response::new(self.handlers.handshaker.hello_reply(request.into_inner()).await))
     }
 
-    async fn ping(&self, request: Request<wire::PingRequest>) -> RpcResult<wire::PingReply> {
+    async fn ping(
+        &self,
+        request: Request<generated::PingRequest>,
+    ) -> RpcResult<generated::PingReply> {
         self.authenticator.check_recipient(Caller::from_request(&request))?;
-        Ok(Response::new(wire::PingReply {}))
+        Ok(Response::new(generated::PingReply {}))
     }
 
-    async fn vote(&self, request: Request<wire::VoteRequest>) -> RpcResult<wire::VoteReply> {
+    async fn vote(
+        &self,
+        request: Request<generated::VoteRequest>,
+    ) -> RpcResult<generated::VoteReply> {
         self.authenticator.check_caller(Caller::from_request(&request)).await?;
         let request = request.into_inner();
         let is_pre_vote = request.is_pre_vote;
@@ -137,7 +146,7 @@ impl wire::peer_server::Peer for PeerService {
 
     async fn append(
         &self,
-        request: Request<Streaming<wire::AppendRequest>>,
+        request: Request<Streaming<generated::AppendRequest>>,
     ) -> RpcResult<Self::AppendStream> {
         self.authenticator.check_caller(Caller::from_request(&request)).await?;
         self.leadership.contact().record(0, None);
@@ -188,22 +197,22 @@ impl wire::peer_server::Peer for PeerService {
 
     async fn snapshot(
         &self,
-        request: Request<Streaming<wire::SnapshotPart>>,
-    ) -> RpcResult<wire::SnapshotReply> {
+        request: Request<Streaming<generated::SnapshotPart>>,
+    ) -> RpcResult<generated::SnapshotReply> {
         self.authenticator.check_caller(Caller::from_request(&request)).await?;
         let (vote, snapshot) =
             snapshot::receive(request.into_inner(), self.tasks.host(), &self.replica.snapshots)
                 .await?;
         let reply = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
-        Ok(Response::new(wire::SnapshotReply {
+        Ok(Response::new(generated::SnapshotReply {
             vote: Some(super::codec::vote_to_wire(&reply.vote)),
         }))
     }
 
     async fn put_snapshot(
         &self,
-        request: Request<wire::SnapshotPut>,
-    ) -> RpcResult<wire::SnapshotHeld> {
+        request: Request<generated::SnapshotPut>,
+    ) -> RpcResult<generated::SnapshotHeld> {
         self.authenticator.check_caller(Caller::from_request(&request)).await?;
         self.leadership.contact().record(0, None);
         Ok(Response::new(self.handlers.installer.handle_chunk(request.into_inner()).await?))
@@ -211,18 +220,18 @@ impl wire::peer_server::Peer for PeerService {
 
     async fn transfer_leader(
         &self,
-        request: Request<wire::TransferLeaderRequest>,
-    ) -> RpcResult<wire::TransferLeaderReply> {
+        request: Request<generated::TransferLeaderRequest>,
+    ) -> RpcResult<generated::TransferLeaderReply> {
         self.authenticator.check_caller(Caller::from_request(&request)).await?;
         let request = transfer_from_wire(request.into_inner())?;
         let taken = self.raft.handle_transfer_leader(request).await.map_err(stopped)?;
         let rejected = taken.err().map(|error| error.to_string()).unwrap_or_default();
-        Ok(Response::new(wire::TransferLeaderReply { refused: rejected }))
+        Ok(Response::new(generated::TransferLeaderReply { refused: rejected }))
     }
 
     async fn forward(
         &self,
-        request: Request<Streaming<wire::ForwardRequest>>,
+        request: Request<Streaming<generated::ForwardRequest>>,
     ) -> RpcResult<Self::ForwardStream> {
         let origin = self.authenticator.check_member(Caller::from_request(&request)).await?;
         let (rejections, queue) = mpsc::channel(REJECTION_QUEUE_CAPACITY);
@@ -234,22 +243,25 @@ impl wire::peer_server::Peer for PeerService {
 
     async fn read_index(
         &self,
-        request: Request<wire::ReadIndexRequest>,
-    ) -> RpcResult<wire::ReadIndexReply> {
+        request: Request<generated::ReadIndexRequest>,
+    ) -> RpcResult<generated::ReadIndexReply> {
         self.authenticator.check_member(Caller::from_request(&request)).await?;
         let index = self.handlers.read_index.confirm_local().await;
-        Ok(Response::new(wire::ReadIndexReply { index }))
+        Ok(Response::new(generated::ReadIndexReply { index }))
     }
 
-    async fn join(&self, request: Request<wire::JoinRequest>) -> RpcResult<wire::JoinReply> {
+    async fn join(
+        &self,
+        request: Request<generated::JoinRequest>,
+    ) -> RpcResult<generated::JoinReply> {
         self.authenticator.check_secret(Caller::from_request(&request))?;
         Ok(Response::new(self.handlers.joins.handle(request.into_inner()).await))
     }
 
     async fn administer(
         &self,
-        request: Request<wire::AdministerRequest>,
-    ) -> RpcResult<wire::AdministerReply> {
+        request: Request<generated::AdministerRequest>,
+    ) -> RpcResult<generated::AdministerReply> {
         self.authenticator.check_member(Caller::from_request(&request)).await?;
         let change = request.into_inner().change;
         let change = change.ok_or_else(|| Status::invalid_argument("unknown membership change"))?;
@@ -258,23 +270,23 @@ impl wire::peer_server::Peer for PeerService {
 
     async fn fingerprint(
         &self,
-        request: Request<wire::FingerprintRequest>,
-    ) -> RpcResult<wire::FingerprintReply> {
+        request: Request<generated::FingerprintRequest>,
+    ) -> RpcResult<generated::FingerprintReply> {
         self.authenticator.check_member(Caller::from_request(&request)).await?;
         let revision = Revision(request.into_inner().revision);
         Ok(Response::new(self.replica.fingerprint_at(revision).await))
     }
 
-    async fn ask(&self, request: Request<wire::AskRequest>) -> RpcResult<wire::AskReply> {
+    async fn ask(&self, request: Request<generated::AskRequest>) -> RpcResult<generated::AskReply> {
         self.authenticator.check_member(Caller::from_request(&request)).await?;
-        let wire::AskRequest { question: query, is_of_instances: is_instance_sync } =
+        let generated::AskRequest { question: query, is_of_instances: is_instance_sync } =
             request.into_inner();
         let response = if is_instance_sync {
             self.handlers.instances.handle_request(&query).await.map_err(unimplemented)?
         } else {
             self.handlers.queries.handle_query(query).await.map_err(unimplemented)?
         };
-        Ok(Response::new(wire::AskReply { answer: response }))
+        Ok(Response::new(generated::AskReply { answer: response }))
     }
 }
 
@@ -283,8 +295,8 @@ async fn receive_proposals(
     proposer: Arc<Proposer>,
     tasks: Arc<NodeTasks>,
     origin: NodeId,
-    mut requests: Streaming<wire::ForwardRequest>,
-    rejections: mpsc::Sender<wire::ForwardReply>,
+    mut requests: Streaming<generated::ForwardRequest>,
+    rejections: mpsc::Sender<generated::ForwardReply>,
 ) {
     loop {
         let request = tokio::select! {
@@ -294,28 +306,30 @@ async fn receive_proposals(
         };
         let Some(Ok(request)) = request else { return };
         for proposal in request.proposals {
-            let wire::Proposal { nonce, sequence, floor, command } = proposal;
+            let generated::Proposal { nonce, sequence, floor, command } = proposal;
             let rejections = rejections.clone();
-            let reject = move |reason: wire::Refusal| {
-                let rejected = vec![wire::Refused { sequence, why: reason.into() }];
+            let reject = move |reason: generated::Refusal| {
+                let rejected = vec![generated::Refused { sequence, why: reason.into() }];
                 // A full queue means that the follower reads too slowly. The rejection is then
                 // dropped, and the proposal times out on the follower.
-                drop(rejections.try_send(wire::ForwardReply { refused: rejected }));
+                drop(rejections.try_send(generated::ForwardReply { refused: rejected }));
             };
             if decode_proposal(command.clone()).is_err() {
-                reject(wire::Refusal::Malformed);
+                reject(generated::Refusal::Malformed);
                 continue;
             }
             let id = ProposalId { origin, nonce, sequence, floor };
             let reject = move |reason| {
                 reject(match reason {
-                    AttemptError::NoSpace(ExhaustedResource::DiskSpace) => wire::Refusal::DiskFull,
-                    AttemptError::NoSpace(ExhaustedResource::FileDescriptors) => {
-                        wire::Refusal::NoFiles
+                    AttemptError::NoSpace(ExhaustedResource::DiskSpace) => {
+                        generated::Refusal::DiskFull
                     }
-                    AttemptError::Overloaded => wire::Refusal::Overloaded,
-                    AttemptError::NotLeader => wire::Refusal::NotLeader,
-                    AttemptError::LinkLost => wire::Refusal::Discarded,
+                    AttemptError::NoSpace(ExhaustedResource::FileDescriptors) => {
+                        generated::Refusal::NoFiles
+                    }
+                    AttemptError::Overloaded => generated::Refusal::Overloaded,
+                    AttemptError::NotLeader => generated::Refusal::NotLeader,
+                    AttemptError::LinkLost => generated::Refusal::Discarded,
                 });
             };
             if proposer.propose_as_leader(id, &command, reject).await.is_err() {

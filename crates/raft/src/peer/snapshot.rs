@@ -21,7 +21,7 @@ use tonic::{Code, Status};
 pub(super) use self::legacy::receive;
 use self::sender::{PutFuture, SnapshotSender};
 use super::codec::{MalformedMessage, log_id_from_wire, log_id_to_wire, vote_to_wire};
-use super::{HANDSHAKE_REQUIRED, PeerConnection, wire};
+use super::{HANDSHAKE_REQUIRED, PeerConnection, generated};
 use crate::membership::format;
 use crate::snapshot::RaftSnapshot;
 use crate::types::{SnapshotMeta, TypeConfig, Vote};
@@ -36,8 +36,8 @@ fn network(error: impl ToString) -> TransferError {
 }
 
 /// Returns the snapshot metadata that is sent ahead of the data.
-fn header_to_wire(vote: &Vote, snapshot: &RaftSnapshot) -> wire::SnapshotHead {
-    wire::SnapshotHead {
+fn header_to_wire(vote: &Vote, snapshot: &RaftSnapshot) -> generated::SnapshotHead {
+    generated::SnapshotHead {
         vote: Some(vote_to_wire(vote)),
         last_log_id: snapshot.meta.last_log_id.as_ref().map(log_id_to_wire),
         membership: format::encode_stored(&snapshot.meta.last_membership).into(),
@@ -45,7 +45,7 @@ fn header_to_wire(vote: &Vote, snapshot: &RaftSnapshot) -> wire::SnapshotHead {
     }
 }
 
-fn meta_from_wire(header: &wire::SnapshotHead) -> Result<SnapshotMeta, MalformedMessage> {
+fn meta_from_wire(header: &generated::SnapshotHead) -> Result<SnapshotMeta, MalformedMessage> {
     Ok(SnapshotMeta {
         last_log_id: header.last_log_id.map(log_id_from_wire),
         last_membership: format::decode_stored(&header.membership)
@@ -136,7 +136,7 @@ pub(super) async fn send(
 }
 
 /// Sends one chunk to the peer's current address.
-fn put_chunk(connection: &mut PeerConnection, message: wire::SnapshotPut) -> PutFuture {
+fn put_chunk(connection: &mut PeerConnection, message: generated::SnapshotPut) -> PutFuture {
     let (client, hello_needed) =
         (connection.client(), Arc::clone(&connection.network.hello_needed));
     async move {

@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::leader_check::LeaderCheck;
-use crate::membership::leader::Leader;
-use crate::node::context::NodeContext;
+use crate::membership::current_leader::Leader;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Raft;
 use crate::peer::pool::PeerPool;
-use crate::peer::{Client, wire};
+use crate::peer::{Client, generated};
 use crate::types::{LogIndex, term_of};
 
 /// Timeout of one request to the leader, which may have stopped and been replaced.
@@ -61,7 +61,7 @@ impl ReadIndex {
             return self.confirm_local().await;
         }
         let mut client = self.client_for(leader)?;
-        let response = client.read_index(wire::ReadIndexRequest {});
+        let response = client.read_index(generated::ReadIndexRequest {});
         // Allows for a new connection to the leader, and another from the leader to a follower.
         let limit = self.peers.round_trips.extend(ATTEMPT_TIMEOUT, 6);
         let reply = tokio::time::timeout(limit, response).await.ok()?.ok()?;

@@ -15,11 +15,11 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::pending::{AttemptError, AttemptId};
 use crate::log::ExhaustedResource;
-use crate::membership::leader::Leader;
-use crate::node::context::NodeContext;
+use crate::membership::current_leader::Leader;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Replica;
 use crate::node::tasks::NodeTasks;
-use crate::peer::{Credentials, client, wire};
+use crate::peer::{Credentials, client, generated};
 use crate::types::NodeId;
 
 /// Capacity of a stream's queue, equal to the limit on proposals in flight.
@@ -157,25 +157,25 @@ async fn run_stream(
     replica.pending.lost(attempt_id);
 }
 
-const fn to_attempt_error(rejection: wire::Refusal) -> AttemptError {
+const fn to_attempt_error(rejection: generated::Refusal) -> AttemptError {
     match rejection {
-        wire::Refusal::Overloaded => AttemptError::Overloaded,
-        wire::Refusal::DiskFull => AttemptError::NoSpace(ExhaustedResource::DiskSpace),
-        wire::Refusal::NoFiles => AttemptError::NoSpace(ExhaustedResource::FileDescriptors),
-        wire::Refusal::Discarded => AttemptError::LinkLost,
-        wire::Refusal::NotLeader | wire::Refusal::Malformed => AttemptError::NotLeader,
+        generated::Refusal::Overloaded => AttemptError::Overloaded,
+        generated::Refusal::DiskFull => AttemptError::NoSpace(ExhaustedResource::DiskSpace),
+        generated::Refusal::NoFiles => AttemptError::NoSpace(ExhaustedResource::FileDescriptors),
+        generated::Refusal::Discarded => AttemptError::LinkLost,
+        generated::Refusal::NotLeader | generated::Refusal::Malformed => AttemptError::NotLeader,
     }
 }
 
 /// Batches queued proposals into messages.
 async fn send_batches(
     mut queue: mpsc::Receiver<ForwardedProposal>,
-    out: mpsc::Sender<wire::ForwardRequest>,
+    out: mpsc::Sender<generated::ForwardRequest>,
     nonce: u64,
 ) {
     let mut items = Vec::with_capacity(MAX_BATCH_PROPOSALS);
     while queue.recv_many(&mut items, MAX_BATCH_PROPOSALS).await > 0 {
-        let mut request = wire::ForwardRequest::default();
+        let mut request = generated::ForwardRequest::default();
         let mut bytes = 0;
         for ForwardedProposal { id, command } in items.drain(..) {
             // A command of the maximum size needs a message of its own.
@@ -187,7 +187,7 @@ async fn send_batches(
             }
             bytes += command.len();
             let ProposalId { sequence, floor, .. } = id;
-            request.proposals.push(wire::Proposal { nonce, sequence, floor, command });
+            request.proposals.push(generated::Proposal { nonce, sequence, floor, command });
         }
         if !request.proposals.is_empty() && out.send(request).await.is_err() {
             return;

@@ -26,12 +26,12 @@ mod health;
 mod nacos;
 mod native;
 mod parse_errors;
-mod request_context;
+mod request_sender;
 mod response;
 mod response_budget;
 mod response_future;
 mod routes;
 mod session_cookie;
-mod stale;
+mod stale_header;
 
 pub(crate) use self::connection::serve;

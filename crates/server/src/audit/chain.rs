@@ -7,7 +7,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::AuditRecord;
-use crate::codec::format::hex;
+use crate::codec::hex_and_address::hex;
 
 const LINE_PREFIX: &str = "{\"chain\":\"";
 const DIGEST_DIGITS: usize = 64;

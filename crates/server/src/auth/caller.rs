@@ -10,8 +10,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::authorized::{ActionMarker, Allowed, Resource};
-use super::denial::{DenialReason, MissingPermission, RequiredGrant};
-use super::denials::{Denials, DeniedRequest};
+use super::denial_reason::{DenialReason, MissingPermission, RequiredGrant};
+use super::denial_summary::{Denials, DeniedRequest};
 use super::policy::{Action, Area, PermissionSet, ResourceKind, ResourcePath};
 use super::session::Session;
 

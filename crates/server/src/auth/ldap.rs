@@ -1,10 +1,10 @@
 //! LDAP authentication. A login name without a local user is searched for on the LDAP server, and the password
 //! is verified by binding as that user. Passwords are not stored; results are cached for a few minutes.
 
-mod account;
+mod account_status;
 mod search;
 mod settings;
-mod tokens;
+mod token_revocation;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 pub(crate) use self::settings::{BindAccount, LdapSettings};
-pub(super) use self::tokens::user_name;
+pub(super) use self::token_revocation::user_name;
 
-use self::account::AccountStatus;
+use self::account_status::AccountStatus;
 use self::search::{LdapRequestError, Membership, Searcher};
-use self::tokens::{LdapTokens, TokenSubject};
+use self::token_revocation::{LdapTokens, TokenSubject};
 use super::dn::{is_dn, normalize};
 use super::oidc::{GROUPS, LDAP_ISSUER};
 use super::passwords::LoginAttempt;
@@ -270,7 +270,7 @@ impl Auth {
             let names: Vec<_> =
                 groups.names.iter().filter(|it| is_mapped(&patterns.names, it)).collect();
             let dns: Vec<_> = groups.dns.iter().filter(|it| is_mapped(&patterns.dns, it)).collect();
-            tokens::credential(&user.name, &names, &dns)
+            token_revocation::credential(&user.name, &names, &dns)
         }))
     }
 

@@ -2,17 +2,17 @@
 //! only from issuer URLs that an operator has configured, never from a URL in a token. Cached keys
 //! stay valid for a day if the provider is unavailable.
 
+mod authorization_params;
+pub(super) mod ca_and_secret_files;
 mod claims;
 pub(super) mod code_flow;
 mod discovery;
-pub(super) mod files;
-mod groups;
+mod group_claim_diagnosis;
 mod http_client;
-mod parameters;
+mod provider_check;
 pub(super) mod refresh;
 #[cfg(test)]
 mod tests;
-mod verify;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,12 +31,12 @@ use serde_json::Value;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
+pub(crate) use self::authorization_params::RESERVED_PARAMETERS;
+use self::ca_and_secret_files::IssuerFiles;
 pub(super) use self::claims::IssuerClaims;
 use self::code_flow::{MAX_CODE_EXCHANGES, OidcLoginError};
 use self::discovery::{Discovery, Keys};
-use self::files::IssuerFiles;
 pub(crate) use self::http_client::ProviderUrl;
-pub(crate) use self::parameters::RESERVED_PARAMETERS;
 use super::records::{self, Issuer};
 use super::{Auth, AuthUnavailable};
 

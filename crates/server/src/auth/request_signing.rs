@@ -7,7 +7,7 @@ use aws_lc_rs::{digest, hmac};
 use parking_lot::Mutex;
 
 use super::tokens::{RandomError, random_id};
-use crate::codec::format::hex;
+use crate::codec::hex_and_address::hex;
 use crate::platform::clock;
 
 /// The scheme in the `Authorization` header.

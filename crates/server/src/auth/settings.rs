@@ -7,7 +7,7 @@ use prometheus_client::metrics::counter::Counter;
 
 use super::ldap::LdapSettings;
 use super::nacos_token_key::NacosTokenKey;
-use super::oidc::files::IssuerFiles;
+use super::oidc::ca_and_secret_files::IssuerFiles;
 
 /// Node-local auth settings. They are not replicated.
 pub(crate) struct AuthSettings {

@@ -5,7 +5,7 @@ use flate2::Crc;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use serde::{Deserialize, Serialize};
 
-use crate::codec::format::hex;
+use crate::codec::hex_and_address::hex;
 
 /// The claims of a login token. Nacos ignores `cid`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

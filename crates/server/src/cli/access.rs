@@ -17,7 +17,7 @@ use super::audit;
 use super::client::args::ClientFlags;
 use super::client::{ApiClient, ConnectOptions};
 use super::config::text_file;
-use super::outcome::{CommandOutput, run_command};
+use super::exit_code::{CommandOutput, run_command};
 use super::output::{self, pretty_json, print_error};
 use super::prompt::prompt_without_echo;
 use super::response::Received;

@@ -14,12 +14,12 @@ use quorate_raft::admin::restore::RevisionBump;
 use serde_json::{Value, json};
 
 use super::client::{ApiClient, ConnectOptions};
-use super::outcome::{CommandOutput, run_command};
+use super::exit_code::{CommandOutput, run_command};
 use super::output;
 use super::response::check_response;
 use crate::api::native_types::cluster::BackupInfo;
-use crate::codec::format::hex;
-use crate::daemon::data_dir::permissions;
+use crate::codec::hex_and_address::hex;
+use crate::daemon::prepare_data_dir::permissions;
 
 /// Size of each download request.
 const PART_BYTES: u64 = 4 << 20;

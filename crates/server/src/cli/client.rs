@@ -8,10 +8,10 @@ mod credentials;
 pub(super) mod denial;
 pub(crate) mod endpoints;
 mod failover;
-mod mount;
 mod options;
 pub(super) mod profile;
 pub(super) mod saved_logins;
+mod url_prefix;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,11 +29,11 @@ use self::credentials::ClientCredentials;
 use self::denial::Denial;
 use self::endpoints::{ServerEndpoint, ServerEndpoints};
 use self::failover::NodeTimeouts;
-use self::mount::{DEFAULT_CONTEXT, MountError};
 use self::options::server_trust;
+use self::url_prefix::{DEFAULT_CONTEXT, MountError};
 use super::config::text_file;
 use super::prompt::prompt_without_echo;
-use crate::daemon::data_dir::OPERATOR_KEY;
+use crate::daemon::prepare_data_dir::OPERATOR_KEY;
 use crate::platform::http_client::{
     HttpClient, HttpClientOptions, HttpError, HttpRequest, ProxySettings, Url,
 };
@@ -235,7 +235,7 @@ impl ApiClient {
         let mut response = self.send_with_failover(outgoing).await?;
         if response.status == 404
             && let Some(context) = &self.context
-            && let Some(reported) = mount::reported_context(&response.body)
+            && let Some(reported) = url_prefix::reported_context(&response.body)
         {
             *context.lock() = reported;
             response = self.send_with_failover(outgoing).await?;
@@ -252,7 +252,8 @@ impl ApiClient {
     async fn base_url(&self, node: &ServerEndpoint, path: &str) -> Result<String, MountError> {
         if self.context.is_some() || is_below(path, "/quorate/v1") {
             let timeout = NodeTimeouts::of(&self.endpoints).request;
-            let mount = node.mount.get_or_try_init(|| mount::find(&self.client, node, timeout));
+            let mount =
+                node.mount.get_or_try_init(|| url_prefix::find(&self.client, node, timeout));
             return Ok(node.origin() + mount.await?);
         }
         Ok(if is_below(path, &node.prefix) { node.origin() } else { node.url() })

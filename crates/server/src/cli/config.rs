@@ -1,7 +1,7 @@
 //! `quorate config`: reads, lists, deletes and watches configurations.
 
 pub(super) mod args;
-pub(super) mod change;
+pub(super) mod change_request;
 pub(super) mod content_args;
 pub(super) mod current;
 mod diff;
@@ -21,13 +21,13 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, anyhow, bail};
 use serde_json::{Value, json};
 
-use self::change::{CHANGES_PATH, ChangeBatch, ConfigChange, ConfigPublish, DryRunOutcome};
+use self::change_request::{CHANGES_PATH, ChangeBatch, ConfigChange, ConfigPublish, DryRunOutcome};
 use self::current::CurrentConfig;
 use self::diff::{DiffSide, unified_diff};
 use self::publishing::PublishTask;
 use super::command_context::CommandContext;
-use super::lenient::from_object;
-use super::outcome::CommandOutput;
+use super::exit_code::CommandOutput;
+use super::lenient_serde::from_object;
 use super::output::{plain_text, pluralize, pretty_json, row, table, truncation_note, yes_or_no};
 use super::paging::RowList;
 use super::resource_name::ResourceName;

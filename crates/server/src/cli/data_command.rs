@@ -12,9 +12,9 @@ use super::command_context::CommandContext;
 use super::config::gray::{GrayAction, GrayTask};
 use super::config::rollback::RollbackTask;
 use super::config::{ConfigTask, DiffTarget, text_file, transfer};
+use super::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code};
 use super::namespace::args::NamespaceTask;
 use super::namespace_check;
-use super::outcome::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code};
 use super::service::ServiceTask;
 
 /// A parsed command.

@@ -16,7 +16,7 @@ use self::api::KubernetesApi;
 use super::client::args::ClientFlags;
 use super::client::{ApiClient, ConnectOptions};
 use super::cluster::remove_members;
-use super::outcome::run_command;
+use super::exit_code::run_command;
 use super::output::pretty_json;
 use crate::settings::duration;
 

@@ -1,26 +1,26 @@
 //! `quorate migrate`: moves data from Nacos to Quorate and keeps both in sync while clients switch over.
 //!
 //! `copy` reads all data from Nacos (an [`inventory`]) and writes it to Quorate. `follow` runs one
-//! [`pass`] after another, in which [`sync`] makes a three-way [`decision`] for each [`item`]: a
+//! [`sync_pass`] after another, in which [`sync`] makes a three-way [`sync_decision`] for each [`item`]: a
 //! config, beta release, persistent instance or namespace. Both commands maintain the [`baseline`],
 //! the state of each item when the two clusters last agreed.
 
 pub(super) mod args;
 mod baseline;
-mod clusters;
 mod copy;
-mod database;
-mod decision;
+mod database_inventory;
 mod ephemeral_instances;
 mod follow;
 mod inventory;
 mod item;
 mod log;
-mod pass;
 mod progress;
 mod report;
 mod services;
+mod source_and_target;
 mod sync;
+mod sync_decision;
+mod sync_pass;
 mod verify;
 
 use std::path::PathBuf;
@@ -29,24 +29,24 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 
 use self::baseline::{Baseline, state_name};
-use self::clusters::PerSide;
 use self::copy::Copier;
 use self::inventory::Inventory;
 use self::report::CopyReport;
+use self::source_and_target::PerSide;
 use self::verify::Verification;
 use super::access::import::{NacosUser, credentials};
 use super::client::{ApiClient, ConnectOptions};
-use super::mysql_dump;
+use super::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code};
 use super::nacos_client::{NAMESPACES, NacosApiError, NacosClient};
-use super::outcome::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE, run_command_with_code};
 use super::output::print_error;
 use super::resource_name::ResourceName;
+use super::sql_dump;
 use crate::auth::policy::RULES_GROUP;
 
-pub(crate) use self::decision::SyncConflictPolicy;
 pub(crate) use self::follow::FollowOptions;
 pub(crate) use self::inventory::MigrationScope;
 pub(crate) use self::sync::SyncOptions;
+pub(crate) use self::sync_decision::SyncConflictPolicy;
 
 /// Concurrent requests to one cluster.
 const CONCURRENCY: usize = 16;
@@ -183,7 +183,7 @@ impl MigrateTask {
     }
 
     async fn migrate_tables(&self, admin: &ApiClient, paths: &[PathBuf]) -> Result<CommandOutput> {
-        let mut source = Inventory::from_tables(mysql_dump::all(paths)?, &self.selection);
+        let mut source = Inventory::from_tables(sql_dump::all(paths)?, &self.selection);
         let quorate = NacosClient::open_quorate(admin.duplicate()).await?;
         let baseline = readable_baseline(&quorate).await?.unwrap_or_default();
         // Copying a dump is a one-time import that records no baseline, unless a migration has

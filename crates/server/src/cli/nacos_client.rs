@@ -20,7 +20,7 @@ use serde_json::Value;
 
 use self::session::{Body, NacosSession, error_message};
 use super::client::{ApiClient, ApiResponse, FORM, OutgoingRequest, UserPassword};
-use super::lenient::{from_object, or_default};
+use super::lenient_serde::{from_object, or_default};
 use super::response::{DataEnvelope, ErrorDetails};
 use crate::api::native_types::cluster::{ClusterStatus, HexId};
 use crate::codec::form::encoded;

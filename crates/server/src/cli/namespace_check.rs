@@ -9,7 +9,7 @@ use std::cell::RefCell;
 use serde::Deserialize;
 
 use super::command_context::CommandContext;
-use super::lenient::or_default;
+use super::lenient_serde::or_default;
 use super::output::print_error;
 use super::response::DataEnvelope;
 use super::seen_namespaces::{SEEN_NAMESPACES, note};

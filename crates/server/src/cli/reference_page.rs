@@ -2,9 +2,9 @@
 
 use clap::{Arg, Command};
 
+use super::argument_rewrite::SHORTCUTS;
 use super::client::args as client_args;
 use super::command;
-use super::shortcuts::SHORTCUTS;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/cli.md");
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
 
 use super::client::{ApiClient, ApiResponse};
-use super::lenient::{from_object, or_default};
+use super::lenient_serde::{from_object, or_default};
 use crate::api::params::with_valid_characters;
 
 /// A response other than the expected result.

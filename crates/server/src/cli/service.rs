@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::client::ApiResponse;
 use super::command_context::CommandContext;
-use super::outcome::CommandOutput;
+use super::exit_code::CommandOutput;
 use super::output::{plain_text, pluralize, print_error, row, table, truncation_note, yes_or_no};
 use super::paging::RowList;
 use super::resource_name::{DEFAULT_NAMESPACE, ResourceName};

@@ -16,7 +16,7 @@ use super::client::endpoints::ServerEndpoints;
 use super::client::saved_logins::{self, SavedLogin};
 use super::client::{ApiClient, ConnectOptions};
 use super::cluster::status;
-use super::outcome::run_command;
+use super::exit_code::run_command;
 use super::output::{escape_control_chars, plain_text, print_error, row, table, yes_or_no};
 use crate::api::native_types::access::CallerInfo;
 use crate::codec::date::iso8601;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::command_context::CommandContext;
+use super::exit_code::CommandOutput;
 use super::namespace_check;
-use super::outcome::CommandOutput;
 use super::output::print_error;
 use crate::api::native_types::config::EventList;
 use crate::codec::form::encoded;

@@ -10,7 +10,7 @@ use crate::api::state::App;
 use crate::audit::Actor;
 use crate::auth::AuthState;
 use crate::auth::records::AuthMode;
-use crate::codec::encoding;
+use crate::codec::text_encoding;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
 use crate::domain::access::{mode, users};
 
@@ -152,8 +152,8 @@ fn actor() -> Actor {
 async fn create_first_admin(app: &App, path: &Path) -> Result<bool, AccessChangeError> {
     let rejection =
         |reason: String| AccessChangeError::Invalid(format!("{}: {reason}", path.display()));
-    let password =
-        encoding::password(path).map_err(|error| AccessChangeError::Invalid(error.to_string()))?;
+    let password = text_encoding::password(path)
+        .map_err(|error| AccessChangeError::Invalid(error.to_string()))?;
     let actor = actor();
     let transaction = AccessTransaction {
         deadline: Instant::now() + ATTEMPT_TIMEOUT,

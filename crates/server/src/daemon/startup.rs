@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 
 use super::bind::{self, Listeners};
 use super::peer_query_handler::ServerQueryHandler;
-use super::{auth_bootstrap, data_dir, sd_notify};
+use super::{auth_bootstrap, prepare_data_dir, sd_notify};
 use crate::api::state::{self, App, AppParts};
 use crate::api::{dns, grpc, http};
 use crate::audit::{AuditEvent, AuditLog};
@@ -33,7 +33,7 @@ use crate::auth::tokens::random_string;
 use crate::domain::access::{audit, maintenance, oidc_refresh};
 use crate::domain::naming::health_check::allowlist::HealthCheckPolicy;
 use crate::domain::naming::{health_check, metadata_gc, notify, state as naming_state, udp_push};
-use crate::domain::{events, lock, traffic};
+use crate::domain::{events, lock, traffic_history};
 use crate::platform::tls::expiry::ExpiryMonitor;
 use crate::platform::{clock, fd_limit};
 use crate::settings::schema::unknown_variables;
@@ -91,7 +91,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     let limiter =
         fd_limit::connection_limiter(fd_limit::raise_file_limit(), segments(&settings.raft));
     let connections = limiter.client_limit();
-    data_dir::prepare(&settings)?;
+    prepare_data_dir::prepare(&settings)?;
     let listeners = Listeners::bind(&settings).await?;
     let ports = listeners.ports()?;
     let mut signals = ShutdownSignals::install()?;
@@ -203,7 +203,7 @@ fn spawn_background_tasks(app: &App, tasks: &TaskTracker, stop: &CancellationTok
         Arc::clone(&app.audit),
     )));
     let (metrics, series) = (Arc::clone(&app.metrics), Arc::clone(&app.traffic));
-    let sampling = traffic::run_sampling(app.node.clone(), metrics, series);
+    let sampling = traffic_history::run_sampling(app.node.clone(), metrics, series);
     tasks.spawn(stop.clone().run_until_cancelled_owned(sampling));
     tasks.spawn(stop.clone().run_until_cancelled_owned(run_auth_tasks(app.clone())));
 }
@@ -414,7 +414,7 @@ async fn auth_settings(settings: &Settings, node: &Node, metrics: &Metrics) -> a
         tracing::warn!(%error, "cannot store a key in the data directory; using a temporary key until restart");
         random_string(43).unwrap_or_default()
     };
-    let own = || data_dir::own_secret(&settings.data_dir).unwrap_or_else(failed);
+    let own = || prepare_data_dir::own_secret(&settings.data_dir).unwrap_or_else(failed);
     let secrets = secret_texts(settings);
     if settings.cluster_secret.as_ref().is_some_and(ClusterSecret::has_byte_order_mark) {
         tracing::warn!(
@@ -442,7 +442,7 @@ async fn auth_settings(settings: &Settings, node: &Node, metrics: &Metrics) -> a
         was_created_with_auth: node.was_created_with_auth().await,
         is_secret_shared: settings.cluster_secret.is_some(),
         secrets: if secrets.is_empty() { vec![own()] } else { secrets },
-        operator_key: data_dir::operator_key(&settings.data_dir).unwrap_or_else(failed),
+        operator_key: prepare_data_dir::operator_key(&settings.data_dir).unwrap_or_else(failed),
         token_ttl: settings.token_ttl,
         token_key: settings.token_key.clone(),
         issuer_files: Arc::clone(&settings.issuer_files),

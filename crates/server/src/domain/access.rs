@@ -1,9 +1,9 @@
 //! Administration of access control. [`crate::auth`] enforces the result.
 //!
 //! - [`users`], [`roles`], [`issuers`], [`mode`]: users, tokens, roles, OIDC providers and the auth mode.
-//! - [`names`]: the rules for user and role names.
+//! - [`name_rules`]: the rules for user and role names.
 //! - [`transaction`], [`audit`]: commit a change with its audit record, and query the audit log.
-//! - [`import`], [`warnings`]: import from Nacos, and warnings about likely mistakes.
+//! - [`import`], [`typo_warnings`]: import from Nacos, and warnings about likely mistakes.
 //! - [`logout`]: ends a console session on all nodes.
 //! - [`oidc_refresh`], [`maintenance`]: background tasks.
 
@@ -13,9 +13,9 @@ pub(crate) mod issuers;
 pub(crate) mod logout;
 pub(crate) mod maintenance;
 pub(crate) mod mode;
-pub(crate) mod names;
+pub(crate) mod name_rules;
 pub(crate) mod oidc_refresh;
 pub(crate) mod roles;
 pub(crate) mod transaction;
+pub(crate) mod typo_warnings;
 pub(crate) mod users;
-pub(crate) mod warnings;

@@ -1,8 +1,8 @@
 //! Publishes, reads and deletes single configs.
 
+pub(crate) mod atomic_changes;
 pub(crate) mod bulk;
 pub(crate) mod capacity;
-pub(crate) mod changes;
 pub(crate) mod content_search;
 pub(crate) mod dry_run;
 pub(crate) mod gray_list;

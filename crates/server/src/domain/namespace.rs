@@ -9,9 +9,9 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::cancel::Cancellation;
 use super::error::{OperationError, Subject};
 use super::propose::propose;
+use super::scan_cancellation::Cancellation;
 use crate::auth::{Action, Area, Caller};
 
 /// A namespace as it appears in listings.

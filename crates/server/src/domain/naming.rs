@@ -1,7 +1,7 @@
 //! Protocol-independent operations on services and instances. Ephemeral instances go to this node's
 //! registry and are visible at once. Everything else is replicated as KV entries.
 //!
-//! - [`instances`], [`services`], [`batch_update`], [`health`], [`switches`]: the operations.
+//! - [`instances`], [`services`], [`batch_update`], [`health_update`], [`switches`]: the operations.
 //! - [`search`], [`publishers`], [`service_info`], [`instance_list`]: queries and cached instance lists.
 //! - [`unhealthy`]: the reason that an instance is unhealthy.
 //! - [`records`]: the replicated records.
@@ -10,8 +10,8 @@
 //!   [`health_check`] and [`metadata_gc`].
 
 pub(crate) mod batch_update;
-pub(crate) mod health;
 pub(crate) mod health_check;
+pub(crate) mod health_update;
 mod instance_list;
 pub(crate) mod instances;
 pub(crate) mod metadata_gc;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use quorate_raft::node::Node;
 
-use super::cancel::Cancellation;
 use super::namespace;
 use super::naming::{records, services};
+use super::scan_cancellation::Cancellation;
 use crate::auth::Caller;
 
 /// The counts for one namespace.

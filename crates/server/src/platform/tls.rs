@@ -6,7 +6,7 @@ pub(crate) mod files;
 mod key_type;
 pub(crate) mod peers;
 mod pem;
-mod rejection;
+mod rejection_reason;
 mod verifier;
 
 use std::io;
@@ -20,7 +20,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-pub(crate) use self::rejection::explain_handshake_error;
+pub(crate) use self::rejection_reason::explain_handshake_error;
 
 use self::expiry::ExpiryMonitor;
 use self::files::{TlsFileError, TlsFiles, TlsPaths};

@@ -4,7 +4,7 @@ use std::io;
 
 use super::endpoint::EndpointError;
 use crate::auth::TokenKeyError;
-use crate::codec::encoding::TextFileError;
+use crate::codec::text_encoding::TextFileError;
 
 /// A malformed or out-of-range value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

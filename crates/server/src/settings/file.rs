@@ -8,7 +8,7 @@ use std::path::Path;
 use toml::de::DeTable;
 use toml::{Table, Value};
 
-use crate::codec::encoding::text;
+use crate::codec::text_encoding::text;
 
 /// Result of parsing a settings file.
 #[derive(Debug, Default)]

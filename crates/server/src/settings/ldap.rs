@@ -11,7 +11,7 @@ use super::error::{SettingPathError, ValueError};
 use super::reader::SettingsReader;
 use super::units;
 use crate::auth::{BindAccount, LdapSettings};
-use crate::codec::encoding;
+use crate::codec::text_encoding;
 use crate::platform::tls::files::client_config;
 
 const URL: &str = "ldap_url";
@@ -144,7 +144,7 @@ fn is_attribute_name(text: &str) -> bool {
 }
 
 fn password(path: &str) -> Result<(PathBuf, String), SettingPathError> {
-    let text = encoding::password(path.as_ref())?;
+    let text = text_encoding::password(path.as_ref())?;
     if text.is_empty() {
         Err(SettingPathError::EmptyFile(path.to_owned()))
     } else {

@@ -14,7 +14,7 @@ use super::endpoint::Endpoint;
 use super::error::{SettingPathError, ValueError};
 use super::schema::RawSettings;
 use super::source_names::SettingNames;
-use super::values::JoinOnly;
+use super::value_parsers::JoinOnly;
 use super::{ClusterSecret, units};
 use crate::platform::tls::Tls;
 use crate::platform::tls::files::{CLIENT_SETTINGS, PEER_SETTINGS, TlsFileError, TlsPaths};

@@ -4,8 +4,8 @@ use std::fmt;
 
 use super::error::SettingPathError;
 use crate::auth::NacosTokenKey;
-use crate::codec::encoding::decode_text;
-use crate::codec::format::hex;
+use crate::codec::hex_and_address::hex;
+use crate::codec::text_encoding::decode_text;
 
 /// The secret that all nodes share. `Debug` redacts it.
 #[derive(Clone)]

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::merged_batch::MergedBatch;
-use super::shared::WriterShared;
 use super::sled_tree::SledTree;
+use super::writer_state::WriterShared;
 use super::{DiskOptions, StorageError, directory, rows};
 use crate::failpoint;
 use crate::store::{State, Store};

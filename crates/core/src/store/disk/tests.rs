@@ -17,7 +17,7 @@ use proptest::prelude::*;
 use super::fixtures::{BatchSource, assert_same, command, key, noise, publish, remove};
 use super::rebuild::write_diff;
 use super::sled_tree::{SledTree, catch_sled_panic};
-use super::{DiskError, DiskOptions, DiskStore, LoadResult, directory, scan};
+use super::{DiskError, DiskOptions, DiskStore, LoadResult, directory, load};
 use crate::command::Command;
 use crate::file_io::slow_delete;
 use crate::store::State;
@@ -160,7 +160,7 @@ fn scan_resumes_at_slice_boundary() {
     let source = run(async { write_commands(&dir, (0..60).map(nth_command).collect()).await });
     // Slices end after every key, within a chunked row, and between rows.
     for slice in [1, 5_000, 6_144, 40_000] {
-        assert_same(&scan::read_sliced(&dir, &options(), slice).unwrap(), &source.state());
+        assert_same(&load::read_sliced(&dir, &options(), slice).unwrap(), &source.state());
     }
 }
 

@@ -1,10 +1,10 @@
 //! Forwards a membership change from a follower to the leader.
 
 use super::{COMMIT_TIMEOUT, LOCK_TIMEOUT};
-use crate::membership::leader::Leader;
-use crate::membership::request::{ChangeOutcome, MembershipChange};
+use crate::membership::change_request::{ChangeOutcome, MembershipChange};
+use crate::membership::current_leader::Leader;
+use crate::peer::generated;
 use crate::peer::pool::PeerPool;
-use crate::peer::wire;
 
 /// Sends a change to the leader and waits for its outcome.
 pub(super) async fn forward(
@@ -16,18 +16,20 @@ pub(super) async fn forward(
     let Ok(mut client) = peers.connect(&address, leader.id) else {
         return ChangeOutcome::NotLeader;
     };
-    let request = wire::AdministerRequest { change: Some(change.into()) };
+    let request = generated::AdministerRequest { change: Some(change.into()) };
     let limit = COMMIT_TIMEOUT + LOCK_TIMEOUT;
     match tokio::time::timeout(limit, client.administer(request)).await {
         Ok(Ok(reply)) => match reply.into_inner().result {
-            Some(wire::administer_reply::Result::Done(description)) => {
+            Some(generated::administer_reply::Result::Done(description)) => {
                 ChangeOutcome::Applied(description)
             }
-            Some(wire::administer_reply::Result::Refused(reason)) => {
+            Some(generated::administer_reply::Result::Refused(reason)) => {
                 ChangeOutcome::Rejected(reason)
             }
-            Some(wire::administer_reply::Result::Failed(reason)) => ChangeOutcome::Unknown(reason),
-            Some(wire::administer_reply::Result::Moved(_)) | None => ChangeOutcome::NotLeader,
+            Some(generated::administer_reply::Result::Failed(reason)) => {
+                ChangeOutcome::Unknown(reason)
+            }
+            Some(generated::administer_reply::Result::Moved(_)) | None => ChangeOutcome::NotLeader,
         },
         Ok(Err(status)) => {
             use tonic::Code::{FailedPrecondition, Unauthenticated, Unimplemented};

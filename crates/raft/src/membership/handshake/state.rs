@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::membership::incarnations::{Incarnation, PeerHello};
 use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_from_wire, member_to_wire};
-use crate::peer::{Credentials, client, wire, wrong_port};
+use crate::peer::{Credentials, client, generated, wrong_port};
 use crate::types::{LogId, Member, NodeId};
 
 /// Maximum number of callers queued for a hello.
@@ -33,9 +33,9 @@ pub(crate) struct LocalNode {
 }
 
 impl LocalNode {
-    pub(crate) fn incarnation_to_wire(&self) -> wire::Run {
+    pub(crate) fn incarnation_to_wire(&self) -> generated::Run {
         let incarnation = self.credentials.incarnation;
-        wire::Run {
+        generated::Run {
             starts: incarnation.starts,
             nonce: incarnation.nonce,
             last: self.last.as_ref().map(log_id_to_wire),
@@ -52,8 +52,8 @@ impl LocalNode {
         &self,
         cluster_id: Option<u64>,
         address: &str,
-    ) -> Result<wire::HelloReply, tonic::Status> {
-        let request = wire::HelloRequest {
+    ) -> Result<generated::HelloReply, tonic::Status> {
+        let request = generated::HelloRequest {
             node_id: self.credentials.node_id,
             cluster_id,
             member: Some(member_to_wire(&self.member)),
@@ -116,8 +116,8 @@ pub(in crate::membership) fn explain_failed_hello(
 
 pub(crate) fn peer_hello_from_wire(
     id: NodeId,
-    member: Option<wire::Member>,
-    incarnation: Option<wire::Run>,
+    member: Option<generated::Member>,
+    incarnation: Option<generated::Run>,
     release: String,
     feature_level: u32,
 ) -> PeerHello {

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::{Raft, Replica, build};
 use crate::node::tasks::NodeTasks;
 use crate::types::{LogIndex, log_id};

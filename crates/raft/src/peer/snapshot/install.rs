@@ -9,20 +9,20 @@ use tonic::Status;
 
 use super::Prefix;
 use super::receiver::{ReceiveAction, SnapshotChunk, SnapshotReceiver, storage_error_status};
-use crate::node::context::NodeContext;
+use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::{Raft, Replica};
 use crate::node::tasks::NodeTasks;
 use crate::peer::codec::vote_to_wire;
-use crate::peer::wire;
+use crate::peer::generated;
 use crate::snapshot::RaftSnapshot;
 use crate::types::{SnapshotMeta, Vote};
 
 /// Maximum time that a response waits for the installation. The sender then polls again.
 const INSTALL_WAIT: Duration = Duration::from_secs(5);
 
-fn response(received_prefix: Prefix, vote: Option<Vote>) -> wire::SnapshotHeld {
+fn response(received_prefix: Prefix, vote: Option<Vote>) -> generated::SnapshotHeld {
     let Prefix { bytes, checksum } = received_prefix;
-    wire::SnapshotHeld { bytes, checksum, vote: vote.as_ref().map(vote_to_wire) }
+    generated::SnapshotHeld { bytes, checksum, vote: vote.as_ref().map(vote_to_wire) }
 }
 
 /// The installer of snapshots from the leader.
@@ -46,8 +46,8 @@ impl SnapshotInstaller {
     /// Handles one message of a snapshot transfer.
     pub(crate) async fn handle_chunk(
         self: &Arc<Self>,
-        put: wire::SnapshotPut,
-    ) -> Result<wire::SnapshotHeld, Status> {
+        put: generated::SnapshotPut,
+    ) -> Result<generated::SnapshotHeld, Status> {
         let message = SnapshotChunk::try_from(put)?;
         let (receiver, chunk) = (Arc::clone(&self.snapshot_receiver), message.clone());
         let next = self

@@ -17,7 +17,7 @@ use super::meta_from_wire;
 use super::transfers::{LogRetentionGuard, STALL_TIMEOUT};
 use crate::host::Host;
 use crate::peer::codec::vote_from_wire;
-use crate::peer::{Client, wire};
+use crate::peer::{Client, generated};
 use crate::snapshot::{IncomingSnapshot, RaftSnapshot, SnapshotDir};
 use crate::types::Vote;
 
@@ -34,7 +34,7 @@ pub(super) async fn send(
     mut client: Client,
     host: &Host,
     file: Arc<File>,
-    header: wire::SnapshotHead,
+    header: generated::SnapshotHead,
     hold: &LogRetentionGuard,
 ) -> Result<Vote, Status> {
     let (parts, queue) = mpsc::channel(CHUNKS_AHEAD);
@@ -58,14 +58,15 @@ pub(super) async fn send(
 async fn read_file(
     host: &Host,
     file: Arc<File>,
-    header: wire::SnapshotHead,
-    parts: mpsc::Sender<wire::SnapshotPart>,
+    header: generated::SnapshotHead,
+    parts: mpsc::Sender<generated::SnapshotPart>,
     hold: &LogRetentionGuard,
 ) -> Result<(), Status> {
-    let mut part = wire::snapshot_part::Part::Head(header);
+    let mut part = generated::snapshot_part::Part::Head(header);
     let mut offset = 0;
     loop {
-        match timeout(STALL_TIMEOUT, parts.send(wire::SnapshotPart { part: Some(part) })).await {
+        match timeout(STALL_TIMEOUT, parts.send(generated::SnapshotPart { part: Some(part) })).await
+        {
             Ok(Ok(())) => hold.last_progress(),
             // The peer rejected the call or disconnected. The call's result has the reason.
             Ok(Err(_)) => return Ok(()),
@@ -77,18 +78,18 @@ async fn read_file(
             return Ok(());
         }
         offset += chunk.len() as u64;
-        part = wire::snapshot_part::Part::Chunk(chunk);
+        part = generated::snapshot_part::Part::Chunk(chunk);
     }
 }
 
 /// Receives a snapshot into a temporary file and verifies it.
 pub(in crate::peer) async fn receive(
-    mut parts: tonic::Streaming<wire::SnapshotPart>,
+    mut parts: tonic::Streaming<generated::SnapshotPart>,
     host: &Host,
     dir: &SnapshotDir,
 ) -> Result<(Vote, RaftSnapshot), Status> {
     let header = match next(&mut parts).await? {
-        Some(wire::snapshot_part::Part::Head(header)) => header,
+        Some(generated::snapshot_part::Part::Head(header)) => header,
         _ => {
             return Err(Status::invalid_argument(
                 "the snapshot stream does not start with a header",
@@ -100,7 +101,7 @@ pub(in crate::peer) async fn receive(
     let position = meta.last_log_id;
     let mut incoming = IncomingSnapshot::create(dir).map_err(failed)?;
     while let Some(part) = next(&mut parts).await? {
-        let wire::snapshot_part::Part::Chunk(chunk) = part else {
+        let generated::snapshot_part::Part::Chunk(chunk) = part else {
             return Err(Status::invalid_argument("duplicate header in the snapshot stream"));
         };
         let written = host.run_blocking(move || incoming.write(&chunk)).await;
@@ -114,8 +115,8 @@ pub(in crate::peer) async fn receive(
 }
 
 async fn next(
-    parts: &mut tonic::Streaming<wire::SnapshotPart>,
-) -> Result<Option<wire::snapshot_part::Part>, Status> {
+    parts: &mut tonic::Streaming<generated::SnapshotPart>,
+) -> Result<Option<generated::snapshot_part::Part>, Status> {
     match timeout(CHUNK_TIMEOUT, parts.next()).await {
         Ok(Some(part)) => Ok(part?.part),
         Ok(None) => Ok(None),

@@ -18,7 +18,7 @@ use tonic::Status;
 
 use super::{Prefix, meta_from_wire};
 use crate::peer::codec::{MalformedMessage, vote_from_wire};
-use crate::peer::wire;
+use crate::peer::generated;
 use crate::snapshot::SnapshotDir;
 use crate::types::{LogId, SnapshotMeta, Vote};
 
@@ -263,11 +263,11 @@ impl Installing {
     }
 }
 
-impl TryFrom<wire::SnapshotPut> for SnapshotChunk {
+impl TryFrom<generated::SnapshotPut> for SnapshotChunk {
     type Error = MalformedMessage;
 
-    fn try_from(put: wire::SnapshotPut) -> Result<Self, MalformedMessage> {
-        let wire::SnapshotPut { head: header, offset, bytes } = put;
+    fn try_from(put: generated::SnapshotPut) -> Result<Self, MalformedMessage> {
+        let generated::SnapshotPut { head: header, offset, bytes } = put;
         let header = header.ok_or(MalformedMessage("snapshot header"))?;
         let (vote, meta) = (vote_from_wire(header.vote)?, meta_from_wire(&header)?);
         Ok(Self { vote, meta, size_bytes: header.size_bytes, offset, bytes })

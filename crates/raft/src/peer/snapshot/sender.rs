@@ -15,11 +15,11 @@ use super::Prefix;
 use super::transfers::{LogRetentionGuard, STALL_TIMEOUT};
 use crate::host::Host;
 use crate::peer::codec::vote_from_wire;
-use crate::peer::wire;
+use crate::peer::generated;
 use crate::types::Vote;
 
 /// The peer's pending response to one chunk.
-pub(super) type PutFuture = BoxFuture<'static, Result<wire::SnapshotHeld, Status>>;
+pub(super) type PutFuture = BoxFuture<'static, Result<generated::SnapshotHeld, Status>>;
 
 /// The initial, minimum and maximum chunk sizes. The size adapts so that a chunk takes up to about
 /// a second, because a slow link must also carry other calls.
@@ -47,7 +47,7 @@ const MAX_FULL_PAUSE: Duration = Duration::from_secs(30);
 pub(super) struct SnapshotSender<'a> {
     host: &'a Host,
     file: Arc<File>,
-    header: wire::SnapshotHead,
+    header: generated::SnapshotHead,
     hold: &'a LogRetentionGuard,
     /// The prefix of this file that the peer is believed to have.
     peer_prefix: Prefix,
@@ -60,7 +60,7 @@ impl<'a> SnapshotSender<'a> {
     pub(super) fn new(
         host: &'a Host,
         file: Arc<File>,
-        header: wire::SnapshotHead,
+        header: generated::SnapshotHead,
         hold: &'a LogRetentionGuard,
     ) -> Self {
         let (peer_prefix, is_confirmed, chunk_bytes) =
@@ -76,7 +76,7 @@ impl<'a> SnapshotSender<'a> {
     /// the transfer stalled or the received file was corrupt.
     pub(super) async fn run(
         &mut self,
-        mut put: impl FnMut(wire::SnapshotPut) -> PutFuture,
+        mut put: impl FnMut(generated::SnapshotPut) -> PutFuture,
     ) -> Result<Vote, Status> {
         let (mut last_progress, mut pause) = (Instant::now(), INITIAL_BACKOFF);
         let (mut transfer_time, mut has_discarded) = (Duration::ZERO, false);
@@ -94,7 +94,7 @@ impl<'a> SnapshotSender<'a> {
                 Err(Status::deadline_exceeded("timed out sending a snapshot chunk"))
             });
             let error = match response {
-                Ok(wire::SnapshotHeld { vote: Some(vote), .. }) => {
+                Ok(generated::SnapshotHeld { vote: Some(vote), .. }) => {
                     return Ok(vote_from_wire(Some(vote))?);
                 }
                 Ok(response) => {
@@ -136,11 +136,11 @@ impl<'a> SnapshotSender<'a> {
 
     /// Returns the next message and the prefix that the peer should have afterward. The message is
     /// a query if the peer's prefix is unconfirmed, and otherwise the next chunk or the end marker.
-    async fn next(&self) -> io::Result<(wire::SnapshotPut, Prefix)> {
+    async fn next(&self) -> io::Result<(generated::SnapshotPut, Prefix)> {
         let header = Some(self.header.clone());
         if !self.is_confirmed {
             return Ok((
-                wire::SnapshotPut { head: header, ..Default::default() },
+                generated::SnapshotPut { head: header, ..Default::default() },
                 self.peer_prefix,
             ));
         }
@@ -149,13 +149,13 @@ impl<'a> SnapshotSender<'a> {
         let read = self.host.run_blocking(move || read_range(&file, peer_prefix.bytes, length));
         let bytes = read.await??;
         let after = peer_prefix.extended_by(&bytes);
-        Ok((wire::SnapshotPut { head: header, offset: Some(peer_prefix.bytes), bytes }, after))
+        Ok((generated::SnapshotPut { head: header, offset: Some(peer_prefix.bytes), bytes }, after))
     }
 
     /// Resumes from the peer's prefix if it matches this file, and otherwise restarts.
     async fn update_peer_prefix(
         &mut self,
-        response: &wire::SnapshotHeld,
+        response: &generated::SnapshotHeld,
         expected: Prefix,
     ) -> io::Result<()> {
         let response = Prefix { bytes: response.bytes, checksum: response.checksum };

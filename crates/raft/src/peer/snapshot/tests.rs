@@ -97,9 +97,9 @@ impl Peer {
     /// Handles one call. `faults` returns whether the request and the response are lost.
     async fn handle(
         self: Arc<Self>,
-        message: wire::SnapshotPut,
+        message: generated::SnapshotPut,
         faults: fn(u64) -> [bool; 2],
-    ) -> Result<wire::SnapshotHeld, Status> {
+    ) -> Result<generated::SnapshotHeld, Status> {
         sleep(self.latency).await;
         self.carried.fetch_add(message.bytes.len() as u64, Ordering::Relaxed);
         let [is_lost, is_response_lost] = faults(self.calls.fetch_add(1, Ordering::Relaxed));
@@ -129,7 +129,7 @@ impl Peer {
                 return Err(Status::unavailable("unexpected wait for an installation"));
             }
         };
-        Ok(wire::SnapshotHeld {
+        Ok(generated::SnapshotHeld {
             bytes: received_prefix.bytes,
             checksum: received_prefix.checksum,
             vote,
@@ -242,8 +242,8 @@ async fn abandoned_partial_file_is_deleted() {
     assert!(!receiver.is_abandoned());
 }
 
-fn chunk(header: &wire::SnapshotHead, offset: Option<u64>, bytes: Bytes) -> SnapshotChunk {
-    wire::SnapshotPut { head: Some(header.clone()), offset, bytes }.try_into().unwrap()
+fn chunk(header: &generated::SnapshotHead, offset: Option<u64>, bytes: Bytes) -> SnapshotChunk {
+    generated::SnapshotPut { head: Some(header.clone()), offset, bytes }.try_into().unwrap()
 }
 
 #[tokio::test]
@@ -278,7 +278,7 @@ async fn receiver_does_not_share_install_outcome_with_later_term() {
 async fn receiver_rejects_first_part_when_snapshot_cannot_fit() {
     let (_leader_dir, leader) = directory();
     let header = header_to_wire(&vote(), &snapshot(&leader, 5));
-    let header = wire::SnapshotHead { size_bytes: u64::MAX, ..header };
+    let header = generated::SnapshotHead { size_bytes: u64::MAX, ..header };
     let (_temp_dir, dir) = directory();
     let rejected = SnapshotReceiver::new(&dir)
         .receive_chunk(&chunk(&header, Some(0), noise(1, 1000)))

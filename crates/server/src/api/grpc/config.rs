@@ -15,9 +15,9 @@ use quorate_core::watch::ClientMd5;
 use quorate_raft::node::Node;
 
 use super::connection::Connection;
+use super::handler_context::{HandlerOutput, RequestContext};
 use super::outbox::{TENANT_ABSENT, TENANT_NAMED};
 use super::payload::{GrpcError, JsonObject};
-use super::request::{HandlerOutput, RequestContext};
 use crate::api::params;
 use crate::auth::{Allowed, Caller, Read, Resource as _};
 use crate::codec::form::encoded;

@@ -13,11 +13,11 @@ use quorate_raft::node::Node;
 
 use super::Server;
 use super::connection::Connection;
+use super::handler_context::{HandlerOutput, RequestContext};
 use super::outbox::PatternKey;
 use super::outbox::fuzzy_sync::MAX_MATCHES;
 use super::outbox::topic::{Module, Topic};
 use super::payload::{GrpcError, JsonObject};
-use super::request::{HandlerOutput, RequestContext};
 use crate::auth::Caller;
 use crate::codec::glob;
 use crate::codec::lenient_json::{JsonError, JsonFields};

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 
 use super::Server;
 use super::connection::Connection;
+use super::handler_context::{HandlerOutput, RequestContext, truncate};
 use super::payload::{GrpcError, JsonObject};
-use super::request::{HandlerOutput, RequestContext, truncate};
 use crate::api::params::{ParamError, naming as check};
 use crate::auth::{Allowed, Write};
 use crate::codec::lenient_json::{JsonError, JsonFields};

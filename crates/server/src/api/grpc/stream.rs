@@ -12,11 +12,11 @@ use tokio::time::Instant;
 
 use super::connection::{Connection, Setup};
 use super::connection_services::ConnectionServices;
+use super::handler_context::truncate;
 use super::http2::Message;
 use super::outbox::PushSource;
 use super::outbox::topic::Topic;
 use super::payload::{JsonObject, Payload, parts, push};
-use super::request::truncate;
 use super::status::{GrpcCode, Status};
 use super::{Server, fuzzy_watch};
 use crate::codec::lenient_json::{JsonError, JsonFields};

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use super::config::{self, ConfigQuery};
 use super::connection::Connection;
+use super::handler_context::{HandlerOutput, RequestContext};
 use super::http2::Message;
 use super::outbox::topic::Module;
 use super::payload::{GrpcError, JsonObject, Payload, encode_response, parts};
-use super::request::{HandlerOutput, RequestContext};
 use super::{Server, fuzzy_watch, lock, naming};
 use crate::api::rate_limit::RATE_LIMITED;
 use crate::auth::{Action, AuthState, AuthUnavailable, Caller, Credentials, RequiredAccess};

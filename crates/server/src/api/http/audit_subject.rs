@@ -4,7 +4,7 @@ use hyper::http::request::Parts;
 use serde_json::Value;
 
 use super::body;
-use super::request_context::Client;
+use super::request_sender::Client;
 use super::response::Response;
 use crate::codec::form::FormParams;
 

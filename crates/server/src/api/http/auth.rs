@@ -15,7 +15,7 @@ use hyper::{Request, StatusCode};
 
 use super::audit_hook::{AuditGuard, is_audited, is_replicated};
 use super::error_code::{ApiErrorCode, WithErrorCode};
-use super::request_context::Client;
+use super::request_sender::Client;
 use super::response::{
     EarlyResponse, Response, STARTING, set_retry_after, unavailable, with_cause,
 };

@@ -8,10 +8,10 @@ use hyper::header::{HOST, HeaderMap, HeaderName, HeaderValue, ORIGIN, USER_AGENT
 use quorate_core::model::gray::ClientLabels;
 
 use super::forwarded::{FORWARDED_FOR, REAL_IP, is_forwarded};
-use super::request_context::Client;
+use super::request_sender::Client;
 use crate::api::state::App;
 use crate::audit::Actor;
-use crate::codec::format;
+use crate::codec::hex_and_address;
 use crate::platform::fd_limit::is_localhost;
 
 static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -36,7 +36,7 @@ pub(crate) fn ip(headers: &HeaderMap, peer: IpAddr) -> Cow<'_, str> {
     };
     first(&FORWARDED_FOR)
         .or_else(|| first(&REAL_IP))
-        .map_or_else(|| Cow::Owned(format::address(peer)), Cow::Borrowed)
+        .map_or_else(|| Cow::Owned(hex_and_address::address(peer)), Cow::Borrowed)
 }
 
 /// Returns the address for audit records and limits, which the client cannot choose.

@@ -9,7 +9,7 @@ use hyper::{Method, Request, Uri};
 
 use super::console_request::CONSOLE;
 use super::response::{ErrorPageMark, Response, body_bytes};
-use super::routes::handler::HandlerId;
+use super::routes::handler_id::HandlerId;
 use super::routes::{self, DEFAULT_CONTEXT_PATH};
 use super::{console, console_path, forwarded};
 

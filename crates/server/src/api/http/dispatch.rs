@@ -10,12 +10,12 @@ use super::error_code::WithErrorCode;
 use super::nacos::config::{v1, v3};
 use super::nacos::{admin, cluster_nodes, legacy_raft, login, naming, prometheus_sd, users};
 use super::native::{access, audit, changes, cluster, locks, oidc_login, queries, session};
-use super::request_context::Client;
+use super::request_sender::Client;
 use super::response::{
     Response, TEXT, default_to_no_store, error_page, respond, set_retry_after, value,
 };
 use super::response_future::ResponseFuture;
-use super::routes::handler::HandlerId;
+use super::routes::handler_id::HandlerId;
 use super::routes::{self, RouteSpec, deprecated};
 use super::{body, console, console_path, context_path, health, response_budget};
 use crate::api::state::App;

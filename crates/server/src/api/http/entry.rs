@@ -14,7 +14,7 @@ use super::response::{
     Response, STARTING, TEXT, error_page, respond, set_retry_after, unavailable,
 };
 use super::response_future::ResponseFuture;
-use super::routes::handler::HandlerId;
+use super::routes::handler_id::HandlerId;
 use super::routes::{self, RouteSpec};
 use super::{client_address, console, console_path, context_path, health};
 use crate::api::state::App;

@@ -5,7 +5,7 @@
 mod client_and_cluster;
 mod configs;
 pub(super) mod deprecated;
-pub(super) mod handler;
+pub(super) mod handler_id;
 mod naming;
 mod route;
 
@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 use hyper::Method;
 use hyper::http::request::Parts;
 
-use self::handler::HandlerId;
+use self::handler_id::HandlerId;
 pub(super) use self::route::RouteSpec;
 use self::route::{ApiFamily, PathRoot};
 use super::body;

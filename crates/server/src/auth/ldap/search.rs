@@ -6,7 +6,7 @@ use std::panic::AssertUnwindSafe;
 use ldap3::adapters::EntriesOnly;
 use ldap3::{Ldap, LdapError, Scope, SearchEntry, SearchOptions, dn_escape, ldap_escape};
 
-use super::account::{self, AccountStatus, values};
+use super::account_status::{self, AccountStatus, values};
 use super::settings::LdapSettings;
 use crate::auth::dn::normalize;
 use crate::platform::clock;
@@ -101,7 +101,7 @@ impl Searcher<'_> {
 
     async fn user(&mut self, filter: &str) -> Result<Option<UserEntry>, LdapRequestError> {
         let LdapSettings { base, user_attribute, .. } = self.settings;
-        let mut attributes: Vec<&str> = account::attributes().collect();
+        let mut attributes: Vec<&str> = account_status::attributes().collect();
         attributes.push(user_attribute);
         let SearchPage { mut entries, is_truncated } =
             self.search(base, filter, attributes, 2).await?;
@@ -119,7 +119,7 @@ impl Searcher<'_> {
             );
             return Ok(None);
         };
-        let status = account::status(&entry, clock::unix_ms());
+        let status = account_status::status(&entry, clock::unix_ms());
         Ok(Some(UserEntry { dn: entry.dn, name, status }))
     }
 
@@ -245,7 +245,8 @@ fn user_name(entry: &SearchEntry, attribute: &str) -> Option<String> {
     let mut names = values(entry, attribute);
     if names.is_empty() {
         // Servers return an attribute under its primary name, such as `uid` for `userid`.
-        let is_status = |name: &str| account::attributes().any(|it| it.eq_ignore_ascii_case(name));
+        let is_status =
+            |name: &str| account_status::attributes().any(|it| it.eq_ignore_ascii_case(name));
         let others: Vec<_> = entry.attrs.iter().filter(|(name, _)| !is_status(name)).collect();
         if let [(_, only)] = others.as_slice() {
             names = only.as_slice();

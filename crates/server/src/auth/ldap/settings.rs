@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 
-use crate::codec::encoding;
+use crate::codec::text_encoding;
 
 /// Connection and search settings for the LDAP server.
 #[derive(Debug, Clone)]
@@ -58,7 +58,7 @@ impl BindAccount {
     /// can be during a rotation. An empty password would make the bind anonymous.
     pub(super) async fn password(&self) -> String {
         let path = self.password_file.clone();
-        let read = tokio::task::spawn_blocking(move || encoding::password(&path)).await;
+        let read = tokio::task::spawn_blocking(move || text_encoding::password(&path)).await;
         let error = match read {
             Ok(Ok(password)) if !password.is_empty() => {
                 self.last_password.lock().clone_from(&password);

@@ -13,7 +13,7 @@ use tokio::sync::{Notify, OnceCell};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::codec::encoding::decode_text;
+use crate::codec::text_encoding::decode_text;
 use crate::platform::http_client::{HttpClient, HttpClientOptions, HttpError, ProxySettings};
 use crate::platform::tls::expiry::ExpiryMonitor;
 use crate::platform::tls::files::{authorities, client_config};

@@ -15,9 +15,9 @@ use serde_json::Value;
 use subtle::ConstantTimeEq;
 use tokio::time::{Instant, timeout};
 
+use super::authorization_params::{extra_parameters, scope, wants_refresh_token};
 use super::discovery::Discovery;
 use super::http_client::{self, ProviderError, ProviderRequest, ProviderUrl};
-use super::parameters::{extra_parameters, scope, wants_refresh_token};
 use super::{IssuerClaims, KEY_NOT_FOUND, OidcKeyCache};
 use crate::auth::login::LoggedIn;
 use crate::auth::records::{self, Issuer};

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::files::IssuerFiles;
+use super::ca_and_secret_files::IssuerFiles;
 use super::http_client::{self, ACCEPT_JWKS, ProviderError, ProviderRequest, ProviderUrl};
 
 const MAX_KEYS: usize = 100;

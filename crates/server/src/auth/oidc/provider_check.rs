@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use super::authorization_params::{OFFLINE_ACCESS, has_offline_parameter};
 use super::http_client::ProviderError;
-use super::parameters::{OFFLINE_ACCESS, has_offline_parameter};
 use super::{LDAP_ISSUER, discovery};
 use crate::auth::Auth;
 use crate::auth::records::Issuer;

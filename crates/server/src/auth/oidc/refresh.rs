@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::IssuerClaims;
 use super::code_flow::{IssuedTokens, OidcLogin, OidcLoginError, PROVIDER_TIMEOUT};
 use super::discovery::Discovery;
-use super::groups::GROUP_OVERAGE;
+use super::group_claim_diagnosis::GROUP_OVERAGE;
 use super::http_client::ProviderError;
 use crate::auth::records::{Issuer, Login, RefreshToken};
 use crate::auth::tokens::random_id;

@@ -13,12 +13,12 @@ use crate::api::native_types::access::AccessChange;
 use crate::auth::is_hash;
 use crate::auth::records::Permission;
 use crate::cli::client::{ApiClient, ConnectOptions, UserPassword};
-use crate::cli::mysql_dump;
 use crate::cli::nacos_client::{ColumnValues, NacosClient, PERMISSIONS, ROLES, USERS};
 use crate::cli::output::{pretty_json, print_error};
 use crate::cli::prompt::prompt_without_echo;
+use crate::cli::sql_dump;
 use crate::domain::access::import::{AccessImport, ImportReport, NewRole, NewUser};
-use crate::domain::access::names::{ADMIN_ROLE, check_name};
+use crate::domain::access::name_rules::{ADMIN_ROLE, check_name};
 
 /// Number of users or roles per request.
 const BATCH_SIZE: usize = 500;
@@ -178,7 +178,7 @@ impl UserSource {
             }
             Self::Tables { users, roles, permissions } => {
                 let read = |path: Option<PathBuf>, columns: &[&str]| {
-                    path.map_or(Ok(Vec::new()), |path| mysql_dump::read(&path, columns))
+                    path.map_or(Ok(Vec::new()), |path| sql_dump::read(&path, columns))
                 };
                 Ok(AccessTables {
                     users: read(Some(users), &["username", "password"])?,

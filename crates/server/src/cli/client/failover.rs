@@ -7,7 +7,7 @@ use anyhow::{Result, anyhow};
 use hyper::Method;
 
 use super::endpoints::ServerEndpoints;
-use super::mount::MountError;
+use super::url_prefix::MountError;
 use super::{ApiClient, ApiResponse, OutgoingRequest};
 use crate::platform::http_client::HttpError;
 

@@ -47,7 +47,7 @@ pub(super) fn load_selected(
     let read = file.as_ref().map(std::fs::read);
     let path = file.unwrap_or_default();
     let text = match read {
-        Some(Ok(bytes)) => crate::codec::encoding::text(&path, bytes)?,
+        Some(Ok(bytes)) => crate::codec::text_encoding::text(&path, bytes)?,
         Some(Err(error)) if error.kind() != std::io::ErrorKind::NotFound => {
             bail!("cannot read {}: {error}", path.display());
         }

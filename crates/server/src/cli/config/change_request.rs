@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::current::CurrentConfig;
 use super::metadata::{FileMetadata, content_type_for};
 use crate::api::native_types::config::ConfigName;
-use crate::cli::lenient::or_default;
+use crate::cli::lenient_serde::or_default;
 use crate::cli::output::plain_text;
 use crate::cli::resource_name::ResourceName;
 

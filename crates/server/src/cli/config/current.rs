@@ -4,7 +4,7 @@ use quorate_core::content::Md5;
 use serde::Deserialize;
 
 use super::metadata::{FileMetadata, content_type_for};
-use crate::cli::lenient::or_default;
+use crate::cli::lenient_serde::or_default;
 use crate::cli::resource_name::ResourceName;
 
 /// The current version of a configuration. The default is a configuration that does not exist.

@@ -16,7 +16,7 @@ use quorate_core::model::gray::{BETA, TAG_PREFIX};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::change::{is_up_to_date, publish};
+use super::change_request::{is_up_to_date, publish};
 use super::diff::{DiffSide, unified_diff};
 use super::metadata::{FileMetadata, content_type_for};
 use super::publishing::warn_if_invalid;

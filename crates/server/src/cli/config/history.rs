@@ -11,7 +11,7 @@ use super::diff::{DiffSide, unified_diff};
 use super::{ContentSource, DiffTarget, text_file};
 use crate::api::native_types::config::{HistoryOperation, HistoryRow};
 use crate::cli::command_context::CommandContext;
-use crate::cli::outcome::CommandOutput;
+use crate::cli::exit_code::CommandOutput;
 use crate::cli::output::{or_dash, plain_text, row, table, truncation_note};
 use crate::cli::paging::RowList;
 use crate::cli::resource_name::ResourceName;

@@ -3,14 +3,14 @@
 use anyhow::{Context as _, Result, bail};
 use serde_json::json;
 
-use super::change::{is_up_to_date, publish};
+use super::change_request::{is_up_to_date, publish};
 use super::diff::{DiffSide, unified_diff};
 use super::edit::edit;
 use super::metadata::FileMetadata;
 use super::{ContentSource, text_file};
 use crate::api::native_types::config::ChangesResult;
 use crate::cli::command_context::CommandContext;
-use crate::cli::outcome::CommandOutput;
+use crate::cli::exit_code::CommandOutput;
 use crate::cli::output::{plain_text, pluralize, print_error};
 use crate::cli::resource_name::{ResourceName, check_content};
 use crate::cli::response::Received;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::plan::{RollbackAction, RollbackPlan, RollbackStep};
-use super::change::{ConfigChange, ConfigPublish};
+use super::change_request::{ConfigChange, ConfigPublish};
 use super::diff::{DiffSide, unified_diff};
 use super::edit::prompt_choice;
 use super::explain_note;

@@ -10,8 +10,8 @@ use anyhow::{Context as _, Result, bail};
 use quorate_core::content::{MAX_CONTENT_UNITS, Md5};
 use serde::{Deserialize, Serialize};
 
-use super::clusters::{PerSide, Side};
 use super::item::{Fingerprint, ItemKey};
+use super::source_and_target::{PerSide, Side};
 use crate::api::params::is_longer;
 use crate::auth::policy::{MIGRATION_DATA_ID, RULES_GROUP};
 use crate::cli::config::current::CurrentConfig;

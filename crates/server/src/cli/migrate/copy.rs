@@ -8,12 +8,12 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::CONCURRENCY;
 use super::baseline::{Baseline, BaselineTooLarge};
-use super::clusters::PerSide;
 use super::inventory::Inventory;
 use super::item::{Fingerprint, HIDDEN_DATA_KEY, ItemKey};
 use super::progress::progress_bar;
 use super::report::{CopyReport, Tally};
 use super::services::{ServiceComparison, compare, copy_service};
+use super::source_and_target::PerSide;
 use crate::cli::client::ApiClient;
 use crate::cli::nacos_client::{GrayRule, NacosApiError, NacosClient, NacosService, Namespace};
 use crate::cli::output::print_error;

@@ -10,15 +10,15 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::baseline::{Baseline, OwnershipLost};
-use super::clusters::PerSide;
 use super::ephemeral_instances::Mirror;
 use super::inventory::MigrationScope;
 use super::log::{self, SyncEvent};
-use super::pass::MigrationSync;
+use super::source_and_target::PerSide;
 use super::sync::{SyncOptions, Syncer};
+use super::sync_pass::MigrationSync;
 use crate::auth::tokens::random_string;
+use crate::cli::exit_code::CommandOutput;
 use crate::cli::nacos_client::{NacosApiError, NacosClient};
-use crate::cli::outcome::CommandOutput;
 
 /// Retries per request. They are few, because the next pass tries again.
 pub(super) const MAX_RETRIES: u32 = 4;

@@ -339,7 +339,7 @@ fn metadata_to_write(source: &CurrentConfig, target: &CurrentConfig) -> FileMeta
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::lenient::from_object;
+    use crate::cli::lenient_serde::from_object;
 
     #[test]
     fn metadata_keeps_fields_that_the_source_omits() {

@@ -13,10 +13,10 @@ use futures_util::{StreamExt, stream};
 
 use super::CONCURRENCY;
 use super::baseline::{Baseline, BaselineEntry, PendingWrite};
-use super::clusters::{PerSide, Side};
-use super::decision::{SyncConflictPolicy, SyncDecision, decide};
 use super::item::{Fingerprint, ItemKey, ItemKind, MigrationItem};
 use super::log::SyncEvent;
+use super::source_and_target::{PerSide, Side};
+use super::sync_decision::{SyncConflictPolicy, SyncDecision, decide};
 use crate::cli::nacos_client::{NacosApiError, NacosClient};
 use crate::cli::resource_name::ResourceName;
 

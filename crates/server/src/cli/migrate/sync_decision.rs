@@ -2,7 +2,7 @@
 //!
 //! It compares each side with the baseline, the state at the last agreement. It never uses a timestamp.
 
-use super::clusters::{PerSide, Side};
+use super::source_and_target::{PerSide, Side};
 
 /// A cluster that lost more than this many items, and more than a tenth of all its items, may have
 /// been reset.

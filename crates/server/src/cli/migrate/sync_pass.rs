@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
-use super::clusters::{PerSide, Side};
-use super::decision::is_mass_deletion;
 use super::ephemeral_instances::{ClusterInstances, Mirror};
 use super::inventory::MigrationScope;
 use super::item::{Fingerprint, ItemKey, ItemKind};
 use super::log::SyncEvent;
+use super::source_and_target::{PerSide, Side};
 use super::sync::{Candidates, Syncer};
+use super::sync_decision::is_mass_deletion;
 use super::{is_reserved, reserved_note};
 use crate::cli::nacos_client::{NacosApiError, NacosClient};
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};

@@ -8,17 +8,17 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::baseline::{Baseline, state_name};
-use super::clusters::PerSide;
 use super::ephemeral_instances::MIRROR_KEY;
 use super::inventory::{API_LIMITS, GrayReleases, MigrationScope, known_betas, namespace_ids};
 use super::item::{comparable_type, tag_set};
 use super::progress::progress_bar;
 use super::report::{CopyReport, push_section};
 use super::services::{self, ServiceComparison, read_services, read_source_services};
+use super::source_and_target::PerSide;
 use super::{CONCURRENCY, is_reserved, reserved_note};
 use crate::cli::config::current::CurrentConfig;
+use crate::cli::exit_code::CommandOutput;
 use crate::cli::nacos_client::{GrayRule, Instance, NacosApiError, NacosClient, NacosService};
-use crate::cli::outcome::CommandOutput;
 use crate::cli::output::{row, table};
 use crate::cli::resource_name::ResourceName;
 

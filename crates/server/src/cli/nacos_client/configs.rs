@@ -12,10 +12,12 @@ use super::session::{Body, error_message};
 use super::{NacosApiError, NacosClient, form_body, is_not_found};
 use crate::api::native_types::config::{ConfigList, ConfigSummary};
 use crate::cli::client::{FORM, OutgoingRequest};
-use crate::cli::config::change::{CHANGES_PATH, ChangeBatch, ConfigChange, DryRunOutcome, publish};
+use crate::cli::config::change_request::{
+    CHANGES_PATH, ChangeBatch, ConfigChange, DryRunOutcome, publish,
+};
 use crate::cli::config::current::CurrentConfig;
 use crate::cli::config::metadata::FileMetadata;
-use crate::cli::lenient::{from_object, or_default};
+use crate::cli::lenient_serde::{from_object, or_default};
 use crate::cli::output::plain_text;
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::cli::response::ErrorDetails;

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::paging::PagedRows;
 use super::{NacosApiError, NacosClient};
-use crate::cli::lenient::{from_object, or_default};
+use crate::cli::lenient_serde::{from_object, or_default};
 use crate::cli::output::plain_text;
 use crate::cli::resource_name::ResourceName;
 

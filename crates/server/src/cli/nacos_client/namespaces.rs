@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::configs::{NacosConfigRow, PAGE_ROWS};
 use super::{NAMESPACES, NacosApiError, NacosClient};
 use crate::api::native_types::access::CallerInfo;
-use crate::cli::lenient::{from_object, or_default};
+use crate::cli::lenient_serde::{from_object, or_default};
 use crate::cli::namespace_check::NamespaceRow;
 use crate::cli::resource_name::DEFAULT_NAMESPACE;
 use crate::codec::form::encoded;

@@ -11,7 +11,7 @@ use self::rows::{
     NacosSubscriberRow,
 };
 use super::{NacosApiError, NacosClient, form_body};
-use crate::cli::lenient::from_object;
+use crate::cli::lenient_serde::from_object;
 use crate::cli::output::plain_text;
 use crate::cli::resource_name::ResourceName;
 use crate::codec::form::encoded;

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{NacosApiError, NacosClient};
-use crate::cli::lenient::{from_object, or_default};
+use crate::cli::lenient_serde::{from_object, or_default};
 
 /// Maximum number of pages. It ends the loop if a server ignores the page number.
 const MAX_PAGES: u64 = 10_000;

@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use quorate_core::file_io::{LOST_AND_FOUND, is_empty_dir};
-use quorate_raft::node::data_dir::is_node_entry;
+use quorate_raft::node::data_dir_layout::is_node_entry;
 use rustix::fs::Mode;
 use rustix::process::{geteuid, umask};
 

@@ -10,7 +10,7 @@ use quorate_core::model::kv::{KvOp, Table};
 use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
-use super::names::{ADMIN_ROLE, check_name};
+use super::name_rules::{ADMIN_ROLE, check_name};
 use super::roles::MAX_RESOURCE_BYTES;
 use super::transaction::{
     AccessChangeError, AccessTransaction, delete_op, invalid, read_versioned,

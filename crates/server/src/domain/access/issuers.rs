@@ -5,7 +5,7 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::names::{ADMIN_ROLE, check_name};
+use super::name_rules::{ADMIN_ROLE, check_name};
 use super::transaction::{AccessChangeError, AccessTransaction, delete_op, invalid};
 use crate::auth::oidc::{GROUPS, LDAP_ISSUER, ProviderUrl, RESERVED_PARAMETERS};
 use crate::auth::records::{self, Issuer, Role, issuer_key, role_key};

@@ -3,7 +3,7 @@
 use quorate_core::model::kv::Table;
 
 use super::issuers;
-use super::names::{ADMIN_ROLE, check_name};
+use super::name_rules::{ADMIN_ROLE, check_name};
 use super::transaction::{
     AccessChangeError, AccessTransaction, delete_op, invalid, read_versioned,
 };

@@ -8,7 +8,7 @@ use quorate_core::model::kv::Table;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-use super::names::ADMIN_ROLE;
+use super::name_rules::ADMIN_ROLE;
 use crate::auth::records::{self, Permission, Role, User, role_key, user_key};
 use crate::auth::{ANONYMOUS_ROLE, DNS_ROLE};
 

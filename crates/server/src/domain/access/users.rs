@@ -7,7 +7,7 @@ use quorate_core::model::kv::{KvOp, Mutation, Table};
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-use super::names::check_name;
+use super::name_rules::check_name;
 pub(crate) use super::transaction::{AccessChangeError, AccessTransaction};
 use super::transaction::{delete_op, invalid, read_versioned};
 use crate::auth::records::{

@@ -10,7 +10,7 @@ use quorate_raft::error::ReadError;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::changes::{self, MAX_PARTS};
+use super::atomic_changes::{self, MAX_PARTS};
 use crate::auth::{Allowed, Write};
 use crate::domain::error::{OperationError, Subject};
 use crate::domain::propose::propose;
@@ -120,7 +120,7 @@ pub(crate) async fn change_all(
     let exists = |key: &GroupKey| node.store().config(key).0.is_some();
     let mut outcome = BulkOutcome::default();
     let mut items = outcome.apply_policy(policy, items.into_key().into(), exists);
-    let checked = changes::check(node, items.make_contiguous()).await;
+    let checked = atomic_changes::check(node, items.make_contiguous()).await;
     checked.map_err(|failure| BulkError { failure, done: 0 })?;
     loop {
         let count = next_batch_len(&items);

@@ -12,8 +12,8 @@ use quorate_raft::node::Node;
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::auth::Caller;
-use crate::codec::position::{count_line_endings, is_line_ending};
-use crate::domain::cancel::Cancellation;
+use crate::codec::line_column::{count_line_endings, is_line_ending};
+use crate::domain::scan_cancellation::Cancellation;
 
 /// Maximum bytes scanned per call, which takes tens of milliseconds.
 const MAX_SCAN_BYTES: usize = 64 << 20;
@@ -182,7 +182,7 @@ mod tests {
     use quorate_core::time::{Revision, Timestamp};
 
     use super::*;
-    use crate::domain::cancel::CancelGuard;
+    use crate::domain::scan_cancellation::CancelGuard;
 
     /// Formats each match as `line:column before[match]after`, with `+` if the line is truncated.
     fn shown(needle: &str, text: &str) -> Vec<String> {

@@ -9,7 +9,7 @@ use quorate_raft::node::Node;
 use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::ListSlice;
-use crate::domain::cancel::Cancellation;
+use crate::domain::scan_cancellation::Cancellation;
 
 /// Selects one page of the gray releases.
 #[derive(Debug)]

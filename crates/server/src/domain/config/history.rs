@@ -12,8 +12,8 @@ use quorate_raft::node::Node;
 use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::Page;
-use crate::domain::cancel::Cancellation;
 use crate::domain::error::OperationError;
+use crate::domain::scan_cancellation::Cancellation;
 
 /// Returns one page of a configuration's history, newest first.
 pub(crate) fn list(

@@ -12,7 +12,7 @@ use quorate_raft::node::Node;
 
 use super::search::{ConfigFilter, NamespaceScope, matches_name};
 use crate::auth::Caller;
-use crate::domain::cancel::Cancellation;
+use crate::domain::scan_cancellation::Cancellation;
 
 /// The sort order. Ties are ordered by key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -218,7 +218,7 @@ mod tests {
 
     use super::super::search::TextMatcher;
     use super::*;
-    use crate::domain::cancel::CancelGuard;
+    use crate::domain::scan_cancellation::CancelGuard;
 
     /// Returns a state with five configs, published in the listed order.
     fn state() -> State {

@@ -24,7 +24,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_util::task::TaskTracker;
 
 use self::failure::{CheckFailure, FailedCheck};
-use super::health::write_health;
+use super::health_update::write_health;
 use super::records::{self as naming_records, Checker};
 use super::state::Naming;
 use super::switches::Switches;

@@ -9,7 +9,7 @@ use quorate_raft::node::Node;
 
 use super::records::{self, Versioned};
 use crate::auth::{Allowed, Read};
-use crate::domain::cancel::Cancellation;
+use crate::domain::scan_cancellation::Cancellation;
 
 /// One client's instances in one service.
 #[derive(Debug, Clone)]

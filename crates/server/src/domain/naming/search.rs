@@ -11,7 +11,7 @@ use super::services;
 use crate::auth::{Allowed, Caller, Read};
 use crate::codec::{glob, name_filter};
 use crate::domain::ListSlice;
-use crate::domain::cancel::Cancellation;
+use crate::domain::scan_cancellation::Cancellation;
 
 /// The criteria of a service search.
 #[derive(Debug, Clone)]

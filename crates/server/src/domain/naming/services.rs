@@ -11,11 +11,11 @@ use tokio::time::Instant;
 use super::records::{self, Cluster, Selector, Service, ServiceSettings, Versioned};
 use super::{NamingCode, NamingError, write_kv};
 use crate::auth::{Allowed, Caller, Read, Write};
-use crate::domain::cancel::Cancellation;
 use crate::domain::error::{OperationError, Subject};
 use crate::domain::kv;
 use crate::domain::peer_query::{PeerQuery, query_all};
 use crate::domain::propose::update_kv;
+use crate::domain::scan_cancellation::Cancellation;
 
 /// Timeout for notifying peers of a deletion.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);

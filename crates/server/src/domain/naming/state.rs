@@ -18,7 +18,7 @@ use super::health_check::schedule::Schedule;
 use super::service_info::InstanceListCache;
 use super::subscribe::Subscriptions;
 use super::switches::{self, Switches};
-use super::udp_push::shared::UdpPush;
+use super::udp_push::shared_state::UdpPush;
 use super::{NamingError, records};
 use crate::domain::events::EventFeed;
 use crate::platform::cpu_stats::CpuUsage;

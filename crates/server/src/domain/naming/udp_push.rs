@@ -1,11 +1,11 @@
 //! UDP pushes to Nacos 1.x clients. A client subscribes by including a UDP port in a list request,
 //! stays subscribed by repeating the request, and acknowledges each push.
 //!
-//! [`leases`] schedules the pushes. This module owns the socket and the packet format. The socket
+//! [`schedule`] schedules the pushes. This module owns the socket and the packet format. The socket
 //! is opened on the first subscription.
 
-mod leases;
-pub(super) mod shared;
+mod schedule;
+pub(super) mod shared_state;
 mod user_agent;
 
 use std::io::{self, Write};
@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::leases::{LeaseKey, LeaseStep, LeasedList};
-use self::shared::UdpPush;
+use self::schedule::{LeaseKey, LeaseStep, LeasedList};
+use self::shared_state::UdpPush;
 use super::service_info::ListFormat;
 use super::state::Naming;
 use super::subscribe::{ServiceListener, Subscriber};

@@ -13,7 +13,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use super::key_type::UnsupportedKey;
 use super::pem::{self, PemError};
-use super::rejection::{CertificateRejection, names_issuer, parse};
+use super::rejection_reason::{CertificateRejection, names_issuer, parse};
 use super::verifier::{ClientVerifier, ServerVerifier};
 
 /// A problem with a TLS file, and the setting that names the file.

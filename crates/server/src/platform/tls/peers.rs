@@ -7,7 +7,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::expiry::ExpiryMonitor;
 use super::files::{PEER_SETTINGS, TlsFileError, TlsFiles, TlsPaths};
-use super::rejection::CertificateRejection;
+use super::rejection_reason::CertificateRejection;
 use super::watch_files;
 
 /// The peer certificates and the files that they come from.

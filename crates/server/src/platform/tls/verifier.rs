@@ -20,7 +20,7 @@ use rustls::{
 };
 use rustls_native_certs::{CertificateResult, load_native_certs};
 
-use super::rejection::{CertificateRejection, outside_validity, parse};
+use super::rejection_reason::{CertificateRejection, outside_validity, parse};
 
 /// Minimum time between warnings about rejected client certificates, which any client can cause.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);

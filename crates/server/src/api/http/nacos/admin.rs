@@ -2,7 +2,7 @@
 //! operation has one handler. The API versions differ in parameter names and response envelopes.
 
 mod capacity;
-mod clone;
+mod clone_and_import;
 mod config;
 mod gray;
 mod grpc_clients;
@@ -32,9 +32,9 @@ use crate::api::http::audit_subject::AuditSubject;
 use crate::api::http::body::{self, BufferedBody};
 use crate::api::http::client_address;
 use crate::api::http::denial::with_reason;
-use crate::api::http::request_context::{Client, LOCAL_ONLY};
+use crate::api::http::request_sender::{Client, LOCAL_ONLY};
 use crate::api::http::response::{Response, malformed, set_revision};
-use crate::api::http::stale::mark_if_stale;
+use crate::api::http::stale_header::mark_if_stale;
 use crate::api::params;
 use crate::api::state::App;
 use crate::auth::{ActionMarker, Allowed};
@@ -161,7 +161,7 @@ impl AdminRequest {
             ConfigOperation::Catalog => config::catalog(&self),
             ConfigOperation::UpdateMetadata => config::update_metadata(self).await,
             ConfigOperation::Search => config::search(self).await,
-            ConfigOperation::Clone => clone::clone(self).await,
+            ConfigOperation::Clone => clone_and_import::clone(self).await,
             ConfigOperation::Beta => gray::beta(&self).await,
             ConfigOperation::StopBeta => gray::stop_beta(self).await,
             ConfigOperation::HistoryList => history::read(self, history::list).await,

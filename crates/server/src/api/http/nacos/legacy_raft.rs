@@ -15,7 +15,7 @@ use crate::api::http::response_budget;
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read};
 use crate::codec::form::{Form, FormParams};
-use crate::codec::format::hex;
+use crate::codec::hex_and_address::hex;
 use crate::domain::config;
 
 static FORM: HeaderValue = HeaderValue::from_static("application/json; charset=UTF-8");

@@ -13,7 +13,7 @@ use hyper::http::request::Parts;
 use serde::Serialize;
 
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::request_context::Client;
+use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, STARTING, TEXT, json, malformed, missing, respond,
     unavailable,

@@ -31,7 +31,7 @@ use crate::api::http::body::{self, BufferedBody};
 use crate::api::http::client_address;
 use crate::api::http::denial::with_reason;
 use crate::api::http::error_code::WithErrorCode;
-use crate::api::http::request_context::{Client, LOCAL_ONLY};
+use crate::api::http::request_sender::{Client, LOCAL_ONLY};
 use crate::api::http::response::{
     PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond,
 };
@@ -39,8 +39,8 @@ use crate::api::params::naming::METADATA_OVER_HTTP;
 use crate::api::state::App;
 use crate::auth::{ActionMarker, Allowed};
 use crate::codec::form::FormParams;
-use crate::domain::cancel::Cancellation;
 use crate::domain::naming::{NamingCode, NamingError};
+use crate::domain::scan_cancellation::Cancellation;
 
 /// A service discovery request.
 pub(crate) struct NamingRequest {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::envelope::{ApiError, ApiVersion, PageBody, ResultCode, bare, rest, result, success};
 use crate::api::http::error_code::WithErrorCode;
-use crate::api::http::request_context::Client;
+use crate::api::http::request_sender::Client;
 use crate::api::http::response::{Response, malformed, with_cause};
 use crate::api::http::{body, client_address};
 use crate::api::state::App;
@@ -20,7 +20,7 @@ use crate::auth::tokens::random_string;
 use crate::codec::form::FormParams;
 use crate::codec::glob::matches;
 use crate::domain::Page;
-use crate::domain::access::names::ADMIN_ROLE;
+use crate::domain::access::name_rules::ADMIN_ROLE;
 use crate::domain::access::roles;
 use crate::domain::access::transaction::AccessChangeError;
 use crate::domain::access::users::{self, AccessRecords, FIRST_ADMIN};
@@ -98,7 +98,7 @@ where
         && !client.caller.is_enforced()
         && !is_permitted_or_local(&client, &parts)
     {
-        return forbidden(crate::api::http::request_context::LOCAL_ONLY, version);
+        return forbidden(crate::api::http::request_sender::LOCAL_ONLY, version);
     }
     let buffered = match body::read(&app, body, path).await {
         Ok(buffered) => buffered,

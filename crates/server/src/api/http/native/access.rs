@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::api::http::denial::forbidden;
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::nacos::users::is_permitted_or_local;
-use crate::api::http::request_context::{Client, LOCAL_ONLY};
+use crate::api::http::request_sender::{Client, LOCAL_ONLY};
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, error_page, json as answer_json,
 };
@@ -30,7 +30,7 @@ use crate::auth::{AuthState, AuthUnavailable, DenialSummary, RECENT_MS};
 use crate::codec::date::iso8601;
 use crate::domain::access::import;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
-use crate::domain::access::{issuers, mode, roles, users, warnings};
+use crate::domain::access::{issuers, mode, roles, typo_warnings, users};
 use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failures};
 use crate::platform::clock;
 
@@ -224,7 +224,7 @@ async fn change(
         }
         AccessChange::Bind { role, name } => {
             roles::bind(transaction, &role, &name).await?;
-            warnings.extend(warnings::for_bound_role(&app.node, &role));
+            warnings.extend(typo_warnings::for_bound_role(&app.node, &role));
         }
         AccessChange::Unbind { role, name } => {
             is_done = roles::unbind(transaction, &role, name.as_deref()).await?;
@@ -235,12 +235,13 @@ async fn change(
         AccessChange::Revoke { role, resource, action } => {
             let revoked = Permission { resource, action };
             is_done = roles::revoke(transaction, &role, &revoked, Role::remove_actions).await?;
-            warnings.extend(warnings::for_revoke(&app.node, &role, &revoked));
+            warnings.extend(typo_warnings::for_revoke(&app.node, &role, &revoked));
         }
         AccessChange::AddToken { name, roles, seconds } => {
             let lifetime = Some(Duration::from_secs(seconds));
-            warnings
-                .extend(roles.as_ref().and_then(|it| warnings::for_token(&app.node, &name, it)));
+            warnings.extend(
+                roles.as_ref().and_then(|it| typo_warnings::for_token(&app.node, &name, it)),
+            );
             secret = Some(users::create_token(transaction, &name, roles, lifetime).await?);
         }
         AccessChange::RevokeToken { id } => is_done = users::revoke_token(transaction, &id).await?,
@@ -263,7 +264,7 @@ async fn change(
             let issuer = Issuer { url, audience, claims, roles, is_for_login, scopes, auth_params };
             warnings = issuers::add(transaction, &name, &issuer).await?;
             warnings.extend(
-                issuer.roles.iter().filter_map(|it| warnings::for_bound_role(&app.node, it)),
+                issuer.roles.iter().filter_map(|it| typo_warnings::for_bound_role(&app.node, it)),
             );
         }
         AccessChange::RemoveIssuer { name } => {
@@ -302,7 +303,7 @@ async fn grant(
         )));
     }
     roles::grant(transaction, role, permission).await?;
-    Ok(warnings::for_grant(transaction.node, role, permission))
+    Ok(typo_warnings::for_grant(transaction.node, role, permission))
 }
 
 /// Fails if enforcing access control now could lock out administrators or clients.

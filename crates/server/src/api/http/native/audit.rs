@@ -7,7 +7,7 @@ use hyper::http::request::Parts;
 
 use crate::api::http::denial::forbidden;
 use crate::api::http::nacos::users::is_permitted_or_local;
-use crate::api::http::request_context::{Client, LOCAL_ONLY};
+use crate::api::http::request_sender::{Client, LOCAL_ONLY};
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, error_page, json, malformed,
 };

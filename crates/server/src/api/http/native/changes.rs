@@ -18,7 +18,7 @@ use serde_json::json;
 
 use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, WAIT_MS, is_dry_run};
-use crate::api::http::request_context::Client;
+use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     PLAIN_JSON, Response, json as answer_json, respond, set_revision,
 };
@@ -28,7 +28,7 @@ use crate::api::params;
 use crate::api::state::App;
 use crate::auth::{Caller, Denied};
 use crate::codec::form::{Form, FormParams};
-use crate::domain::config::changes::{self, MAX_PARTS, RollbackTarget};
+use crate::domain::config::atomic_changes::{self, MAX_PARTS, RollbackTarget};
 use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
 use crate::domain::config::{check_author, check_fields, read_note};
 use crate::domain::error::OperationError;
@@ -197,7 +197,7 @@ async fn apply(
     })?;
     let count = items.len();
     let items = caller.authorize_all(items)?;
-    let request = changes::change_and_wait(&app.node, items, wait, app.deadline()).await;
+    let request = atomic_changes::change_and_wait(&app.node, items, wait, app.deadline()).await;
     let (reply, delivery) = request.map_err(|it| failed(&it))?;
     Ok(done(reply.revision, count, delivery))
 }
@@ -381,11 +381,11 @@ async fn rollback(
         failed(&failure)
     };
     let (node, deadline) = (&app.node, app.deadline());
-    let records = changes::find(node, undo, deadline).await.map_err(to_response)?;
+    let records = atomic_changes::find(node, undo, deadline).await.map_err(to_response)?;
     let records = caller.authorize_all(records).map_err(Denied::redacted)?;
-    let undone = changes::build_rollback(node, undo, records, request.force, &write_source);
+    let undone = atomic_changes::build_rollback(node, undo, records, request.force, &write_source);
     let items = undone.await.map_err(to_response)?;
     let (count, items) = (items.len(), caller.authorize_all(items).map_err(Denied::redacted)?);
-    let reply = changes::change(node, items, deadline).await.map_err(to_response)?;
+    let reply = atomic_changes::change(node, items, deadline).await.map_err(to_response)?;
     Ok(done(reply.revision, count, None))
 }

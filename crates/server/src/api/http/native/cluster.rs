@@ -24,7 +24,7 @@ use crate::api::http::denial::forbidden;
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::nacos::legacy_raft::{address, role};
 use crate::api::http::nacos::raft_ops::{self, CHANGE_TIMEOUT};
-use crate::api::http::request_context::Client;
+use crate::api::http::request_sender::Client;
 use crate::api::http::response::{PLAIN_JSON, Response, error_page, json};
 use crate::api::http::{body, client_address, credentials};
 use crate::api::native_types::cluster::{
@@ -33,7 +33,7 @@ use crate::api::native_types::cluster::{
 };
 use crate::api::state::App;
 use crate::auth::request_signing;
-use crate::codec::format::hex;
+use crate::codec::hex_and_address::hex;
 
 /// The cluster administration routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -27,17 +27,17 @@ use crate::api::http::audit_subject::AuditSubject;
 use crate::api::http::body;
 use crate::api::http::error_code::WithErrorCode;
 use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
-use crate::api::http::request_context::Client;
+use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, attach_permit, json as answer_json, set_revision,
 };
-use crate::api::http::stale::mark_if_stale;
+use crate::api::http::stale_header::mark_if_stale;
 use crate::api::params;
 use crate::api::state::{App, ScanError};
 use crate::codec::form::{Form, FormError, FormParams};
-use crate::domain::cancel::Cancellation;
 use crate::domain::config::await_consistency;
 use crate::domain::error::OperationError;
+use crate::domain::scan_cancellation::Cancellation;
 use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 
 /// The routes of this module.

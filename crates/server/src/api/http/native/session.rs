@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::http::console_request::{CONSOLE, ConsoleRequest};
 use crate::api::http::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::nacos::login::{self, LoginOutcome};
-use crate::api::http::request_context::Client;
+use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, STARTING, error_page, json, unavailable,
 };

@@ -1,8 +1,8 @@
 //! The remaining routes: config clients, authentication, the cluster, health probes and Quorate's
 //! own API.
 
-use super::handler::HandlerId;
-use super::handler::HandlerId::*;
+use super::handler_id::HandlerId;
+use super::handler_id::HandlerId::*;
 use super::route::{
     AUTHENTICATED, LIST, OWN_ACCOUNT, PUBLIC, READ, RouteSpec, WRITE, console, read, table, write,
 };

@@ -1,6 +1,6 @@
 //! The admin and console routes for configs and namespaces. Their metric label is `Other`.
 
-use super::handler::HandlerId;
+use super::handler_id::HandlerId;
 use super::route::{
     ADMINISTER, AUTHENTICATED, ApiFamily, LIST, PUBLIC, READ, RouteSpec, WRITE, admin, console,
     read, table, write,

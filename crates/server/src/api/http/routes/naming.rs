@@ -1,6 +1,6 @@
 //! The routes for services and instances. Their metric label is `Naming`.
 
-use super::handler::HandlerId;
+use super::handler_id::HandlerId;
 use super::route::{
     ApiFamily, LIST, PUBLIC, READ, RouteSpec, WRITE, admin, console, read, table, write,
 };

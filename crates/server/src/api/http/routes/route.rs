@@ -3,7 +3,7 @@
 use hyper::Method;
 
 use super::deprecated::{Compatibility, Deprecation};
-use super::handler::HandlerId;
+use super::handler_id::HandlerId;
 use crate::api::http::nacos::envelope::ApiVersion;
 use crate::auth::{Action, Area, RequiredAccess};
 use crate::telemetry::metrics::Operation;

@@ -13,13 +13,13 @@ use super::input::{InputConfig, Layout, TransferInput};
 use crate::api::native_types::config::ConfigSummary;
 use crate::auth::policy::RULES_GROUP;
 use crate::cli::command_context::CommandContext;
-use crate::cli::config::change::{ConfigChange, is_up_to_date, publish};
+use crate::cli::config::change_request::{ConfigChange, is_up_to_date, publish};
 use crate::cli::config::diff::{DiffSide, unified_diff};
 use crate::cli::config::directory::{Folder, can_be_file};
 use crate::cli::config::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
 use crate::cli::config::metadata::FileMetadata;
 use crate::cli::config::text_file;
-use crate::cli::outcome::CommandOutput;
+use crate::cli::exit_code::CommandOutput;
 use crate::cli::output::{escape_control_chars, pluralize, pretty_json, print_error};
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 use crate::codec::form::encoded;
@@ -390,7 +390,7 @@ pub(in crate::cli) fn row_matches(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::config::change::ConfigPublish;
+    use crate::cli::config::change_request::ConfigPublish;
 
     #[test]
     fn split_batches_respects_count_and_size_limits() {

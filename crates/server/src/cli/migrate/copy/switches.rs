@@ -4,7 +4,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::Copier;
-use crate::cli::lenient::from_object;
+use crate::cli::lenient_serde::from_object;
 use crate::cli::migrate::report::Tally;
 use crate::cli::nacos_client::NamingSwitches;
 use crate::cli::output::plain_text;

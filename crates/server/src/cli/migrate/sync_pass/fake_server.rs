@@ -9,8 +9,8 @@ use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
 use crate::cli::client::{ApiResponse, OutgoingRequest};
-use crate::cli::migrate::clusters::Side;
 use crate::cli::migrate::item::ItemKey;
+use crate::cli::migrate::source_and_target::Side;
 use crate::cli::nacos_client::{Address, NacosTransport};
 use crate::cli::resource_name::ResourceName;
 use crate::codec::form::{Form, FormParams};

@@ -14,9 +14,9 @@ use tokio::sync::Notify;
 use super::fake_server::{FakeCluster, FakeConnection, InjectedFault, Network, instance_key};
 use super::*;
 use crate::cli::migrate::baseline::{Baseline, state_name};
-use crate::cli::migrate::decision::SyncConflictPolicy;
 use crate::cli::migrate::log::SyncLogLevel;
 use crate::cli::migrate::sync::SyncOptions;
+use crate::cli::migrate::sync_decision::SyncConflictPolicy;
 use crate::cli::nacos_client::{NACOS, NacosLogin, QUORATE};
 
 const SEEDS: u64 = 10;

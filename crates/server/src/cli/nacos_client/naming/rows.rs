@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::cli::lenient::or_default;
+use crate::cli::lenient_serde::or_default;
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

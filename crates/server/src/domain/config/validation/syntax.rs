@@ -11,7 +11,7 @@ use xml::common::{Position, TextPosition};
 use xml::reader::{EventReader, ParserConfig, XmlEvent};
 
 use super::redaction;
-use crate::codec::position::{byte_offset, line_and_column};
+use crate::codec::line_column::{byte_offset, line_and_column};
 
 /// Maximum nesting depth of XML elements and TOML tables.
 const MAX_DEPTH: usize = 256;

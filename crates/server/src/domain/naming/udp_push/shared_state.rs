@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::leases::Leases;
+use super::schedule::Leases;
 
 /// The UDP subscriptions.
 #[derive(Debug, Default)]

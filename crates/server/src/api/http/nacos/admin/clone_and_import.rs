@@ -17,11 +17,11 @@ use crate::api::http::response::{self, PLAIN_JSON, Response};
 use crate::api::params;
 use crate::auth::{Allowed, Denied, Write};
 use crate::codec::form::FormParams;
-use crate::domain::cancel::Cancellation;
 use crate::domain::config::bulk::{self, BulkError, BulkOutcome, ConflictPolicy};
 use crate::domain::config::search::{self, SearchHit};
 use crate::domain::config::{PublishRequest, check_fields, clone_metadata, into_change_items};
 use crate::domain::namespace;
+use crate::domain::scan_cancellation::Cancellation;
 use crate::platform::memory_budget::BudgetPermit;
 
 /// The result code and message of a clone or import, in v1 and v3. The HTTP status is always 200.

@@ -16,7 +16,7 @@ use super::super::config::v1;
 use super::super::envelope::{
     ApiError, ApiVersion, PageBody, ResultCode, bare, empty, rest, result, success,
 };
-use super::clone::change_all;
+use super::clone_and_import::change_all;
 use super::scan::{namespace_scope, scan};
 use super::{AdminRequest, responses};
 use crate::api::http::error_code::WithErrorCode;

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use super::super::config::publish_options::{NO_DRY_RUN, is_dry_run};
 use super::super::envelope::{ApiError, ApiVersion, ResultCode};
 use super::super::param_check;
-use super::clone::{CopyOutcome, publish_all, read_policy, target};
+use super::clone_and_import::{CopyOutcome, publish_all, read_policy, target};
 use super::scan::{namespace_scope, scan};
 use super::{AdminRequest, ConfigOperation, config};
 use crate::api::http::body;
@@ -25,11 +25,11 @@ use crate::codec::archive::{self, Archive, ArchiveError, ArchiveItem, Format, Un
 use crate::codec::date::{compact, zip_time};
 use crate::codec::form::Form;
 use crate::domain::access::import::metadata::keep_stored_metadata;
-use crate::domain::cancel::Cancellation;
 use crate::domain::config::bulk::ConflictPolicy;
 use crate::domain::config::search::{self, ConfigFilter, NamespaceScope, SearchHit, TextMatcher};
 use crate::domain::config::{PublishRequest, check_fields, from_archive_item, to_archive_item};
 use crate::domain::error::OperationError;
+use crate::domain::scan_cancellation::Cancellation;
 use crate::platform::clock;
 use crate::platform::memory_budget::BudgetPermit;
 
@@ -327,7 +327,7 @@ mod tests {
     use zip::DateTime;
 
     use super::*;
-    use crate::domain::cancel::CancelGuard;
+    use crate::domain::scan_cancellation::CancelGuard;
 
     #[test]
     fn export_stops_when_client_disconnects() {

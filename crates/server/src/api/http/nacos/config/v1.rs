@@ -24,7 +24,7 @@ use super::publish_options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
 use crate::api::http::body::{self, BufferedBody};
 use crate::api::http::client_address;
 use crate::api::http::nacos::param_check;
-use crate::api::http::request_context::Client;
+use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, JSON, Response, TEXT, disable_sniffing, failed, forbid_caching, invalid,
     malformed, missing, respond, set_revision, value,

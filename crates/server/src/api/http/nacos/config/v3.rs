@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::v1;
 use crate::api::http::nacos::envelope::{ResultCode, result, success};
 use crate::api::http::nacos::param_check;
-use crate::api::http::request_context::Client;
+use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, Response, failed, invalid, malformed, set_revision,
 };

@@ -13,10 +13,10 @@ use super::super::envelope::{ApiError, ApiVersion, ResultCode};
 use super::{NamingRequest, bare};
 use crate::api::http::response::{Response, TEXT, respond};
 use crate::auth::{Action, Area, RequiredAccess};
-use crate::domain::cancel::Cancellation;
 use crate::domain::naming::{
-    InstanceLocation, NamingError, health, publishers, services, switches,
+    InstanceLocation, NamingError, health_update, publishers, services, switches,
 };
+use crate::domain::scan_cancellation::Cancellation;
 use crate::platform::cpu_stats;
 use crate::telemetry::logging;
 
@@ -49,7 +49,7 @@ pub(super) async fn set_health(request: &NamingRequest) -> Result<Response, ApiE
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
     let address = InstanceLocation { ip: &ip, port, cluster: &cluster };
-    health::set_health(node, &key, address, is_healthy, deadline).await?;
+    health_update::set_health(node, &key, address, is_healthy, deadline).await?;
     Ok(request.done())
 }
 

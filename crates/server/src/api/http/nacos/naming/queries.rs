@@ -16,10 +16,10 @@ use crate::api::http::response::{PLAIN_JSON, Response, malformed, respond};
 use crate::api::params::naming as check;
 use crate::auth::{Allowed, Read};
 use crate::codec::form::decode;
-use crate::domain::cancel::Cancellation;
 use crate::domain::naming::service_info::{Host, ListFormat, MetadataJson};
 use crate::domain::naming::udp_push::UdpClient;
 use crate::domain::naming::{InstanceLocation, instances, services};
+use crate::domain::scan_cancellation::Cancellation;
 
 static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
 

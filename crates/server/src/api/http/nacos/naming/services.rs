@@ -15,10 +15,10 @@ use crate::api::http::response::Response;
 use crate::auth::{Allowed, Read};
 use crate::codec::form::decode;
 use crate::domain::Page;
-use crate::domain::cancel::Cancellation;
 use crate::domain::naming::records::{Checker, Cluster, Selector, ServiceSettings};
 use crate::domain::naming::services::ServiceOptions;
 use crate::domain::naming::{NamingCode, NamingError, services, subscribe};
+use crate::domain::scan_cancellation::Cancellation;
 
 /// Timeout for other nodes to report their subscribers.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -17,7 +17,7 @@ use super::{SEPARATOR, ViewParameters, error_response, invalid_cursor};
 use crate::api::http::response::{
     EarlyResponse, PLAIN_JSON, Response, json as answer_json, set_revision,
 };
-use crate::api::http::stale::mark_if_stale;
+use crate::api::http::stale_header::mark_if_stale;
 use crate::api::native_types::config::{ConfigEvent, EventList};
 use crate::api::state::App;
 use crate::auth::Caller;

@@ -11,7 +11,7 @@ use crate::api::native_types::access::{CallerInfo, NamespacePermissions};
 use crate::api::state::App;
 use crate::auth::{Action, Area, AuthState, Caller, Resource, ResourceKind};
 use crate::domain::namespace;
-use crate::domain::overview::{self, Counts, NamespaceCounts};
+use crate::domain::resource_counts::{self, Counts, NamespaceCounts};
 
 /// Returns the permitted actions as permission letters.
 fn action_letters(is_allowed: impl Fn(Action) -> bool) -> String {
@@ -92,9 +92,10 @@ pub(super) async fn counts(app: &App, principal: Caller) -> Result<Value, EarlyR
     let may_read = principal.can_in_area(Area::Members, Action::Read);
     let status = app.node.status();
     let reachable = status.members.iter().filter(|it| it.is_reachable).count();
-    let counts =
-        scan(app, move |app, cancellation| overview::count(&app.node, &principal, cancellation))
-            .await?;
+    let counts = scan(app, move |app, cancellation| {
+        resource_counts::count(&app.node, &principal, cancellation)
+    })
+    .await?;
     let Counts { namespaces, configs, services, instances, healthy_instances } = counts;
     let row = |NamespaceCounts { id, name, configs, services }: &NamespaceCounts| json!({"id": id, "name": name, "configs": configs, "services": services});
     Ok(json!({

@@ -5,11 +5,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::api::http::client_address;
-use crate::api::http::request_context::Client;
+use crate::api::http::request_sender::Client;
 use crate::api::state::App;
 use crate::auth::{Action, Area};
 use crate::domain::cluster_health::{self, AlarmDetail, MemberLag};
-use crate::domain::traffic::{self, TrafficPoint};
+use crate::domain::traffic_history::{self, TrafficPoint};
 
 pub(super) fn handle(app: &App, client: &Client, parts: &Parts) -> Value {
     // The rule is that of `/quorate/v1/cluster`: while access control is not enforced, anyone may
@@ -44,5 +44,5 @@ struct TrafficReport {
 }
 
 pub(super) fn series(app: &App) -> Value {
-    json!(TrafficReport { interval_ms: traffic::INTERVAL_MS, points: app.traffic.points() })
+    json!(TrafficReport { interval_ms: traffic_history::INTERVAL_MS, points: app.traffic.points() })
 }

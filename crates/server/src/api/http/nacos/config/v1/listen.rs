@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use super::super::listening_configs::{self, ListenLine, write_changed};
 use crate::api::http::nacos::param_check;
-use crate::api::http::request_context::Client;
+use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, JSON, Response, error_page, forbid_caching, invalid, malformed, respond,
     set_revision, value,

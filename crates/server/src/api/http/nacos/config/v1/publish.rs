@@ -15,7 +15,7 @@ use super::{done, failure_response, optional, required, write_source};
 use crate::api::http::body::{self, BufferedBody};
 use crate::api::http::client_address;
 use crate::api::http::nacos::param_check;
-use crate::api::http::request_context::Client;
+use crate::api::http::request_sender::Client;
 use crate::api::http::response::{
     EarlyResponse, JSON, Response, invalid, json, malformed, set_revision,
 };

@@ -82,7 +82,6 @@ async fn wait_for_close(mut client: GrpcClient, deadline: Duration) {
     .await;
 }
 
-/// Checks 36 and 37.
 #[tokio::test]
 async fn login_checks_password_and_applies_role_mappings() {
     let slapd = Slapd::start(&ada_and_bob()).await;

@@ -188,7 +188,7 @@ fn enforcing_options(home: &Path) -> Options {
 }
 
 /// Runs each client against one node that enforces authorization, with an API token as its
-/// password. Check 55.
+/// password.
 async fn check_with_authorization(suite: Suite) {
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let options = enforcing_options(home.path());
@@ -331,7 +331,6 @@ async fn python_2_client_passes_config_cases_over_tls() {
 const TOKEN_TTL: &str = "100s";
 
 /// Clients reuse their login token while it is valid, and some do not log in again after a denial.
-/// Check 41.
 #[tokio::test]
 #[ignore = "long: runs for two token lifetimes"]
 async fn clients_keep_working_after_signing_key_rotation() {

@@ -41,7 +41,7 @@ fn authorization_bypasses_are_all_listed() {
     assert_eq!(found, known.collect());
 }
 
-/// Check 60: a new route does not compile until it declares its required access. The route table
+/// A new route does not compile until it declares its required access. The route table
 /// macros make that argument mandatory. For gRPC, the match must be exhaustive, and clippy (with
 /// warnings denied in CI) rejects wildcard arms.
 #[test]

@@ -30,7 +30,6 @@ async fn password_checks(auth_cluster: &AuthCluster) -> f64 {
     auth_cluster.cluster.client(0).metric("quorate_password_checks_total").await.unwrap()
 }
 
-/// Check 42.
 async fn check_login_responses_match_nacos(auth_cluster: &AuthCluster) {
     let client = auth_cluster.cluster.client(0);
     let path = "/nacos/v3/auth/user/login?username=nacos";
@@ -43,7 +42,6 @@ async fn check_login_responses_match_nacos(auth_cluster: &AuthCluster) {
     assert_eq!((wrong.status, wrong.text()), (403, text));
 }
 
-/// Check 44.
 async fn check_repeated_failures_skip_verification(auth_cluster: &AuthCluster) {
     let client = auth_cluster.cluster.client(0);
     for guess in 0..10 {
@@ -57,7 +55,6 @@ async fn check_repeated_failures_skip_verification(auth_cluster: &AuthCluster) {
     assert_eq!(log_in(&elsewhere, "one", PASSWORD).await.status, 200);
 }
 
-/// Check 34.
 async fn check_unauthenticated_uploads_share_budget(auth_cluster: &AuthCluster) {
     // The maximum body size. The budget fits one such body and part of another.
     const BODY: usize = 32 << 20;
@@ -98,7 +95,7 @@ async fn check_unauthenticated_uploads_share_budget(auth_cluster: &AuthCluster) 
     }
 }
 
-/// Check 43. Many clients keep retrying with an outdated password.
+/// Many clients keep retrying with an outdated password.
 #[tokio::test]
 #[ignore = "long: ten thousand logins"]
 async fn wrong_password_is_verified_once_a_minute() {
@@ -136,7 +133,7 @@ async fn guess(client: &Client, number: u32) -> TcpStream {
     stream
 }
 
-/// Check 45. A 403 response would make clients discard their cached data.
+/// A 403 response would make clients discard their cached data.
 #[tokio::test]
 async fn login_returns_503_when_queue_is_full() {
     // The default soft limit is about 1,000 open files on many systems.

@@ -221,7 +221,6 @@ pub(crate) fn with_claim(claims: &Value, name: &str, value: impl Into<Value>) ->
     claims
 }
 
-/// Check 35.
 #[tokio::test]
 async fn oidc_token_is_accepted_only_when_valid() {
     let (first, second) = (Signer::rsa("first"), Signer::ec("second"));

@@ -40,7 +40,6 @@ async fn every_route_authorizes_its_caller() {
     check_server_state_is_minimal_for_non_admins(&auth_cluster).await;
 }
 
-/// Checks 1, 11 and 26, and 12 for `dev`.
 async fn check_anonymous_caller_reaches_only_open_routes(auth_cluster: &AuthCluster) {
     let (mut open, mut closed) = (0, 0);
     for (method, path, required_access) in routes() {
@@ -74,7 +73,6 @@ const DEV_RESOURCE_QUERY: &str = "tenant=dev&namespaceId=dev&namespace=dev&custo
     &metadata=%7B%7D&checkPort=80&useInstancePort4Check=true&healthChecker=%7B%22type%22%3A%22TCP%22%7D\
     &key=dev%23%23g%40%40hidden&keys=marked%2Bg%2Bdev&search=blur&pageNo=1&pageSize=9";
 
-/// Check 2.
 async fn check_routes_hide_other_tenants(auth_cluster: &AuthCluster) {
     let publish = format!("{}&content=whispered", config_path("dev", "marked"));
     let instance = "/nacos/v1/ns/instance?serviceName=g%40%40hidden&namespaceId=dev";
@@ -109,7 +107,6 @@ async fn check_routes_hide_other_tenants(auth_cluster: &AuthCluster) {
     assert_ne!(seen("dev", "dev").await, seen("dev", "none").await);
 }
 
-/// Check 6.
 async fn check_paths_are_not_normalized(auth_cluster: &AuthCluster) {
     for (path, status) in [
         ("/nacos//v1/cs/configs", 404),
@@ -134,7 +131,7 @@ async fn check_paths_are_not_normalized(auth_cluster: &AuthCluster) {
     }
 }
 
-/// Check 7. gRPC libraries add the leading slash, so the request is encoded by hand (RFC 9113, RFC
+/// gRPC libraries add the leading slash, so the request is encoded by hand (RFC 9113, RFC
 /// 7541).
 async fn check_grpc_path_requires_leading_slash(to: SocketAddr) {
     let mut request_head = Vec::new();
@@ -175,7 +172,6 @@ async fn check_grpc_path_requires_leading_slash(to: SocketAddr) {
     assert!(response.windows(status.len()).any(|part| part == status), "{response:?}");
 }
 
-/// Check 18.
 async fn check_responses_are_never_html(auth_cluster: &AuthCluster) {
     let page = format!("{}&type=html&content=%3Cb%3E", config_path("dev", "page"));
     assert_eq!(auth_cluster.request_as("dev", "POST", &page).await.1, "true");
@@ -200,7 +196,6 @@ async fn check_responses_are_never_html(auth_cluster: &AuthCluster) {
     }
 }
 
-/// Check 17.
 async fn check_server_state_is_minimal_for_non_admins(auth_cluster: &AuthCluster) {
     let path = "/nacos/v3/console/server/state";
     let server_state = async |user| {

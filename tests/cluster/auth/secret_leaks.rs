@@ -112,7 +112,6 @@ fn read_files(directory: &Path, into: &mut Vec<(String, String)>) {
     }
 }
 
-/// Checks 30, 33 and 38, and 45 for reads.
 #[tokio::test]
 async fn secrets_never_leak() {
     let (captured, mut tasks) = (CapturedTraffic::default(), JoinSet::new());

@@ -37,7 +37,6 @@ async fn post(auth_cluster: &AuthCluster, user: &str, path: &str, body: &str) ->
     (response.status, response.text().to_owned())
 }
 
-/// Check 19.
 async fn check_write_uses_authorized_namespace(auth_cluster: &AuthCluster) {
     let path = "/nacos/v1/cs/configs?dataId=twice&group=g&tenant=";
     for (query, form, is_allowed) in [
@@ -55,7 +54,6 @@ async fn check_write_uses_authorized_namespace(auth_cluster: &AuthCluster) {
     }
 }
 
-/// Check 20.
 async fn check_history_id_is_scoped_to_key(auth_cluster: &AuthCluster) {
     let path = "/nacos/v1/cs/history?search=accurate&dataId=app.yml&group=orders&tenant=prod";
     let (_, text) =
@@ -79,7 +77,6 @@ async fn check_history_id_is_scoped_to_key(auth_cluster: &AuthCluster) {
     }
 }
 
-/// Check 21.
 async fn check_long_poll_reports_only_readable_keys(auth_cluster: &AuthCluster) {
     let line = |data_id: &str, group: &str, tenant: &str| {
         format!("{data_id}%02{group}%02{}%02{tenant}%01", "0".repeat(32))
@@ -95,7 +92,7 @@ async fn check_long_poll_reports_only_readable_keys(auth_cluster: &AuthCluster) 
     assert!(status == 403 && text.contains(FORBIDDEN), "{status} {text}");
 }
 
-/// Check 24. The response also must not reveal whether the config has changed since.
+/// The response also must not reveal whether the config has changed since.
 async fn check_rollback_requires_write_permission(auth_cluster: &AuthCluster) {
     let write = async |content: &str| {
         let path = format!("{}&content={content}", config_path("prod", "undo"));
@@ -116,7 +113,6 @@ async fn check_rollback_requires_write_permission(auth_cluster: &AuthCluster) {
     );
 }
 
-/// Check 25.
 async fn check_fuzzy_watch_reports_only_readable_keys(auth_cluster: &AuthCluster) {
     let mut client = GrpcClient::set_up(auth_cluster.cluster.nodes()[0].grpc()).await.unwrap();
     // The client claims to know an existing key that it may not read. The key must not be reported
@@ -141,7 +137,6 @@ async fn check_fuzzy_watch_reports_only_readable_keys(auth_cluster: &AuthCluster
     assert_eq!(change["groupKey"], "app.yml+orders+prod", "{change}");
 }
 
-/// Checks 16 and 58.
 async fn check_discovery_requires_read_permission(auth_cluster: &AuthCluster) {
     let instance = "/nacos/v1/ns/instance?serviceName=orders%40%40cart&namespaceId=prod";
     let instance = format!("{instance}&ip=10.0.0.9&port=80&ephemeral=false");
@@ -197,7 +192,6 @@ impl RedirectingInstance {
         redirecting
     }
 
-    /// Check 31.
     async fn assert_redirect_not_followed(self) {
         let location = self.redirect_target.local_addr().unwrap();
         let response = format!(
@@ -250,7 +244,6 @@ async fn assert_not_health_checked(auth_cluster: &AuthCluster, mock: Silent) {
     assert_no_connection(&mock);
 }
 
-/// Check 32.
 #[tokio::test]
 async fn health_check_skips_loopback_on_public_node() {
     let home = tempfile::tempdir().unwrap();
@@ -269,7 +262,6 @@ async fn health_check_skips_loopback_on_public_node() {
         .await;
 }
 
-/// Check 32, where the networks are named.
 #[tokio::test]
 async fn health_check_skips_address_outside_allowlist() {
     let options = Options::default().with("--probe-networks", "127.0.0.2/32");

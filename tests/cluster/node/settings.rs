@@ -72,7 +72,7 @@ async fn startup_rejects_unusable_settings() {
         &["advertise"],
     )
     .await;
-    // Check 9. With a key from the Nacos documentation, anyone could forge a token for any user.
+    // With a key from the Nacos documentation, anyone could forge a token for any user.
     let home = tempfile::tempdir().unwrap();
     let key = home.path().join("key");
     for (text, reason) in [

@@ -115,7 +115,6 @@ fn with_certificate() -> Options {
         .with("--tls-key-file", text(&fixture("server.key")))
 }
 
-/// Check 57.
 #[tokio::test]
 async fn port_accepts_plaintext_and_tls() {
     let cluster = Cluster::start_standalone(&with_certificate()).await;
@@ -161,7 +160,6 @@ async fn idle_tls_listener_uses_little_memory() {
     assert!(bytes_per_listener <= MAX_BYTES, "{bytes_per_listener} bytes");
 }
 
-/// Check 57.
 #[tokio::test]
 async fn required_tls_allows_plaintext_only_from_localhost() {
     let cluster = Cluster::start_standalone(&with_certificate().with("--tls", "required")).await;
@@ -179,7 +177,6 @@ async fn required_tls_allows_plaintext_only_from_localhost() {
     assert!(cluster.client(0).is_ready().await);
 }
 
-/// Check 27.
 #[tokio::test]
 async fn client_certificate_admits_but_does_not_authenticate() {
     let options = with_certificate()
@@ -208,7 +205,6 @@ async fn client_certificate_admits_but_does_not_authenticate() {
     }
 }
 
-/// Check 56.
 #[tokio::test]
 async fn certificate_is_reloaded_unless_invalid() {
     let home = tempfile::tempdir().unwrap();
@@ -236,7 +232,7 @@ async fn certificate_is_reloaded_unless_invalid() {
     assert!(old.connect(http).await.is_err());
 }
 
-/// Check 28. Opens more idle connections than the limit on concurrent handshakes.
+/// Opens more idle connections than the limit on concurrent handshakes.
 #[tokio::test]
 async fn idle_connections_time_out_without_blocking_others() {
     let cluster = Cluster::start_standalone(&with_certificate()).await;

@@ -82,7 +82,7 @@ async fn secret_mismatch_is_logged_once_on_both_nodes() {
     );
 }
 
-/// Check 30. A process that listens on a node's address learns neither the secret nor any data. The
+/// A process that listens on a node's address learns neither the secret nor any data. The
 /// secret leak tests cover traffic between real nodes.
 #[tokio::test]
 async fn peer_connection_starts_with_tls_handshake() {
@@ -101,7 +101,7 @@ async fn peer_connection_starts_with_tls_handshake() {
     }
 }
 
-/// Check 29. Peer connections in plaintext or with a client certificate are closed and counted.
+/// Peer connections in plaintext or with a client certificate are closed and counted.
 /// `node_with_wrong_secret_is_rejected` covers a wrong secret.
 #[tokio::test]
 async fn peer_port_rejects_connection_without_secret() {

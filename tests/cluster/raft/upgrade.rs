@@ -162,7 +162,7 @@ async fn data_directories_from_earlier_releases_load() {
                 assert_level_7_data(&cluster).await;
             }
             if number == 0 && level < 7 {
-                // Check 50. Clients without credentials keep working until an operator changes the
+                // Clients without credentials keep working until an operator changes the
                 // mode.
                 assert_anonymous_access(&cluster).await;
                 assert_eq!(cluster.client(0).metric("quorate_auth_enabled").await.unwrap(), 0.0);
@@ -225,7 +225,7 @@ async fn assert_anonymous_access(cluster: &Cluster) {
 
 const PUBLISH_WITH_NOTE: &str = "/nacos/v1/cs/configs?group=kinds&dataId=noted&content=x&note=n";
 
-/// Check 50. The upgrade runs under load.
+/// The upgrade runs under load.
 #[tokio::test]
 async fn rolling_upgrade_works_under_load() {
     let Some(old) = old_binary() else { return };

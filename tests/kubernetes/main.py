@@ -32,9 +32,11 @@ def main() -> int:
             SCENARIOS[name](cluster)
         except Exception:  # The remaining scenarios use other namespaces and can still run.
             failed += 1
-            print(f"FAIL {name}\n{traceback.format_exc()}")
+            print(f"FAIL {name}\n{traceback.format_exc()[:4000]}")
             print(run("kubectl", "get", "pods,pvc", f"--namespace={name}"))
             print(run("kubectl", "events", f"--namespace={name}", "--types=Warning")[-3000:])
+            # The node has too little CPU for the requests of two installations.
+            run("kubectl", "delete", "namespace", name)
     print(f"kubernetes scenarios: {len(names) - failed} passed, {failed} failed")
     return 1 if failed else 0
 

@@ -73,6 +73,8 @@ test("pages render under a red banner without quorum, also after a reload and in
   await banner(page).locator(".bad").getByText("Only 1 of 3 voting nodes").waitFor();
   await page.getByRole("link", { name: "stale.txt" }).click();
   await editor(page, "stale.txt").getByText("last known").waitFor();
+  await openPage(page, "Namespaces");
+  assert.ok(await page.getByRole("button", { name: "New namespace" }).isDisabled());
   await openPage(page, "Overview");
   await page.getByRole("region", { name: "Recent changes" }).getByText("stale.txt").waitFor();
   await banner(page).getByRole("link", { name: "View nodes" }).click();

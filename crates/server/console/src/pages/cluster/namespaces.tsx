@@ -13,12 +13,12 @@ import { Badge } from "../../components/badge.tsx";
 import { ConfirmDialog, FormDialog } from "../../components/dialog.tsx";
 import { namespaceFact } from "../../components/facts.tsx";
 import { Field } from "../../components/field.tsx";
-import { Icon } from "../../components/icon.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { hue, namespaceName, refreshNamespaces } from "../../components/namespace.tsx";
 import { Page } from "../../components/page.tsx";
 import { type RowAction, RowActions } from "../../components/row_actions.tsx";
 import { showToast } from "../../components/toast.tsx";
+import { writeAction, WriteButton } from "../../components/write_controls.tsx";
 import { qualifiedName } from "../../selection.ts";
 import { navigate, href, namespace, PUBLIC } from "../../router.ts";
 import { formatNumber, t } from "../../i18n.ts";
@@ -138,22 +138,22 @@ function NamespaceRow({ item, onOpen }: { item: Namespace; onOpen: (dialog: Open
   const { id, name, configs, description } = item;
   const isPublic = id === PUBLIC;
   const actions: RowAction[] = [
-    {
+    writeAction({
       label: t("edit"),
       onSelect: () => onOpen({ kind: "edit", target: item }),
       isHidden: isPublic || !can("a", { namespace: id }),
-    },
+    }),
     {
       label: t("namespaceCompare", { name: namespaceName(namespace.value) }),
       to: href("compare", { with: id }),
       isHidden: id === namespace.value || !can("r", { namespace: id, kind: "configs" }),
     },
-    {
+    writeAction({
       label: t("remove"),
       onSelect: () => onOpen({ kind: "remove", target: item }),
       isDanger: true,
       isHidden: isPublic || !can("w", { area: "namespaces" }),
-    },
+    }),
   ];
   return (
     <tr>
@@ -193,10 +193,12 @@ export function NamespacesPage(): JSX.Element {
       description={t("namespacesDescription")}
       actions={
         can("w", { area: "namespaces" }) && (
-          <button type="button" class="button primary" onClick={() => setDialog({ kind: "new" })}>
-            <Icon name="plus" />
-            {t("newNamespace")}
-          </button>
+          <WriteButton
+            label={t("newNamespace")}
+            icon="plus"
+            variant="primary"
+            onClick={() => setDialog({ kind: "new" })}
+          />
         )
       }
     >

@@ -38,6 +38,8 @@ export const PUBLISHING = {
     "Your unpublished edits will be lost. Nothing changes for clients.",
     "未发布的修改将丢失，客户端不受影响。",
   ],
+  discardEditsTitle: ["Discard your edits?", "丢弃修改？"],
+  discardEdits: ["Discard edits", "丢弃修改"],
   reviewDraft: ["Review and publish", "检查并发布"],
   reviewDrafts: ["Review and publish all {n}", "检查并发布全部 {n} 项"],
 

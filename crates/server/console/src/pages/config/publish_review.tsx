@@ -8,7 +8,7 @@ import { errorMessage, isConflict } from "../../api/client.ts";
 import { type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
 import { Alert } from "../../components/alert.tsx";
 import { DiffView, SyntaxAlert, waitForEditor } from "../../components/code.tsx";
-import { Dialog } from "../../components/dialog.tsx";
+import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
 import { configFacts, Facts } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { namespaceName } from "../../components/namespace.tsx";
@@ -74,7 +74,7 @@ interface ReviewProps {
   onClose: () => void;
 }
 
-function ReviewForm(props: ReviewProps & { reviewed: Config | undefined }): JSX.Element {
+function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit: () => void }): JSX.Element {
   const { configKey: key, proposal, onStartGray, onPublished, onClose } = props;
   const { kind, release } = proposal;
   const [live, setLive] = useState(props.reviewed);
@@ -174,7 +174,10 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined }): JSX.
           now={() => result.current().content}
           format={shown.type}
           label={t("editorLabel", { name: key.id })}
-          onChange={result.edit}
+          onChange={(content) => {
+            result.edit(content);
+            props.onEdit();
+          }}
         />
         <SyntaxAlert format={shown.type} problem={problem} />
         <NoteField note={note} onInput={setNote} />
@@ -212,9 +215,27 @@ export function ReviewDialog(props: ReviewProps): JSX.Element {
   const { configKey, proposal, onClose } = props;
   const query = useQuery(async (signal) => ({ live: await getConfig(configKey, signal) }), []);
   const title = t(TEXT[proposal.kind].title, { name: configKey.id, namespace: namespaceName(configKey.namespace) });
+  const hasUnsavedEdits = useRef(false);
+  const [isDiscarding, setDiscarding] = useState(false);
+  // Only edits of the user's own draft are saved. Those of a gray version or a rollback exist only in this dialog.
+  const noteEdit = () => (hasUnsavedEdits.current = proposal.draft !== undefined);
   return (
-    <Dialog title={title} size="large" onClose={onClose}>
-      <LoadState query={query}>{({ live }) => <ReviewForm {...props} reviewed={live} />}</LoadState>
-    </Dialog>
+    <>
+      <Dialog title={title} size="large" onClose={() => (hasUnsavedEdits.current ? setDiscarding(true) : onClose())}>
+        <LoadState query={query}>{({ live }) => <ReviewForm {...props} reviewed={live} onEdit={noteEdit} />}</LoadState>
+      </Dialog>
+      {isDiscarding && (
+        <ConfirmDialog
+          title={t("discardEditsTitle")}
+          action={t("discardEdits")}
+          facts={configFacts(configKey)}
+          isDangerous
+          onDone={async () => onClose()}
+          onClose={() => setDiscarding(false)}
+        >
+          <p>{t("discardDraftDetail")}</p>
+        </ConfirmDialog>
+      )}
+    </>
   );
 }

@@ -7,6 +7,7 @@ import { ACCESS } from "./messages/access.ts";
 import { CLUSTER } from "./messages/cluster.ts";
 import { COMMON } from "./messages/common.ts";
 import { CONFIGS } from "./messages/configs.ts";
+import { DIAGNOSTICS } from "./messages/diagnostics.ts";
 import { ERRORS } from "./messages/errors.ts";
 import { LOGIN } from "./messages/login.ts";
 import { OPERATIONS } from "./messages/operations.ts";
@@ -20,6 +21,7 @@ const MESSAGES = {
   ...CLUSTER,
   ...COMMON,
   ...CONFIGS,
+  ...DIAGNOSTICS,
   ...ERRORS,
   ...LOGIN,
   ...OPERATIONS,

@@ -1,6 +1,7 @@
 // The server's stable error codes and their translation. See docs/reference/error-codes.md.
 
 import { type MessageKey, t } from "../i18n.ts";
+import { explainSyntaxError } from "./diagnostics.ts";
 
 export type ErrorCode =
   | "unauthenticated"
@@ -92,7 +93,8 @@ export function translateError(code: ErrorCode | "", details: Record<string, str
   const isSyntax = code === "invalid_content" && "line" in details;
   const variant = isSyntax ? "errorSyntax" : VARIANTS[`${code} ${details["kind"] ?? details["limit"] ?? ""}`];
   const key = variant ?? MESSAGES[code];
-  const values = { ...details, reason: isSyntax ? reason.replace(/ at line \d+,? column \d+/, "") : reason };
+  const explanation = isSyntax ? explainSyntaxError(reason.replace(/ at line \d+,? column \d+/, "")) : reason;
+  const values = { ...details, reason: explanation };
   const isComplete = [...t(key).matchAll(/\{(\w+)\}/g)].every(([, name = ""]) => name in values);
   return isComplete ? t(key, values) : reason;
 }

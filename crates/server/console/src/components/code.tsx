@@ -7,6 +7,7 @@ import type { EditorHandle } from "../editor/editor.ts";
 import { isNarrow } from "../preferences.ts";
 import { language, t } from "../i18n.ts";
 import type { SyntaxProblem } from "../api/configs.ts";
+import { explainSyntaxError } from "../api/diagnostics.ts";
 import { Alert } from "./alert.tsx";
 
 type Editor = typeof import("../editor/editor.ts");
@@ -55,11 +56,9 @@ export function SyntaxAlert({
   problem: SyntaxProblem | undefined;
 }): JSX.Element | null {
   if (problem === undefined) return null;
-  // The parser's explanation is not translated. The title already names the format.
-  const detail = problem.text.replace(/^invalid \w+: /, "");
   return (
     <Alert tone="bad" title={t("invalidSyntax", { format: format.toUpperCase(), n: problem.line })}>
-      {detail}
+      {explainSyntaxError(problem.text)}
     </Alert>
   );
 }

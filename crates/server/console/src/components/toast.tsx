@@ -29,6 +29,12 @@ export function showToast(text: string, action?: Toast["action"]): () => boolean
   return () => toast.peek() === current;
 }
 
+/** Shows the result of an action that needs attention, until the user closes it. */
+export function showWarning(text: string): void {
+  clearTimeout(timer);
+  toast.value = { text, isBad: false };
+}
+
 /** Shows an error toast until the user closes it. */
 export function showError(error: unknown): void {
   clearTimeout(timer);

@@ -26,7 +26,7 @@ export const CLUSTER = {
   transferDone: ["{name} is now the leader.", "{name} 已成为 Leader。"],
   raftTerm: ["Raft term", "Raft 任期"],
   raftTermNote: ["Increases with each election", "每次选举后递增"],
-  clusterRevision: ["Revision", "修订号"],
+  clusterRevision: ["Revision", "数据版本号"],
   clusterRevisionNote: ["Latest applied on this node", "当前节点已应用的最新值"],
   votingNodes: ["Voting nodes", "投票节点"],
   clusterHealthy: ["Healthy", "健康"],

@@ -16,7 +16,7 @@ export const ERRORS = {
     "服务器暂时无法验证身份，请稍后重试。",
   ],
   errorOidcDenied: ["Login denied: {reason}", "登录被拒绝：{reason}"],
-  errorOidcProvider: ["The request to the identity provider failed: {reason}", "请求身份提供方失败：{reason}"],
+  errorOidcProvider: ["The request to the identity provider failed: {reason}", "请求身份提供商失败：{reason}"],
   errorStarting: ["The node is starting. Try again in a moment.", "节点正在启动，请稍后重试。"],
   errorNoLeader: [
     "The cluster has no leader, so the request was not processed. Check that a majority of the nodes is running.",
@@ -50,7 +50,7 @@ export const ERRORS = {
   errorExists: ["The resource already exists.", "资源已存在。"],
   errorUserExists: ['User "{name}" already exists.', "用户“{name}”已存在。"],
   errorRoleBindingExists: ['The user already has the role "{name}".', "该用户已绑定角色“{name}”。"],
-  errorIssuerExists: ['Identity provider "{name}" already exists.', "身份提供方“{name}”已存在。"],
+  errorIssuerExists: ['Identity provider "{name}" already exists.', "身份提供商“{name}”已存在。"],
   errorNamespaceExists: ["A namespace with this ID already exists.", "该命名空间 ID 已存在。"],
   errorServiceExists: ["A service with this name already exists in the group.", "该分组中已存在同名服务。"],
   errorInUse: [

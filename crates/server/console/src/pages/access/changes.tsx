@@ -3,8 +3,9 @@
 import type { ComponentChildren, JSX } from "preact";
 
 import { type Access, type AccessChange, changeAccess } from "../../api/access.ts";
+import { translateAccessWarning } from "../../api/diagnostics.ts";
 import { FormDialog } from "../../components/dialog.tsx";
-import { showToast } from "../../components/toast.tsx";
+import { showToast, showWarning } from "../../components/toast.tsx";
 import { t } from "../../i18n.ts";
 
 export interface AccessProps {
@@ -32,7 +33,8 @@ export async function applyChanges(changes: AccessChange[], message: string, onC
     // Earlier changes stay applied if a later one fails.
     onChange();
   }
-  showToast([message, ...warnings].join(" "));
+  if (warnings.length === 0) showToast(message);
+  else showWarning([message, ...new Set(warnings.map(translateAccessWarning))].join(" "));
 }
 
 interface ConfirmChangeProps extends Omit<AccessDialogProps, "access"> {

@@ -3,49 +3,53 @@
 
 import { type MessageKey, t } from "../i18n.ts";
 
-/** Patterns by message. The first match applies, and its named groups fill the placeholders. */
-type MessagePatterns = Partial<Record<MessageKey, RegExp>>;
+interface MessagePattern {
+  key: MessageKey;
+  /** Its named groups fill the message's placeholders. */
+  pattern: RegExp;
+}
 
-const SYNTAX_ERRORS: MessagePatterns = {
-  syntaxDuplicateNamedKey: /^duplicate mapping key (?<key>`.*`)/s,
-  syntaxDuplicateKey: /^duplicate key/,
-  syntaxUnclosed: /^unclosed (bracket|table|array|inline table)/,
-  syntaxUnclosedQuote: /^(unclosed quote|EOF while parsing a string|invalid (basic|literal) string)/,
-  syntaxMisplacedColon: /^(mapping values are not allowed|illegal placement of ':')/,
-  syntaxIndentation: /^while parsing a block (mapping|collection)/,
-  syntaxTab: /^tabs disallowed/,
-  syntaxAlias: /^(reference to unknown value|while scanning an anchor or alias)/,
-  syntaxQuoteValue: /^(unexpected character; quote|string values must be quoted)/,
-  syntaxJsonKey: /^key must be a string/,
-  syntaxEscape: /unknown escape character|^invalid escape|^malformed \\uxxxx escape/,
-  syntaxControlCharacter: /^control character/,
-  syntaxNumber: /^invalid number/,
-  syntaxTrailing: /^(trailing characters|invalid trailing content)/,
-  syntaxEnd: /^(EOF while parsing|unexpected end of document)/,
-  syntaxByteOrderMark: /^content starts with a byte order mark/,
-  syntaxClosingTag: /^closing tag does not match/,
-  syntaxMalformedTag: /^malformed (opening|closing) tag/,
-  syntaxEntity: /^(undefined|malformed) entity/,
-  syntaxRootElement: /^(no root element|text outside the root element)/,
-  syntaxExpectedValue: /^expected (value|ident)/,
-  syntaxExpectedEither: /expected (?<first>['`].['`]) or (?<second>['`].['`])$/,
-  syntaxExpected: /expected (?<token>['`].['`])$/,
-};
+const SYNTAX_ERRORS: readonly MessagePattern[] = [
+  { key: "syntaxDuplicateNamedKey", pattern: /^duplicate mapping key (?<key>`.*`)/s },
+  { key: "syntaxDuplicateKey", pattern: /^duplicate key/ },
+  { key: "syntaxUnclosed", pattern: /^unclosed (bracket|table|array|inline table)/ },
+  { key: "syntaxUnclosedQuote", pattern: /^(unclosed quote|EOF while parsing a string|invalid (basic|literal) string)/ },
+  { key: "syntaxMisplacedColon", pattern: /^(mapping values are not allowed|illegal placement of ':')/ },
+  { key: "syntaxIndentation", pattern: /^while parsing a block (mapping|collection)/ },
+  { key: "syntaxTab", pattern: /^tabs disallowed/ },
+  { key: "syntaxAlias", pattern: /^(reference to unknown value|while scanning an anchor or alias)/ },
+  { key: "syntaxQuoteValue", pattern: /^(unexpected character; quote|string values must be quoted)/ },
+  { key: "syntaxJsonKey", pattern: /^key must be a string/ },
+  { key: "syntaxEscape", pattern: /unknown escape character|^invalid escape|^malformed \\uxxxx escape/ },
+  { key: "syntaxControlCharacter", pattern: /^control character/ },
+  { key: "syntaxNumber", pattern: /^invalid number/ },
+  { key: "syntaxTrailing", pattern: /^(trailing characters|invalid trailing content)/ },
+  { key: "syntaxEnd", pattern: /^(EOF while parsing|unexpected end of document)/ },
+  { key: "syntaxByteOrderMark", pattern: /^content starts with a byte order mark/ },
+  { key: "syntaxClosingTag", pattern: /^closing tag does not match/ },
+  { key: "syntaxMalformedTag", pattern: /^malformed (opening|closing) tag/ },
+  { key: "syntaxEntity", pattern: /^(undefined|malformed) entity/ },
+  { key: "syntaxRootElement", pattern: /^(no root element|text outside the root element)/ },
+  { key: "syntaxExpectedValue", pattern: /^expected (value|ident)/ },
+  { key: "syntaxExpectedEither", pattern: /expected (?<first>['`].['`]) or (?<second>['`].['`])$/ },
+  { key: "syntaxExpected", pattern: /expected (?<token>['`].['`])$/ },
+];
 
-const ACCESS_WARNINGS: MessagePatterns = {
-  warningEmptyRole: /^role (?<role>\S+) has no permissions/,
-  warningRoleCase: /^role (?<name>\S+) differs from role (?<other>\S+) only in case/,
-  warningNamespaceCase: /^namespace (?<name>\S+) differs from namespace (?<other>\S+) only in case/,
-  warningStillGranted: /^role (?<role>\S+) still has the permission (?<permission>.+)$/,
-  warningDiscovery: /^the issuer was added, .*? discovery succeeds: (?<reason>.+)$/s,
-  warningNoEndpoints: /^browser login will fail: the provider has no authorization/,
-  warningOfflineAccess: /^the provider does not list the offline_access scope/,
-};
+const ACCESS_WARNINGS: readonly MessagePattern[] = [
+  { key: "warningEmptyRole", pattern: /^role (?<role>\S+) has no permissions/ },
+  { key: "warningRoleCase", pattern: /^role (?<name>\S+) differs from role (?<other>\S+) only in case/ },
+  { key: "warningNamespaceCase", pattern: /^namespace (?<name>\S+) differs from namespace (?<other>\S+) only in case/ },
+  { key: "warningStillGranted", pattern: /^role (?<role>\S+) still has the permission (?<permission>.+)$/ },
+  { key: "warningDiscovery", pattern: /^the issuer was added, .*? discovery succeeds: (?<reason>.+)$/s },
+  { key: "warningNoEndpoints", pattern: /^browser login will fail: the provider has no authorization/ },
+  { key: "warningOfflineAccess", pattern: /^the provider does not list the offline_access scope/ },
+];
 
-function translate(patterns: MessagePatterns, text: string): string {
-  for (const [key, pattern] of Object.entries(patterns)) {
+/** Returns the message of the first pattern that matches. */
+function translate(patterns: readonly MessagePattern[], text: string): string {
+  for (const { key, pattern } of patterns) {
     const match = pattern.exec(text);
-    if (match !== null) return t(key as MessageKey, match.groups);
+    if (match !== null) return t(key, match.groups);
   }
   return text;
 }

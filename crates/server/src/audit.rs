@@ -94,6 +94,9 @@ pub(crate) struct AuditRecord {
     pub(crate) event: AuditEvent,
     /// Number of identical events within a minute that the record represents.
     pub(crate) count: u64,
+    /// Set if a config change applied only to this gray release. It comes from the history and is never stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) gray_name: Option<String>,
 }
 
 /// The criteria of an audit log query.

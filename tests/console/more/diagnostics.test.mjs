@@ -1,4 +1,4 @@
-// Syntax errors and access warnings in the user's language, unsaved edits in dialogs, and tabs on a phone.
+// Translated syntax errors and warnings, unsaved edits in dialogs, gray releases in the audit log, and phone tabs.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -93,6 +93,17 @@ test("Escape asks before it discards edits of a gray version", async (t) => {
   await review(page).waitFor({ state: "detached" });
   const query = { namespace: "public", group: "DEFAULT_GROUP", dataId: "gray.txt", name: "beta" };
   assert.equal(JSON.parse(await server.ask("GET", "/quorate/v1/gray/release", query)).content, "kept");
+});
+
+test("the audit log distinguishes a stopped gray release from a deleted configuration", async (t) => {
+  const { server } = suite;
+  await server.publish("audited.txt", "current");
+  await server.publish("audited.txt", "gray", { tag: "blue" });
+  await server.ask("DELETE", "/v3/console/cs/config", { dataId: "audited.txt", groupName: "DEFAULT_GROUP", tag: "blue" });
+  const { page, close } = await suite.enter("/console/audit?resource=audited.txt");
+  t.after(close);
+  await page.getByRole("cell", { name: "remove Gray release" }).waitFor();
+  await page.getByRole("cell", { name: "publish", exact: true }).waitFor();
 });
 
 test("all access tabs are visible on a phone", async (t) => {

@@ -92,7 +92,7 @@ pub(super) mod tests {
     pub(in crate::audit) fn record(time_ms: u64, user: &str) -> AuditRecord {
         let actor = Actor { user: user.to_owned(), ..Actor::default() };
         let event = AuditEvent { actor, action: "login".to_owned(), ..AuditEvent::default() };
-        AuditRecord { time_ms, node: "1".to_owned(), event, count: 1 }
+        AuditRecord { time_ms, node: "1".to_owned(), event, count: 1, gray_name: None }
     }
 
     #[test]

@@ -92,6 +92,7 @@ impl AuditWriter {
             node: self.node.clone(),
             event: event.clone(),
             count: 1,
+            gray_name: None,
         });
         self.seen.insert(event, 0);
     }
@@ -106,7 +107,13 @@ impl AuditWriter {
             .collect();
         for (event, count) in more {
             let node = self.node.clone();
-            self.write(&AuditRecord { time_ms: clock::unix_ms(), node, event, count });
+            self.write(&AuditRecord {
+                time_ms: clock::unix_ms(),
+                node,
+                event,
+                count,
+                gray_name: None,
+            });
         }
     }
 

@@ -19,13 +19,17 @@ fn unresponsive_nodes_note(count: usize) -> String {
 
 pub(super) fn format_records(page: &AuditPage) -> String {
     let mut rows = vec![row(["TIME", "USER", "ADDRESS", "ACTION", "RESOURCE", "OUTCOME", "COUNT"])];
-    for AuditRecord { time_ms, event, count, .. } in &page.records {
+    for AuditRecord { time_ms, event, count, gray_name, .. } in &page.records {
+        let resource = match gray_name {
+            Some(name) => format!("{} (gray release {name})", event.resource),
+            None => event.resource.clone(),
+        };
         let cells: [&str; 7] = [
             &iso8601(*time_ms),
             &event.actor.user,
             &event.actor.address,
             &event.action,
-            &event.resource,
+            &resource,
             &plain_text(&event.outcome),
             &count.to_string(),
         ];

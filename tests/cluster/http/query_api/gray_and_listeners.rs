@@ -41,6 +41,9 @@ async fn gray_list_shows_active_releases_and_their_edits() {
     auth_cluster.assert_denied("one", "GET", &beta, FORBIDDEN).await;
     auth_cluster.expect_ok("DELETE", &format!("{path}&tag=beta")).await;
     assert_eq!(auth_cluster.request_as("dev", "GET", &beta).await.0, 404);
+    // The audit log distinguishes the stopped gray release from a deleted config.
+    let audit = auth_cluster.get_json("nacos", 0, "audit?action=remove&resource=config/a").await;
+    assert_eq!(column(&audit, "records", "grayName"), ["beta"]);
     // Deleting the config withdraws its remaining release.
     auth_cluster.expect_ok("DELETE", path).await;
     assert_eq!(auth_cluster.get_json("dev", 0, "gray").await["total"], 0);

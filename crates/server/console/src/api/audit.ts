@@ -19,6 +19,8 @@ export interface AuditRecord {
   client?: string;
   action: string;
   resource: string;
+  /** Set if a config change applied only to this gray release. */
+  grayName?: string;
   outcome: Outcome;
   /** Number of identical events within a minute. */
   count: number;

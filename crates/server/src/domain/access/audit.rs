@@ -123,7 +123,8 @@ pub(crate) async fn replicate(node: &Node, audit: &AuditLog, event: &AuditEvent)
     }
     let until = Instant::now() + REPLICATION_TIMEOUT;
     let (event, node_id) = (event.clone().truncated(), audit.node.clone());
-    let record = AuditRecord { time_ms: clock::unix_ms(), node: node_id, event, count: 1 };
+    let record =
+        AuditRecord { time_ms: clock::unix_ms(), node: node_id, event, count: 1, gray_name: None };
     loop {
         let writes = replicated::writes(&node.store().snapshot(), &record);
         match propose(node, Subject::Access, Command::KvTransaction(writes), until).await {
@@ -157,8 +158,9 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
         let (action, resource) = (action.to_owned(), entry.key.resource_path().to_string());
         let event =
             AuditEvent { actor: Actor::default(), action, resource, outcome: Outcome::Done };
+        let gray_name = entry.gray_name.as_deref().map(str::to_owned);
         let mut record =
-            AuditRecord { time_ms: entry.time.0, node: String::new(), event, count: 1 };
+            AuditRecord { time_ms: entry.time.0, node: String::new(), event, count: 1, gray_name };
         // Filter before reading the entry from disk. Only the author is not in memory.
         if !filter.matches_ignoring_user(&record) {
             continue;

@@ -115,6 +115,6 @@ impl AccessTransaction<'_> {
         let event = AuditEvent { actor: actor.clone(), action, resource, outcome: Outcome::Done };
         let event = event.truncated();
         let node = format!("{:016x}", self.node.id());
-        AuditRecord { time_ms: clock::unix_ms(), node, event, count: 1 }
+        AuditRecord { time_ms: clock::unix_ms(), node, event, count: 1, gray_name: None }
     }
 }

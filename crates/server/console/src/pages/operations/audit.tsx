@@ -5,7 +5,7 @@ import { useState } from "preact/hooks";
 
 import { type AuditFilter, type AuditRecord, OUTCOMES, queryAuditLog } from "../../api/audit.ts";
 import { Alert } from "../../components/alert.tsx";
-import { Status } from "../../components/badge.tsx";
+import { Badge, Status } from "../../components/badge.tsx";
 import { FilterSelect } from "../../components/filter_select.tsx";
 import { Filters } from "../../components/filters.tsx";
 import { Icon } from "../../components/icon.tsx";
@@ -25,14 +25,16 @@ const COLUMNS = ["auditTime", "auditUser", "auditAction", "resource", "auditOutc
 const TONES = { done: "good", refused: "bad", observed: "warn", failed: "bad", unfinished: "warn" } as const;
 
 function renderRow(record: AuditRecord, index: number): JSX.Element {
-  const { timeMs, user, credential, address, client, action, resource, outcome, count } = record;
+  const { timeMs, user, credential, address, client, action, resource, grayName, outcome, count } = record;
   return (
     <tr key={index}>
       <td class="nowrap muted">{formatDateTime(timeMs)}</td>
       <td title={credential && t("auditCredential", { id: credential })}>
         {user === "" ? <span class="muted">{t("anonymousCaller")}</span> : displayName(user)}
       </td>
-      <td class="audit-action">{action}</td>
+      <td class="audit-action">
+        {action} {grayName !== undefined && <Badge tone="info">{t("gray")}</Badge>}
+      </td>
       <td class="grow mono">{resource}</td>
       <td class="nowrap">
         <Status tone={TONES[outcome]}>{t(`auditOutcome_${outcome}`)}</Status>{" "}

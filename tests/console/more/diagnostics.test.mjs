@@ -5,11 +5,11 @@ import { after, before, test } from "node:test";
 
 import { logIn, NARROW, open } from "../browser.mjs";
 import { button, configUrl, confirm } from "../config_pages.mjs";
-import { begin, review, write } from "../person.mjs";
+import { startFixture, review, write } from "../user_actions.mjs";
 import { NAME, PASSWORD } from "../server.mjs";
 
 let suite;
-before(async () => (suite = await begin(3)));
+before(async () => (suite = await startFixture(3)));
 after(() => suite.end());
 
 async function enterInChinese(path) {
@@ -42,7 +42,7 @@ test("syntax errors are explained in Chinese", async (t) => {
 
 test("a publish that validation rules reject is explained in Chinese", async (t) => {
   const { server } = suite;
-  await server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: "strict", namespaceName: "Strict" });
+  await server.request("POST", "/v3/console/core/namespace", { customNamespaceId: "strict", namespaceName: "Strict" });
   const rules = { namespaceId: "strict", groupName: "QUORATE", type: "json" };
   await server.publish("validation.json", '{"wellFormed":["json"]}', rules);
   const { page, close } = await enterInChinese("/console/new?ns=strict");
@@ -75,7 +75,7 @@ test("Escape asks before it discards edits of a gray version", async (t) => {
   const { server } = suite;
   await server.publish("gray.txt", "current");
   const gray = { dataId: "gray.txt", groupName: "DEFAULT_GROUP", content: "gray" };
-  await server.ask("POST", "/v3/console/cs/config", gray, { betaIps: "127.0.0.7" });
+  await server.request("POST", "/v3/console/cs/config", gray, { betaIps: "127.0.0.7" });
   const { page, close } = await suite.enter(configUrl("gray.txt"));
   t.after(close);
   const question = page.getByRole("dialog", { name: "Discard your edits?" });
@@ -92,14 +92,18 @@ test("Escape asks before it discards edits of a gray version", async (t) => {
   await confirm(question, "Discard edits");
   await review(page).waitFor({ state: "detached" });
   const query = { namespace: "public", group: "DEFAULT_GROUP", dataId: "gray.txt", name: "beta" };
-  assert.equal(JSON.parse(await server.ask("GET", "/quorate/v1/gray/release", query)).content, "kept");
+  assert.equal(JSON.parse(await server.request("GET", "/quorate/v1/gray/release", query)).content, "kept");
 });
 
 test("the audit log distinguishes a stopped gray release from a deleted configuration", async (t) => {
   const { server } = suite;
   await server.publish("audited.txt", "current");
   await server.publish("audited.txt", "gray", { tag: "blue" });
-  await server.ask("DELETE", "/v3/console/cs/config", { dataId: "audited.txt", groupName: "DEFAULT_GROUP", tag: "blue" });
+  await server.request("DELETE", "/v3/console/cs/config", {
+    dataId: "audited.txt",
+    groupName: "DEFAULT_GROUP",
+    tag: "blue",
+  });
   const { page, close } = await suite.enter("/console/audit?resource=audited.txt");
   t.after(close);
   await page.getByRole("cell", { name: "remove Gray release" }).waitFor();

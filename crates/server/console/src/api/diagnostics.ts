@@ -13,7 +13,10 @@ const SYNTAX_ERRORS: readonly MessagePattern[] = [
   { key: "syntaxDuplicateNamedKey", pattern: /^duplicate mapping key (?<key>`.*`)/s },
   { key: "syntaxDuplicateKey", pattern: /^duplicate key/ },
   { key: "syntaxUnclosed", pattern: /^unclosed (bracket|table|array|inline table)/ },
-  { key: "syntaxUnclosedQuote", pattern: /^(unclosed quote|EOF while parsing a string|invalid (basic|literal) string)/ },
+  {
+    key: "syntaxUnclosedQuote",
+    pattern: /^(unclosed quote|EOF while parsing a string|invalid (basic|literal) string)/,
+  },
   { key: "syntaxMisplacedColon", pattern: /^(mapping values are not allowed|illegal placement of ':')/ },
   { key: "syntaxIndentation", pattern: /^while parsing a block (mapping|collection)/ },
   { key: "syntaxTab", pattern: /^tabs disallowed/ },
@@ -55,6 +58,7 @@ function translate(patterns: readonly MessagePattern[], text: string): string {
 }
 
 /** Translates a parser's explanation, and omits the name of the format. */
-export const explainSyntaxError = (text: string): string => translate(SYNTAX_ERRORS, text.replace(/^invalid \w+: /, ""));
+export const explainSyntaxError = (text: string): string =>
+  translate(SYNTAX_ERRORS, text.replace(/^invalid \w+: /, ""));
 
 export const translateAccessWarning = (text: string): string => translate(ACCESS_WARNINGS, text);

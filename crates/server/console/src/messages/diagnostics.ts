@@ -46,10 +46,7 @@ export const DIAGNOSTICS = {
     "Namespace {name} differs from namespace {other} only in case. Names are case-sensitive.",
     "命名空间 {name} 与命名空间 {other} 仅大小写不同。名称区分大小写。",
   ],
-  warningStillGranted: [
-    "Role {role} still has the permission {permission}.",
-    "角色 {role} 仍拥有权限 {permission}。",
-  ],
+  warningStillGranted: ["Role {role} still has the permission {permission}.", "角色 {role} 仍拥有权限 {permission}。"],
   warningDiscovery: [
     "Its tokens are rejected until OIDC discovery succeeds: {reason}",
     "OIDC 发现成功之前，其令牌将被拒绝：{reason}",

@@ -15,7 +15,7 @@ mkdir -p "$tools/bin" "$tools/logs"
 readonly QUICK_STEPS=(format shellcheck workflows lint type-check tests licenses kubernetes alerts console)
 # Only these steps may report that the machine cannot run them (exit code 77): they need a Git
 # host, a container engine or root. Any other step that cannot run fails.
-readonly OPTIONAL_STEPS=(advisories compose pods)
+readonly OPTIONAL_STEPS=(advisories compose pods real-kubernetes)
 # No step takes this long unless it hangs.
 readonly STEP_TIMEOUT_SECONDS=2400
 

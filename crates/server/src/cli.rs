@@ -314,7 +314,8 @@ mod tests {
         );
     }
 
-    /// The image's default command must be reachable through published ports, unless a setting overrides it.
+    /// The Docker image's default command must listen on all interfaces, so that published ports
+    /// reach the node. An explicit setting still overrides that.
     #[test]
     fn image_default_command_listens_on_all_interfaces() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/Dockerfile");

@@ -49,7 +49,7 @@ fn main() -> ExitCode {
         Invocation::Migrate(task) => task.run(),
         Invocation::Files(task) => task.run(),
         Invocation::Complete(shell) => {
-            // A closed pipe, as with `| head`, is not an error.
+            // Ignore write errors, because a closed pipe, as with `| head`, is not a failure.
             drop(io::stdout().lock().write_all(&cli::completion(shell)));
             ExitCode::SUCCESS
         }
@@ -97,13 +97,14 @@ fn reexec() -> io::Error {
     let exec = |program: OsString| Command::new(program).arg0(&name).args(&arguments).exec();
     match std::env::current_exe() {
         Ok(program) if program.exists() => exec(program.into()),
-        // The file was replaced or deleted, but the running binary is still available here.
+        // The executable was replaced or deleted, but `/proc/self/exe` still refers to the running
+        // binary.
         Ok(_) | Err(_) => exec(OsString::from("/proc/self/exe")),
     }
 }
 
 fn exit_with_error(text: &str) -> ExitCode {
-    // The exit code reports the failure even if standard error is closed.
+    // Ignore a write error. The exit code reports the failure even if standard error is closed.
     drop(writeln!(std::io::stderr().lock(), "quorate: {text}"));
     ExitCode::FAILURE
 }

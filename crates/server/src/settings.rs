@@ -61,8 +61,8 @@ pub(crate) struct Settings {
     /// Networks of the reverse proxies that may report a client's address.
     pub(crate) trusted_proxies: Vec<IpNet>,
     pub(crate) client_address_header: ProxyHeader,
-    /// Networks that health checks may connect to. If empty, any address is allowed, except for
-    /// special ones while access control is enforced.
+    /// Networks that health checks may connect to. If empty, any address is allowed, except that an
+    /// exposed node with enforced access control excludes its own and link-local addresses.
     pub(crate) probe_networks: Vec<IpNet>,
     /// TLS for the HTTP and gRPC ports.
     pub(crate) tls: Option<Arc<Tls>>,
@@ -70,7 +70,7 @@ pub(crate) struct Settings {
     pub(crate) peer_listen: Endpoint,
     /// True if `peer_listen` defaulted to loopback because no other node is expected.
     pub(crate) is_standalone: bool,
-    /// `None` disables DNS.
+    /// Listen address of the DNS server. `None` disables DNS.
     pub(crate) dns_listen: Option<Endpoint>,
     /// Address at which the other nodes reach this node. Port 0 stands for the bound peer port
     /// ([`Endpoint::or_bound`]), and is rejected if [`Settings::peers`] is set.
@@ -133,11 +133,12 @@ pub(crate) struct LimitSettings {
     /// Maximum number of gRPC connections per client IP address, as the client reports it. `None`
     /// is unlimited.
     pub(crate) max_grpc_connections_per_ip: Option<usize>,
-    /// Requests per second. `None` is unlimited.
+    /// Rate limit per user on this node, in requests per second. `None` is unlimited.
     pub(crate) max_requests_per_user: Option<usize>,
-    /// Requests per second. `None` is unlimited.
+    /// Rate limit per client address on this node, in requests per second. `None` is unlimited.
     pub(crate) max_requests_per_address: Option<usize>,
-    /// Maximum characters of instance metadata. `None` uses the default of the request's API.
+    /// Maximum total characters in an instance's metadata. `None` uses the default of the request's
+    /// protocol, HTTP or gRPC.
     pub(crate) max_metadata: Option<usize>,
     pub(crate) max_keys_per_poll: usize,
     /// Maximum size of one request body.
@@ -170,11 +171,11 @@ pub(crate) struct RaftSettings {
     pub(crate) election_min: Duration,
     /// Maximum election timeout; greater than `election_min`.
     pub(crate) election_max: Duration,
-    /// Log bytes after which the next snapshot is built.
+    /// Bytes written to the Raft log after which the next snapshot is built.
     pub(crate) snapshot_every_bytes: u64,
     /// Time after which the next snapshot is built, if anything was written.
     pub(crate) snapshot_every: Duration,
-    /// Size of the log that is retained before the latest snapshot.
+    /// Bytes of the Raft log to retain behind the latest snapshot.
     pub(crate) log_keep_bytes: u64,
     /// Size of one log segment file.
     pub(crate) segment_bytes: u64,

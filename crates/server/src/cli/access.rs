@@ -42,7 +42,7 @@ pub(crate) struct AccessChangeRequest {
     /// The request body, without the password.
     pub(crate) body: AccessChange,
     pub(crate) password: Option<Password>,
-    /// The confirmation, such as `created user "ci"`.
+    /// The message to print on success, such as `created user "ci"`.
     pub(crate) success: String,
     /// The error if the server reports that there was nothing to remove.
     pub(crate) not_found: String,
@@ -179,9 +179,10 @@ async fn unknown_namespace(server: &ApiClient, resource: &str) -> Option<String>
     if namespace.is_empty() || namespace.contains('*') {
         return None;
     }
-    // The grant has succeeded, so a failed lookup only omits the warning.
+    // The permission is already granted, so ignore a failed lookup and omit the warning.
     let known = Identity::fetch(server).await.ok()?.namespaces;
-    // The server already warns about an ID that differs only in letter case.
+    // Compare without regard to case, because the server already warns about an ID that differs
+    // only in case.
     (!known.keys().any(|id| id.eq_ignore_ascii_case(namespace))).then(|| {
         format!(
             "namespace {namespace:?} does not exist. Permissions use the namespace ID, not the \
@@ -206,7 +207,8 @@ fn revocation_notice(change: &AccessChange) -> Option<String> {
     })
 }
 
-/// Returns the instructions that follow the creation of an issuer for single sign-on.
+/// Returns the redirect URIs to register with the OIDC provider if `change` adds an issuer for
+/// single sign-on, and "" otherwise.
 fn redirect_uris(change: &AccessChange) -> String {
     let AccessChange::AddIssuer { name, is_for_login: true, .. } = change else {
         return String::new();

@@ -26,14 +26,15 @@ pub(super) const SHORTCUTS: &[(&[&str], &[&str])] = &[
     (&["gray"], &["config", "gray"]),
 ];
 
-/// Returns the arguments in the form that the command definitions accept.
+/// Moves the common flags after the command name and replaces alternative command spellings, so
+/// that clap can parse the arguments.
 pub(super) fn expand(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments = arguments.into_iter();
     let mut expanded: Vec<_> = arguments.next().into_iter().collect();
     let arguments: Vec<_> = arguments.collect();
     let (leading, rest) = split_flags(&arguments);
     let Some((first, rest)) = rest.split_first() else {
-        // Without a command, the flags have no effect and the help is shown.
+        // No command was given. Drop the flags, so that the help is shown.
         return expanded;
     };
     if ["help", "--help", "-h", "--version", "-V"].iter().any(|word| first == word) {
@@ -58,7 +59,7 @@ pub(super) fn expand(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsStr
     expanded
 }
 
-/// Splits `arguments` after the common flags, with their values, that they start with.
+/// Splits `arguments` into the leading common flags (with their values) and the rest.
 fn split_flags(arguments: &[OsString]) -> (&[OsString], &[OsString]) {
     let mut names =
         ["--output", "-o", "--namespace", "-n", "--group", "-g"].map(String::from).to_vec();

@@ -8,7 +8,7 @@ use crate::audit::chain::ChainCheck;
 use crate::codec::date::iso8601;
 use crate::domain::access::audit::{AuditPage, ClusterAuditCheck};
 
-/// Returns a note if the records of some nodes are missing.
+/// Returns a note that `count` nodes did not respond, or "" if `count` is 0.
 fn unresponsive_nodes_note(count: usize) -> String {
     if count == 0 {
         String::new()

@@ -21,7 +21,7 @@ use crate::api::native_types::cluster::BackupInfo;
 use crate::codec::hex_and_address::hex;
 use crate::daemon::prepare_data_dir::permissions;
 
-/// Size of each download request.
+/// Number of bytes of the backup to download per request.
 const PART_BYTES: u64 = 4 << 20;
 
 /// A command that reads or writes a backup or a data directory.
@@ -80,7 +80,7 @@ async fn backup(connect_options: &ConnectOptions, out: &Path) -> Result<BackupOu
     let temporary = PathBuf::from(temporary);
     let result = fetch(connect_options, out, &temporary).await;
     if result.is_err() {
-        // The file may not have been created.
+        // Remove the partial download. Ignore an error, because the file may not have been created.
         drop(std::fs::remove_file(&temporary));
     }
     result

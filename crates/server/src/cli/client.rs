@@ -71,9 +71,11 @@ pub(super) struct ApiClient {
     /// Index of the node to try first.
     preferred: AtomicUsize,
     client: HttpClient,
-    /// The flag that names the nodes, for error messages.
+    /// The name of the flag that supplied the server addresses, such as `--server`, for error
+    /// messages.
     pub(super) flag: &'static str,
-    /// The context path that replaces `/nacos` in request paths. `None` if the server may be Nacos.
+    /// Quorate's context path, which replaces `/nacos` in request paths. `None` if the server may
+    /// be Nacos rather than Quorate.
     context: Option<Mutex<String>>,
     /// The operator key of a node on this host.
     key: Mutex<Option<String>>,

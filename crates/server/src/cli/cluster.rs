@@ -30,7 +30,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum pause between attempts to replace a voter. Attempts are spaced out because each adds an
 /// audit record.
 const MAX_REPLACE_PAUSE: Duration = Duration::from_secs(5);
-/// Part of the leader's message when it rejects a replacement because the learner lags behind.
+/// A substring of the leader's error message that shows that a replacement was rejected because the
+/// learner lags behind.
 const NOT_CAUGHT_UP: &str = "caught up";
 
 /// A `quorate cluster` command.
@@ -193,7 +194,8 @@ async fn add_member(
         |member: &&MemberBody| has_name(member, &name) && (is_learner || member.is_voter);
     let added = tokio::time::timeout(timeout, async {
         loop {
-            // The status can be unavailable during a membership change.
+            // Ignore errors and keep polling, because the status can be unavailable during a
+            // membership change.
             if let Ok(status) = status(server).await
                 && let Some(member) = status.members.iter().find(is_added)
             {
@@ -218,7 +220,8 @@ async fn add_member(
     Ok(response)
 }
 
-/// Requests a replacement, and repeats the request until the learner has caught up.
+/// Asks the leader to replace a voter with a learner, and retries until the learner has caught up
+/// or `timeout` expires.
 async fn replace_voter(
     server: &ApiClient,
     request: &MembersChange,

@@ -39,8 +39,9 @@ use crate::api::native_types::config::{
 use crate::codec::date::iso8601;
 use crate::codec::form::encoded;
 
-/// Content above this size may not fit in the socket buffers. A server that rejects it can then
-/// close the connection while the upload is still in progress.
+/// If the connection fails while content larger than this is uploaded, the CLI suspects the
+/// server's request size limit. Such content may not fit in the socket buffers, so the server can
+/// close the connection during the upload.
 const LARGE_CONTENT_BYTES: usize = 64 << 10;
 
 const NOTES_UNSUPPORTED: &str =
@@ -70,7 +71,7 @@ pub(crate) enum ConfigTask {
     Watch { name: String },
 }
 
-/// The other side of a `config diff`.
+/// What `config diff` compares a configuration with.
 #[derive(Debug, Clone)]
 pub(crate) enum DiffTarget {
     Config(String),
@@ -189,7 +190,8 @@ impl CommandContext {
     }
 }
 
-/// Replaces the error with which a server of an older release rejects `--note`.
+/// Replaces an older server's "unknown field" error for `--note` with advice to upgrade. Returns
+/// other errors unchanged.
 fn explain_note(error: anyhow::Error) -> anyhow::Error {
     if error_status(&error) == Some(400) && error.to_string().starts_with("unknown field `note`") {
         return anyhow!(NOTES_UNSUPPORTED);

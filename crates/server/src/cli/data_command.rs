@@ -60,7 +60,7 @@ pub(crate) struct DataTask {
     pub(crate) is_json: bool,
     /// The value of `--namespace`. Without it, names default to `public` and lists are unfiltered.
     pub(crate) namespace: Option<String>,
-    /// The value of `--note`.
+    /// The value of `--note`, which is recorded in the history with each change.
     pub(crate) note: Option<String>,
     pub(crate) command: DataCommand,
 }

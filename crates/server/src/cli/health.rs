@@ -68,7 +68,8 @@ impl HealthCheck {
             output::print(&format!("{:#}\n", json!({"ready": ready, "nodes": nodes})));
         } else {
             for node in &nodes {
-                // The exit code carries the result even if standard error is closed.
+                // Ignore a write error. The exit code reports the result even if standard error is
+                // closed.
                 drop(writeln!(
                     io::stderr().lock(),
                     "{}",

@@ -11,7 +11,8 @@ pub(super) fn or_default<'de, D: Deserializer<'de>, T: DeserializeOwned + Defaul
     Ok(serde_json::from_value(Value::deserialize(deserializer)?).unwrap_or_default())
 }
 
-/// Reads a struct whose fields are all optional. Any value other than an object has no fields.
+/// Deserializes a struct whose fields are all optional. Returns its default if `value` is not an
+/// object or cannot be deserialized.
 pub(super) fn from_object<T: DeserializeOwned + Default>(value: &Value) -> T {
     if value.is_object() { T::deserialize(value).unwrap_or_default() } else { T::default() }
 }

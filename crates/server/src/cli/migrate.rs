@@ -48,7 +48,7 @@ pub(crate) use self::inventory::MigrationScope;
 pub(crate) use self::sync::SyncOptions;
 pub(crate) use self::sync_decision::SyncConflictPolicy;
 
-/// Concurrent requests to one cluster.
+/// Maximum number of concurrent requests to one cluster.
 const CONCURRENCY: usize = 16;
 
 /// The source of the migration.

@@ -44,7 +44,7 @@ const PAGE_ROWS: usize = 100;
 /// A table row, by column name. Null columns are absent.
 pub(super) type ColumnValues = BTreeMap<String, String>;
 
-/// The paths of a list in API v3 and in API v1.
+/// The paths of one list route, such as the user list, in API v3 and in API v1.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Listing {
     v3: &'static str,
@@ -83,7 +83,8 @@ impl NacosClient {
         let path = quorate.first_page(NAMESPACES);
         let response = quorate.get(&path, Body::Json).await?;
         if response.status == 404 {
-            // Quorate names its context path in the error for a request that uses another one.
+            // If the request used the wrong context path, Quorate's error names the right one. Look
+            // for it among the words of the message.
             let message = error_message(&response.body);
             let words = message.split_whitespace().map(|word| word.trim_matches(['"', '`', '(']));
             let mut candidates = words.filter(|word| word.starts_with('/'));
@@ -102,9 +103,8 @@ impl NacosClient {
         Ok(quorate)
     }
 
-    /// Connects to Nacos, logs in, and detects the API version and the context path. Without
-    /// credentials there is no login to detect them with, so it requests the list route `listing`
-    /// instead.
+    /// Connects to Nacos and detects its API version and context path by trying to log in with each
+    /// combination. Without credentials, it requests the route `listing` instead of logging in.
     ///
     /// # Errors
     /// The server is unreachable, rejects the login, or has no Nacos API at this URL.
@@ -127,7 +127,8 @@ impl NacosClient {
             None => None,
         };
         let mut nacos = Self::new(NACOS, connect()?, login);
-        // The path of the URL is either the context path or the mount point of a reverse proxy.
+        // The path of the URL is either the context path or the mount point of a reverse proxy, so
+        // try both.
         let mut contexts = [format!("{path}{DEFAULT_CONTEXT_PATH}"), path.clone()];
         if !path.is_empty() {
             contexts.reverse();
@@ -148,7 +149,8 @@ impl NacosClient {
                 (NacosApiError::Unreachable { .. }, _) | (_, Some(429 | 502..=504)) => {
                     return Err(error.into());
                 }
-                // The route belongs to another API version, or is disabled.
+                // The route belongs to another API version or is disabled, so try the next
+                // combination.
                 (NacosApiError::Malformed { .. }, _) | (_, Some(404 | 405 | 410 | 501)) => {}
                 _ => first_error = first_error.or(Some(error)),
             }
@@ -161,7 +163,7 @@ impl NacosClient {
         Err(first_error.map_or_else(not_found, Into::into))
     }
 
-    /// Sets how often a request is retried after status 429 or 503.
+    /// Sets the maximum number of retries of a request after status 429 or 503.
     pub(super) const fn set_max_retries(&mut self, retries: u32) {
         self.session.max_retries = retries;
     }

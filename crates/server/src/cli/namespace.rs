@@ -52,7 +52,8 @@ impl NamespaceTask {
                 bail!("the public namespace cannot be deleted")
             }
             Self::Delete { id, force } => {
-                // The server reports success for a namespace that does not exist.
+                // Check that the namespace exists, because the server also reports success for one
+                // that does not.
                 existing(ctx, &id).await?;
                 let path = format!("{PATH}?namespaceId={}&force={force}", encoded(&id));
                 let response = ctx.server.delete(&path).await?;

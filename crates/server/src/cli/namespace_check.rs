@@ -47,7 +47,8 @@ fn is_valid(id: &str) -> bool {
     params::NAMESPACE.check(id).is_ok()
 }
 
-/// Checks the namespaces noted so far. Commands that wait for the user or for events call this early.
+/// Warns about each namespace recorded so far that has not been created. Commands call this before
+/// they wait for the user or for events.
 pub(super) async fn warn(ctx: &CommandContext) {
     let unchecked =
         SEEN_NAMESPACES.try_with(|noted| std::mem::take(&mut noted.borrow_mut().unchecked));

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use unicode_width::UnicodeWidthStr as _;
 
 pub(crate) fn print(text: &str) {
-    // A closed pipe, as with `| head`, is not an error.
+    // Ignore write errors, because a closed pipe, as with `| head`, is not a failure.
     drop(std::io::stdout().lock().write_all(text.as_bytes()));
 }
 
@@ -35,7 +35,7 @@ pub(super) fn row<const N: usize, T: Into<String>>(cells: [T; N]) -> Vec<String>
     cells.into_iter().map(Into::into).collect()
 }
 
-/// Formats a value as it appears in JSON, but a string without quotes and null as `-`.
+/// Formats a value as JSON, except that a string has no quotes and null becomes `-`.
 pub(super) fn plain_text(value: &impl Serialize) -> String {
     match json!(value) {
         Value::Null => "-".to_owned(),

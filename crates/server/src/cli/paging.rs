@@ -118,7 +118,8 @@ impl CommandContext {
         Ok(list.rows.into_iter().map(Received::into_inner).collect())
     }
 
-    /// Like [`Self::rows`], but filters by group for the routes that cannot.
+    /// Like [`Self::rows`], but filters the rows by group in the CLI, for routes that have no group
+    /// filter.
     pub(super) async fn rows_in_group<T: ListRow>(
         &self,
         path: &str,

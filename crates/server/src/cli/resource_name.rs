@@ -57,14 +57,16 @@ impl ResourceName {
         }
     }
 
-    /// Returns the query parameters for a Quorate route. `name` is the parameter for the last part.
+    /// Returns the query parameters for a Quorate route. `name` is the parameter that carries the
+    /// data ID or service name, such as `dataId`.
     pub(super) fn query(&self, name: &str) -> String {
         let [namespace, group, value] =
             [&self.namespace, &self.group, &self.name].map(|it| encoded(it));
         format!("namespace={namespace}&group={group}&{name}={value}")
     }
 
-    /// Returns the query parameters for a Nacos v3 route. `name` is the parameter for the last part.
+    /// Returns the query parameters for a Nacos v3 route. `name` is the parameter that carries the
+    /// data ID or service name, such as `dataId`.
     pub(super) fn v3_query(&self, name: &str) -> String {
         let [namespace, group, value] =
             [&self.namespace, &self.group, &self.name].map(|it| encoded(it));

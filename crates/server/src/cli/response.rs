@@ -128,7 +128,8 @@ pub(super) fn parse_response<T: DeserializeOwned>(
     let body: Value = match serde_json::from_slice(&response.body) {
         Ok(body) => body,
         Err(_) => match std::str::from_utf8(&response.body) {
-            // Nacos's parameter checks and a node that is not ready respond with one line of text.
+            // Nacos's parameter checks and a node that is not ready respond with one line of plain
+            // text. Use it as the error message.
             Ok(text) if matches!(status, 400 | 429 | 503) && text.trim().lines().count() == 1 => {
                 json!(text.trim())
             }

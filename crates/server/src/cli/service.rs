@@ -97,7 +97,8 @@ async fn watch(ctx: &CommandContext, name: &ResourceName) -> Result<CommandOutpu
         |event| event.services.iter().any(|it| ResourceName::from(it) == *name),
         "services",
         async || {
-            // A service that does not exist yet may be registered later.
+            // Print an error and keep watching, because a service that does not exist yet may be
+            // registered later.
             let text = instances(ctx, name).await;
             let text =
                 text.unwrap_or_else(|error| ctx.format_result(&json!([]), format!("{error:#}\n")));
@@ -224,7 +225,8 @@ async fn update(
     let result: Received<InstancesUpdated> =
         ctx.server.post_json(&format!("{PATH}/instances"), &request).await?;
     seen_namespaces::note(&name.namespace);
-    // The change is committed, so a failed check must not fail the command.
+    // Warn if no enabled instance is left. The change is already committed, so ignore a failed
+    // lookup.
     if matches!(change, InstanceChange::Enabled(false))
         && let Ok(instances) = all(ctx, name, "").await
         && instances.iter().all(|instance| !instance.is_enabled)
@@ -301,7 +303,7 @@ async fn instances(ctx: &CommandContext, name: &ResourceName) -> Result<String> 
     }))
 }
 
-/// Returns the instances at `addresses`, in every cluster.
+/// Returns the instances at `addresses`, in all Nacos clusters (`clusterName`) of the service.
 ///
 /// # Errors
 /// The service has no instance at one of the addresses.
@@ -312,8 +314,9 @@ async fn find(
 ) -> Result<Vec<InstanceRow>> {
     let mut found = Vec::new();
     for target in addresses {
-        // Query each address separately, because concurrent registrations shift the pages of a list.
-        // The server lists IPv6 addresses without brackets.
+        // Query each address separately, because concurrent registrations shift the pages of the
+        // full list. Strip the brackets from an IPv6 address, because the server lists it without
+        // them.
         let prefix = target.trim_start_matches('[').split(']').next().unwrap_or_default();
         let mut instances = all(ctx, name, prefix).await?;
         instances.retain(|instance| address(instance) == *target);

@@ -22,7 +22,7 @@ use crate::api::native_types::access::CallerInfo;
 use crate::codec::date::iso8601;
 use crate::platform::clock;
 
-/// A command about the CLI's own identity.
+/// A `quorate login`, `logout`, `whoami` or `version` command.
 #[derive(Debug)]
 pub(crate) struct SessionTask {
     pub(crate) connect_options: ConnectOptions,
@@ -42,7 +42,7 @@ pub(crate) enum SessionAction {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Identity {
-    /// Empty for an anonymous caller, and while access control is off.
+    /// The user name. Empty for an anonymous caller, and while access control is off.
     user: String,
     is_admin: bool,
     mode: String,

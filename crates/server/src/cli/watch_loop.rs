@@ -17,9 +17,11 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl CommandContext {
     /// Prints the result of `render` now and after each relevant event, until the process is
-    /// interrupted or stdout is closed. `kind` names the watched list. If the server cannot tell
-    /// which entries of that list changed, it puts the name in the event's `again` field, which is
-    /// relevant too.
+    /// interrupted or stdout is closed.
+    ///
+    /// `kind` names the watched list, such as `services`. If the server cannot tell which entries
+    /// of that list changed, it puts `kind` in the event's `again` field. Such an event also counts
+    /// as relevant.
     pub(super) async fn watch(
         &self,
         is_relevant: impl Fn(&EventList) -> bool,

@@ -43,12 +43,13 @@ const MAX_ENTRY_BYTES: usize = 30 * 1024 * 1024;
 /// The metadata format of an archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// `.meta.yml`. If that format cannot represent an application name, the writer falls back to
-    /// `.metadata.yml`.
+    /// The Nacos 1.x format, `.meta.yml`. If it cannot represent an application name, the writer
+    /// falls back to `.metadata.yml`.
     Old,
-    /// `.metadata.yml`.
+    /// The YAML format, `.metadata.yml`.
     New {
-        /// Whether the metadata includes tags. Entry comments always do.
+        /// Whether `.metadata.yml` includes the tags. They are always stored in the ZIP entry
+        /// comments too.
         with_tags: bool,
     },
 }
@@ -333,7 +334,8 @@ pub(crate) fn write(
             return Err(ArchiveError::Twice(twice));
         }
         put(&name, &item.content, item.tags.as_deref())?;
-        // The group `a.b` with the data ID `c.d` has the same key as `a` with `b.c.d`.
+        // Two configurations can have the same key in `.meta.yml`, such as group `a.b` with data ID
+        // `c.d` and group `a` with `b.c.d`. In that case, write `.metadata.yml` instead.
         let is_unique = old_keys.insert(old_key(&item.group, &item.data_id));
         lines = lines.filter(|_| is_unique).and_then(|lines| Some(lines + &old_line(&item)?));
         let tags = item.tags.filter(|_| with_tags);

@@ -46,7 +46,8 @@ mod tests {
         }
     }
 
-    /// RFC 4648 §10, and the example of RFC 7636 B.
+    /// Uses the test vectors in section 10 of RFC 4648 (Base64), and the start of the example in
+    /// appendix B of RFC 7636 (PKCE).
     #[test]
     fn encoding_matches_rfc_vectors() {
         for (plain, text) in [

@@ -4,7 +4,8 @@ use std::io::Write as _;
 
 use chrono::{DateTime, Datelike, Month, SecondsFormat, Timelike, Utc};
 
-/// The end of the year 9999. All formats have four digits for the year.
+/// The last millisecond of the year 9999. Later times are clamped to it, because all formats have a
+/// four-digit year.
 const MAX_UNIX_MS: i64 = 253_402_300_799_999;
 
 fn utc(unix_ms: u64) -> DateTime<Utc> {

@@ -27,9 +27,9 @@ pub(crate) enum FormError {
 pub(crate) enum Form<'a> {
     /// No body, or a body of another content type.
     None,
-    /// `application/x-www-form-urlencoded`
+    /// An `application/x-www-form-urlencoded` body.
     UrlEncoded(&'a [u8]),
-    /// `multipart/form-data`
+    /// A `multipart/form-data` body.
     Multipart {
         /// The boundary from the `Content-Type` header.
         boundary: &'a str,
@@ -62,7 +62,8 @@ impl<'a> FormParams<'a> {
     /// Splits the query and the form into pairs, and decodes the names.
     ///
     /// # Errors
-    /// [`FormError`].
+    /// A name is not percent-encoded UTF-8, the multipart form is malformed, or there are too many
+    /// parameters.
     pub(crate) fn parse(query: &'a str, form: Form<'a>) -> Result<Self, FormError> {
         let mut parsed = Self { pairs: Vec::with_capacity(8), file: None };
         parsed.url_encoded(query.as_bytes())?;
@@ -93,7 +94,7 @@ impl<'a> FormParams<'a> {
     /// Returns all values of a parameter joined with commas, or `None` if it is absent.
     ///
     /// # Errors
-    /// As [`FormParams::first`].
+    /// One of the values is not percent-encoded UTF-8.
     pub(crate) fn list(&self, name: &str) -> Result<Option<String>, FormError> {
         let values = self.all(name).collect::<Result<Vec<_>, _>>()?;
         Ok((!values.is_empty()).then(|| values.join(",")))
@@ -102,7 +103,7 @@ impl<'a> FormParams<'a> {
     /// Returns the first non-blank value of the named parameters, or an empty string.
     ///
     /// # Errors
-    /// As [`FormParams::first`].
+    /// A value that is examined is not percent-encoded UTF-8.
     pub(crate) fn first_non_blank(&self, names: &[&str]) -> Result<Cow<'a, str>, FormError> {
         for name in names {
             if let Some(value) = self.first(name)?

@@ -41,7 +41,7 @@ mod tests {
         result.unwrap();
     }
 
-    /// A backtracking matcher would not finish.
+    /// A backtracking matcher would not finish on this input.
     #[test]
     fn matching_finishes_with_many_wildcards() {
         let (pattern, text) = ("*a".repeat(10_000) + "*b", "a".repeat(1_000_000));

@@ -1,4 +1,5 @@
-//! Test support for JSON that releases store or exchange.
+//! Checks in tests that the JSON that released versions store or exchange can still be read and
+//! written.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

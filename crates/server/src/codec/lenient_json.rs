@@ -25,7 +25,8 @@ enum FieldName {
     Read(Box<str>),
 }
 
-/// Maximum number of objects in a list. A parsed object takes many times the memory of its JSON.
+/// Maximum number of objects in a JSON array. It bounds memory use, because a parsed object is many
+/// times larger than its JSON.
 const MAX_OBJECTS: usize = 20_000;
 
 /// The reason a request body cannot be parsed.
@@ -84,7 +85,7 @@ impl JsonFields {
     /// Parses a request body.
     ///
     /// # Errors
-    /// [`JsonError`].
+    /// The body is `null`, or is not a JSON object, or its `requestId` has the wrong type.
     pub(crate) fn parse(body: &Bytes) -> Result<Self, JsonError> {
         let mut values = serde_json::Deserializer::from_slice(body).into_iter();
         let object = match values.next() {
@@ -93,7 +94,7 @@ impl JsonFields {
             Some(Err(_)) | None => return Err(JsonError::Malformed),
         };
         let fields = Self::from_parsed(body, object);
-        // Every request has a `requestId`. Fail now if it has the wrong type.
+        // Check the type of `requestId` here, because all request types have this field.
         fields.borrowed("requestId")?;
         Ok(fields)
     }

@@ -14,7 +14,7 @@ use crate::settings::{SettingNames, Settings};
 
 /// Accept queue length, sized for many clients that reconnect at once.
 const BACKLOG: u32 = 4096;
-/// Maximum time that startup waits for the member list.
+/// Maximum time that startup waits for the Raft membership before it skips the reachability check.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The node's listening sockets.
@@ -58,8 +58,8 @@ impl Listeners {
     }
 }
 
-/// Checks that a node whose peer port defaulted to loopback has no members on other hosts. That
-/// happens when a cluster member is started without its cluster secret.
+/// Fails if this node's peer port defaulted to loopback although its cluster has members on other
+/// hosts. That happens when a member is started without its cluster secret.
 ///
 /// # Errors
 /// Names the members that cannot reach this node, and the fix.
@@ -116,7 +116,7 @@ fn bind_error(names: &SettingNames, key: &str, endpoint: &Endpoint, error: &io::
     format!("{}: {endpoint}{origin} {reason}", names.get(key))
 }
 
-/// Binds the first address that an endpoint resolves to and that can be bound.
+/// Resolves an endpoint, and binds the first of its addresses that can be bound.
 async fn listen(endpoint: &Endpoint) -> io::Result<TcpListener> {
     let addresses = tokio::net::lookup_host(endpoint.to_string()).await?;
     let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);

@@ -19,7 +19,7 @@ const WRITABLE_ENTRIES: [&str; 4] = ["LOCK", "raft", "snapshot", "sled"];
 
 /// Name of the file that holds the operator key.
 pub(crate) const OPERATOR_KEY: &str = "operator.key";
-/// Length of a generated secret, which gives more than 256 bits of entropy.
+/// Number of characters in a generated secret, enough for more than 256 bits of entropy.
 const SECRET_CHARS: usize = 43;
 
 /// The reason the data directory is unusable.

@@ -7,7 +7,8 @@ use tokio::time::sleep;
 
 use crate::api::state::App;
 
-/// Polling interval. Readiness depends on several conditions and has no event of its own.
+/// Interval between readiness checks. Readiness is polled because it depends on several conditions
+/// and has no event of its own.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits until the node is ready, and reports that. Sends nothing if `NOTIFY_SOCKET` is unset.

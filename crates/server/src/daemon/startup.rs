@@ -42,7 +42,7 @@ use crate::telemetry::metrics::Metrics;
 
 /// Timeout for a graceful shutdown, after which the process exits anyway.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(9);
-/// Maximum pause while a request body is received.
+/// Maximum time without new data while a request body is being received.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of config keys in all held long polls together. At 64 bytes each, they take 256
 /// MiB.
@@ -380,7 +380,7 @@ fn grpc_limits(settings: &Settings, connections: usize) -> grpc::ConnectionLimit
     }
 }
 
-/// Replaces an unspecified address with loopback.
+/// Replaces a wildcard address (`0.0.0.0` or `[::]`) with the loopback address of the same family.
 fn local_probe_address(mut http: SocketAddr) -> SocketAddr {
     match http.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => http.set_ip(Ipv4Addr::LOCALHOST.into()),

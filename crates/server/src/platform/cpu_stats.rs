@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 const UNKNOWN: f64 = -1.0;
 
-/// Returns the value for a metric that an older peer does not report.
+/// Returns -1, the default for a metric that a node of an older release does not report.
 pub(crate) const fn unknown() -> f64 {
     UNKNOWN
 }

@@ -7,7 +7,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// File descriptors reserved for the log, the store, snapshots, listeners and outgoing connections.
 const RESERVED_FILES: u64 = 384;
-/// Connections reserved for peers.
+/// Number of connections reserved for other Quorate nodes.
 const PEER_CONNECTIONS: usize = 128;
 
 /// Raises the soft open file limit to the hard limit, and returns the resulting limit.
@@ -22,7 +22,8 @@ pub(crate) fn raise_file_limit() -> u64 {
 /// Creates the connection limiter for an open file limit and a number of log segments.
 pub(crate) fn connection_limiter(files: u64, segments: u64) -> ConnectionLimiter {
     let own = RESERVED_FILES.saturating_add(segments);
-    // If the limit is low, connections get half of it.
+    // Allow connections at least half of the file limit, even if that leaves fewer files than are
+    // reserved.
     let connections = files.saturating_sub(own).max(files / 2);
     if connections > files.saturating_sub(own) {
         tracing::warn!(
@@ -42,8 +43,8 @@ pub(crate) fn is_localhost(ip: IpAddr) -> bool {
     matches!(ip.to_canonical(), IpAddr::V4(Ipv4Addr::LOCALHOST) | IpAddr::V6(Ipv6Addr::LOCALHOST))
 }
 
-/// Returns the address that limits apply to: the /64 prefix for IPv6, since one host controls all
-/// of it.
+/// Returns the address under which a client counts toward per-address limits. For IPv6, that is the
+/// /64 prefix, because one host controls all of it.
 pub(crate) fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

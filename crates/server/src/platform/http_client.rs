@@ -25,7 +25,8 @@ pub(crate) use reqwest::Url;
 pub(crate) use self::error::HttpError;
 pub(crate) use self::proxy::{ProxySettings, is_loopback};
 
-/// Web application firewalls commonly block requests that have no `User-Agent`.
+/// The `User-Agent` of every request. Web application firewalls commonly block requests that have
+/// none.
 const USER_AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
 
 /// Maximum idle time of a connection that is reused. The CLI does not notice a closed connection
@@ -78,7 +79,8 @@ impl HttpClient {
         let HttpClientOptions { tls, proxies, connect_timeout } = options;
         let tls = match tls {
             Some(tls) => tls,
-            // Reading the system trust store would slow down every command and readiness probe.
+            // Without TLS, load no CA certificates. Reading the system trust store would slow down
+            // every command and readiness probe.
             None => without_roots().map_err(|error| HttpError::Setup(error.to_string()))?,
         };
         let proxies = Arc::new(proxies);

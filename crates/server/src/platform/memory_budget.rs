@@ -6,9 +6,10 @@ use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
-/// Maximum size of a small request, such as a heartbeat, a poll or a typical config.
+/// Requests up to this size, such as heartbeats, polls and typical configs, can use the reserved
+/// part of the budget.
 const SMALL_BYTES: usize = 64 * 1024;
-/// Minimum size of a response that counts against the budget until it is sent.
+/// A response larger than this counts against the budget until it is sent.
 pub(crate) const COUNTED_BYTES: usize = 16 * 1024;
 /// One eighth of a budget is reserved for small requests.
 const SMALL_PART: usize = 8;
@@ -153,7 +154,8 @@ mod tests {
             );
             small.push(permit);
         }
-        // A reservation that outgrows the small limit needs room in the large part.
+        // A reservation that grows beyond `SMALL_BYTES` needs capacity in the budget's large part,
+        // which is full.
         assert!(!budget.try_reserve(&mut small[0], 1000));
         drop(large);
         assert!(budget.try_reserve(&mut small[0], 1000));

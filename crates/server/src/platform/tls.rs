@@ -99,7 +99,7 @@ impl Tls {
         let mut first = [0];
         timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await??;
         if first != [TLS_HANDSHAKE_BYTE] {
-            // A peer with the same address as the listener is also on this host.
+            // A client whose address equals the connection's local address is also on this host.
             let is_local = is_localhost(peer) || stream.local_addr()?.ip() == peer;
             if !is_local {
                 metrics.plain_connections.inc();

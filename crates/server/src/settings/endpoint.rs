@@ -148,8 +148,8 @@ impl Endpoint {
         if self.port == 0 { self.with_port(bound) } else { self.clone() }
     }
 
-    /// Returns whether the host is loopback. No name other than `localhost` qualifies, because its
-    /// DNS record can change.
+    /// Returns whether the host is a loopback address or `localhost`. Other names do not count,
+    /// because their DNS records can change.
     pub(crate) fn is_loopback(&self) -> bool {
         match self.address() {
             Some(address) => address.is_loopback(),
@@ -186,7 +186,8 @@ impl fmt::Display for Endpoint {
 }
 
 fn port_number(port: &str) -> Result<u16, EndpointProblem> {
-    // `u16::from_str` accepts a leading `+`, which other tools reject in a port.
+    // Accept only digits. `u16::from_str` also accepts a leading `+`, which other tools reject in a
+    // port.
     port.parse()
         .ok()
         .filter(|_| port.bytes().all(|byte| byte.is_ascii_digit()))

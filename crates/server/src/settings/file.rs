@@ -24,9 +24,9 @@ pub(super) struct FileSettings {
 /// Keys that may be set in parts of the file that could not be parsed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) enum UnparsedKeys {
-    /// Only these keys. The list is empty for a valid file.
+    /// The unparsed parts may set only these keys. The list is empty for a valid file.
     Keys(Vec<String>),
-    /// Any key, because the whole file is unreadable.
+    /// The file may set any key, because all of it is unreadable.
     #[default]
     All,
 }
@@ -103,7 +103,8 @@ fn suggestion(line: &str) -> Option<String> {
         let items: Vec<Value> = items.split(',').map(bare).collect();
         ("put each item in quotes", Value::Array(items).to_string())
     } else if value.parse::<Value>().is_ok() {
-        // Text copied from a web page can contain no-break spaces, which look correct.
+        // Mention non-ASCII spaces in the hint, because they look correct. Text copied from a web
+        // page can contain them.
         let is_odd = |character: char| character.is_whitespace() && !character.is_ascii();
         (if line.contains(is_odd) { "use ordinary spaces" } else { "use" }, value.to_owned())
     } else if value.starts_with(QUOTES) {

@@ -14,7 +14,7 @@ pub(crate) enum ProxyHeader {
     Auto,
     XForwardedFor,
     XRealIp,
-    /// The `for` parameter of RFC 7239.
+    /// The `for` parameter of the `Forwarded` header (RFC 7239).
     Forwarded,
 }
 

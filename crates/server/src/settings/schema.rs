@@ -89,8 +89,8 @@ pub(crate) fn unknown_variables(
         NON_SETTING_VARIABLES.contains(&name)
             || SETTINGS.iter().any(|it| names(it).any(|known| known == name))
     };
-    // Kubernetes injects variables for each Service, which may be named `quorate`. Their `_PORT`
-    // values are URLs.
+    // Ignore the variables that Kubernetes injects for a Service named `quorate`. Unlike a user's
+    // `_PORT` variable, they have a URL as the value.
     let is_kubernetes_variable = |name: &str, value: &str| {
         name.ends_with("_PORT") && value.contains("://")
             || ["_PORT_", "_SERVICE_"].iter().any(|part| name.contains(part))
@@ -150,7 +150,7 @@ enum Source {
 struct RawValue {
     text: String,
     source: Source,
-    /// The current or former key that the user set.
+    /// The key under which the user set the value: the setting's current key or its former one.
     key: &'static str,
 }
 

@@ -174,7 +174,8 @@ fn standalone_node_needs_only_http_listen() {
         "192.168.7.7:2000 192.168.7.7:3000 127.0.0.1:1000 127.0.0.1:1000 192.168.7.7:2000 \
          192.168.7.7:3000",
     );
-    // Clients get the advertised name. Other nodes can use it once a cluster secret is set.
+    // The advertised host name is reported to clients, but the peer port stays on loopback because
+    // there is no cluster secret.
     alone(
         &[("http-listen", "[::]:8848"), ("advertise", "box")],
         "[::]:8848 [::]:9848 127.0.0.1:7848 box:7848 box:8848 box:9848",

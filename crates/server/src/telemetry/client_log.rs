@@ -31,9 +31,9 @@ pub(crate) fn is_tracing() -> bool {
 pub(crate) struct PollLine {
     /// Client address.
     pub(crate) ip: Box<str>,
-    /// Number of distinct keys.
+    /// Number of distinct config keys that the poll listens to.
     pub(crate) keys: u32,
-    /// Length of the decoded list, in UTF-16 units.
+    /// Length of the decoded `Listening-Configs` parameter, in UTF-16 code units.
     pub(crate) length: u32,
 }
 
@@ -58,7 +58,7 @@ impl PollLine {
         self.write(elapsed, "timeout", &"");
     }
 
-    /// Logs a poll that was held for the fixed interval.
+    /// Logs a poll that was held for a fixed interval (Nacos's `isFixedPolling` switch).
     pub(crate) fn fixed(&self, elapsed: Duration) {
         self.write(elapsed, "fix", &"");
     }
@@ -84,7 +84,7 @@ pub(crate) struct RequestLine<'a> {
     pub(crate) key: &'a GroupKey,
     /// The namespace as the client sent it.
     pub(crate) tenant: &'a str,
-    /// The `Client-AppName` header.
+    /// The client's application name, from the `Client-AppName` request header.
     pub(crate) app: Option<&'a str>,
 }
 
@@ -100,8 +100,8 @@ impl RequestLine<'_> {
         );
     }
 
-    /// Logs a read. The field for the handler's return value is `null`, because Nacos's handler
-    /// returns nothing.
+    /// Logs a config read. Nacos's line format has a field for the handler's return value, which is
+    /// always `null` for a read.
     pub(crate) fn get(&self, md5: Option<Md5>) {
         match md5 {
             Some(md5) => self.write("null", "get", &md5),
@@ -128,7 +128,7 @@ pub(crate) struct PersistLine<'a> {
     pub(crate) key: &'a GroupKey,
     /// The namespace as the client sent it.
     pub(crate) tenant: &'a str,
-    /// The `Client-AppName` header.
+    /// The client's application name, from the `Client-AppName` request header.
     pub(crate) app: Option<&'a str>,
     /// Unix time in milliseconds.
     pub(crate) at_ms: u64,

@@ -129,7 +129,8 @@ mod tests {
     #[test]
     fn earlier_paths_select_the_same_modules() {
         let parents = MODULES.iter().filter_map(|(old, _)| Some(old.rsplit_once("::")?.0));
-        // A path that still exists also selects the modules that have moved into it.
+        // Test only the paths that no longer exist, because an existing path also selects the
+        // modules that have moved into it.
         let targets: Vec<_> = parents
             .chain(MODULES.iter().map(|(old, _)| *old))
             .filter(|target| MODULES.iter().all(|(_, new)| !new.starts_with(target)))

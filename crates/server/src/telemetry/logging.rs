@@ -12,8 +12,8 @@ use super::{client_log, legacy_targets};
 /// Targets that are disabled unless the filter names them. The client log and the persistence trace
 /// write a line per request, so a global level does not enable them.
 ///
-/// The openraft modules log errors when a node stops or has no leader, which the caller already
-/// reports.
+/// The openraft modules are listed because they log errors when a node stops or has no leader,
+/// which Quorate already reports itself.
 const OFF_UNLESS_NAMED: [&str; 5] = [
     client_log::CLIENT,
     client_log::TRACE,
@@ -91,7 +91,8 @@ pub(crate) fn install(log: &str, default_log: &str, format: LogFormat) -> anyhow
     Ok(())
 }
 
-/// Returns the modules that correspond to a Nacos log name, or none for an unknown name.
+/// Returns the modules that correspond to the name of a Nacos logger, such as `core-raft`. The list
+/// is empty for an unknown name.
 fn modules(log: &str) -> &'static [&'static str] {
     match log {
         client_log::CLIENT => &[client_log::CLIENT],

@@ -30,7 +30,7 @@ pub(crate) enum Operation {
     Other,
 }
 
-/// The `answer` label of a request.
+/// The outcome of a request, exported as the `answer` label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelValue)]
 enum RequestOutcome {
     Done,
@@ -46,7 +46,7 @@ struct RequestLabels {
     answer: RequestOutcome,
 }
 
-/// The `answer` label of a poll.
+/// The outcome of a config poll, exported as the `answer` label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelValue)]
 pub(crate) enum PollOutcome {
     /// Returned immediately with changed keys.
@@ -63,7 +63,7 @@ pub(crate) enum PollOutcome {
     Closed,
     /// Rejected at the limit of held polls.
     Refused,
-    /// A short poll.
+    /// A short poll, which is never held.
     Short,
 }
 
@@ -139,7 +139,7 @@ pub(crate) struct Metrics {
 /// Counters for UDP pushes of instance lists to 1.x clients.
 #[derive(Debug, Default)]
 pub(crate) struct UdpCounters {
-    /// Includes retries.
+    /// Pushes sent, including retries.
     pub(crate) sent: Counter,
     pub(crate) acknowledged: Counter,
     /// Pushes abandoned after two unacknowledged attempts.
@@ -181,7 +181,7 @@ impl Metrics {
         };
         let polls = Family::<PollLabels, Counter>::default();
         let metrics = Self {
-            // 0.25 ms to 8 s.
+            // The buckets range from 0.25 ms to 8 s.
             publish_seconds: Histogram::new(exponential_buckets(0.000_25, 2.0, 16)),
             publish: counters_for(Operation::Publish),
             get: counters_for(Operation::Get),
@@ -330,7 +330,7 @@ impl Metrics {
         );
     }
 
-    /// Returns the number of client connections. The gRPC part is from the last sample.
+    /// Returns the number of open HTTP and gRPC connections. The gRPC count is the last sample.
     pub(crate) fn open_connections(&self) -> usize {
         let open = self.connections.get().saturating_add(self.grpc_connections.get());
         usize::try_from(open).unwrap_or(usize::MAX)
@@ -396,7 +396,7 @@ impl Metrics {
     /// Counts a completed poll.
     pub(crate) fn record_poll(&self, outcome: PollOutcome) {
         if outcome == PollOutcome::InAdvance {
-            // One change can end thousands of polls, so skip the label lookup.
+            // Use the cached counter, not a label lookup: one change can end thousands of polls.
             self.in_advance.inc();
         } else {
             self.polls.get_or_create(&PollLabels { answer: outcome }).inc();

@@ -22,8 +22,8 @@ use crate::domain::access::name_rules::{ADMIN_ROLE, check_name};
 
 /// Number of users or roles per request.
 const BATCH_SIZE: usize = 500;
-/// Number of password hashes above which checking them for the default password is slow enough to
-/// tell the user about.
+/// With more password hashes than this, the import prints a notice that checking them for Nacos's
+/// default password takes time.
 const SLOW_CHECK_HASHES: usize = 100;
 /// The prefix that Nacos adds to the names of LDAP users.
 const LDAP_PREFIX: &str = "LDAP_";
@@ -239,7 +239,8 @@ impl ImportPlan {
                 Permission { resource: text(row, "resource"), action: text(row, "action") };
             all.entry(text(row, "role")).or_default().insert(permission);
         }
-        // Administrators have every permission, so the role's own permissions are irrelevant.
+        // Do not import the permissions of Nacos's admin role, because administrators have every
+        // permission.
         all.remove(ADMIN_ROLE);
         plan.roles =
             all.into_iter().map(|(name, permissions)| NewRole { name, permissions }).collect();

@@ -20,7 +20,7 @@ pub(in crate::cli) enum AccessListing {
     Roles,
     Tokens,
     Issuers,
-    /// The mode and the number of records.
+    /// The access control mode and the record counts.
     Status,
 }
 
@@ -38,7 +38,7 @@ pub(super) async fn list(
     kind: AccessListing,
     only: Option<&str>,
 ) -> Result<String> {
-    // Older releases ignore this parameter.
+    // `uses=true` requests the time of each token's last use. Older servers ignore it.
     let query = if kind == AccessListing::Tokens { "?uses=true" } else { "" };
     let response: Received<ReceivedAccess> = server.get_json(&format!("{PATH}{query}")).await?;
     let Some(name) = only else {

@@ -43,7 +43,8 @@ struct AuditFilterFlags {
 
 impl From<AuditArgs> for AccessAction {
     fn from(AuditArgs { filters: outer, command }: AuditArgs) -> Self {
-        // A filter can come before or after `list`.
+        // Filter flags can come before or after the `list` subcommand. Those after it take
+        // precedence.
         let inner = match command {
             Some(AuditCommand::Verify) => return Self::CheckAudit,
             Some(AuditCommand::List(inner)) => inner,

@@ -8,7 +8,8 @@ use super::{FileAction, FileTask};
 use crate::cli::client::args::ClientFlags;
 use crate::cli::output::args::OutputArgs;
 
-/// Words after `quorate backup` that are more likely a guessed subcommand than a file name.
+/// Words that `quorate backup` rejects as its file argument, because they are more likely a guessed
+/// subcommand.
 const VERBS: [&str; 13] = [
     "add", "check", "delete", "get", "help", "inspect", "list", "ls", "now", "remove", "rm",
     "show", "status",

@@ -111,7 +111,8 @@ impl<'a> ClientFlags<'a> {
     pub(in crate::cli) fn connect_options(&self) -> ConnectOptions {
         let mut options = self.explicit_connect_options();
         if options.server.is_empty() {
-            // The default data directory may belong to a node that stopped long ago.
+            // The default data directory may belong to a node that stopped long ago, so use its
+            // address only if it accepts a connection.
             let is_named = self.connection.node_data_dir.is_some();
             let is_usable = |address: &SocketAddr| {
                 is_named || TcpStream::connect_timeout(address, LOCAL_CONNECT_TIMEOUT).is_ok()

@@ -93,7 +93,7 @@ impl ApiClient {
             return Ok((issued.access_token != PLACEHOLDER_TOKEN).then_some(issued));
         }
         let text = String::from_utf8_lossy(&response.body);
-        // Nacos's text for every rejected password.
+        // Nacos responds with this text to every failed login, so name all possible causes.
         let reason = if text.starts_with("User not found!") {
             "incorrect user name or password, or the user is disabled".to_owned()
         } else {

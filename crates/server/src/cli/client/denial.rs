@@ -85,12 +85,13 @@ pub(super) struct Denial<'a> {
     pub(super) credential: CredentialKind,
     /// The method and the path, without the query.
     pub(super) request: String,
-    /// The `quorate-denied` header, which older releases do not send.
+    /// The server's explanation of the denial, from the `quorate-denied` response header. Older
+    /// servers do not send it.
     pub(super) header: Option<&'a [u8]>,
     pub(super) body: &'a [u8],
 }
 
-/// The fields in which the API versions report an error.
+/// The JSON fields of an error response that can hold its message, depending on the API version.
 #[derive(Deserialize)]
 struct ErrorBody {
     data: Option<String>,
@@ -119,7 +120,8 @@ impl Denial<'_> {
         if message.starts_with(FORBIDDEN) {
             let fallback = || format!("{} does not authorize {request}", credential.describe());
             let detail = detail.map_or_else(fallback, Into::into);
-            // No role can grant access to these routes.
+            // No role can grant access to the access control routes, so advise using an
+            // administrator.
             let advice = if request.contains("/quorate/v1/access") {
                 "Use the credentials of an administrator"
             } else {
@@ -127,7 +129,8 @@ impl Denial<'_> {
             };
             return Some(format!("permission denied: {detail}. {advice}"));
         }
-        // While access control is not enforced, administration is limited to the node's host.
+        // Any other denial means that access control is not enforced, which limits administration
+        // to the node's host. The cluster and backup routes also accept the cluster secret.
         let is_for_secret =
             ["/quorate/v1/cluster", "/quorate/v1/backup"].iter().any(|path| request.contains(path));
         let advice = if !is_for_secret {

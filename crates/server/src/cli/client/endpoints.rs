@@ -29,7 +29,8 @@ pub(crate) struct ServerEndpoint {
     /// The path of the URL without a trailing slash: a reverse proxy's mount point, a Nacos context
     /// path, both, or empty.
     pub(crate) prefix: String,
-    /// The part of `prefix` that is the mount point, once it is known.
+    /// The leading part of `prefix` under which a reverse proxy serves the node. It is set once
+    /// probe requests have determined it.
     pub(super) mount: Arc<OnceCell<String>>,
 }
 
@@ -38,7 +39,8 @@ impl ServerEndpoint {
         let url = if text.contains("://") { text.to_owned() } else { format!("{scheme}://{text}") };
         let uri = url.parse::<Uri>().ok().filter(|uri| uri.scheme_str() == Some(scheme))?;
         let host = uri.host().filter(|host| !host.is_empty())?;
-        // `Uri` reports a port that is out of range as absent.
+        // `Uri` reports an out-of-range port as absent. Check the text for a port, so that an
+        // invalid one is rejected instead of replaced by the default.
         let has_port = !uri.authority()?.as_str().ends_with(host);
         let port = if has_port { uri.port_u16()? } else { DEFAULT_PORT };
         let segments: Vec<_> = uri.path().split('/').filter(|it| !it.is_empty()).collect();

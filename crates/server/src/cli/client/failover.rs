@@ -54,7 +54,8 @@ impl ApiClient {
                 }
             };
             let mut result = self.exchange(&base, outgoing).await;
-            // The server may have closed an idle connection just as it was reused.
+            // Retry an interrupted read once, because the server may have closed an idle connection
+            // just as it was reused.
             if is_read && matches!(result, Err(HttpError::Interrupted(_))) {
                 result = self.exchange(&base, outgoing).await;
             }
@@ -88,7 +89,8 @@ impl ApiClient {
                 return format!(" (check the address, or set another with {})", self.flag);
             }
             HttpError::NotTls => "use http:// if the server does not have TLS enabled",
-            // In TLS 1.3 the server rejects a client certificate only after the client's handshake ends.
+            // In TLS 1.3, the server rejects a client certificate only after the client has
+            // finished its handshake. The rejection can thus look like an interrupted request.
             HttpError::Interrupted(_) if self.endpoints.is_tls() => {
                 "check that this is the HTTP port; if the server requires a client certificate, set \
                  --certificate-file"

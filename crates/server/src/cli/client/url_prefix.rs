@@ -20,7 +20,8 @@ pub(super) const DEFAULT_CONTEXT: &str = "/nacos";
 
 /// A route that is served only outside the context path and needs no credentials.
 const API_PROBE: &str = "/quorate/v1/login";
-/// A route that is also served below the context path.
+/// A route that is also served below the context path. Probing it confirms that the URL ends in the
+/// context path.
 const CONTEXT_PROBE: &str = "/v1/console/health/liveness";
 const MAX_PROBE_BYTES: usize = 1 << 20;
 
@@ -84,7 +85,8 @@ pub(super) async fn find(
         if is_api(&get(client, format!("{origin}{mount}{API_PROBE}"), timeout).await?) {
             let ProbeResponse { status, body } =
                 get(client, format!("{origin}{prefix}{CONTEXT_PROBE}"), timeout).await?;
-            // Earlier releases ignored the path, so `/nacos` and `/console` must keep working.
+            // Earlier releases ignored the URL's path, so accept `/nacos` and `/console` even if
+            // the probe fails.
             let rest = prefix.strip_prefix(mount.as_str());
             if status == 200 && body == "OK" || matches!(rest, Some(DEFAULT_CONTEXT | "/console")) {
                 return Ok(mount);

@@ -64,8 +64,8 @@ pub(in crate::cli) struct ConfigPublish {
 }
 
 impl ConfigPublish {
-    /// Replaces the version with `expected_md5`, or creates the configuration for `None`. Metadata
-    /// that is not set is cleared.
+    /// Builds a publish that replaces the version whose MD5 is `expected_md5`, or that creates the
+    /// configuration if that is `None`. The publish clears every metadata field that is not set.
     pub(super) fn new(
         name: &ResourceName,
         content: String,
@@ -90,7 +90,7 @@ impl From<ConfigPublish> for ConfigChange {
     }
 }
 
-/// The result of a publish with `dry-run=true`.
+/// The server's response to a dry run, which checks a publish without storing it.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(in crate::cli) struct DryRunOutcome {

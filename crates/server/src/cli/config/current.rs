@@ -38,7 +38,8 @@ pub(in crate::cli) struct CurrentConfig {
 }
 
 impl CurrentConfig {
-    /// Returns a version of which only the MD5 is known. `None` is a configuration that does not exist.
+    /// Returns a version of which only the MD5 is known. If `md5` is `None`, it stands for a
+    /// configuration that does not exist.
     pub(in crate::cli) fn with_md5(md5: Option<String>) -> Self {
         Self { reported_md5: md5, ..Self::default() }
     }
@@ -61,7 +62,8 @@ impl CurrentConfig {
         self.encrypted_data_key.as_ref().is_some_and(|key| !key.is_empty())
     }
 
-    /// Returns true if a Nacos plugin decrypted the content, which then no longer matches its data key.
+    /// Returns true if a Nacos encryption plugin decrypted the content: there is a data key, and
+    /// the content does not have the reported MD5.
     pub(in crate::cli) fn is_decrypted(&self) -> bool {
         self.has_data_key() && self.md5() != self.content_md5()
     }

@@ -36,7 +36,8 @@ pub(super) struct Folder<'a> {
     pub(super) group: &'a str,
 }
 
-/// A file, or a directory that is nested too deeply.
+/// An entry found by the directory scan: a file, or a directory at the depth where a file is
+/// expected.
 struct FolderEntry {
     /// The components of the path relative to the root.
     parts: Vec<String>,
@@ -79,7 +80,8 @@ impl FolderListing {
         Ok(())
     }
 
-    /// Returns whether there are configuration files at the top level and no tree below it.
+    /// Returns whether there is a configuration file at the top level, and no entry as deep as
+    /// `NAMESPACE/GROUP/DATA-ID`.
     fn is_flat(&self) -> bool {
         let is_config =
             |entry: &FolderEntry| matches!(&*entry.parts, [name] if !is_project_file(name));
@@ -149,9 +151,9 @@ impl Folder<'_> {
         listing: &FolderListing,
         metadata: &mut MetadataFile,
     ) -> Result<TransferInput> {
-        // A top-level directory whose files are all above the depth of `NAMESPACE/GROUP/DATA-ID`,
-        // such as docs/index.md, is not a namespace. If it were, --prune would empty the namespace
-        // with that name.
+        // Do not treat a top-level directory as a namespace if none of its files is as deep as
+        // `NAMESPACE/GROUP/DATA-ID`, as with docs/index.md. Otherwise --prune would empty the
+        // namespace with that name.
         let mut namespaces = listing.top_directories.clone();
         let (deep, shallow): (Vec<_>, Vec<_>) =
             listing.entries.iter().partition(|entry| entry.parts.len() == TREE_DEPTH);
@@ -270,7 +272,8 @@ pub(super) fn is_project_file(name: &str) -> bool {
     }
 }
 
-/// Returns whether a tree can hold a configuration with this name.
+/// Returns whether a configuration with this name can be stored as a `NAMESPACE/GROUP/DATA-ID`
+/// file.
 pub(super) fn can_be_file(ResourceName { namespace, group, name }: &ResourceName) -> bool {
     namespace != METADATA_FILE
         && ![namespace, group, name].iter().any(|part| is_hidden(part) || part.contains('/'))

@@ -89,12 +89,12 @@ impl EditBuffer {
 /// of `allowed`, and a letter that is not in `allowed` counts as `n`.
 pub(super) fn prompt_choice(question: &str, allowed: &str) -> Result<char> {
     let mut out = std::io::stderr().lock();
-    // The user can still reply if stderr is closed.
+    // Ignore a write error, because the user can still reply if stderr is closed.
     drop(write!(out, "{question} ").and_then(|()| out.flush()));
     let mut line = String::new();
     std::io::stdin().lock().read_line(&mut line).context("cannot read the reply")?;
     let choice = line.trim().chars().next().map(|character| character.to_ascii_lowercase());
-    // End of input must not select the default.
+    // Treat end of input as "no" rather than as the default choice.
     let default = if line.is_empty() { Some('n') } else { allowed.chars().next() };
     Ok(choice.or(default).filter(|character| allowed.contains(*character)).unwrap_or('n'))
 }

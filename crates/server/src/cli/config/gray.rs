@@ -78,10 +78,11 @@ impl GrayTarget {
 #[derive(Debug, PartialEq, Eq)]
 struct Release {
     rule: GrayTarget,
-    /// `None` for a tag release whose content is indistinguishable from the beta release's.
+    /// The content. `None` for a tag release if reading it returned the same content as the beta
+    /// release.
     content: Option<String>,
-    /// `None` for a tag release, because the request that reads its content returns the key only in
-    /// a header.
+    /// The data key of encrypted content. `None` for a tag release, because the request that reads
+    /// its content returns the key only in a response header.
     encrypted_data_key: Option<String>,
 }
 
@@ -214,7 +215,7 @@ async fn stop(ctx: &CommandContext, name: &ResourceName, rule: &GrayTarget) -> R
         GrayTarget::Tag(_) => format!("{CONFIG}?{query}&tag={}", encoded(&release)),
     };
     let response: DataEnvelope<Option<Value>> = parse_response(&ctx.server.delete(&path).await?)?;
-    // The beta route reports a failed write with status 200.
+    // Check the body too, because the beta route reports a failed write with status 200.
     ensure!(
         response.data == Some(Value::Bool(true)),
         "the server did not confirm that gray release {release} of {name} stopped: check with \
@@ -285,7 +286,8 @@ impl Releases<'_> {
         let response = self.ctx.server.get(&path).await?;
         let content = match response.status {
             200 => String::from_utf8_lossy(&response.body).into_owned(),
-            // Nacos's text for a missing configuration.
+            // This is Nacos's text for a missing configuration. Any other 404 means a missing
+            // route.
             404 if response.body.starts_with(b"config data not exist") => return Ok(None),
             404 => bail!(
                 "cannot read the tag releases of {name}: route not found. Check --context-path"

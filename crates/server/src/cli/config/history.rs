@@ -52,7 +52,7 @@ pub(super) async fn all_entries(
 ) -> Result<Vec<HistoryRow>> {
     let path = format!("/quorate/v1/history?{}&", name.query("dataId"));
     let mut entries: Vec<HistoryRow> = ctx.all_rows(&path).await?;
-    // The server treats `*` in a name as a wildcard.
+    // The server treats `*` in a name as a wildcard, so keep only exact matches.
     entries.retain(|entry| entry.name() == *name);
     Ok(entries)
 }

@@ -156,7 +156,8 @@ impl ExportFile<'_> {
             | JsonExportError::Truncated => error.into(),
         })?;
         if self.format.is_none() && store == ExportSource::Apollo && looks_encoded(&entries) {
-            // A hand-written Consul file can omit `flags`. Its keys are paths, unlike Apollo's.
+            // A hand-written Consul file without `flags` is detected as Apollo. Read it as Consul
+            // if every key is a path, which Apollo's keys are not.
             ensure!(
                 entries.iter().all(|entry| entry.key.contains('/')),
                 "cannot detect the format, because every value is also valid Base64; pass --format \
@@ -179,8 +180,8 @@ impl ExportFile<'_> {
                     format!("the key of entry {number} is not Base64-encoded UTF-8 text")
                 })?,
             };
-            // Apollo stores comment lines and blank lines as items without a key. Consul and etcd
-            // represent a directory as a key that ends in a slash.
+            // Skip entries that hold no data: Apollo's comment lines and blank lines, which have no
+            // key, and the directories of Consul and etcd, whose keys end in a slash.
             if value.is_empty() && (key.is_empty() || key.ends_with('/')) {
                 continue;
             }
@@ -203,8 +204,8 @@ impl ExportFile<'_> {
         Ok((description, pairs))
     }
 
-    /// Almost any text is a valid properties file, so a file that is not declared as one is accepted
-    /// only if it consists of plain `key=value` lines.
+    /// Parses the text as Java properties. Almost any text is valid in that format, so unless
+    /// `--format` or the extension selects it, only plain `key=value` lines are accepted.
     fn property_pairs(&self, text: &str) -> Result<Vec<ExportedPair>> {
         let is_declared = self.format.is_some() || has_extension(self.path, "properties");
         let file_type = content_type_for(&self.file_name());
@@ -217,7 +218,8 @@ impl ExportFile<'_> {
         let mut pairs = Vec::new();
         for property in properties::parse(text).take(MAX_KEYS + 1) {
             let property = property?;
-            // In .env and .ini files, quotes and trailing comments are not part of the value.
+            // Quotes and trailing comments are part of the value in a properties file, but not in
+            // .env and .ini files. Reject them unless the format is declared.
             let is_ambiguous =
                 property.value.starts_with(['"', '\'']) || property.value.contains(" #");
             ensure!(
@@ -304,7 +306,7 @@ fn add(input: &mut TransferInput, name: ResourceName, pair: ExportedPair) {
     input.configs.insert(name, InputConfig { content, metadata, source });
 }
 
-/// Describes several entries that map to one configuration.
+/// Returns the error message for several entries of an export that map to the same configuration.
 fn conflict(name: &ResourceName, pairs: &[ExportedPair]) -> String {
     const MAX_LISTED: usize = 10;
     let mut sources: Vec<_> = pairs.iter().take(MAX_LISTED).map(ExportedPair::source).collect();
@@ -408,7 +410,8 @@ pub(super) fn read_archive(bytes: &[u8], namespace: &str) -> Result<TransferInpu
     for item in archive.items {
         let name = ResourceName::new(namespace, &item.group, &item.data_id);
         let source = format!("{}/{}", item.group, item.data_id);
-        // The reader has checked that the content is UTF-8.
+        // The conversion is lossless, because the archive reader has checked that the content is
+        // UTF-8.
         let content = String::from_utf8_lossy(&item.content).into_owned();
         let mut metadata = FileMetadata::from_archive(item);
         // A type that is only inferred from the extension must not replace the stored one.

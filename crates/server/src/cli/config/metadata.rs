@@ -23,7 +23,7 @@ pub(crate) struct FileMetadata {
     #[serde(rename = "type")]
     pub(crate) content_type: Option<String>,
     pub(crate) description: Option<String>,
-    /// Separated by commas.
+    /// The tags, separated by commas.
     #[serde(default, deserialize_with = "deserialize_tags")]
     pub(crate) tags: Option<String>,
     pub(crate) app: Option<String>,
@@ -71,7 +71,8 @@ impl FileMetadata {
         self
     }
 
-    /// Returns the metadata that a row of the configuration list has.
+    /// Returns the metadata from a row of the configuration list, which has only some of the
+    /// fields.
     pub(in crate::cli) fn from_summary(row: &ConfigSummary) -> Self {
         Self {
             content_type: Some(row.r#type.clone()),

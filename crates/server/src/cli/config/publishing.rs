@@ -88,7 +88,8 @@ pub(super) async fn edit_and_publish(
     let Some(draft) = edit(ctx, name, &current, is_confirmed).await? else {
         return Ok(unchanged(ctx, name));
     };
-    // A concurrent change to the content is a conflict. A concurrent change to the metadata is kept.
+    // Read the configuration again, so that a concurrent change to its metadata is kept. If its
+    // content has changed, publish against the original MD5, so that the server reports a conflict.
     let latest = ctx.fetch_current(name).await.map_err(|error| draft.with_saved_path(error))?;
     let base = if latest.reported_md5 == current.reported_md5 { &latest } else { &current };
     let change = publish(name, draft.content(), &FileMetadata::default(), base);

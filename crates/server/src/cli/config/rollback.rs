@@ -37,12 +37,12 @@ pub(crate) enum RollbackSelector {
 #[derive(Debug, Clone)]
 pub(crate) struct RollbackTask {
     pub(crate) target: RollbackSelector,
-    /// Limits an entry or a revision to this group.
+    /// With an entry ID or a revision as the target, rolls back only the changes in this group.
     pub(crate) group: Option<String>,
     /// Overwrite later changes.
     pub(crate) is_forced: bool,
     pub(crate) is_dry_run: bool,
-    /// `--yes`
+    /// Skip the confirmation prompt (`--yes`).
     pub(crate) is_confirmed: bool,
 }
 
@@ -58,7 +58,8 @@ struct RollbackBody<'a> {
     note: Option<&'a str>,
 }
 
-/// Why the server may return only some of the history entries of a revision, or none.
+/// The explanation that an error gives when the server returns only some of a revision's history
+/// entries, or none.
 const MISSING_ENTRIES: &str = "the history has expired, or you lack read permission";
 
 impl RollbackTask {
@@ -103,7 +104,8 @@ impl RollbackTask {
         }
     }
 
-    /// Rejects a plan that cannot be shown in full, is out of scope, or has conflicts.
+    /// Fails if the plan is incomplete but must be shown or filtered, if it changes nothing in the
+    /// selected namespace and group, or if it has conflicts and is not forced.
     fn check(&self, ctx: &CommandContext, plan: &RollbackPlan, should_prompt: bool) -> Result<()> {
         let subject = &plan.subject;
         let scope = [("namespace", &ctx.namespace), ("group", &self.group)];

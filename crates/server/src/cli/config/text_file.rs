@@ -91,7 +91,7 @@ fn read_bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, ReadError> {
         }
         Box::new(file)
     };
-    // Pipes report no size, and a file can grow while it is read.
+    // Limit the read itself, because pipes report no size and a file can grow while it is read.
     let mut bytes = Vec::new();
     if source.take(max_bytes + 1).read_to_end(&mut bytes)? as u64 > max_bytes {
         return Err(ReadError::StreamTooLarge(max_bytes));
@@ -99,8 +99,8 @@ fn read_bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, ReadError> {
     Ok(bytes)
 }
 
-/// Decodes `bytes` by their byte order mark, else by `encoding`, else as UTF-8. A guessed encoding is
-/// only suggested in the error.
+/// Decodes `bytes` by their byte order mark, else by `encoding`, else as UTF-8. It never applies a
+/// guessed encoding, but may suggest one in the error.
 fn decode(bytes: &[u8], encoding: Option<&str>) -> Result<String> {
     let requested = encoding.map(|name| {
         // `latin-1` is a common spelling but not a WHATWG label.

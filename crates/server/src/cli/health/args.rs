@@ -35,7 +35,7 @@ pub(in crate::cli) fn task(
     if remote.connection.profile.is_some() {
         return remote.task(environment, check);
     }
-    // A probe must not depend on the default profile.
+    // Without --profile, load no profile, because a probe must not depend on the default one.
     let flags = ClientFlags::new(remote.connection, remote.output.is_json()?, environment);
     Ok(check(remote.args, &flags))
 }

@@ -19,7 +19,7 @@ use crate::platform::tls::files::{authorities, client_config};
 /// The directory in which the kubelet mounts the token, the CA certificate and the namespace.
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// Kubernetes stores objects of up to 1.5 MiB.
+/// Maximum size of a response. It is above the 1.5 MiB that Kubernetes allows for a stored object.
 const MAX_RESPONSE_BYTES: usize = 4 << 20;
 /// Attempts per request, one second apart, so that an upgrade survives a restart of the Kubernetes
 /// API server.
@@ -184,7 +184,8 @@ impl KubernetesApi {
                 Ok((status, body)) => {
                     let reason: KubernetesReason =
                         serde_json::from_slice(&body).unwrap_or_default();
-                    // New role bindings take a moment to apply, so a denial is retried too.
+                    // Retry every other status, even a denial, because new role bindings take a
+                    // moment to apply.
                     format!("{status}: {}", reason.message)
                 }
                 Err(error) => format!("{error:#}"),

@@ -83,8 +83,8 @@ fn next_step<'a>(set: &StatefulSet, pods: &'a [Pod]) -> RestartStep<'a> {
         return not_started(pod);
     }
     let is_ready = |pod: &Pod| all_containers(pod, |it| it.ready);
-    // Of the unready pods, replace those that have started last, because they still serve reads
-    // even without a quorum.
+    // Among the unready pods, first replace those whose containers have not started. A started pod
+    // still serves reads, even without a quorum.
     let unready = outdated.iter().filter(|pod| !is_ready(pod));
     if let Some(pod) = unready.min_by_key(|pod| all_containers(pod, |it| it.started)) {
         return RestartStep::Delete(&pod.metadata);
@@ -170,7 +170,8 @@ mod tests {
     #[test]
     fn restart_waits_while_another_pod_is_unavailable() {
         assert_eq!(step(["old ready", "old ready", "new ready"], 2), "wait");
-        // The StatefulSet's status can lag behind the pods.
+        // The StatefulSet's status can lag behind the pods, so wait even if it reports all as
+        // available.
         for other in ["new unready", "new starting", "old terminating", "missing"] {
             assert_eq!(step([other, "old ready", "old ready"], 3), "wait", "{other}");
         }

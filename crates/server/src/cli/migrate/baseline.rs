@@ -19,7 +19,8 @@ use crate::cli::config::metadata::FileMetadata;
 use crate::cli::nacos_client::NacosClient;
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 
-/// The format of the state. Earlier releases wrote no version and no baseline.
+/// The format version of the stored migration state. Earlier releases wrote no version and no
+/// baseline.
 const VERSION: u32 = 1;
 const MAX_SAVE_ATTEMPTS: usize = 10;
 
@@ -44,9 +45,10 @@ pub(super) struct BaselineEntry {
 #[serde(rename_all = "camelCase")]
 pub(super) struct PendingWrite {
     pub(super) target: Side,
-    /// `None` is a deletion.
+    /// The fingerprint of the state to write, or `None` for a deletion.
     pub(super) value: Option<Fingerprint>,
-    /// The newest record in the target's history before the write, if the write changes a config's content.
+    /// The ID of the newest record in the target's config history before the write. Set only if the
+    /// write changes a config's content.
     pub(super) last_record_id: Option<u64>,
 }
 
@@ -90,7 +92,7 @@ struct BaselineDocument {
     items: Vec<(ItemKey, BaselineEntry)>,
 }
 
-/// The state without the baseline.
+/// The fields of the migration state other than the per-item baseline.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct BaselineHeader {
     /// The `--from` value of the last `follow`.
@@ -114,12 +116,12 @@ pub(super) enum OwnershipLost {
     Replaced,
 }
 
-/// The state does not fit in one config.
+/// The migration state exceeds the size limit of the config that stores it.
 #[derive(Debug, thiserror::Error)]
 #[error("the migration state exceeds 10 MiB; migrate fewer namespaces at a time with --namespaces")]
 pub(super) struct BaselineTooLarge;
 
-/// The state as last read, plus the changes that are not saved yet.
+/// The migration state as last read from Quorate, plus the changes that are not saved yet.
 #[derive(Default)]
 pub(super) struct Baseline {
     /// The MD5 of the stored state, or `None` if there is none.
@@ -130,7 +132,8 @@ pub(super) struct Baseline {
     /// another writer has changed the entry too.
     unsaved: BTreeMap<ItemKey, BaselineEntry>,
     unsaved_namespaces: BTreeSet<String>,
-    /// The `from` and `follower` values that the next save writes.
+    /// The Nacos URL and process ID that the next save writes to the header's `from` and `follower`
+    /// fields, to take over the sync.
     claim: Option<(String, String)>,
     /// The ID of this process, once it owns the sync.
     owner: Option<String>,
@@ -198,7 +201,8 @@ impl Baseline {
         Ok(())
     }
 
-    /// Reads the stored state and reapplies the unsaved changes. Another writer's change to the same entry wins.
+    /// Reloads the stored state and reapplies this process's unsaved changes. An unsaved change is
+    /// dropped if another writer has changed the same entry.
     pub(super) async fn refresh(&mut self, quorate: &NacosClient) -> Result<()> {
         let live =
             quorate.config(&state_name()).await.context("cannot read the migration state")?;

@@ -82,7 +82,7 @@ impl Copier<'_> {
         !self.replaces && self.baseline.get(key).agreed.quorate.is_some()
     }
 
-    /// Records that both clusters have an item.
+    /// Records an item that both clusters have in the baseline, unless that would hide a change.
     fn record(&mut self, key: &ItemKey, nacos: Fingerprint, quorate: Fingerprint) {
         // If the item already has a baseline and the sides differ, `follow` has yet to sync a
         // change. Recording the difference as agreed would hide that change.

@@ -71,7 +71,8 @@ impl Inventory {
         }
         for (name, config) in &mut all.configs {
             config.trim_versions(selection.versions);
-            // The files may not include `tenant_info`.
+            // Add the config's namespace, because the dump may lack Nacos's namespace table,
+            // `tenant_info`.
             all.namespaces.entry(name.namespace.clone()).or_default();
         }
         all.namespaces.retain(|id, _| !id.is_empty() && id != DEFAULT_NAMESPACE);

@@ -21,7 +21,8 @@ use crate::cli::resource_name::ResourceName;
 pub(super) const MIRROR_KEY: &str = "migration.from";
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
-/// Milliseconds without a heartbeat until a mirrored instance is unhealthy, and until it is deleted.
+/// Instance metadata that sets how long a mirrored instance may go without a heartbeat before it is
+/// unhealthy, and before it is deleted. The values are milliseconds.
 const TIMEOUTS: [(&str, &str); 2] =
     [("preserved.heart.beat.timeout", "20000"), ("preserved.ip.delete.timeout", "40000")];
 
@@ -63,7 +64,7 @@ impl ClusterInstances {
 
 /// The instances of one cluster that this process has registered in the other.
 pub(super) struct Mirror {
-    /// The value of [`MIRROR_KEY`].
+    /// The name of the source cluster, stored under [`MIRROR_KEY`] in each mirrored instance.
     source: String,
     registered: Mutex<Instances>,
 }

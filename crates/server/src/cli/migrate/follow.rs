@@ -20,10 +20,10 @@ use crate::auth::tokens::random_string;
 use crate::cli::exit_code::CommandOutput;
 use crate::cli::nacos_client::{NacosApiError, NacosClient};
 
-/// Retries per request. They are few, because the next pass tries again.
+/// Maximum retries per request. The limit is low because the next sync pass tries again.
 pub(super) const MAX_RETRIES: u32 = 4;
-/// Time for which a rejected login is retried. It has its own limit because wrong credentials,
-/// unlike an outage, rarely get fixed without an operator.
+/// `follow` exits once its logins have been rejected for this long. Logins have their own limit
+/// because wrong credentials, unlike an outage, rarely get fixed without an operator.
 const MAX_LOGIN_FAILURE: Duration = Duration::from_secs(60);
 /// The pause after a failed pass doubles up to this limit, unless `--every` is longer.
 const MAX_FAILURE_PAUSE: Duration = Duration::from_secs(5);
@@ -77,7 +77,8 @@ pub(super) async fn follow(
             never = mirrors.quorate.send_heartbeats(servers.nacos) => match never {},
         }
     };
-    // After a takeover or a failure, the mirrored instances are left for the next process.
+    // Deregister the mirrored instances only after a signal or `finish`. After a takeover or a
+    // failure, leave them for the next `follow` process.
     let message = match result {
         Ok(()) => "sync stopped by a signal",
         Err(error) if error.downcast_ref() == Some(&OwnershipLost::Finished) => {

@@ -19,7 +19,7 @@ use crate::cli::nacos_client::{
 };
 use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 
-/// Describes the data that no Nacos API lists.
+/// The message that tells the user which data cannot be found through the Nacos API.
 pub(super) const API_LIMITS: &str = "Nacos has no API that lists gray releases without a base configuration, or \
     tag releases that are no longer in its history; to include them, run this command with --tables on a \
     database dump";
@@ -61,7 +61,8 @@ pub(super) struct Inventory {
     pub(super) unreadable: BTreeSet<ResourceName>,
     /// Gray releases. Their configs need not exist.
     pub(super) releases: Vec<(ResourceName, GrayRelease)>,
-    /// The names of gray releases whose rule Quorate does not support. Each also has a note.
+    /// The names of gray releases whose rule Quorate does not support. Each also has an entry in
+    /// `notes`.
     pub(super) unsupported_releases: Vec<String>,
     pub(super) services: Vec<NacosService>,
     pub(super) switches: NamingSwitches,
@@ -76,7 +77,7 @@ pub(super) struct Inventory {
 pub(crate) struct MigrationScope {
     /// Namespace IDs. Empty means all.
     pub(crate) namespaces: Vec<String>,
-    /// The number of earlier versions of each config.
+    /// The maximum number of earlier versions to copy for each config.
     pub(crate) versions: usize,
 }
 
@@ -247,7 +248,8 @@ impl Inventory {
                 Err(error) if error.is_invalid_request() => return Ok((name, Err(error))),
                 live => live?,
             };
-            // One more record than needed, because the newest may hold the current content.
+            // Read one more history record than `limit`, because the newest may hold the current
+            // content.
             let records =
                 if limit > 0 && live.content().is_some() { limit.saturating_add(1) } else { 0 };
             let versions = nacos.versions(name, records).await?;

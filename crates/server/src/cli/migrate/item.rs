@@ -16,10 +16,10 @@ use crate::cli::nacos_client::{
 };
 use crate::cli::resource_name::ResourceName;
 
-/// Why a config cannot be copied through the API.
+/// The message for an encrypted config that cannot be copied through the API.
 pub(super) const DECRYPTED_CONFIG: &str = "an encryption plugin in Nacos hides the stored ciphertext; copy the \
     configuration from a database dump with --tables";
-/// Why a gray release cannot be copied through the API.
+/// The message for an encrypted gray release that cannot be copied through the API.
 pub(super) const HIDDEN_DATA_KEY: &str = "the Nacos API does not return the ciphertext with its data key; copy \
     the release from a database dump with --tables";
 
@@ -37,7 +37,8 @@ pub(super) enum ItemKey {
 }
 
 impl ItemKey {
-    /// Returns the key of a beta release. Tag releases are not synced.
+    /// Returns the key of a beta release, or `None` for a tag release, because those are not
+    /// synced.
     pub(super) fn for_release(name: &ResourceName, release: &GrayRelease) -> Option<Self> {
         matches!(release.rule, GrayRule::Beta(_)).then(|| Self::Beta(name.clone()))
     }
@@ -182,7 +183,8 @@ impl Fingerprint {
         Self::new(&Md5::compute(content.as_bytes()).to_string(), &json!(clients))
     }
 
-    /// Health is left out, because each cluster checks it independently.
+    /// Returns the fingerprint of an instance. It leaves out health, because each cluster checks
+    /// that independently.
     pub(super) fn for_instance(instance: &Instance) -> Self {
         let metadata: BTreeMap<_, _> = instance.metadata.iter().collect();
         Self::new("", &json!([format!("{:.6}", instance.weight), instance.is_enabled, metadata]))
@@ -198,7 +200,8 @@ pub(super) fn canonical_type(stored: &str) -> &'static str {
     }
 }
 
-/// Nacos before 2.3 stores TOML as text, so the two types count as equal.
+/// Returns the content type to use in comparisons. TOML counts as text, because Nacos before 2.3
+/// stores it as text.
 pub(super) fn comparable_type(stored: &str) -> &'static str {
     match canonical_type(stored) {
         "toml" => "text",
@@ -210,7 +213,7 @@ pub(super) fn tag_set(tags: &str) -> BTreeSet<&str> {
     tags.split(',').map(str::trim).filter(|tag| !tag.is_empty()).collect()
 }
 
-/// The state of an item on one side.
+/// The state of an item in one of the two clusters.
 pub(super) enum MigrationItem {
     Namespace(Namespace),
     Config(CurrentConfig),
@@ -228,8 +231,8 @@ impl MigrationItem {
         }
     }
 
-    /// Returns the attributes of an item whose kind has no history, so that the values that a
-    /// conflict overwrites can be logged.
+    /// Returns the attributes of an item that has no history, so that the values that a conflict
+    /// overwrites can be logged.
     pub(super) fn attributes(&self) -> Option<Value> {
         match self {
             Self::Namespace(it) => Some(json!({"name": it.name, "description": it.description})),

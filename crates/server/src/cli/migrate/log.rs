@@ -47,7 +47,7 @@ impl SyncEvent {
 pub(super) fn print(event: &SyncEvent) {
     let line =
         |level| format!("{} {level} {}\n", iso8601(unix_ms()), escape_control_chars(&event.text));
-    // A closed pipe must not stop the sync.
+    // Ignore write errors, so that a closed pipe does not stop the sync.
     drop(match event.level {
         SyncLogLevel::Info => std::io::stdout().write_all(line("INFO").as_bytes()),
         SyncLogLevel::Warn => std::io::stdout().write_all(line("WARN").as_bytes()),

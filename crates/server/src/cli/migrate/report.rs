@@ -12,7 +12,7 @@ pub(super) struct Tally {
     pub(super) found: usize,
     pub(super) same: usize,
     pub(super) copied: usize,
-    /// Items that Quorate has in another state.
+    /// Items that exist in Quorate but differ from Nacos's.
     pub(super) different: Vec<String>,
     /// Items that Quorate rejects, with the reason.
     pub(super) refused: Vec<String>,

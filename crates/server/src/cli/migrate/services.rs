@@ -61,7 +61,8 @@ pub(super) async fn read_services(
     Ok(services.into_iter().flatten().collect())
 }
 
-/// Reads the services to copy or verify. Unlike [`read_services`], it looks up the kind of empty services.
+/// Reads the services to copy or verify. Unlike [`read_services`], it also looks up whether a
+/// service without instances is ephemeral.
 pub(super) async fn read_source_services(
     nacos: &NacosClient,
     namespaces: &BTreeSet<String>,
@@ -75,14 +76,15 @@ pub(super) async fn read_source_services(
     Ok(services)
 }
 
-/// Checks whether `target` has everything that `source` has. Additional instances do not count.
+/// Checks whether `target` has all settings and persistent instances of `source`. Additional
+/// instances in `target` are not a difference.
 pub(super) fn compare(source: &NacosService, target: Option<&NacosService>) -> ServiceComparison {
     let Some(target) = target else { return ServiceComparison::Absent };
     let is_same = (source.threshold - target.threshold).abs() < 1e-6
         && (!has_entries(&source.metadata) || source.metadata == target.metadata)
         && source.clusters.iter().all(|it| !it.has_settings() || target.clusters.contains(it))
         && source.persistent().all(|it| target.contains(it));
-    // An interrupted copy can leave an empty service.
+    // Treat an empty service as absent, because an interrupted copy can leave one behind.
     let is_empty = target.persistent().next().is_none() && !target.has_settings();
     match (is_same, is_empty) {
         (true, _) => ServiceComparison::Same,

@@ -1,9 +1,9 @@
-//! Applies the three-way decision to items and keeps the baseline correct across crashes.
+//! Syncs items between Nacos and Quorate, and keeps the baseline correct across crashes.
 //!
 //! A batch has five steps: read both sides, decide, save the intended writes, write, and save the
 //! new baseline. Decisions are based on reading each item individually, so an incomplete list
-//! cannot cause a deletion. An item is deleted only if it is also missing from the list, because
-//! the guard against mass deletion examines only lists.
+//! response cannot cause a deletion. A deletion is synced only if the item is also missing from its
+//! cluster's list, because the guard against mass deletion examines only those lists.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,10 +22,11 @@ use crate::cli::resource_name::ResourceName;
 
 /// Items per batch. A batch with writes saves the state twice.
 const BATCH_ITEMS: usize = 100;
-/// An item that cannot be synced is retried after 1, 2, 4 and up to this many passes.
+/// Maximum number of passes before an item that cannot be synced is retried. The delay starts at
+/// one pass and doubles.
 const MAX_DEFERRED_PASSES: u64 = 16;
-/// The pause between reads that check whether an instance write is visible, and below, their
-/// maximum number. Nacos takes about 500 ms to show such a write.
+/// The pause between reads that check whether an instance write is visible. Nacos takes about 500
+/// ms to show such a write.
 const READ_BACK_PAUSE: Duration = Duration::from_millis(100);
 const MAX_READ_BACKS: usize = 30;
 const HISTORY_ATTEMPTS: usize = 2;
@@ -35,8 +36,8 @@ const MAX_FAILED_READS: usize = 10;
 
 type Fingerprints = PerSide<Option<Fingerprint>>;
 
-/// The items that may need syncing, each with its digest in each cluster's list. Beta releases are
-/// not listed, so they have the digests of their config.
+/// The items that may need syncing, each with the digest that each cluster's list shows for it. The
+/// lists omit beta releases, so a beta release has the digests of its config.
 pub(super) type Candidates = BTreeMap<ItemKey, PerSide<Option<String>>>;
 
 /// Options that control how `follow` resolves differences.
@@ -51,7 +52,8 @@ pub(crate) struct SyncOptions {
 }
 
 impl SyncOptions {
-    /// Instances are always synced both ways, because consumers on Nacos must find providers on Quorate.
+    /// Returns whether items of this kind may be written to `target`. Instances are synced both
+    /// ways even with `--one-way`, because consumers on Nacos must find providers on Quorate.
     pub(super) fn may_write(self, target: Side, kind: ItemKind) -> bool {
         !self.is_one_way || target == Side::Quorate || kind == ItemKind::Instance
     }
@@ -59,8 +61,8 @@ impl SyncOptions {
 
 /// An item that could not be synced or is deliberately left different.
 struct Deferred {
-    /// The item's digests in both lists when it was deferred. If they change, it is retried at
-    /// once.
+    /// The digests that the two clusters listed for the item when it was deferred. If they change,
+    /// the item is retried at once.
     listed: PerSide<Option<String>>,
     delay: u64,
     retry_at_pass: u64,
@@ -68,7 +70,7 @@ struct Deferred {
     event: SyncEvent,
 }
 
-/// A write that was decided.
+/// A write that the sync has decided on but not yet sent.
 struct SyncWrite {
     /// The baseline of the item, with the write recorded as pending.
     entry: BaselineEntry,
@@ -85,7 +87,7 @@ enum SyncStep {
     Write(Box<SyncWrite>),
 }
 
-/// The results of the reads of single items.
+/// Tracks failed reads of single items, to detect a pass in which nothing can be read.
 #[derive(Default)]
 struct ReadHealth {
     consecutive_failures: usize,
@@ -99,7 +101,7 @@ impl ReadHealth {
     fn record(&mut self, error: Option<&NacosApiError>) {
         match error {
             None => (self.consecutive_failures, self.has_succeeded) = (0, true),
-            // An invalid name does not indicate a server failure.
+            // Do not count a rejected name, because it does not indicate a server failure.
             Some(error) if error.is_invalid_request() => {}
             Some(error) => {
                 self.consecutive_failures = self.consecutive_failures.saturating_add(1);
@@ -144,7 +146,7 @@ impl<'a> Syncer<'a> {
         Self { servers, baseline, options, log, pass: 0, deferred: BTreeMap::new(), reads }
     }
 
-    /// Ends a pass.
+    /// Checks at the end of a pass that items could be read, and resets the per-pass read state.
     ///
     /// # Errors
     /// Every read of a single item failed, so nothing was synced.
@@ -311,8 +313,9 @@ impl<'a> Syncer<'a> {
         Ok(SyncStep::Write(Box::new(SyncWrite { entry, source, items, is_conflict })))
     }
 
-    /// Returns true if an item that `side` reports as missing was in its list at the start of the pass. Beta
-    /// releases are not listed, so the check applies to their config.
+    /// Returns true if `side` reports an item as missing although it listed the item at the start
+    /// of the pass. Lists omit beta releases, so for a beta release the check applies to its
+    /// config.
     async fn contradicts_list(
         &self,
         key: &ItemKey,
@@ -326,7 +329,8 @@ impl<'a> Syncer<'a> {
         Ok(is_listed)
     }
 
-    /// Returns true if there is evidence that a pending write reached its target, which now has `current`.
+    /// Returns true if there is evidence that a pending write was applied. `current` is the item's
+    /// present state in the target cluster.
     async fn was_applied(
         &self,
         key: &ItemKey,
@@ -367,7 +371,8 @@ impl<'a> Syncer<'a> {
             let event = conflict(key).with("winner", source);
             (self.log)(&match replaced.map(MigrationItem::attributes) {
                 Some(Some(attributes)) => {
-                    // `with` uses the alternate format, which would pretty-print the JSON.
+                    // Convert the JSON to a string first, because `SyncEvent::with` would
+                    // pretty-print it.
                     let compact = attributes.to_string();
                     event.with("replaced", compact)
                 }
@@ -425,8 +430,8 @@ async fn send(
     let read = async |side: Side| {
         Ok::<_, NacosApiError>(fingerprint(MigrationItem::read(servers[side], key).await?.as_ref()))
     };
-    // Confirm a deletion by reading the source again. Most writes cannot be conditional, so check
-    // that the target is unchanged last, just before the write.
+    // Confirm a deletion by reading the source again. Then, as the last step before the write,
+    // check that the target is unchanged, because most writes cannot be conditional.
     if (new.is_none() && read(source).await?.is_some()) || read(target).await? != replaced {
         return Ok(None);
     }

@@ -4,8 +4,8 @@
 
 use super::source_and_target::{PerSide, Side};
 
-/// A cluster that lost more than this many items, and more than a tenth of all its items, may have
-/// been reset.
+/// If a cluster has lost more than this many items, and more than a tenth of all its items, the
+/// sync suspects that it was reset.
 const MAX_TRUSTED_LOSSES: usize = 10;
 
 /// The policy for an item that changed on both sides.
@@ -70,7 +70,8 @@ pub(super) fn is_mass_deletion(lost: usize, total: usize) -> bool {
 mod tests {
     use super::*;
 
-    /// Reads the Nacos and the Quorate value from two characters; `-` is absent.
+    /// Parses two characters as the values in Nacos and in Quorate. `-` means that the item is
+    /// absent.
     fn pair(text: &str) -> PerSide<Option<char>> {
         let mut values = text.chars().map(|value| (value != '-').then_some(value));
         PerSide { nacos: values.next().unwrap(), quorate: values.next().unwrap() }

@@ -23,7 +23,8 @@ use crate::cli::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 /// Number of configs whose metadata and beta release are read in each pass. Config lists omit both,
 /// so successive passes rotate through all configs to find changes.
 const ROTATION_CONFIGS: usize = 100;
-/// Passes between searches for namespaces that were never created. A search lists all configs again.
+/// Number of passes between searches for namespaces that hold data but were never created. Each
+/// search lists all configs again.
 const DISCOVERY_PASSES: u64 = 20;
 
 /// The items of one kind that a cluster lists. The digest is the MD5 for a config and the whole
@@ -114,7 +115,8 @@ impl<'a> MigrationSync<'a> {
         let mut configs = servers.try_map(|server| list_configs(server, &scope)).await?;
         self.skip_reserved(&mut configs);
 
-        // A cluster that has lost its configs has probably lost everything else too.
+        // Sync nothing if a cluster has lost many configs, because it has probably lost other data
+        // too.
         if self.trusts(ItemKind::Config, &configs) {
             if self.trusts(ItemKind::Namespace, &namespaces) {
                 self.syncer.sync(&self.candidates(ItemKind::Namespace, &namespaces)).await?;
@@ -147,7 +149,8 @@ impl<'a> MigrationSync<'a> {
                 ),
                 Err(_) => {}
             }
-            // This search takes a request per client, and older Nacos versions do not support it.
+            // Search the registered instances only the first time, because that takes a request per
+            // client. Ignore errors, because older Nacos versions do not support it.
             if is_first && let Ok(ids) = server.namespaces_with_instances().await {
                 self.discovered.extend(ids);
             }
@@ -157,7 +160,8 @@ impl<'a> MigrationSync<'a> {
     /// Returns the IDs of the namespaces to sync.
     fn scope(&mut self, namespaces: &PerSide<ItemDigests>) -> BTreeSet<String> {
         let listed = namespaces.nacos.keys().chain(namespaces.quorate.keys());
-        // A deleted namespace keeps its contents, so it stays in scope.
+        // Remember every listed namespace. Deleting a namespace keeps its contents, so they must
+        // still be synced.
         self.discovered.extend(listed.map(|key| key.namespace().to_owned()));
         let baseline = &self.syncer.baseline;
         let named =
@@ -251,7 +255,8 @@ impl<'a> MigrationSync<'a> {
         keys.map(|key| (key.clone(), listed.map(|all| all.get(key).cloned()))).collect()
     }
 
-    /// Returns the items that are unsettled or whose listed state differs from the baseline.
+    /// Returns the items that have a pending write or a scheduled retry, or whose listed state
+    /// differs from the baseline.
     fn candidates(&self, kind: ItemKind, listed: &PerSide<ItemDigests>) -> Candidates {
         let baseline = &self.syncer.baseline;
         let mut candidates = self.unsettled(kind, listed);
@@ -295,7 +300,7 @@ impl<'a> MigrationSync<'a> {
         true
     }
 
-    /// Logs a condition once for as long as it lasts.
+    /// Logs an ongoing problem, unless this pass or the previous one has already reported it.
     fn report(&mut self, event: &SyncEvent) {
         if self.conditions.insert(event.text.clone())
             && !self.previous_conditions.contains(&event.text)

@@ -22,7 +22,7 @@ use crate::cli::nacos_client::{GrayRule, Instance, NacosApiError, NacosClient, N
 use crate::cli::output::{row, table};
 use crate::cli::resource_name::ResourceName;
 
-/// Configs or services that the text output names per client.
+/// Maximum number of config or service names that the text output lists per client.
 const MAX_NAMES_PER_CLIENT: usize = 5;
 
 /// The differences between the clusters, and their clients. The JSON field names are a stable interface, in
@@ -70,7 +70,7 @@ pub(super) struct Verification {
 struct ConfigCheck<'a> {
     name: &'a ResourceName,
     listeners: PerSide<Vec<String>>,
-    /// The parts that differ, other than the content.
+    /// The differences other than in the content, such as the names of metadata fields.
     differences: Vec<String>,
     warning: Option<String>,
 }
@@ -251,7 +251,7 @@ impl Verification {
         text
     }
 
-    /// Renders the result. A comparison with a database dump has no clients.
+    /// Renders the result. `has_clients` is false for a comparison with a database dump.
     pub(super) fn output(&self, is_json: bool, has_clients: bool) -> CommandOutput {
         let text = if is_json { format!("{:#}\n", json!(self)) } else { self.to_text(has_clients) };
         CommandOutput { is_success: self.is_equal(), text }
@@ -264,7 +264,7 @@ async fn check_config<'a>(
 ) -> Result<ConfigCheck<'a>, NacosApiError> {
     let mut differences = Vec::new();
     let configs = match servers.try_map(|server| server.config(name)).await {
-        // One side rejects the name, so it cannot serve the config to clients.
+        // One cluster rejects the config's name as invalid. Report a warning instead of failing.
         Err(error) if error.is_invalid_request() => {
             let (listeners, warning) = (PerSide::default(), Some(format!("{name}: {error}")));
             return Ok(ConfigCheck { name, listeners, differences, warning });
@@ -359,7 +359,8 @@ pub(super) async fn finish(
 ) -> Result<CommandOutput> {
     if !is_forced {
         let baseline = Baseline::load(servers.quorate).await?;
-        // The whole baseline is deleted, so all of its namespaces are verified.
+        // `finish` deletes the whole baseline, so verify all of its namespaces, not just the
+        // selected ones.
         let mut scope = selection.clone();
         if !scope.namespaces.is_empty() {
             let mut ids = baseline.header().unlisted_namespaces.clone();

@@ -50,8 +50,8 @@ impl fmt::Display for GrayRule {
 pub(in crate::cli) struct GrayRelease {
     pub(in crate::cli) rule: GrayRule,
     pub(in crate::cli) content: String,
-    /// Empty if the content is not encrypted. `None` if the content may be encrypted but the API does
-    /// not return the ciphertext together with its key.
+    /// The data key of encrypted content, or empty if the content is not encrypted. `None` if the
+    /// content may be encrypted but the API does not return the ciphertext together with its key.
     pub(in crate::cli) data_key: Option<String>,
 }
 
@@ -73,7 +73,8 @@ fn tenant(namespace: &str) -> &str {
     if namespace == DEFAULT_NAMESPACE { "" } else { namespace }
 }
 
-/// A row of a config list. API v1 has `tenant`, `group` and `content`.
+/// A row of a config list. API v1 sends `tenant`, `group` and `content` instead of `namespaceId`,
+/// `groupName` and `md5`.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct NacosConfigRow {
@@ -129,7 +130,7 @@ struct NacosGrayRule {
 struct NacosListeners {
     #[serde(deserialize_with = "or_default")]
     listeners_status: Option<Map<String, Value>>,
-    /// The name is misspelled in Nacos.
+    /// Nacos misspells this field name.
     #[serde(deserialize_with = "or_default")]
     lisenters_groupkey_status: Option<Map<String, Value>>,
 }
@@ -214,7 +215,8 @@ impl NacosClient {
             return Err(self.malformed(&path, "the config has no content"));
         }
         if config.is_decrypted() && !self.is_v3 {
-            // An encryption plugin decrypted the content. The list has the stored ciphertext.
+            // An encryption plugin decrypted the content. Get the stored ciphertext from the config
+            // list instead.
             let path = format!("{}?search=accurate&{query}&", self.config_path());
             let rows = self.pages(&path, PAGE_ROWS).await?;
             let mut contents =
@@ -242,10 +244,12 @@ impl NacosClient {
             return Err(self.malformed(&path, "the beta release has no content or addresses"));
         };
         let data_key = match beta.encrypted_data_key.as_deref() {
-            // Nacos with embedded storage omits the key.
+            // Nacos with embedded storage omits the data key, so report it as unknown for an
+            // encrypted config.
             None if name.name.starts_with(CIPHER_PREFIX) => None,
             None | Some("") => Some(String::new()),
-            // If the MD5 does not match, an encryption plugin decrypted the content.
+            // If the MD5 does not match, an encryption plugin decrypted the content, so report the
+            // data key as unknown.
             Some(key) => beta.md5.is_none_or(|md5| md5 == md5_of(&content)).then(|| key.to_owned()),
         };
         let rule = GrayRule::Beta(addresses);
@@ -368,7 +372,8 @@ impl NacosClient {
             OutgoingRequest { method: Method::POST, path, content_type: FORM, body, headers: &[] };
         let response = self.send(&request, Body::Json).await?;
         match response.status {
-            // A user with read access can still see the rest of the plan.
+            // The dry run needs write permission. Ignore a denial, so that a read-only user can
+            // still see the rest of the plan.
             403 => Ok(None),
             400 | 413 => Ok(Some(error_message(&response.body))),
             _ => Ok(from_object::<DryRunOutcome>(&self.payload(path, &response)?).rejection()),

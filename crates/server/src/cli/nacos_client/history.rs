@@ -23,7 +23,7 @@ struct NacosHistoryRow {
     id: u64,
     is_deletion: bool,
     is_gray: bool,
-    /// API v3 omits it from lists.
+    /// The name of the gray release that the record belongs to. API v3 omits it from history lists.
     gray_name: Option<String>,
 }
 
@@ -31,7 +31,7 @@ struct NacosHistoryRow {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct NacosHistoryRecord {
-    /// A number, or a string of digits.
+    /// The record ID, as a JSON number or a string of digits.
     id: Value,
     #[serde(deserialize_with = "or_default")]
     op_type: String,

@@ -15,7 +15,7 @@ use crate::cli::namespace_check::NamespaceRow;
 use crate::cli::resource_name::DEFAULT_NAMESPACE;
 use crate::codec::form::encoded;
 
-/// Clients whose registrations are read concurrently.
+/// Maximum number of Nacos clients whose registrations are read concurrently.
 const CONCURRENT_CLIENTS: usize = 16;
 
 /// The attributes of a namespace.
@@ -25,7 +25,8 @@ pub(in crate::cli) struct Namespace {
     pub(in crate::cli) description: String,
 }
 
-/// A service in which a client has registered. API v2 has `namespace`.
+/// A service in which a client has registered an instance. API v2 sends `namespace` instead of
+/// `namespaceId`.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct PublishedService {
@@ -42,7 +43,7 @@ impl NacosClient {
     ) -> Result<BTreeMap<String, Namespace>, NacosApiError> {
         let path = self.route(NAMESPACES.v3, NAMESPACES.v1);
         let list = self.get_json(&path).await?;
-        // A complete list contains at least the public namespace.
+        // Nacos always lists the public namespace, so reject an empty list from Nacos as malformed.
         let rows = list.as_array().filter(|rows| !rows.is_empty() || self.is_quorate());
         let rows = rows.ok_or_else(|| self.malformed(&path, "expected a list of namespaces"))?;
         let read = |row: &Value| {
@@ -72,7 +73,8 @@ impl NacosClient {
                 .map_err(|error| self.malformed(path, error.to_string()))?;
             return Ok(caller.namespaces.into_iter().map(|(id, _)| id).collect());
         }
-        // A fuzzy search treats `*` in the namespace as a wildcard. Some servers allow it only in API v1.
+        // A fuzzy search treats `*` in the namespace as a wildcard. Some servers allow that only in
+        // API v1, so fall back to v1 if v3 rejects the request.
         let v1 = "/v1/cs/configs?search=blur&dataId=&group=&tenant=*&";
         let v3 = "/v3/admin/cs/config/list?search=blur&dataId=&groupName=&namespaceId=*&";
         let rows = match self.pages(&self.route(v3, v1), PAGE_ROWS).await {

@@ -33,7 +33,7 @@ pub(in crate::cli) struct NacosService {
     pub(in crate::cli) threshold: f64,
     pub(in crate::cli) metadata: Value,
     pub(in crate::cli) selector: Value,
-    /// `None` if the server does not report it.
+    /// Whether the service is ephemeral. `None` if the server does not report that.
     pub(in crate::cli) is_ephemeral: Option<bool>,
     pub(in crate::cli) clusters: Vec<NacosCluster>,
     pub(in crate::cli) instances: Vec<Instance>,
@@ -108,7 +108,7 @@ pub(in crate::cli) struct NamingSwitches {
     pub(in crate::cli) tcp_health_params: Value,
 }
 
-/// Returns the `group@@service` form of API v1.
+/// Returns the service name in the `group@@service` form of API v1.
 fn grouped(ResourceName { group, name, .. }: &ResourceName) -> String {
     format!("{group}@@{name}")
 }
@@ -198,7 +198,8 @@ impl NacosClient {
             &format!("/v3/admin/ns/instance/list?{query}"),
             &format!("/v1/ns/catalog/instances?{query}&"),
         );
-        // The cluster is not found if its last instance has just been deregistered.
+        // Treat "not found" as an empty list, because the cluster's last instance may have just
+        // been deregistered.
         let rows = if self.is_v3 {
             let found = self.find(&path).await?;
             let rows = found.as_array().cloned().or(found.is_null().then(Vec::new));
@@ -235,7 +236,8 @@ impl NacosClient {
             ("metadata", &*metadata),
             ("selector", &*selector),
         ]);
-        // Before Nacos 3.0, the first instance determines the kind of a service.
+        // Send `ephemeral` only in API v3. Before Nacos 3.0, the first instance determines whether
+        // a service is ephemeral.
         if self.is_v3 {
             form.push(("ephemeral", &is_ephemeral));
         }
@@ -303,7 +305,8 @@ impl NacosClient {
         let is_update = method == Method::PUT;
         let v3 = if is_update { "/v3/admin/ns/instance" } else { "/v3/client/ns/instance" };
         let path = self.route(v3, "/v1/ns/instance");
-        // Some servers ignore the body of a DELETE request.
+        // Send the parameters in the query string, because some servers ignore the body of a DELETE
+        // request.
         if method == Method::DELETE {
             let path = format!("{path}?{}", form_body(&form));
             return self.send_form(method, &path, &[], &[]).await;
@@ -354,7 +357,7 @@ impl NacosClient {
             &format!("/v1/ns/service/subscribers?{key}&"),
         );
         let rows = self.pages(&path, PAGE_ROWS).await?;
-        // API v1 also returns the subscribers of services with similar names.
+        // API v1 also returns the subscribers of services with similar names, so filter those out.
         let rows = rows.iter().map(from_object::<NacosSubscriberRow>);
         let rows = rows.filter(|row| self.is_v3 || row.service_name == grouped(name));
         Ok(rows.map(|row| plain_text(&row.address.or(row.addr_str))).collect())
@@ -384,7 +387,7 @@ fn clusters(service: &NacosServiceDetails) -> Vec<NacosCluster> {
             row.use_instance_port_for_check.or(row.use_ip_port_uppercase).or(row.use_ip_port);
         let port = row.healthy_check_port.or(row.default_check_port);
         let mut checker = row.health_checker;
-        // A null field is equivalent to an absent one.
+        // Drop the checker's null fields, because they are equivalent to absent ones.
         if let Some(checker) = checker.as_object_mut() {
             checker.retain(|_, value| !value.is_null());
         }

@@ -8,10 +8,10 @@ use crate::cli::lenient_serde::{from_object, or_default};
 
 /// Maximum number of pages. It ends the loop if a server ignores the page number.
 const MAX_PAGES: u64 = 10_000;
-/// Maximum retries of a list when rows were deleted during paging.
+/// Maximum number of times that a list is read again because rows were deleted during paging.
 const MAX_LIST_RETRIES: usize = 3;
 
-/// A page of a list. The names of the rows and of their count depend on the route.
+/// A page of a list. The JSON field names of the rows and of their total count depend on the route.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct PagedRows {
@@ -56,7 +56,8 @@ impl NacosClient {
     ) -> Result<Option<Vec<Value>>, NacosApiError> {
         let mut rows = Vec::new();
         let mut previous_total = None::<u64>;
-        // The total can change between pages. A complete list has at least the smallest total.
+        // The reported total can change between pages. The list counts as incomplete only if it has
+        // fewer rows than the smallest total.
         let mut min_total = None::<u64>;
         for number in 1..=MAX_PAGES {
             let page =
@@ -68,8 +69,8 @@ impl NacosClient {
             rows.extend(items);
             let received = u64::try_from(rows.len()).unwrap_or(u64::MAX);
             let total = page.total_count.or(page.count);
-            // If the list has shrunk, a row may have moved to a page that was already read. That
-            // cannot happen if it is now empty.
+            // If the total has shrunk, a row may have moved to a page that was already read, so the
+            // list must be read again. If the total is now 0, no row can have been missed.
             if total.zip(previous_total).is_some_and(|(now, before)| (1..before).contains(&now)) {
                 return Ok(None);
             }

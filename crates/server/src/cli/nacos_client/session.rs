@@ -18,7 +18,8 @@ use crate::cli::response::ErrorDetails;
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 /// The default number of retries, which pause for 25 seconds in total.
 const MAX_RETRIES: u32 = 8;
-/// Logins per request. A new token can expire while the request is backing off.
+/// Maximum number of logins per request. One is not enough, because a new token can expire while
+/// the request is backing off.
 const MAX_LOGINS: u32 = 3;
 /// Codes in a response body that are not errors: success in API v2 and v3, success in v1, and two
 /// heartbeat results.
@@ -78,7 +79,7 @@ pub(super) struct NacosSession {
 #[derive(Default, Deserialize)]
 struct ErrorFields {
     code: Option<i64>,
-    /// Set by Quorate when it rejects one change of a batch.
+    /// The position of the change that Quorate rejected in a batch of changes.
     change: Option<u64>,
 }
 
@@ -86,7 +87,7 @@ struct ErrorFields {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Body {
     Json,
-    /// The content of a config, which may look like anything.
+    /// The content of a config, which is not searched for an error code because it can be any text.
     Content,
 }
 

@@ -13,13 +13,15 @@ pub(super) fn identify(bytes: &[u8]) -> Option<&'static NacosTable> {
     TABLES.iter().find(|table| table.signature.iter().all(has))
 }
 
-/// Parses a table that must have the `required` columns. An empty table has no header.
+/// Parses a table that must have the `required` columns. An empty table has no line of column
+/// names, so it is accepted.
 pub(super) fn parse(bytes: &[u8], required: &[&str]) -> anyhow::Result<Vec<SqlRow>> {
     let mut lines = (1..)
         .zip(bytes.split(|byte| *byte == b'\n'))
         .filter(|(_, line)| !matches!(line, [] | [b'\r']));
     let Some((_, header)) = lines.next() else { return Ok(Vec::new()) };
-    // `mysql` does not escape carriage returns, so one is data unless the file has CRLF endings.
+    // `mysql` does not escape carriage returns. A trailing one is therefore data, unless the first
+    // line shows that the file has CRLF endings.
     let has_crlf = header.ends_with(b"\r");
     let header = String::from_utf8_lossy(header.trim_ascii_end()).to_ascii_lowercase();
     let columns: Vec<_> = header.split('\t').collect();

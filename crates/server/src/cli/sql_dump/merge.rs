@@ -17,7 +17,7 @@ pub(super) struct Merged<'a> {
 #[derive(Default)]
 pub(super) struct MergedTable<'a> {
     pub(super) rows: Vec<(&'a Path, SqlRow)>,
-    /// Positions in `rows` by key.
+    /// The position of each row in `rows`, by the values of its key columns.
     index: BTreeMap<Vec<String>, usize>,
 }
 
@@ -53,7 +53,7 @@ impl<'a> Merged<'a> {
 }
 
 impl<'a> MergedTable<'a> {
-    /// Adds a row unless an equal one exists.
+    /// Adds a row, unless an equal one exists. Fails if a different row has the same key.
     fn insert(&mut self, kind: &NacosTable, path: &'a Path, row: SqlRow) -> anyhow::Result<()> {
         let is_required = |it: &&str| kind.key.contains(it) || kind.signature.contains(it);
         let mut required =

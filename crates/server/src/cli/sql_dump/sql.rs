@@ -98,7 +98,8 @@ fn rows(dump: &Dump) -> impl Iterator<Item = &SqlRow> {
     dump.tables.values().flat_map(|table| &table.rows)
 }
 
-/// Returns the closing comment that the dump's header promises, if the dump lacks it.
+/// Detects a truncated dump. If the first lines identify the dump tool, returns the closing comment
+/// that this tool writes, unless the script contains it.
 fn missing_footer(script: &[u8]) -> Option<&'static str> {
     const HEADER_LINES: usize = 5;
     let lines = || script.split(|byte| *byte == b'\n');

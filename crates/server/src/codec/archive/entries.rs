@@ -1,4 +1,5 @@
-//! Reads the files of a ZIP archive, and undoes the differences between the tools that create one.
+//! Reads the files of a ZIP archive, and normalizes the differences between ZIP tools, such as name
+//! encodings and added system files.
 
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
@@ -39,7 +40,8 @@ pub(super) fn read(
     if zip.len() > MAX_ZIP_ENTRIES {
         return Err(ArchiveError::too_many_entries());
     }
-    // The ZIP library exposes only the last entry with a given name.
+    // Reject duplicate names, because the ZIP library exposes only the last entry with a given
+    // name.
     if zip.has_duplicate_names() {
         let reason = "it has several entries with the same name; extract it and create it again";
         return Err(ArchiveError::Unreadable(reason.to_owned()));
@@ -78,7 +80,7 @@ pub(super) fn read(
             positions.insert(entry.name.clone(), entries.files.len());
             entries.files.push(entry);
         }
-        // One of the files can be the metadata.
+        // Allow one file more than the limit on configurations, for the metadata file.
         if entries.files.len() > MAX_ENTRIES + 1 {
             return Err(ArchiveError::too_many_entries());
         }
@@ -101,7 +103,8 @@ fn normalize(raw: &[u8]) -> Result<String, ArchiveError> {
             let name = String::from_utf8_lossy(raw);
             ArchiveError::Unreadable(format!("the entry name {name:?} is neither UTF-8 nor GBK"))
         })?;
-    // Decoding comes first, because the second byte of a GBK character can be that of a backslash.
+    // Replace backslashes only after decoding, because the second byte of a GBK character can equal
+    // a backslash.
     Ok(name.replace('\\', "/").trim_start_matches("./").trim_start_matches('/').to_owned())
 }
 

@@ -53,7 +53,8 @@ fn read_rejects_binary_configuration() {
     ));
     let read = unpack(&[("G/a", b"1"), ("G/.DS_Store", b"\xff")]).unwrap();
     assert_eq!(read.unrecognized, [Unrecognized::SystemFile("G/.DS_Store".to_owned())]);
-    // Without metadata, the file may be a configuration in another encoding.
+    // Without metadata, a file that is not UTF-8 may be a configuration in another encoding, so it
+    // is an error.
     let read = unpack(&[("G/a", b"1"), ("G/b", b"\xff")]);
     assert!(matches!(read, Err(ArchiveError::Unreadable(_))));
 }
@@ -131,7 +132,8 @@ fn write_matches_nacos_format() {
         |items: &[ArchiveItem], format| super::write(items.to_vec(), format, DateTime::default());
     let meta = |format, name: &str| {
         let bytes = write(&configs, format).unwrap();
-        // Local header: version 20, the data descriptor flag, and deflate.
+        // The first local file header has ZIP version 2.0, the data descriptor flag and the deflate
+        // method.
         assert_eq!(bytes[..4], *b"PK\x03\x04");
         assert_eq!((bytes[4], bytes[6] & 8, bytes[8]), (20, 8, 8));
         let mut zip = ZipArchive::new(Cursor::new(bytes.as_slice())).unwrap();

@@ -74,7 +74,8 @@ fn is_non_string(text: &str) -> bool {
     let all = |text: &str, radix| !text.is_empty() && text.chars().all(|c| c.is_digit(radix));
     let is_in_base =
         |prefix: &str, radix| digits.strip_prefix(prefix).is_some_and(|it| all(it, radix));
-    // A timestamp starts with a date. YAML 1.1 reads 12:30 as a base-60 number.
+    // Quote dates and times too: YAML 1.1 reads text that starts with a date as a timestamp, and
+    // 12:30 as a base-60 number.
     let is_date = digits.split('-').count() == 3
         && digits.split('-').take(2).all(|part| all(part, 10))
         && digits

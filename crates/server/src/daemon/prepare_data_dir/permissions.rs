@@ -59,8 +59,8 @@ fn is_own(metadata: &Metadata) -> bool {
 /// operator has put in the directory.
 fn fix_commands(dir: &Path) -> io::Result<Vec<String>> {
     let root = fs::metadata(dir)?;
-    // Kubernetes gives a volume to the pod's fsGroup: root owns it, it has the setgid bit, and the
-    // kubelet may add group permissions to every file at each mount.
+    // On a Kubernetes fsGroup volume (owned by root, with the setgid bit), check only the
+    // permissions of others. The kubelet may add group permissions to every file at each mount.
     let is_group_volume = !is_own(&root) && root.mode() & SETGID != 0;
     let (mask, change) =
         if is_group_volume { (OTHERS, "o-rwx") } else { (GROUP_AND_OTHERS, "go-rwx") };
@@ -73,7 +73,8 @@ fn fix_commands(dir: &Path) -> io::Result<Vec<String>> {
     let mut exposed: Vec<PathBuf> = Vec::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        // `exists` follows a link to another disk and skips a dangling one.
+        // `exists` follows symbolic links, so an entry that links to another disk is checked and a
+        // dangling link is skipped.
         if path.file_name().is_some_and(is_node_entry) && path.exists() && is_exposed(&path, mask)?
         {
             exposed.push(path);

@@ -69,7 +69,7 @@ impl HttpError {
         match (tls, proxy) {
             (Some(rustls::Error::InvalidMessage(_)), _) => Self::NotTls,
             (Some(_), _) => Self::Handshake(reason),
-            // The origin of a URL excludes its user name and password.
+            // Report only the origin of the proxy URL, which excludes its user name and password.
             (None, Some(proxy)) => {
                 Self::Proxy { proxy: proxy.origin().ascii_serialization(), reason }
             }

@@ -61,7 +61,8 @@ impl ProxySettings {
     /// Returns the proxy for `url`, or `None` to connect directly.
     ///
     /// # Errors
-    /// [`HttpError::InvalidProxy`]: a request that should use a proxy never bypasses it silently.
+    /// [`HttpError::InvalidProxy`] if the request should use a proxy whose URL is invalid. It is
+    /// not sent directly instead.
     pub(super) fn select(&self, url: &Url) -> Result<Option<&Url>, HttpError> {
         // Treat 0.0.0.0 as local too. Connecting to it reaches the connecting host, so a proxy
         // would reach itself instead of this host.
@@ -127,7 +128,7 @@ fn ip_address(url: &Url) -> Option<IpAddr> {
 fn parse_proxy(value: &str) -> Option<Url> {
     let scheme = if value.contains("://") { "" } else { "http://" };
     let url = Url::parse(&format!("{scheme}{value}")).ok()?;
-    // reqwest parses the URL again as a `Uri`, and connects directly if that fails.
+    // Reject a URL that is not also a valid `Uri`, because reqwest would then connect directly.
     let is_usable = url.as_str().parse::<hyper::Uri>().is_ok();
     (is_usable && matches!(url.scheme(), "http" | "https")).then_some(url)
 }

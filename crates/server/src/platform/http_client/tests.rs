@@ -128,10 +128,10 @@ async fn response_is_not_redirected_and_body_is_limited() {
     }
 }
 
-/// This happens when a node stops right after a response.
+/// A pooled connection closes like this when a node stops right after a response.
 #[tokio::test]
 async fn request_fails_without_waiting_when_connection_has_just_closed() {
-    // The request races with the task that notices the closed connection.
+    // Repeat the test, because the request races with the task that notices the closed connection.
     for _ in 0..40 {
         let (client, (server, port)) = (client(&[]), listen().await);
         let url = format!("http://127.0.0.1:{port}/");

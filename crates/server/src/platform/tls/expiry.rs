@@ -17,7 +17,7 @@ use x509_parser::parse_x509_certificate;
 use crate::platform::clock;
 
 const DAY_SECONDS: i64 = 24 * 60 * 60;
-/// Remaining validity below which warnings are logged.
+/// A warning is logged once a certificate expires in less than this many seconds.
 const WARNING_SECONDS: i64 = 14 * DAY_SECONDS;
 const CHECK_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -35,7 +35,7 @@ struct EarliestExpiry {
     warned_at: Option<i64>,
 }
 
-/// The earliest certificate expiry for each setting.
+/// Tracks the earliest certificate expiry in each TLS file, by the setting that names the file.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryMonitor {
     gauges: Family<FileLabels, Gauge>,
@@ -60,7 +60,7 @@ impl ExpiryMonitor {
     pub(crate) fn record(&self, setting: &'static str, certificates: &[CertificateDer<'_>]) {
         let mut by_subject = BTreeMap::new();
         for certificate in certificates {
-            // A malformed certificate is reported by the code that loads it.
+            // Skip a malformed certificate. The code that loads it reports the error.
             let Ok((_, parsed)) = parse_x509_certificate(certificate) else { continue };
             let expires_at = by_subject.entry(parsed.subject().to_string()).or_insert(i64::MIN);
             *expires_at = parsed.validity().not_after.timestamp().max(*expires_at);

@@ -36,7 +36,7 @@ pub(crate) enum ClientTlsError {
 
 const ISSUER_CA: &str = "issuer_ca_file";
 
-/// The settings that name the files of one kind of port.
+/// The names of the settings for the TLS files of either the client ports or the peer port.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TlsSettingNames {
     pub(crate) certificate: &'static str,

@@ -36,7 +36,7 @@ impl UnsupportedKey {
     /// Checks a `SubjectPublicKeyInfo`. Returns `None` if it is supported or malformed.
     pub(super) fn in_public_key(der: &[u8]) -> Option<Self> {
         let fields = sequence(der);
-        // A BIT STRING starts with the number of unused bits.
+        // Skip the first byte of the BIT STRING, which is its number of unused bits.
         let inner = sequence(fields.get(1)?.data.get(1..)?);
         Self::in_algorithm(fields.first()?, inner.first())
     }
@@ -46,7 +46,7 @@ impl UnsupportedKey {
         let name = match &*oid(fields.first()?)? {
             "1.2.840.113549.1.1.1" => return Self::in_modulus(modulus?),
             "1.2.840.10045.2.1" => return Self::in_curve(fields.get(1)?),
-            // Ed25519.
+            // The OID of Ed25519, which is supported.
             "1.3.101.112" => return None,
             "1.2.840.113549.1.1.10" => "RSA-PSS".to_owned(),
             "1.2.840.10040.4.1" => return Some(Self::dsa()),
@@ -69,7 +69,7 @@ impl UnsupportedKey {
             return Some(Self("ECDSA with explicit curve parameters".to_owned()));
         };
         let name = match &*curve {
-            // P-256, P-384 and P-521.
+            // The OIDs of P-256, P-384 and P-521, which are supported.
             "1.2.840.10045.3.1.7" | "1.3.132.0.34" | "1.3.132.0.35" => return None,
             "1.2.840.10045.3.1.1" => "P-192",
             "1.3.132.0.33" => "P-224",

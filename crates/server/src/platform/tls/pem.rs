@@ -37,7 +37,7 @@ struct PemBlock {
 
 impl PemBlock {
     fn decode<T: PemObject>(&self) -> Result<T, PemError> {
-        // The parser's own error can quote bytes of a private key.
+        // Discard the parser's own error, because it can quote bytes of a private key.
         T::from_pem_slice(self.text.as_bytes()).map_err(|_| PemError::Corrupt(self.label.clone()))
     }
 
@@ -49,7 +49,8 @@ impl PemBlock {
 /// Splits a file into at least one block. Text between blocks, indentation and byte order marks are ignored,
 /// as is a missing line break between concatenated files.
 fn blocks(bytes: &[u8]) -> Result<Vec<PemBlock>, PemError> {
-    // PowerShell redirects output as UTF-16, and bag attributes can be in any encoding.
+    // Decode UTF-16, which PowerShell writes when it redirects output. Tolerate invalid UTF-8,
+    // because the PKCS#12 bag attributes between blocks can be in any encoding.
     let text =
         decode_text(bytes.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into());
     let text = text.replace('\u{feff}', "");
@@ -107,7 +108,8 @@ fn other_format(bytes: &[u8]) -> &'static str {
     }
 }
 
-/// Describes the most significant block of a file that lacks the `expected` one.
+/// Returns the error for a file that lacks the `expected` block. It describes the file's private
+/// key if there is one, and otherwise its first block.
 fn wrong_content(blocks: &[PemBlock], expected: &'static str) -> PemError {
     let block = blocks.iter().find(|it| it.is_private_key()).or(blocks.first());
     let label = block.map_or("", |it| &it.label);

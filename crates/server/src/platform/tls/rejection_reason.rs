@@ -194,7 +194,8 @@ impl<'a> ParsedChain<'a> {
             let found = self.intermediates.iter().find(|it| names_issuer(last, it));
             found.filter(|_| !names_issuer(last, last))
         };
-        // The limit ends a cycle of certificates that name each other.
+        // Limit the length, so that certificates that name each other as issuer cannot cause an
+        // endless loop.
         std::iter::successors(Some(&self.leaf), issuer).take(self.intermediates.len() + 1).collect()
     }
 
@@ -289,7 +290,7 @@ pub(crate) fn explain_handshake_error(error: &(dyn Error + 'static)) -> Option<S
             Some(_) => return None,
             None => {}
         }
-        // `io::Error::source` skips the payload and returns the payload's source.
+        // Unwrap an `io::Error` with `get_ref`, because its `source` skips the wrapped error.
         cause = match cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
             Some(payload) => payload,
             None => cause.source()?,

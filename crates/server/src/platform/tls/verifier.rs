@@ -51,7 +51,7 @@ fn verify_trusted_leaf<'a>(
     Ok(parsed)
 }
 
-/// A rejected server certificate, as it travels inside a [`rustls::Error`].
+/// The reason for rejecting a server's certificate, in a form that a [`rustls::Error`] can carry.
 #[derive(Debug, thiserror::Error)]
 #[error("{reason}{advice}")]
 struct ServerRejection {
@@ -82,7 +82,8 @@ impl ServerVerifier {
         authorities: &[CertificateDer<'static>],
     ) -> Result<Self, VerifierBuilderError> {
         let trusted = [authorities, &SYSTEM_STORE.certs].concat();
-        // The container image has no system trust store.
+        // Always include the bundled Mozilla roots, because the container image has no system trust
+        // store.
         let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
         roots.add_parsable_certificates(trusted.iter().cloned());
         let builder =

@@ -1,7 +1,7 @@
 //! Detection of misspelled setting names.
 
-/// Returns whether `written` differs from `key` only in letter case, word separators and one run of at most two
-/// characters.
+/// Returns whether `written` differs from `key` only in letter case, in word separators, and in at
+/// most two adjacent characters.
 pub(super) fn is_similar(written: &str, key: &str) -> bool {
     let characters = |text: &str| {
         let characters = text.chars().filter(|character| !"-_.".contains(*character));

@@ -1,4 +1,4 @@
-//! `quorate config gray list`.
+//! Runs `quorate config gray list`, which lists gray releases.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +42,7 @@ impl Releases<'_> {
             ),
         };
         let mut rows = match self.ctx.all_rows::<GrayRow>(&format!("{GRAY_LIST}?{query}&")).await {
-            // A server of an earlier release lacks the route.
+            // Older servers have no route that lists gray releases, so search for them instead.
             Err(error) if error_status(&error) == Some(404) => {
                 self.search(name, &query, limit).await?
             }
@@ -65,7 +65,8 @@ impl Releases<'_> {
         Ok(self.ctx.format_result(&rows, table(&lines) + note))
     }
 
-    /// Finds releases through the configuration list and the history, until there are more than `limit`.
+    /// Finds gray releases through the configuration list and the history, for servers that cannot
+    /// list them. Stops once it has more than `limit`.
     async fn search(
         &self,
         name: Option<ResourceName>,

@@ -26,7 +26,8 @@ pub(crate) struct JsonEntry {
     pub(crate) value: Option<String>,
     /// Apollo's description of the item.
     pub(crate) comment: Option<String>,
-    /// Consul writes this field for every entry. Apollo never does.
+    /// Used only to detect the format: Consul writes this field for every entry, and Apollo never
+    /// does.
     #[serde(alias = "Flags")]
     flags: Option<IgnoredAny>,
 }
@@ -34,9 +35,9 @@ pub(crate) struct JsonEntry {
 #[derive(Deserialize)]
 struct EtcdResponse {
     header: Option<IgnoredAny>,
-    /// Absent if no key matched.
+    /// The keys and values. etcd omits the field if no key matched.
     kvs: Option<Vec<JsonEntry>>,
-    /// Whether `--limit` cut off the result.
+    /// Whether `etcdctl get --limit` cut off the result.
     #[serde(default)]
     more: bool,
 }

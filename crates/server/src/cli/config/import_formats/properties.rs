@@ -27,7 +27,7 @@ pub(crate) enum PropertiesError {
         "line {0}: \\u must be followed by four hexadecimal digits; write \\\\ for a literal backslash"
     )]
     MalformedEscape(usize),
-    /// Java accepts this, but UTF-8 cannot represent the result.
+    /// A lone UTF-16 surrogate. Java accepts it, but UTF-8 cannot represent it.
     #[error("line {0}: a \\u escape contains half of a UTF-16 surrogate pair; add the other half")]
     UnpairedSurrogate(usize),
 }

@@ -11,8 +11,8 @@ use crate::cli::paging::PAGE_SIZE;
 use crate::cli::resource_name::ResourceName;
 use crate::codec::form::encoded;
 
-/// The changes of a rollback. Two plans are equal only if no affected configuration changed between
-/// them.
+/// The changes that a rollback will make. A plan includes the current version of each affected
+/// configuration, so comparing two plans detects a concurrent change.
 #[derive(Debug, PartialEq)]
 pub(super) struct RollbackPlan {
     /// The target in words, such as "revision 13".
@@ -60,7 +60,8 @@ pub(super) struct CurrentVersion {
 
 impl RollbackPlan {
     pub(super) async fn build(ctx: &CommandContext, task: &RollbackTask) -> Result<Self> {
-        // The change may have just been made through another node. This read makes the node catch up.
+        // The change to roll back may have just been made through another node. A linearizable read
+        // makes the contacted node catch up first.
         ctx.server.get_json::<IgnoredAny>("/quorate/v1/me?consistency=linearizable").await?;
         let (subject, entries, is_complete) = match &task.target {
             RollbackSelector::LastChange(name) => {
@@ -146,7 +147,8 @@ async fn entries_of(ctx: &CommandContext, revision: u64) -> Result<(Vec<HistoryR
         let path = format!("/quorate/v1/history?revision={revision}&limit={PAGE_SIZE}{after}");
         let page: HistoryList = ctx.server.get_json(&path).await?;
         total = total.max(page.revision_changes.unwrap_or_default());
-        // Servers before 0.3.0 ignore the filter and return every entry, newest first.
+        // Servers before 0.3.0 ignore the `revision` parameter and return every entry, newest
+        // first. So filter here too, and stop at the first older revision.
         let is_past = page.records.last().is_some_and(|entry| entry.revision < revision);
         entries.extend(page.records.into_iter().filter(|entry| entry.revision == revision));
         match page.next {

@@ -30,7 +30,8 @@ const MAX_CHANGES: usize = 1000;
 /// Maximum content bytes in a batch of several changes. Well below the server's request size limit.
 const MAX_BATCH_BYTES: usize = 16 << 20;
 
-/// Splits changes into batches that each fit in one request. An atomic list is never split.
+/// Splits changes into batches that each fit in one request. If `is_atomic` is set, all changes
+/// stay in one batch.
 pub(in crate::cli) fn split_batches(
     changes: &[ConfigChange],
     is_atomic: bool,
@@ -61,7 +62,8 @@ pub(crate) struct ApplyTask {
     pub(crate) is_dry_run: bool,
 }
 
-/// The command, with the flags that only it has.
+/// Distinguishes `quorate apply` from `config import`, and holds the flags that are specific to
+/// each.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ApplyMode {
     /// Makes all changes atomically. A single file is the content of one configuration.
@@ -130,7 +132,7 @@ impl ApplyPlan {
         Ok(())
     }
 
-    /// Deletes the configurations in `unmatched`, which have no file in the input.
+    /// Plans the deletion of the configurations in `unmatched`, which have no file in the input.
     async fn prune(
         &mut self,
         ctx: &CommandContext,
@@ -140,11 +142,13 @@ impl ApplyPlan {
         let ignored: BTreeSet<_> =
             input.ignored.iter().filter_map(|path| path.rsplit('/').next()).collect();
         for (name, row) in unmatched {
-            // Validation rules are not application data, so they need not be in the directory.
+            // Never prune a configuration that cannot be stored as a file, or a validation rule.
+            // Rules are not application data, so they need not be in the directory.
             if !can_be_file(&name) || name.group == RULES_GROUP {
                 continue;
             }
-            // The file may be misplaced rather than deleted.
+            // Keep the configuration if an ignored file has its name, because that file may just be
+            // misplaced.
             if ignored.contains(name.name.as_str()) {
                 let line = format!("! {name} not deleted: an ignored file has the same name");
                 self.record("kept", &name, &line);

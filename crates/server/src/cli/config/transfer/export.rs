@@ -24,7 +24,7 @@ use crate::platform::clock;
 /// The arguments of `quorate config export`.
 #[derive(Debug, Clone)]
 pub(crate) struct ExportTask {
-    /// A ZIP archive if it ends in `.zip`, and otherwise a directory.
+    /// The destination: a ZIP archive if it ends in `.zip`, and otherwise a directory.
     pub(crate) path: PathBuf,
     /// Selects configurations whose data ID or group contains this text.
     pub(crate) text: Option<String>,
@@ -72,7 +72,8 @@ async fn fetch(
 
 async fn write_tree(ctx: &CommandContext, root: &Path, names: &[ResourceName]) -> Result<usize> {
     let mut metadata_file = MetadataFile::read(root)?;
-    // Two names can refer to one file, for example on a case-insensitive file system.
+    // Track the written files by inode, because two names can refer to one file, for example on a
+    // case-insensitive file system.
     let mut written = BTreeMap::new();
     let file_id = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino()));
     for name in names {

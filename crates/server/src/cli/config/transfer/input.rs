@@ -46,7 +46,8 @@ pub(in crate::cli) struct TransferInput {
     pub(in crate::cli) namespaces: BTreeSet<String>,
     /// Relative paths of files that are not configurations.
     pub(in crate::cli) ignored: Vec<String>,
-    /// Keys of an export that have no value. Other systems allow these.
+    /// The names of the export's keys that have no value. Other systems allow that, but a
+    /// configuration must have content.
     pub(in crate::cli) empty: Vec<ResourceName>,
     /// Entries that cannot be published, each as `source: reason`.
     pub(in crate::cli) invalid: Vec<String>,
@@ -55,7 +56,8 @@ pub(in crate::cli) struct TransferInput {
 }
 
 impl TransferInput {
-    /// Returns an input without entries for an export that is imported into `namespace`.
+    /// Returns an empty input to hold the entries of an export file that is imported into
+    /// `namespace`.
     pub(in crate::cli) fn exported(namespace: &str) -> Self {
         Self {
             layout: Layout::Export,

@@ -108,7 +108,7 @@ impl Copier<'_> {
         self.baseline.set(&key, entry);
     }
 
-    /// Records the baseline of configs that both clusters have. `rows` is Quorate's catalog.
+    /// Records the baseline of configs that both clusters have. `rows` is Quorate's config list.
     fn record_configs(
         &mut self,
         configs: &[(&ResourceName, &SourceConfig)],
@@ -130,7 +130,8 @@ impl Copier<'_> {
         let mut rows = BTreeMap::new();
         for namespace in namespaces {
             match self.quorate.catalog(namespace).await {
-                // Quorate rejects the namespace ID. Each of its configs is reported when it is written.
+                // Quorate rejects the namespace ID as invalid. Skip the namespace here; each of its
+                // configs is reported when its write fails.
                 Err(error) if error.is_invalid_request() => {}
                 listed => rows.extend(listed?),
             }

@@ -10,11 +10,11 @@ use crate::cli::nacos_client::NamingSwitches;
 use crate::cli::output::plain_text;
 use crate::domain::naming::switches::Switches;
 
-/// One naming switch.
+/// One of Nacos's naming switches, the runtime settings of service discovery.
 struct NamingSwitch<'a> {
-    /// The name in responses.
+    /// The switch's field name when the switches are read.
     name: &'static str,
-    /// The name in updates.
+    /// The switch's name in an update request, which can differ from `name`.
     entry: &'static str,
     value: &'a Value,
 }

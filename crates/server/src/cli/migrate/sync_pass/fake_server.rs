@@ -1,4 +1,5 @@
-//! An in-memory server with the part of Nacos's API v1 that the sync uses. It plays both clusters.
+//! An in-memory server with the part of Nacos's API v1 that the sync uses. Tests use it as both
+//! Nacos and Quorate.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ pub(super) struct FakeCluster {
     pub(super) clock: u64,
     /// The only valid token, or `None` if authentication is disabled.
     pub(super) token: Option<u64>,
-    /// Makes lists omit their first row without any sign of it.
+    /// Makes list responses silently omit their first row.
     pub(super) drops_rows: bool,
 }
 
@@ -57,7 +58,7 @@ impl FakeCluster {
 
     fn handle(&mut self, request: &OutgoingRequest<'_>, token: Option<u64>) -> (u16, Value) {
         let (path, query) = request.path.split_once('?').unwrap_or((request.path, ""));
-        // Like Nacos, check a token even in a login.
+        // Like Nacos, reject a login request that carries an invalid token.
         let is_login = path.ends_with("/login");
         if token != self.token && (token.is_some() || !is_login) {
             return (403, json!({"message": "token expired!"}));
@@ -203,7 +204,7 @@ pub(super) trait Network {
     fn kill(&self);
 }
 
-/// A connection to one side.
+/// A connection to one of the two simulated clusters.
 pub(super) struct FakeConnection {
     pub(super) network: Rc<dyn Network>,
     pub(super) side: Side,

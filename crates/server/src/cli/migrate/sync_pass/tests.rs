@@ -86,14 +86,15 @@ impl World {
         entry.map_or(value.is_none(), |entry| entry[1].is_string() && value.is_some())
     }
 
-    /// Edits or deletes an item. The user moves to the other side only after seeing the last edit arrive.
+    /// Edits or deletes an item. The simulated user switches to the other cluster only after the
+    /// last edit has been synced to it.
     fn edit(&self, may_switch: bool) {
         let mut expected = self.expected.borrow_mut();
         let at = self.below(expected.len());
         let (key, (side, value)) = expected.iter_mut().nth(at).unwrap();
         // After a crash, only a config's history can prove that an interrupted write was applied
-        // ("Crash safety" in the guide). Other items can switch sides only once the baseline has
-        // their value.
+        // ("Crash safety" in docs/guides/migration.md). So edit another kind of item in the other
+        // cluster only once the baseline has its value.
         let is_provable =
             || key.kind() == ItemKind::Config || self.is_recorded(key, value.as_ref());
         if may_switch
@@ -192,7 +193,7 @@ impl Network for World {
         if self.below(40) == 0 {
             self.edit(false);
         }
-        // Writes are rare, and the interesting moments are around them.
+        // Inject faults more often into writes than into reads, because writes are much rarer.
         match self.below(if is_write { 50 } else { 1500 }) {
             0 | 1 => InjectedFault::Kill { is_handled: false },
             2..=4 => InjectedFault::Kill { is_handled: true },

@@ -14,7 +14,8 @@ pub(super) struct NacosServiceRow {
     pub(super) name: Option<String>,
 }
 
-/// A service. API v1 nests the settings in `service` and lists the clusters; API v3 has a map.
+/// A service. API v1 nests its settings in `service` and sends its clusters as a list. API v3 sends
+/// them as a map.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct NacosServiceDetails {

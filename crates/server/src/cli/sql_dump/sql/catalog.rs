@@ -49,7 +49,8 @@ impl Catalog {
         if self.tables.contains_key(&id) {
             return id;
         }
-        // A script without USE may mix `config_info` and `nacos.config_info`.
+        // A script without USE may call one table both `config_info` and `nacos.config_info`. Reuse
+        // the table with the other spelling if there is exactly one.
         let is_default = |it: &Database| it.name.is_empty() && *it == self.current;
         let mut aliases = self.tables.keys().filter(|other| {
             other.kind == kind

@@ -58,7 +58,8 @@ fn column_definition(statement: &mut Statement<'_>) -> Result<(Column, Position)
     let mut position = Position::Unchanged;
     while !statement.is_at_item_end() {
         if statement.accept("by default") || statement.accept("as") {
-            // An identity column or a generated column.
+            // The database computes the value of an identity column or a generated column, so it is
+            // unknown.
             column.default = NOT_EVALUATED;
         } else if statement.accept("default") {
             let parsed = Expression::parse_operand(statement);
@@ -94,7 +95,7 @@ pub(super) fn create(table: &mut Table, statement: &mut Statement<'_>) -> Result
             statement.skip_item();
             return Ok(None);
         }
-        // Hand-edited files have trailing commas.
+        // Allow an empty item, because hand-edited files have trailing commas.
         (!statement.is_at_item_end()).then(|| column_definition(statement)).transpose()
     })?;
     statement.expect_symbols(")")?;
@@ -127,7 +128,8 @@ fn alter_action(table: &mut Table, statement: &mut Statement<'_>) -> Result<(), 
         statement.accept("if not exists");
         let (column, position) = column_definition(statement)?;
         if is_added {
-            // Nacos's own `derby-schema.sql` adds a column that exists, which changes nothing.
+            // Ignore an attempt to add an existing column, because Nacos's own `derby-schema.sql`
+            // does that.
             if table.has_column(&column.name) {
                 return Ok(());
             }
@@ -140,7 +142,8 @@ fn alter_action(table: &mut Table, statement: &mut Statement<'_>) -> Result<(), 
     }
     if statement.accept("alter") {
         statement.accept("column");
-        // `pg_dump` attaches sequences to ID columns in this way.
+        // Ignore ALTER COLUMN on a column that is not imported. `pg_dump` uses it to attach
+        // sequences to ID columns.
         if !IMPORTED_COLUMNS.contains(&statement.identifier()?.as_str()) {
             return Ok(());
         }

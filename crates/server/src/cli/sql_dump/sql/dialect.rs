@@ -35,7 +35,8 @@ pub(super) fn detect(script: &[u8]) -> Option<SqlDialect> {
         if lexer.rest.starts_with(b"::") || lexer.rest.starts_with(b"E'") {
             return Some(SqlDialect::Standard);
         }
-        // The dialects disagree on where these strings end, so later tokens prove nothing.
+        // Stop at a dollar-quoted string or, below, at `\'` in a string. The dialects disagree on
+        // where such a string ends, so later tokens are unreliable.
         if lexer.rest.starts_with(b"$") {
             return None;
         }

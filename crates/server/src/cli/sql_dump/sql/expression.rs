@@ -23,7 +23,8 @@ const COMPARISONS: [(&str, &[Ordering]); 7] = [
     (">", &[Greater]),
 ];
 
-/// Prefixes of literals that are read as UTF-8.
+/// Character set prefixes of string literals, as in `_utf8'text'`. A literal with one of these is
+/// read as UTF-8.
 const INTRODUCERS: [&str; 5] = ["n", "_binary", "_utf8", "_utf8mb3", "_utf8mb4"];
 const CLOCKS: [&str; 6] =
     ["current_date", "current_timestamp", "localtime", "localtimestamp", "sysdate", "systimestamp"];
@@ -210,12 +211,14 @@ impl Parser<'_, '_> {
     }
 
     fn concatenation(&mut self) -> Parsed {
-        // In MySQL, the meaning of `||` depends on the server's settings.
+        // Accept `||` as concatenation only outside MySQL, where its meaning depends on the
+        // server's settings.
         let pipes = |it: &mut Statement<'_>| !it.mode().is_mysql && it.accept_symbols("||");
         self.chain(Self::arithmetic, pipes, |parts| Expression::Call("concat".to_owned(), parts))
     }
 
-    /// Arithmetic is parsed only so that timestamps such as `unix_timestamp() * 1000` load.
+    /// Parses arithmetic, only so that rows with timestamps such as `unix_timestamp() * 1000` can
+    /// be loaded.
     fn arithmetic(&mut self) -> Parsed {
         let operator = |it: &mut Statement<'_>| {
             ["+", "-", "*", "/"].iter().any(|sign| it.accept_symbols(sign))
@@ -343,7 +346,7 @@ impl Parser<'_, '_> {
         if self.statement.token != Token::Symbol(b'(') {
             return Ok(match found.qualifier.as_deref() {
                 Some("excluded") => Expression::Proposed(found.name),
-                // An Oracle sequence.
+                // `SEQUENCE.nextval` is a value that Oracle generates.
                 Some(_) if found.name == "nextval" => Expression::Constant(value::GENERATED),
                 Some(_) | None => Expression::Column(found.name),
             });

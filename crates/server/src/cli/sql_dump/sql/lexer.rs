@@ -10,7 +10,7 @@ pub(super) struct LexerMode<'a> {
     pub(super) backslash_escapes: bool,
     /// Whether double quotes enclose identifiers rather than strings.
     pub(super) ansi_quotes: bool,
-    /// Never empty.
+    /// The statement delimiter, such as `;`. It is never empty.
     pub(super) delimiter: &'a [u8],
 }
 
@@ -94,7 +94,8 @@ impl<'a> Lexer<'a> {
             let is_mysql = self.mode.is_mysql;
             let length = match self.rest {
                 [byte, ..] if byte.is_ascii_whitespace() => 1,
-                // Concatenated files have byte order marks in the middle.
+                // Skip a byte order mark anywhere, because concatenated files have them in the
+                // middle.
                 [0xef, 0xbb, 0xbf, ..] => 3,
                 [b'-', b'-', b'0'..=b'9', ..] if is_mysql => return Ok(()),
                 [b'-', b'-', ..] => self.line_comment_length(),
@@ -103,7 +104,8 @@ impl<'a> Lexer<'a> {
                     self.in_executable_comment = false;
                     2
                 }
-                // Version 999999 marks a command for the MariaDB client.
+                // MySQL executes the content of `/*! … */`. Treat it as a plain comment only if its
+                // version is 999999, which marks a command for the MariaDB client.
                 [b'/', b'*', b'!', tail @ ..] | [b'/', b'*', b'M', b'!', tail @ ..]
                     if is_mysql && !tail.starts_with(b"999999") =>
                 {
@@ -122,7 +124,7 @@ impl<'a> Lexer<'a> {
         self.rest.iter().take_while(|byte| !matches!(byte, b'\n' | b'\r')).count()
     }
 
-    /// Block comments nest in standard SQL, but not in MySQL.
+    /// Returns the length of a block comment. Such comments nest in standard SQL, but not in MySQL.
     fn block_comment_length(&self, mut tail: &[u8]) -> Result<usize, SqlError> {
         let mut depth = 1_usize;
         while depth > 0 {

@@ -33,7 +33,7 @@ pub(super) fn decode(raw: &[u8], quote: Option<u8>, escapes: Escapes) -> Option<
     Some(decoded)
 }
 
-/// See "String Literals" in the MySQL manual.
+/// Decodes one backslash escape as described under "String Literals" in the MySQL manual.
 fn mysql_escape(rest: &mut &[u8], decoded: &mut Vec<u8>) -> Option<()> {
     match *rest.split_off_first()? {
         b'0' => decoded.push(0),
@@ -48,7 +48,8 @@ fn mysql_escape(rest: &mut &[u8], decoded: &mut Vec<u8>) -> Option<()> {
     Some(())
 }
 
-/// See "Lexical Structure" and "COPY" in the PostgreSQL manual.
+/// Decodes one backslash escape as described under "Lexical Structure" and "COPY" in the PostgreSQL
+/// manual.
 fn postgres_escape(rest: &mut &[u8], decoded: &mut Vec<u8>, escapes: Escapes) -> Option<()> {
     if let Some(code) = digits(rest, 8, 1, 3) {
         decoded.push(u8::try_from(code & 0xff).ok()?);
@@ -61,7 +62,8 @@ fn postgres_escape(rest: &mut &[u8], decoded: &mut Vec<u8>, escapes: Escapes) ->
         b'r' => decoded.push(b'\r'),
         b't' => decoded.push(b'\t'),
         b'v' if escapes == Escapes::Copy => decoded.push(0x0b),
-        // In a literal, this is "v" before PostgreSQL 17 and a vertical tab since.
+        // Reject `\v` in a literal as ambiguous: it is "v" before PostgreSQL 17 and a vertical tab
+        // since.
         b'v' => return None,
         b'x' => decoded.push(digits(rest, 16, 1, 2).map_or(Some(b'x'), |it| it.try_into().ok())?),
         prefix @ (b'u' | b'U') if escapes == Escapes::Postgres => {

@@ -8,7 +8,8 @@ use quorate_core::content::Md5;
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NacosTable {
     pub(crate) name: &'static str,
-    /// Columns that distinguish the table from those before it in [`TABLES`].
+    /// Columns by which the table is recognized. They distinguish it from the tables before it in
+    /// [`TABLES`].
     pub(crate) signature: &'static [&'static str],
     /// Columns that identify a row. Empty if the table has no such key.
     pub(crate) key: &'static [&'static str],
@@ -108,7 +109,7 @@ pub(crate) const IMPORTED_COLUMNS: [&str; 25] = [
     "username",
 ];
 
-/// The remaining columns of Nacos's schema.
+/// The columns of Nacos's schema that are not imported.
 pub(super) const OTHER_COLUMNS: [&str; 12] = [
     "create_source",
     "ext_info",
@@ -165,7 +166,7 @@ impl SqlRow {
         self.values.get(column).map_or("", String::as_str)
     }
 
-    /// Returns whether the `md5` column is the digest of `content`.
+    /// Returns whether the row's `md5` column is the MD5 of the `content` argument.
     pub(crate) fn is_digest_of(&self, content: &str) -> bool {
         Md5::compute(content.as_bytes())
             .to_hex()

@@ -16,12 +16,13 @@ use super::statement::{QualifiedName, Statement, lowercase};
 use super::table::Table;
 use super::value::{SqlValue, SqlValues};
 
-/// Limit for the Nacos tables of all databases in one script.
+/// Maximum number of Nacos tables in one script, across all of its databases.
 const MAX_TABLES: usize = 10_000;
-/// Limit for the warnings about unrecognized statements. A file that is not SQL has many.
+/// Maximum number of warnings about unrecognized statements. A file that is not SQL would cause
+/// many.
 const MAX_WARNINGS: usize = 100;
 
-/// Statements that do not change table data.
+/// The first keywords of statements that do not change table data.
 const NEUTRAL: [&str; 18] = [
     "analyze",
     "checkpoint",
@@ -42,12 +43,13 @@ const NEUTRAL: [&str; 18] = [
     "unlock",
     "vacuum",
 ];
-/// Statements that this reader cannot execute. They are errors if they refer to a Nacos table, and
-/// are skipped otherwise.
+/// The first keywords of statements that this reader cannot execute. Such a statement is an error
+/// if it refers to a Nacos table, and is skipped otherwise.
 const OPAQUE: [&str; 10] =
     ["begin", "call", "declare", "do", "exec", "execute", "load", "merge", "rename", "with"];
 const WRITES: [&str; 6] = ["copy", "delete", "insert", "replace", "truncate", "update"];
-/// Words between the verb of a write and its table.
+/// Keywords that can stand between the first keyword of a write, such as `INSERT`, and its table
+/// name.
 const MODIFIERS: [&str; 9] = [
     "delayed",
     "from",
@@ -67,7 +69,8 @@ struct SqlSession<'a> {
     lexer: Lexer<'a>,
     catalog: Catalog,
     variables: SqlValues,
-    /// The line, first word and text of the current statement.
+    /// The line number of the current statement. `verb` is its first word, and `text` is its full
+    /// text.
     line: usize,
     verb: String,
     text: &'a [u8],
@@ -251,7 +254,8 @@ impl<'a> SqlSession<'a> {
             "a write through a trigger or view",
         );
         if name.nacos_table().is_none() && !verb.is("truncate") {
-            // A multi-table statement can also change a table that it names later.
+            // The first table is not a Nacos table, but a multi-table statement can also change one
+            // that it names later. Reject such a statement.
             if verb.is_any(&["update", "delete"]) || name.name == "all" || name.name == "or" {
                 let head = start.tokens().take_while(|token| !token.is_any(&["set", "where"]));
                 let named = head.filter_map(|token| match token {

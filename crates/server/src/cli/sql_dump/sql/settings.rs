@@ -8,11 +8,13 @@ use super::super::statement::{Statement, lowercase};
 use super::super::value::{NOT_EVALUATED, SqlValue};
 use super::SqlSession;
 
-/// Encodings in which the second byte of a character can be a backslash.
+/// Encodings in which the second byte of a character can be a backslash. A script that selects one
+/// is rejected, unless the rest of it is valid UTF-8.
 const UNSAFE_ENCODINGS: [&str; 5] = ["big5", "cp932", "gb18030", "gbk", "sjis"];
 
 impl<'a> SqlSession<'a> {
-    /// Handles the commands of `mysql`, `psql` and SQL*Plus, which end at the end of the line.
+    /// Handles a command of the `mysql`, `psql` or SQL*Plus client, which needs no delimiter.
+    /// Returns false if `first` does not start one.
     pub(super) fn client_command(&mut self, first: Token<'_>) -> Result<bool, SqlError> {
         let include = || Cause::unsupported("including another file");
         if first.is_any(&["rem", "prompt"]) {

@@ -19,7 +19,7 @@ pub(super) struct Column {
 #[derive(Debug)]
 pub(super) struct StoredRow {
     pub(super) line: usize,
-    /// NULL values are absent.
+    /// The values by column name. NULL values are absent.
     pub(super) values: SqlValues,
 }
 
@@ -29,7 +29,7 @@ pub(super) type RowId = usize;
 #[derive(Debug)]
 pub(super) struct Table {
     pub(super) kind: &'static NacosTable,
-    /// `None` if the script does not create the table.
+    /// The column definitions, or `None` if the script does not create the table.
     pub(super) columns: Option<Vec<Column>>,
     /// Set if the columns show that the table belongs to another application.
     pub(super) is_unrelated: bool,
@@ -43,7 +43,7 @@ pub(super) struct Table {
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum IndexKey {
-    /// `None` if the database generates the value.
+    /// The auto-increment primary key, or `None` if the database generates its value.
     Serial(Option<i64>),
     /// The values of [`NacosTable::key`], in lowercase and without trailing spaces, as MySQL
     /// compares them.
@@ -233,7 +233,8 @@ impl Table {
         }
         let mut last_nid = 0_i64;
         let convert = |mut row: StoredRow| {
-            // History is ordered by `nid`, so a generated value must sort after the earlier ones.
+            // History rows are ordered by their ID column, `nid`. Give a row without a known ID the
+            // next higher one, so that it sorts after the earlier rows.
             if let Some(nid) = row.values.get_mut("nid") {
                 let number = nid.integer().unwrap_or(last_nid.saturating_add(1));
                 (*nid, last_nid) = (SqlValue::Integer(number), last_nid.max(number));

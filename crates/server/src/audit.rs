@@ -27,7 +27,7 @@ const QUEUE_CAPACITY: usize = 4096;
 /// Maximum stored length of a client-supplied string, in characters.
 const MAX_FIELD_CHARS: usize = 300;
 
-/// The originator of an event.
+/// The user and client that caused an audit event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Actor {
@@ -49,7 +49,7 @@ pub(crate) enum Outcome {
     #[default]
     Done,
     Refused,
-    /// The action was allowed, but would be denied in enforce mode.
+    /// Observe mode allowed the action, but enforce mode would deny it.
     Observed,
     Failed,
     /// The request was canceled, so the outcome is unknown.
@@ -94,7 +94,8 @@ pub(crate) struct AuditRecord {
     pub(crate) event: AuditEvent,
     /// Number of identical events within a minute that the record represents.
     pub(crate) count: u64,
-    /// Set if a config change applied only to this gray release. It comes from the history and is never stored.
+    /// The name of the gray release, if a config change applied only to that release. It is taken
+    /// from the config history and is never stored in the audit log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) gray_name: Option<String>,
 }
@@ -106,13 +107,14 @@ pub(crate) struct AuditFilter {
     pub(crate) user: Option<String>,
     /// Whether to return only requests that were or would be denied.
     pub(crate) is_refused: bool,
-    /// The latest time, inclusive. Older releases ignore this field and the following ones.
+    /// The latest record time to return, in Unix milliseconds, inclusive. Older Quorate releases
+    /// ignore this field and the following ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) until_ms: Option<u64>,
-    /// A lowercase [`name_filter`].
+    /// A lowercase [`name_filter`] pattern that the record's action must match.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) action: String,
-    /// A lowercase [`name_filter`].
+    /// A lowercase [`name_filter`] pattern that the record's resource must match.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) resource: String,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -85,9 +85,11 @@ pub(crate) const ANONYMOUS_ROLE: &str = "anonymous";
 pub(crate) const DNS_ROLE: &str = "dns";
 
 /// A snapshot of the replicated state, and the [`SessionCache::version`] under which the sessions
-/// built from it are cached. The version is read before the state. If the access records change in
-/// between, a session is cached under an outdated version and is merely built again; an outdated
-/// session never gets the current version.
+/// built from it are cached.
+///
+/// The version must be read before the state. If users, roles or tokens change in between, a
+/// current session is cached under an outdated version and is merely built again. In the opposite
+/// order, an outdated session could be cached under the current version.
 struct AuthSnapshot {
     version: u64,
     state: State,

@@ -27,7 +27,7 @@ pub(crate) mod resource_counts;
 pub(crate) mod scan_cancellation;
 pub(crate) mod traffic_history;
 
-/// A slice of a list, selected by offset.
+/// A range of items from a list response, selected by offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListSlice<T> {
     /// Length of the whole list.

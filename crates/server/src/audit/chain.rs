@@ -12,7 +12,7 @@ use crate::codec::hex_and_address::hex;
 const LINE_PREFIX: &str = "{\"chain\":\"";
 const DIGEST_DIGITS: usize = 64;
 
-/// The head of a chain.
+/// The end of a hash chain: the number and digest of its last line.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct ChainHead {
     /// Number of the last line, starting at 1. It is 0 for an empty chain.
@@ -28,7 +28,8 @@ struct ChainLine<R> {
     record: R,
 }
 
-/// Returns the next line, without a line break, and the new head of the chain.
+/// Encodes `record` as the line that follows the chain head `at`. Returns that line, without a line
+/// break, and the new head.
 pub(crate) fn append(at: &ChainHead, record: &AuditRecord) -> (String, ChainHead) {
     let number = at.number + 1;
     let line = ChainLine { after: at.chain.clone(), number, record };

@@ -26,7 +26,7 @@ impl fmt::Display for AuditCursor {
     }
 }
 
-/// The request for one page.
+/// The page size and start position of an audit log query.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AuditPaging {
     pub(crate) limit: usize,
@@ -48,8 +48,8 @@ impl AuditPaging {
     ) -> Option<AuditCursor> {
         let AuditCursor { time_ms: start, skip } =
             self.after.unwrap_or(AuditCursor { time_ms: u64::MAX, skip: 0 });
-        // Ignore a horizon at the cursor's own time, which would make the next page the same as
-        // this one.
+        // Ignore a source that was truncated at the cursor's own time. Ending the page at that time
+        // would make the next page the same as this one.
         let horizon = horizons.iter().copied().filter(|horizon| *horizon < start).max();
         records.retain(|record| horizon.is_none_or(|horizon| record.time_ms > horizon));
         // Records with the same time must have the same order on every node, because the cursor

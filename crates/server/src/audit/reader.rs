@@ -15,7 +15,7 @@ pub(super) fn path(directory: &Path, number: u64) -> PathBuf {
     directory.join(format!("{number:016}{EXTENSION}"))
 }
 
-/// Lists the files, oldest first.
+/// Lists the audit files, oldest first, each with the number of its first record.
 pub(super) fn list(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory)? {
@@ -46,7 +46,7 @@ fn lines(path: &Path) -> io::Result<impl Iterator<Item = io::Result<String>>> {
     Ok(std::iter::from_fn(move || {
         let mut line = Vec::new();
         match file.as_mut()?.read_until(b'\n', &mut line) {
-            // A line without a line break is still being written.
+            // A line without a line break is still being written, so stop before it.
             Ok(_) if line.pop() != Some(b'\n') => None,
             Ok(_) => Some(Ok(String::from_utf8_lossy(&line).into_owned())),
             Err(error) => Some(Err(error)),

@@ -21,7 +21,8 @@ fn record_key(number: u64) -> KvKey {
     KvKey::new(Table::Audit, &format!("{RECORDS}{number:016}"))
 }
 
-/// Returns the key of a node's checkpoint.
+/// Returns the KV key of a node's checkpoint, which is the last replicated head of the hash chain
+/// in that node's audit files.
 fn checkpoint_key(node: &str) -> KvKey {
     KvKey::new(Table::Audit, &format!("node\u{2}{node}"))
 }
@@ -38,7 +39,7 @@ fn read_head(state: &State, key: &KvKey) -> Option<ChainHead> {
     serde_json::from_slice(&state.kv_entry(key)?.value).ok()
 }
 
-/// Returns the writes that append a record.
+/// Returns the KV writes that append a record to the replicated audit log and advance its head.
 pub(crate) fn writes(state: &State, record: &AuditRecord) -> Vec<KvOp> {
     let revision = state.kv_entry(&head_key()).map(|entry| entry.modify_revision);
     let (line, end) = chain::append(&read_head(state, &head_key()).unwrap_or_default(), record);
@@ -57,7 +58,8 @@ pub(crate) fn writes(state: &State, record: &AuditRecord) -> Vec<KvOp> {
     writes
 }
 
-/// Returns the write that stores a node's checkpoint.
+/// Returns the KV write that stores `end`, the head of a node's audit file chain, as that node's
+/// checkpoint.
 pub(crate) fn store_checkpoint(node: &str, end: &ChainHead) -> KvOp {
     put(checkpoint_key(node), Precondition::Any, serde_json::to_vec(end).unwrap_or_default())
 }
@@ -73,7 +75,7 @@ pub(crate) fn records(state: &State) -> impl Iterator<Item = AuditRecord> {
     lines.filter_map(|line| serde_json::from_slice(line).ok())
 }
 
-/// Verifies the chain.
+/// Verifies the hash chain of the replicated audit log, and that it ends at the stored head.
 pub(crate) fn check(state: &State) -> ChainCheck {
     let (mut before, mut records) = (None, 0);
     for (key, entry) in state.kv_entries_with_prefix(Table::Audit, RECORDS) {

@@ -16,10 +16,10 @@ use crate::platform::clock;
 /// Maximum number of distinct events that are recorded per minute. Further events are counted
 /// together, without their actor and resource.
 const MAX_DISTINCT_EVENTS: usize = 10_000;
-/// Maximum number of denials among the [`MAX_DISTINCT_EVENTS`]. Unauthenticated clients can cause
-/// denials, which must not crowd out other events.
+/// Maximum number of distinct denials that are recorded per minute. It is lower than
+/// [`MAX_DISTINCT_EVENTS`], so that unauthenticated clients cannot crowd out other events.
 const MAX_DISTINCT_DENIALS: usize = 500;
-/// Number of bytes read from the end of a file to find its last line. No line is this long.
+/// Number of bytes read from the end of an audit file to find its last line. Every line is shorter.
 const TAIL_BYTES: u64 = 64 * 1024;
 
 /// A message to the writer thread.
@@ -97,7 +97,7 @@ impl AuditWriter {
         self.seen.insert(event, 0);
     }
 
-    /// Writes the pending repeat counts.
+    /// Writes one record, with a count, for each event that has recurred since it was last written.
     fn write_repeats(&mut self) {
         let more: Vec<_> = self
             .seen
@@ -153,7 +153,7 @@ impl RotatingLog {
             file.sync_data()?;
             (file, after) = (self.create_file(end.number)?, line.len() as u64);
         }
-        // After a failure the file is reopened, which truncates a partial line.
+        // If this write fails, the next append reopens the file and truncates the partial line.
         file.write_all(line.as_bytes())?;
         (self.head, self.file) = (end, Some((file, after)));
         Ok(())
@@ -173,7 +173,7 @@ impl RotatingLog {
         file.seek(SeekFrom::Start(length))?;
         self.head = match (last, files.iter().rev().nth(1)) {
             (Some(line), _) => parse_head(path, &line)?,
-            // The newest file is empty, so continue from the previous one.
+            // The newest file is empty, so continue the hash chain from the previous file.
             (None, Some((_, before))) => {
                 let (_, line) = tail(&mut File::open(before)?)?;
                 parse_head(before, &line.unwrap_or_default())?
@@ -183,7 +183,8 @@ impl RotatingLog {
         Ok((file, length))
     }
 
-    /// Creates a file, and deletes the oldest files beyond the limit.
+    /// Creates the audit file that starts with record `number`, and deletes the oldest files beyond
+    /// the retention limit.
     fn create_file(&self, number: u64) -> io::Result<File> {
         let path = reader::path(&self.directory, number);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;

@@ -52,11 +52,12 @@ impl Auth {
             Credentials::Token(token) => self.fetch_missing_keys(token).await,
             Credentials::None => Ok(()),
         };
-        // Observe mode must not reject requests.
+        // Observe mode must not reject requests, so it ignores a check that could not be completed.
         if self.auth_state() != AuthState::Observing {
             result?;
         }
-        // The result is now cached, unless the user has changed in the meantime.
+        // The check above cached its result. A cache miss here means that the user has changed
+        // since.
         let caller = self.authenticate_cached(credentials, origin);
         Ok(caller.unwrap_or_else(|| self.new_caller(Err(USER_NOT_FOUND), origin)))
     }

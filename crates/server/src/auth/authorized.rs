@@ -33,7 +33,7 @@ impl ActionMarker for Write {
     const ACTION: Action = Action::Write;
 }
 
-/// A key that permissions can apply to.
+/// A key, such as that of a config or service, on which an action can be authorized.
 pub(crate) trait Resource {
     /// Returns the path that permission patterns are matched against.
     fn resource_path(&self) -> ResourcePath<'_>;
@@ -78,8 +78,8 @@ impl<A, K> Allowed<A, K> {
         Self { key, action: PhantomData }
     }
 
-    /// Skips the check, for the server's own work or a key that is already authorized. `tests/tidy`
-    /// lists the permitted call sites.
+    /// Wraps a key without an authorization check, for the server's own work or a key that is
+    /// already authorized. `tests/tidy` lists the permitted call sites.
     pub(crate) const fn unchecked(key: K) -> Self {
         Self::new(key)
     }

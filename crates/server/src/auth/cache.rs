@@ -1,4 +1,4 @@
-//! Cache of sessions and user permissions. Any change to the access records clears it.
+//! Cache of sessions and user permissions. Any change to users, roles or tokens clears it.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -7,9 +7,9 @@ use std::sync::Arc;
 use super::Session;
 use super::policy::PermissionSet;
 
-/// Maximum number of entries in each map.
+/// The session cache is cleared when one of its maps reaches this number of entries.
 const MAX_ENTRIES: usize = 100_000;
-/// Maximum total size of the cached keys and credentials.
+/// The session cache is cleared when its keys and credentials reach this total size.
 const MAX_BYTES: usize = 64 << 20;
 
 /// The key of a cached session.
@@ -17,7 +17,7 @@ const MAX_BYTES: usize = 64 << 20;
 pub(super) enum SessionKey<'a> {
     /// A token that a client sent.
     Token(&'a str),
-    /// A key that the server built.
+    /// A cache key that the server built, for a session that is not looked up by a client's token.
     Internal(&'a str),
 }
 
@@ -79,7 +79,7 @@ impl Hasher for SuffixHasher {
         self.0 = end.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     }
 
-    /// Ignores the terminator that `str` appends.
+    /// Ignores the `0xff` byte that `Hash for str` writes after the string's bytes.
     fn write_u8(&mut self, _: u8) {}
 
     fn finish(&self) -> u64 {

@@ -15,9 +15,9 @@ use super::denial_summary::{Denials, DeniedRequest};
 use super::policy::{Action, Area, PermissionSet, ResourceKind, ResourcePath};
 use super::session::Session;
 
-/// Maximum number of groups for which one list request records a denial.
+/// Maximum number of config or service groups for which one list request records a denial.
 const MAX_RECORDED_GROUPS: usize = 100;
-/// Maximum length of an author's name, in UTF-16 code units.
+/// Maximum length of the author name that is stored with a write, in UTF-16 code units.
 pub(crate) const MAX_AUTHOR_UNITS: usize = 128;
 
 /// Truncates a string to at most `max_units` UTF-16 code units.
@@ -43,15 +43,15 @@ pub(crate) struct RequestOrigin<'a> {
 /// The access that a route requires. It is checked before any parameter is parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RequiredAccess {
-    /// None: probes, keepalives, and responses that are the same for every caller.
+    /// No credentials: for probes, keepalives, and responses that are the same for every caller.
     Public,
     /// Any authenticated user, for requests about the caller's own account.
     Authenticated(Action),
-    /// Read access to some key. Each row of the list is then authorized separately.
+    /// Read permission on at least one key. Each listed key is then authorized separately.
     List,
-    /// The action on some key. Each requested key is then authorized separately.
+    /// Permission for the action on at least one key. Each requested key is authorized later.
     Keys(Action),
-    /// The action in a cluster area.
+    /// Permission for the action in an administrative area of the cluster.
     Area(Area, Action),
 }
 
@@ -154,8 +154,8 @@ impl CallerContext {
         }
     }
 
-    /// Returns whether a list shows a row that the caller may not read, which it does only in
-    /// observe mode. Records the denial, unless the caller has no read permission at all:
+    /// Returns whether a list response includes a row that the caller may not read, which it does
+    /// only in observe mode. Records the denial, unless the caller has no read permission at all:
     /// [`Caller::authorize_route`] has already recorded that.
     fn shows_denied_row(&self, path: ResourcePath<'_>) -> bool {
         !self.is_enforced
@@ -230,11 +230,11 @@ impl Caller {
                 .deny(resource, action)
                 .map_err(|denied| denied.with_reason(context, missing))?;
         }
-        // In observe mode the key check records the denial, so that a request is counted only once.
+        // In observe mode, only `authorize` records a `Keys` route's denial, so it counts once.
         Ok(self)
     }
 
-    /// Returns whether the caller has the route's permission. If so, the request need not be local.
+    /// Returns whether the caller has the route's permission. If so, it need not be on localhost.
     pub(crate) const fn has_permission(&self) -> bool {
         self.has_permission
     }
@@ -330,14 +330,14 @@ impl Caller {
         Some(&context.session.permissions)
     }
 
-    /// Returns whether a list may show a key to the caller.
+    /// Returns whether a list response may include this key for the caller.
     pub(crate) fn can_list(&self, key: &impl Resource) -> bool {
         self.context.as_ref().is_none_or(|context| {
             let path = key.resource_path();
             let (permissions, action) =
                 (&context.session.permissions, path.required_action(Action::Read));
-            // In observe mode, read permission lists `migration.json`, which normally needs the
-            // administer action. Recording that denial would block `quorate auth enforce`.
+            // `migration.json` needs the administer action, but in observe mode read permission is
+            // enough to list it. Otherwise, the recorded denial would block `quorate auth enforce`.
             permissions.allows(action, path)
                 || !context.is_enforced && permissions.allows(Action::Read, path)
                 || context.shows_denied_row(path)
@@ -373,7 +373,7 @@ impl Caller {
         self.permissions().is_none_or(|permissions| permissions.allows_any_in(action, namespace))
     }
 
-    /// Like [`Self::can_in_namespace`], for the keys of one type.
+    /// Like [`Self::can_in_namespace`], but for only one kind of key: config, service or lock.
     pub(crate) fn can_on_kind(&self, namespace: &str, kind: ResourceKind, action: Action) -> bool {
         self.permissions().is_none_or(|it| it.allows_kind_in(action, kind, namespace))
     }
@@ -470,7 +470,7 @@ impl Caller {
         match &self.context {
             Some(context) if !context.session.user.is_empty() => {
                 let Session { user, credential, .. } = &*context.session;
-                // OIDC and LDAP credentials have no ID.
+                // An OIDC or LDAP credential is a JSON object of claims and has no ID to report.
                 (user, if credential.starts_with('{') { "" } else { credential })
             }
             _ => ("", ""),

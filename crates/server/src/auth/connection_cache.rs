@@ -11,7 +11,8 @@ use subtle::ConstantTimeEq;
 use super::{Auth, Caller, Credentials, RequestOrigin};
 use crate::platform::clock;
 
-/// Maximum cached size of the token and client name. OIDC tokens are larger and are not cached.
+/// Maximum combined size of a token and client name that a connection caches. OIDC tokens are
+/// larger and are not cached.
 const MAX_CACHED_BYTES: usize = 512;
 
 /// The last token used on a connection, and its caller.
@@ -25,7 +26,8 @@ impl std::fmt::Debug for LastCaller {
     }
 }
 
-/// The period for which a cached caller is valid. Both values are read before authentication.
+/// The permissions version and the second in which a caller was cached. The cache entry is valid
+/// while both are unchanged. Both are read before authentication.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct CacheEpoch {
     permissions_version: u64,
@@ -128,7 +130,7 @@ mod tests {
             other.truncate(at);
             assert!(!used.matches(&other, origin), "{other}");
         }
-        // Same first 16 bytes and same remainder, but shorter.
+        // A shorter token with the same first 16 bytes and the same last 8 bytes must not match.
         assert!(!used.matches("012345678901234523456789", origin));
         assert!(!used.matches(&format!("{token}ja"), RequestOrigin { client: "va", ..origin }));
         for other in [

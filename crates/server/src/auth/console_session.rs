@@ -11,7 +11,8 @@ use super::tokens::{random_id, token_digest};
 use super::{Auth, encryption};
 use crate::platform::clock;
 
-/// The associated data of the encryption. It distinguishes a cookie from other encrypted values.
+/// The AES-GCM associated data of a session cookie. It distinguishes a cookie from other values
+/// that are encrypted with the cluster secret.
 const PURPOSE: &str = "console session";
 /// Maximum number of logouts that are stored individually for one user.
 const MAX_LOGOUTS: usize = 100;
@@ -61,7 +62,8 @@ impl ConsoleSession {
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Logouts {
     sessions: Vec<SessionStamp>,
-    /// Sessions issued up to this Unix time in milliseconds are logged out too.
+    /// A cutoff in Unix milliseconds. Every session issued at or before it counts as logged out,
+    /// even if it is not in `sessions`.
     through_ms: u64,
 }
 

@@ -36,7 +36,8 @@ pub(super) struct DeniedResource {
 /// A permission that would allow a denied request.
 pub(crate) struct RequiredGrant {
     pub(crate) action: Action,
-    /// The resource in the syntax of a grant. `None` if any resource would do, or if it must not be revealed.
+    /// The resource as it is written in a permission, such as `dev:GROUP:config/app`. `None` if any
+    /// resource would do, or if it must not be revealed.
     pub(crate) resource: Option<String>,
 }
 
@@ -111,7 +112,8 @@ impl DenialReason {
     /// Removes the resource name.
     pub(super) fn redact(&mut self) {
         if let MissingPermission::Resource(action, ..) = self.missing {
-            // The need for `Administer` would reveal that the config is in the reserved group.
+            // Report `Write` instead of `Administer`, which would reveal that the config is in the
+            // reserved group.
             let action = if action == Action::Administer { Action::Write } else { action };
             self.missing = MissingPermission::UnnamedConfig(action);
         }
@@ -121,7 +123,8 @@ impl DenialReason {
 impl fmt::Display for DenialReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Session { user, credential, is_unrestricted, .. } = &*self.session;
-        // Sessions from identity providers and from Nacos tokens have no alphanumeric credential ID.
+        // Name the credential only if it is an alphanumeric ID. Sessions from identity providers
+        // and from Nacos tokens have no such ID.
         let has_id = credential.bytes().all(|byte| byte.is_ascii_alphanumeric());
         match (user.is_empty(), credential.is_empty()) {
             (true, true) => f.write_str("a caller with invalid or expired credentials"),

@@ -13,7 +13,7 @@ use super::policy::Action;
 use crate::audit::{Actor, AuditEvent, AuditFilter, AuditLog, Outcome, reader};
 use crate::platform::clock;
 
-/// Maximum number of distinct summaries.
+/// Maximum number of denial summaries in memory. At the limit, only existing ones are updated.
 const MAX_SUMMARIES: usize = 10_000;
 /// Maximum stored length of a client name, in characters.
 const MAX_CLIENT_CHARS: usize = 100;
@@ -31,7 +31,7 @@ pub(crate) struct DenialSummary {
     pub(crate) address: String,
     /// The client's self-reported name.
     pub(crate) client: String,
-    /// The resource, truncated after the group.
+    /// The denied resource. For a config or service, this is only `namespace:group`.
     pub(crate) resource: String,
     pub(crate) action: String,
     pub(crate) reason: String,
@@ -69,7 +69,7 @@ pub(super) struct DeniedRequest<'a> {
     pub(super) is_enforced: bool,
 }
 
-/// The denials on this node.
+/// The recorder of this node's denials, which it counts in memory and writes to the audit log.
 #[derive(Debug, Default)]
 pub(crate) struct Denials {
     /// Denials since the node started.

@@ -11,7 +11,8 @@ fn key(secret: &str) -> Option<RandomizedNonceKey> {
     RandomizedNonceKey::new(&AES_256_GCM, hmac::sign(&key, b"seal").as_ref()).ok()
 }
 
-/// Encrypts `text`. `associated_data` is associated data that decryption must supply again.
+/// Encrypts `text` with AES-256-GCM and returns the nonce and ciphertext in Base64. Decryption
+/// succeeds only with the same `associated_data`.
 pub(super) fn encrypt(secret: &str, associated_data: &str, text: &str) -> Option<String> {
     let mut bytes = text.as_bytes().to_vec();
     let nonce =

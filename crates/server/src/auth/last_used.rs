@@ -24,7 +24,7 @@ impl LastUsed {
             return;
         }
         session.mark_used(now);
-        // OIDC and LDAP credentials have no ID.
+        // Skip OIDC and LDAP credentials, which are JSON objects of claims and have no ID.
         if session.credential.is_empty() || session.credential.starts_with('{') {
             return;
         }

@@ -34,8 +34,8 @@ use crate::platform::tls::explain_handshake_error;
 const TIMEOUT: Duration = Duration::from_millis(2500);
 /// Maximum number of concurrent logins. Further logins get a retryable error.
 const MAX_CONCURRENT_LOGINS: usize = 32;
-/// Maximum number of consecutive failed user lookups in one round of rechecks. One more failure
-/// aborts the round.
+/// Number of consecutive failed LDAP lookups that are tolerated while the users who hold tokens are
+/// rechecked. One more failure aborts that round of rechecks.
 const MAX_FAILURES: usize = 2;
 /// Maximum number of cached login results.
 const MAX_CACHED: usize = 20_000;
@@ -51,7 +51,7 @@ struct LdapUser {
     groups: Membership,
 }
 
-/// `None` means that the login was rejected.
+/// The user of a successful LDAP login, or `None` if the login was rejected.
 type LoginResult = Option<Arc<LdapUser>>;
 
 /// The LDAP client and its caches.
@@ -83,7 +83,8 @@ impl LdapClient {
         let _permit = self.logins.try_acquire().map_err(|_| AuthUnavailable)?;
         let result = timeout(TIMEOUT, self.search_and_bind(login, password)).await;
         result.unwrap_or_else(|elapsed| Err(elapsed.into())).or_else(|error| {
-            // Retrying does not help against a rejected certificate.
+            // Retrying does not help against a rejected TLS certificate, so reject the login
+            // instead of returning a retryable error.
             if self.log_failure(&error) { Ok(None) } else { Err(AuthUnavailable) }
         })
     }
@@ -136,7 +137,8 @@ impl LdapClient {
                 tracing::debug!(dn = user.dn, attribute, "LDAP account is locked or disabled");
                 return Ok(None);
             }
-            // The bind replaces the search account's identity, so it comes last.
+            // Look up the groups first: binding as the user replaces the search account's identity
+            // on this connection.
             let groups = searcher.groups(&user).await?;
             let bound = searcher.ldap.simple_bind(&user.dn, password).await?;
             if BIND_REJECTIONS.contains(&bound.rc) {
@@ -154,7 +156,8 @@ impl LdapClient {
         self.tokens.version()
     }
 
-    /// Rechecks the users of tokens, periodically and on request.
+    /// Looks up the LDAP users who hold tokens again, periodically and on request, and revokes or
+    /// restores their tokens.
     async fn run_rechecks(&self) {
         let mut ticks = interval(self.settings.revalidation_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -163,7 +166,7 @@ impl LdapClient {
                 _ = ticks.tick() => self.tokens.subjects(),
                 subjects = self.tokens.early_subjects() => subjects,
             };
-            // Tokens keep their state while the server is unavailable.
+            // If the LDAP server is unavailable, no token is revoked or restored.
             if !subjects.is_empty()
                 && let Err(error) = self.recheck(&subjects).await
             {
@@ -255,8 +258,8 @@ impl Auth {
         ldap.is_some_and(|ldap| ldap.tokens.is_revoked(credential))
     }
 
-    /// Returns the credential for a cached LDAP login, `Some(None)` for a cached rejection, and `None` if the
-    /// server must be queried.
+    /// Returns the credential for a cached LDAP login, `Some(None)` for a cached rejection, and
+    /// `None` if the LDAP server must be queried.
     pub(super) fn cached_ldap_credential(
         &self,
         state: &State,
@@ -282,11 +285,12 @@ impl Auth {
         password: &str,
     ) -> Result<(), AuthUnavailable> {
         let tag = self.passwords.tag(login, password, "");
-        // A bind with an empty password is anonymous and succeeds.
+        // Never send an empty password: LDAP treats that bind as anonymous and reports success.
         if password.is_empty() || ldap.cached(&tag).is_some() {
             return Ok(());
         }
-        // LDAP ignores case and extra spaces, so these spellings share one limit on guesses.
+        // LDAP ignores case and extra spaces in a login name, so normalize the name before applying
+        // the limit on failed logins.
         let folded = login.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
         if self.passwords.is_blocked(&folded, from) {
             sleep(Duration::from_secs(1)).await;

@@ -181,7 +181,8 @@ impl Auth {
         Ok(Some((session.user.to_string(), Some(logged_in))))
     }
 
-    /// Returns the token keys. The first signs new tokens, and the others only verify older ones.
+    /// Returns the signing keys of login tokens. The first signs new tokens, and the others only
+    /// verify older tokens.
     pub(super) fn signing_keys(&self, state: &State) -> Vec<SigningKey> {
         let Salts { current, older } =
             records::read(state, &records::salts_key()).unwrap_or_default();

@@ -59,7 +59,7 @@ impl Auth {
             None if is_new => AuthState::Pending,
             // A newer release wrote a mode that this one cannot parse, so fail closed.
             None if exists => AuthState::Pending,
-            // The data comes from a release without access control.
+            // A cluster without a mode record was created by a release without access control.
             None => AuthState::Off,
         }
     }

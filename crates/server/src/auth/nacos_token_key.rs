@@ -10,12 +10,12 @@ use crate::codec::base64;
 
 /// Minimum key length, as in Nacos.
 const MIN_KEY_BYTES: usize = 32;
-/// Minimum number of distinct bytes. A key with fewer could be brute-forced.
+/// Minimum number of distinct byte values in a key. A key with fewer could be brute-forced.
 const MIN_DISTINCT_BYTES: usize = 8;
-/// Fragments of the keys published in Nacos's code, settings, examples and documentation, either as
-/// written or decoded. A published key allows tokens to be forged for any user.
+/// Fragments of the keys published in Nacos's code, settings, examples and documentation. A key
+/// that contains one, as written or Base64-decoded, is rejected: anyone could forge tokens with it.
 const PUBLISHED_KEYS: &[&str] = &[
-    // The default key up to 2.2.0, in various lengths, and "ThisIsMyCustomSecretKey012345678".
+    // Nacos's default key up to 2.2.0, in various lengths, and "ThisIsMyCustomSecretKey012345678".
     "SecretKey0",
     "SecretKeyncnc",
     "1234567890asdfghjklz",
@@ -23,7 +23,8 @@ const PUBLISHED_KEYS: &[&str] = &[
     "dPMHMPczVPsIono4LTiMMAQHxiC2qrliX3aCuy0iTL8Nhr80",
 ];
 
-/// The reason a key is rejected. The text follows the name of the key file.
+/// The reason a Nacos token key is rejected. Each message continues a sentence that starts with the
+/// name of the key file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TokenKeyError {
     #[error("contains whitespace; the file must contain only the key")]
@@ -66,7 +67,7 @@ impl NacosTokenKey {
         if text.contains(char::is_whitespace) {
             return Err(TokenKeyError::Whitespace);
         }
-        // Nacos up to 2.1 used a key that is not valid Base64 as raw bytes.
+        // Like Nacos up to 2.1, use the raw bytes of a key that is not valid Base64.
         let key = base64::decode(text).unwrap_or_else(|| text.as_bytes().to_vec());
         if key.len() < MIN_KEY_BYTES {
             return Err(TokenKeyError::TooShort(key.len()));

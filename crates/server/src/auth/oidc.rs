@@ -52,10 +52,10 @@ const KEY_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of keys tried for one token, which bounds the work for an unauthenticated request.
 const MAX_CANDIDATE_KEYS: usize = 10;
-/// Maximum length of the `sub` claim (OpenID Connect Core §2).
+/// Maximum length of the `sub` claim (OpenID Connect Core 1.0, section 2).
 const MAX_SUBJECT_BYTES: usize = 255;
 
-/// The issuer URL of LDAP role mappings and tokens.
+/// The value that LDAP role mappings and LDAP users' tokens have in place of an OIDC issuer URL.
 pub(crate) const LDAP_ISSUER: &str = "ldap";
 /// The claim that lists a user's groups.
 pub(crate) const GROUPS: &str = "groups";
@@ -169,12 +169,12 @@ impl OidcKeyCache {
                 "token has no unique key ID (kid), and its issuer has too many keys to try",
             );
         }
-        // Unless key IDs identify the signing key, an invalid signature may mean that the issuer
-        // has added a key that is not cached yet. The default error therefore makes the caller
-        // fetch the keys.
+        // An invalid signature is final only if the token and the key both have a key ID.
+        // Otherwise, the issuer may have added a key that is not cached yet, so return
+        // `KEY_NOT_FOUND`, which makes the caller fetch the keys.
         let mut rejection = KEY_NOT_FOUND;
         for key in keys {
-            // The key determines the algorithm, never the token.
+            // Take the algorithm from the key. The `alg` in the token's header is not trusted.
             let mut validation = Validation::new(key.algorithm);
             validation.validate_nbf = true;
             validation.set_required_spec_claims(&["exp", "iss", "aud"]);
@@ -201,14 +201,15 @@ impl OidcKeyCache {
         Err(rejection)
     }
 
-    /// Returns the cached keys that may have signed a token with this header. These are the keys
-    /// with the token's key ID. If there is no such key, they are the keys with the token's
-    /// algorithm, except those whose ID differs from an ID that the token has.
+    /// Returns the cached keys that may have signed a token with this JWT header: those with the
+    /// token's key ID (`kid`). If there are none, falls back to the keys with the token's
+    /// algorithm. If the token has a key ID, the fallback includes only keys that have none.
     fn candidate_keys(&self, issuer: &str, header: &Header, now: Instant) -> Keys {
         let candidates = |cache: &IssuerKeys| {
             let named = cache.keys.iter().filter(|key| key.id.is_some() && key.id == header.kid);
             let mut keys: Keys = named.cloned().collect();
-            // Keys of different types may share an ID (RFC 7517 §4.5), so try the token's type first.
+            // Keys of different types may share an ID (RFC 7517, section 4.5), so try those with
+            // the token's algorithm first.
             keys.sort_by_key(|key| key.algorithm != header.alg);
             if keys.is_empty() {
                 let unnamed =

@@ -19,22 +19,24 @@ use crate::platform::fd_limit::network;
 
 /// The bcrypt cost that Nacos uses, so that hashes are interchangeable.
 const COST: u32 = 10;
-/// Accepted costs of imported hashes. Each step doubles the time of a check, which delays other
-/// logins.
+/// The bcrypt costs that an imported hash may have. Each increment doubles the time of a check,
+/// which delays other logins.
 const COSTS: RangeInclusive<u32> = 4..=12;
-/// bcrypt ignores any further bytes of a password.
+/// Maximum length of a password, because bcrypt ignores any further bytes.
 pub(crate) const MAX_PASSWORD_BYTES: usize = 72;
-/// Maximum number of queued checks.
+/// Maximum number of password checks that wait to run bcrypt. Further ones get a retryable error.
 const MAX_QUEUED_CHECKS: usize = 1000;
 /// Maximum number of cached results, and of tracked failure counts.
 const MAX_CACHED: usize = 100_000;
 const SUCCESS_TTL: Duration = Duration::from_hours(1);
 const FAILURE_TTL: Duration = Duration::from_mins(1);
-/// Maximum number of distinct wrong passwords from one address: for one user name, and in total.
+/// The number of distinct wrong passwords at which a client address is blocked: for one user name,
+/// and for all user names together.
 const MAX_FAILED_LOGINS: (usize, usize) = (10, 100);
 /// The window in which wrong passwords are counted.
 const FAILED_LOGIN_WINDOW: Duration = Duration::from_mins(10);
-/// A dummy hash, so that an unknown user takes as long to reject as a known one.
+/// The hash against which an unknown user's password is checked, so that the rejection takes as
+/// long as for a known user.
 const DUMMY_HASH: &str = "$2a$10$7EqJtq98hPqEX7fNZaFWoOhi5uJcGqGkQhUYgkVjaZQNiWf4dkW1W";
 
 /// Authentication is temporarily unavailable: too many password checks are queued, or the identity
@@ -62,11 +64,12 @@ pub(crate) fn is_hash(text: &str) -> bool {
     })
 }
 
-/// An HMAC of a user name, password and hash. It serves as a cache key, so that no password stays
-/// in memory.
+/// An HMAC of a user name, password and bcrypt hash. It serves as a cache key, so that no password
+/// stays in memory.
 pub(super) type PasswordTag = [u8; 32];
 
-/// A client address and the user name that it tries. `None` stands for all names.
+/// The key under which failed logins are counted: a client address and the user name that it tries,
+/// or `None` for the address's total over all names.
 type FailedLoginKey = (IpAddr, Option<Box<str>>);
 
 /// The wrong passwords of one [`FailedLoginKey`], and the time of the first.
@@ -286,7 +289,8 @@ mod tests {
         assert_eq!(passwords.cached("other", "right", &hash), None);
     }
 
-    /// Two passwords are valid during a rotation.
+    /// A user has two valid passwords during a rotation. Using the second must not count as a
+    /// failed login for the first.
     #[tokio::test]
     async fn valid_password_is_not_counted_as_failure() {
         let passwords = Passwords::new(Counter::default());
@@ -330,7 +334,7 @@ mod tests {
         assert_eq!(passwords.check(attempt("me"), "wrong", &[]).await, Ok(false));
     }
 
-    /// Other programs use different bcrypt version prefixes.
+    /// Hashes imported from other programs can have any of these bcrypt version prefixes.
     #[tokio::test]
     async fn check_accepts_all_bcrypt_versions() {
         // The hash of Nacos's default password.

@@ -179,8 +179,8 @@ impl Area {
     }
 }
 
-/// A glob in which `*` matches any characters. A user can have hundreds, so the literal prefix is
-/// compared first to reject most strings quickly.
+/// A glob in which `*` matches any characters. A user can have hundreds of permission patterns, so
+/// the literal prefix is compared first to reject most strings quickly.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Glob {
     text: Box<str>,
@@ -223,7 +223,7 @@ impl Glob {
 struct ResourcePattern {
     namespace: Glob,
     group: Glob,
-    /// `None` matches every type.
+    /// The kind of key that the pattern matches. `None` matches configs, services and locks.
     kind: Option<ResourceKind>,
     name: Glob,
 }
@@ -261,7 +261,8 @@ impl ResourcePattern {
     }
 }
 
-/// Returns whether a resource can match anything.
+/// Returns whether a permission's resource string is well formed and can match some key or cluster
+/// area.
 pub(crate) fn is_valid_resource(resource: &str) -> bool {
     resource == "*"
         || !Area::named(resource).is_empty()
@@ -295,7 +296,7 @@ pub(crate) struct PermissionSet {
     /// Grants with a wildcard in the namespace.
     others: Vec<Grant>,
     areas: BTreeMap<Area, Actions>,
-    /// The actions that are granted on at least one pattern.
+    /// The actions that are granted on at least one config, service or lock pattern.
     some: Actions,
 }
 
@@ -408,7 +409,7 @@ impl PermissionSet {
         kinds.into_iter().any(|kind| self.allows_kind_in(action, kind, namespace))
     }
 
-    /// Returns whether an action is granted on at least one key of this type in a namespace.
+    /// Returns whether an action is granted on at least one key of this kind in a namespace.
     pub(crate) fn allows_kind_in(
         &self,
         action: Action,
@@ -455,7 +456,7 @@ impl PermissionSet {
     }
 }
 
-// The path is explicit because the benchmarks include this file by its path.
+// The module path is explicit because the benchmarks include `policy.rs` with `#[path]`.
 #[cfg(test)]
 #[path = "policy/tests.rs"]
 mod tests;

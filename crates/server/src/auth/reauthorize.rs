@@ -43,7 +43,7 @@ impl Auth {
                 )
             }
         };
-        // A cached session may have expired.
+        // The session may come from the cache and have expired since, so check its expiry.
         let now = clock::unix_ms() / 1000;
         let session =
             result.ok().filter(|session| session.expires_at >= now).ok_or(CredentialInvalid)?;

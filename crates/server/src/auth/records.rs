@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum AuthMode {
-    /// All requests are allowed, but administration is limited to the node's host.
+    /// All requests are allowed, but administrative requests must come from the node's own host.
     Off,
     /// Like `Off`, but requests that would be denied are recorded.
     Observe,
@@ -38,7 +38,7 @@ pub(crate) struct ModeRecord {
     pub(crate) mode: Option<AuthMode>,
 }
 
-/// The salts that derive the token signing keys from the cluster secret.
+/// The salts with which the token signing keys are derived from the cluster secret.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Salts {
@@ -53,7 +53,7 @@ pub(crate) struct Salts {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct OldSalt {
     pub(crate) salt: String,
-    /// Unix time in milliseconds.
+    /// The Unix time in milliseconds after which tokens signed with this salt are rejected.
     pub(crate) until_ms: u64,
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct OldSalt {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Credential {
-    /// Login tokens carry the ID of the credential that they were issued for.
+    /// A random ID. A login token carries the ID of the password that was used to obtain it.
     pub(crate) id: String,
     /// The bcrypt hash.
     pub(crate) hash: String,
@@ -97,8 +97,8 @@ pub(crate) struct Permission {
 }
 
 impl Permission {
-    /// Returns whether both permissions share an action on the same resource, however it is
-    /// spelled.
+    /// Returns whether both permissions share an action on the same resource. Surrounding
+    /// whitespace is ignored, and an empty namespace equals `public`.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         let mut actions = other.action.chars();
         self.parts() == other.parts() && actions.any(|action| self.action.contains(action))
@@ -120,8 +120,8 @@ pub(crate) struct Role {
 }
 
 impl Role {
-    /// Removes the permission with exactly this spelling, as Nacos does. Returns whether it
-    /// existed.
+    /// Removes the permission whose resource and action strings equal those of `permission`, as
+    /// Nacos does. Returns whether it existed.
     pub(crate) fn remove(&mut self, permission: &Permission) -> bool {
         let Permission { resource, action } = permission;
         let plain = Permission { resource: resource.trim().to_owned(), action: action.clone() };
@@ -131,7 +131,8 @@ impl Role {
     /// Like [`Self::remove`], but without an exact match it removes the actions from the
     /// permissions on that resource. Removing `w` from `rw` leaves `r`.
     pub(crate) fn remove_actions(&mut self, revoked: &Permission) -> bool {
-        // A word such as `read` is not a list of action letters.
+        // Treat the action as a list of letters only if all are valid, so that a word such as
+        // `read` does not revoke `r` and `a`.
         let is_list = revoked.action.chars().all(|character| ACTIONS.contains(character));
         if self.remove(revoked) {
             return true;
@@ -147,7 +148,7 @@ impl Role {
     }
 }
 
-/// A token that can replace a password. It expires with its KV entry.
+/// An API token, which a client can use in place of a password. It expires when its KV entry does.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct ApiToken {
@@ -173,7 +174,7 @@ pub(crate) struct Issuer {
     /// Whether browser login is enabled. If so, `audience` is also the OAuth client ID.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_for_login: bool,
-    /// Additional scopes to request at login (RFC 6749 §3.3).
+    /// Additional OAuth scopes to request at login (RFC 6749, section 3.3).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) scopes: BTreeSet<String>,
     /// Extra parameters of the authorization request, such as Google's `access_type`.
@@ -189,7 +190,7 @@ pub(crate) struct Login {
     pub(crate) id: String,
     /// The user's display name.
     pub(crate) name: String,
-    /// The claims, in the form that tokens carry.
+    /// The user's claims at login, as the JSON that the user's login tokens carry.
     pub(crate) said: String,
 }
 

@@ -10,9 +10,10 @@ use super::tokens::{RandomError, random_id};
 use crate::codec::hex_and_address::hex;
 use crate::platform::clock;
 
-/// The scheme in the `Authorization` header.
+/// The authentication scheme that starts the `Authorization` header of a signed request.
 pub(crate) const SCHEME: &str = "Quorate ";
-/// Maximum clock skew in milliseconds, which is also the lifetime of a signature.
+/// Maximum difference between a signature's timestamp and this node's clock, in milliseconds. It is
+/// therefore also the lifetime of a signature.
 const MAX_CLOCK_SKEW_MS: u64 = 60_000;
 /// Maximum number of nonces kept for replay protection.
 const MAX_NONCES: usize = 100_000;

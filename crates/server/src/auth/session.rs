@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::policy::PermissionSet;
 
-/// The identity and permissions of a credential at one version of the access records.
+/// The identity and permissions of a credential, according to the users, roles and tokens at the
+/// time the session was built.
 #[derive(Debug)]
 pub(crate) struct Session {
     /// Empty for an unauthenticated caller.

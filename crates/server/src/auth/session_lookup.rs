@@ -11,7 +11,7 @@ use super::tokens::{self, Claims};
 use super::{Auth, AuthSnapshot, Session, USER_NOT_FOUND};
 use crate::platform::clock;
 
-/// The credential ID used for tokens that Nacos issued, which carry none.
+/// The placeholder credential ID for tokens that Nacos issued, which have no `cid` claim.
 const NACOS_CREDENTIAL_ID: &str = "nacos-token";
 
 impl Auth {
@@ -39,8 +39,8 @@ impl Auth {
             &self.settings.token_key,
         ) {
             (Err(tokens::INVALID_SIGNATURE), Some(key)) => {
-                // Ignore `cid`: the holder of the Nacos key must not be able to name a local
-                // credential.
+                // Ignore the credential ID (`cid`), so that a token signed with the Nacos key
+                // cannot pass for a login with a local password or API token.
                 let Claims { sub: name, exp, cid: _ } = key.verify(token, now)?;
                 self.session_for_credential(snapshot, &name, NACOS_CREDENTIAL_ID, exp)
             }
@@ -70,8 +70,8 @@ impl Auth {
         self.node.store().with_state(end).filter(|end| *end < u64::MAX)
     }
 
-    /// Returns a KV entry's expiry in Unix seconds. Returns `None` if it has expired, even if no
-    /// write has advanced the state's time since.
+    /// Returns a KV entry's expiry in Unix seconds, or `None` if it has expired. Compares with the
+    /// current cluster time, because the replicated state's own time advances only with a write.
     fn entry_expiry(&self, entry: &KvEntry) -> Option<u64> {
         let Some(expires) = entry.expires else { return Some(u64::MAX) };
         let remaining_ms =

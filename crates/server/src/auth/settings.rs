@@ -15,7 +15,7 @@ pub(crate) struct AuthSettings {
     pub(crate) is_exposed: bool,
     /// Whether a new cluster rejects requests until its auth mode is set.
     pub(crate) waits_for_mode: bool,
-    /// Whether the data directory was created by a release that supports access control.
+    /// Whether the data directory was created by a Quorate release that supports access control.
     pub(crate) was_created_with_auth: bool,
     /// The cluster secrets, or the node's own secret if none is configured. The first signs tokens.
     pub(crate) secrets: Vec<String>,
@@ -29,7 +29,7 @@ pub(crate) struct AuthSettings {
     pub(crate) issuer_files: Arc<IssuerFiles>,
     /// Interval between revalidations of OIDC logins.
     pub(crate) oidc_revalidation_interval: Duration,
-    /// The LDAP server that authenticates names without a local user.
+    /// The LDAP server that authenticates login names for which no local user exists.
     pub(crate) ldap: Option<LdapSettings>,
     /// Counts failed fetches of OIDC signing keys.
     pub(crate) issuer_failures: Counter,

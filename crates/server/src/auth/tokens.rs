@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::hex_and_address::hex;
 
-/// The claims of a login token. Nacos ignores `cid`.
+/// The claims of a login token. `sub` and `exp` are those of a Nacos token. `cid` is Quorate's
+/// addition, which Nacos ignores.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Claims {
     /// The user name.
@@ -37,16 +38,16 @@ impl From<Vec<u8>> for SigningKey {
 }
 
 impl SigningKey {
-    /// Derives a key from the cluster secret. The replicated state alone is not enough to compute
-    /// it.
+    /// Derives a key from the cluster secret and a replicated salt. The secret is not replicated,
+    /// so a copy of the replicated state is not enough to compute the key.
     pub(super) fn derive(secret: &[u8], salt: &str, expires_at: u64) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
         let tag = hmac::sign(&key, format!("token{salt}").as_bytes());
         Self { bytes: tag.as_ref().to_vec(), expires_at }
     }
 
-    /// Signs a token. The header omits `typ`, because Nacos accepts only three exact header
-    /// strings.
+    /// Signs a login token. The JWT header omits `typ`, because Nacos accepts only three exact JWT
+    /// header strings.
     pub(super) fn sign(&self, claims: &Claims) -> Option<String> {
         let header = Header { typ: None, ..Header::new(Algorithm::HS256) };
         jsonwebtoken::encode(&header, claims, &EncodingKey::from_secret(&self.bytes)).ok()
@@ -72,7 +73,8 @@ pub(super) fn verify(keys: &[SigningKey], token: &str, now: u64) -> Result<Claim
     let known = HEADERS.iter().find(|(text, _)| *text == header);
     let (_, algorithm) = known.ok_or("unsupported signature algorithm")?;
     let mut validation = Validation::new(*algorithm);
-    // Expiry is checked below, because a token is still valid during its last second.
+    // Turn off the library's expiry check. The check below accepts a token through the second that
+    // `exp` names.
     validation.validate_exp = false;
     validation.validate_aud = false;
     validation.required_spec_claims.clear();
@@ -106,7 +108,8 @@ pub(crate) fn random_string(length: usize) -> Result<String, RandomError> {
     while text.len() < length {
         let mut bytes = [0; 64];
         rand::fill(&mut bytes).map_err(|_| RandomError)?;
-        // Discard bytes from 248 (4 × 62) up, which would bias the result.
+        // Discard byte values of 248 (4 × 62) and above, so that all 62 characters are equally
+        // likely.
         let fair = bytes.iter().filter(|byte| **byte < 248);
         let characters = fair.filter_map(|byte| ALPHABET.get(usize::from(*byte) % ALPHABET.len()));
         text.extend(characters.take(length - text.len()).map(|character| char::from(*character)));
@@ -168,7 +171,7 @@ mod tests {
         Claims { sub: "nacos".to_owned(), exp, cid: String::new() }
     }
 
-    /// The token was issued by Nacos with a 32-byte key.
+    /// The token below was issued by Nacos with a 32-byte key.
     #[test]
     fn login_tokens_use_nacos_format() {
         let token = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJuYWNvcyIsImV4cCI6NDEwMjQ0NDgwMH0.\

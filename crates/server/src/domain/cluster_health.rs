@@ -45,7 +45,7 @@ impl Quorum {
     }
 }
 
-/// The stable code of an alarm.
+/// The machine-readable identifier of an alarm, which does not change between releases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum AlarmCode {
@@ -106,7 +106,7 @@ pub(crate) struct ClusterHealth {
     alarms: Vec<CodedAlarm>,
 }
 
-/// The alarm details that a caller may see.
+/// How much of each alarm a caller may see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AlarmDetail {
     Codes,

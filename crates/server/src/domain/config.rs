@@ -80,7 +80,7 @@ pub(crate) async fn await_consistency(
 
 /// Returns the version of a config that this client should receive, and the revision of the read.
 /// `is_explicit` means that the request names a gray release's tag. Such a request never falls back
-/// to the formal content.
+/// to the formal (non-gray) content.
 pub(crate) fn get<'a>(
     node: &Node,
     key: &Allowed<Read, GroupKey>,
@@ -148,8 +148,8 @@ pub(crate) fn with_resolved_type(node: &Node, mut request: PublishRequest) -> Pu
 }
 
 /// Catches up with the leader if validation will depend on a config's stored content type, which
-/// may have just changed through another node. In `keys`, each key is paired with whether its
-/// publish uses the stored type instead of declaring one.
+/// may have just changed through another node. The flag beside each key is true if its publish
+/// declares no content type and so uses the stored one.
 ///
 /// # Errors
 /// [`OperationError::Read`]: nothing was written.
@@ -216,7 +216,7 @@ pub(crate) async fn check(node: &Node, request: &PublishRequest) -> Result<(), O
         let content = (request.content.len(), request.md5);
         capacity::check(node, &[(&request.key, Some(content))]).await?;
     }
-    // A gray release has no content type and uses that of the formal config.
+    // A gray release has no content type of its own, so validate it as the formal config's type.
     let formal = request.rule.as_ref().and_then(|_| node.store().config(&request.key).0);
     let kind = formal.map_or(request.content_type, |formal| formal.content_type());
     validation::check(node, &request.key, kind, &request.content).await
@@ -246,7 +246,8 @@ pub(crate) async fn update_metadata(
         ..ConfigMetadata::default()
     };
     check_fields(&update, &write_source)?;
-    // The config may have just been published through another node.
+    // Catch up with the leader, because the config may have just been published through another
+    // node.
     node.read_barrier(deadline).await.map_err(OperationError::Read)?;
     let decide = |state: &State| {
         let Some(entry) = state.config(key) else {
@@ -267,7 +268,7 @@ pub(crate) async fn update_metadata(
 }
 
 /// Returns the gray release names that a request's `tag` can refer to: `tag` itself, and the name
-/// of the release whose rule selects that tag.
+/// of the gray release whose rule selects that tag.
 pub(crate) fn gray_names_for(tag: String) -> Vec<String> {
     let tag_name = GrayRule::Tag(tag.as_str().into()).release_name();
     vec![tag, tag_name]
@@ -292,7 +293,8 @@ pub(crate) async fn stop_gray(
     };
     let mut found = find();
     if found.is_none() {
-        // The gray release may have just been published through another node.
+        // The gray release may have just been published through another node, so catch up with the
+        // leader and look again.
         node.read_barrier(deadline).await.map_err(OperationError::Read)?;
         found = find();
     }
@@ -336,7 +338,7 @@ fn ignore_not_found(
 
 /// Checks the length of the metadata fields, in UTF-16 code units. Nacos has no explicit limit for
 /// the application name, the encrypted data key and the author, so their limits here are the widths
-/// of its database columns.
+/// of the matching columns in Nacos's database.
 ///
 /// # Errors
 /// [`OperationError::FieldTooLong`], [`OperationError::FieldDoesNotFit`], and those of
@@ -380,7 +382,7 @@ pub(crate) fn check_fields(
     if fits { check_author(write_source) } else { Err(OperationError::FieldDoesNotFit) }
 }
 
-/// Converts a request's optional note to its stored form.
+/// Converts the optional note that describes a change to its stored form: trimmed, or empty.
 pub(crate) fn read_note(note: Option<&str>) -> String {
     note.unwrap_or_default().trim().to_owned()
 }

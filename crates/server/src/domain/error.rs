@@ -21,7 +21,7 @@ pub(crate) enum Subject {
     Switches,
     /// The capacity limits of a namespace or group.
     Capacity,
-    /// An atomic change with this many parts.
+    /// An atomic change with this many publishes and deletions.
     Changes(usize),
     Lock(Box<str>),
     /// Access control records.
@@ -71,7 +71,7 @@ pub(crate) enum OperationError {
     /// A compare-and-set precondition failed.
     #[error("the stored MD5 does not match the expected MD5")]
     CasMismatch {
-        /// The failing part of an atomic change, starting at 1.
+        /// The position of the failing item in an atomic change, starting at 1.
         part: u64,
     },
     /// The compare-and-set of a gray release failed.
@@ -80,13 +80,13 @@ pub(crate) enum OperationError {
     /// The resource to create already exists.
     #[error("the resource already exists")]
     Exists {
-        /// The failing part of an atomic change, starting at 1.
+        /// The position of the failing item in an atomic change, starting at 1.
         part: u64,
     },
     /// The resource to change does not exist.
     #[error("the resource does not exist")]
     NotFound {
-        /// The failing part of an atomic change, starting at 1.
+        /// The position of the failing item in an atomic change, starting at 1.
         part: u64,
         /// The revision at which the resource was missing.
         revision: Revision,
@@ -100,7 +100,7 @@ pub(crate) enum OperationError {
     /// The content violates its namespace's validation rules.
     #[error("{text}")]
     Invalid {
-        /// The failing part of an atomic change, starting at 1.
+        /// The position of the failing item in an atomic change, starting at 1.
         part: u64,
         text: String,
     },
@@ -113,7 +113,7 @@ pub(crate) enum OperationError {
     )]
     OverCapacity {
         limit: ExceededCapacity,
-        /// The failing part of an atomic change, starting at 1.
+        /// The position of the failing item in an atomic change, starting at 1.
         part: u64,
         key: GroupKey,
     },
@@ -128,10 +128,11 @@ pub(crate) enum OperationError {
     /// A metadata field exceeds its limit.
     #[error("{0}")]
     FieldTooLong(String),
-    /// A field without an explicit limit exceeds the width of Nacos's database column.
+    /// The application name, encrypted data key or author is longer than its column in Nacos's
+    /// database.
     #[error("a field exceeds its maximum length")]
     FieldDoesNotFit,
-    /// The note is too long or contains a control character.
+    /// The note that describes a change is too long or contains a control character.
     #[error("invalid note: expected one line of at most {MAX_NOTE_CHARS} characters")]
     InvalidNote,
     /// A retry arrived after its deduplication record was evicted. The first attempt may have been
@@ -191,7 +192,8 @@ impl OperationError {
         }
     }
 
-    /// Returns the failing part of an atomic change, starting at 1, or 0 if there is none.
+    /// Returns the position of the failing item in an atomic change, starting at 1, or 0 if there
+    /// is none.
     pub(crate) const fn part(&self) -> u64 {
         match self {
             Self::CasMismatch { part }

@@ -27,9 +27,10 @@ use crate::auth::{Action, Area, Caller};
 
 /// Interval between checks for changes, which also limits how often a page is woken.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Membership is checked once per this many intervals.
+/// Time between two checks of the cluster membership, as a multiple of `POLL_INTERVAL`.
 const MEMBERS_INTERVAL: u32 = 4;
-/// Maximum number of recorded subjects. The oldest are evicted.
+/// Maximum number of subjects, such as services, whose last change is recorded. The oldest are
+/// evicted.
 const MAX_SUBJECTS: usize = 10_000;
 /// Maximum number of history entries scanned for one response.
 const MAX_HISTORY_SCAN: usize = 1000;
@@ -37,7 +38,8 @@ const MAX_HISTORY_SCAN: usize = 1000;
 /// monotonic cluster time. A cursor from another node is moved back by this much, so that it misses
 /// no event.
 const SKEW: u64 = 5_000_000;
-/// Maximum age of a cursor in microseconds. An older one gets a full reload of the config list.
+/// Maximum age of a client's cursor, in microseconds. A client with an older one is told to reload
+/// the whole config list.
 const MAX_CURSOR_AGE_US: u64 = 300_000_000;
 
 /// The subject of an event other than a config change.
@@ -56,7 +58,8 @@ pub(crate) enum EventSubject {
 /// A client's position in the feed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EventCursor {
-    /// The cluster ID. A restore creates a new cluster, which can reuse revision numbers.
+    /// The cluster ID. Restoring a backup creates a new cluster, which can reuse revision numbers,
+    /// so a cursor with another cluster ID forces a full reload.
     pub(crate) cluster: u64,
     pub(crate) revision: Revision,
     pub(crate) number: u64,
@@ -64,7 +67,7 @@ pub(crate) struct EventCursor {
     pub(crate) issued_by: SetId,
 }
 
-/// A list that the client must reload completely.
+/// A list in the console that the client must reload completely.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StaleList {
     Configs,
@@ -121,7 +124,7 @@ struct EventIndex {
 impl EventIndex {
     fn record(&mut self, subject: EventSubject, now: u64) {
         self.reset_if_ahead(now);
-        // Keep sequence numbers unique.
+        // Number the event with the current time, or with the next free number if that is larger.
         self.last = now.max(self.last + 1);
         if let Some(before) = self.numbers.insert(subject.clone(), self.last) {
             self.subjects.remove(&before);
@@ -163,7 +166,8 @@ impl EventIndex {
 
     /// Adds the events after the sequence number `after` to `batch`.
     fn collect_into(&self, after: u64, caller: &Caller, batch: &mut EventBatch) {
-        // A cursor in the future comes from a process whose clock was ahead.
+        // Force a reload if the cursor's events were evicted, or if it lies in the future because
+        // the process that issued it had a clock that was ahead.
         if after < self.evicted_up_to || after > self.last {
             batch.stale.extend([
                 StaleList::Services,
@@ -208,7 +212,7 @@ impl EventFeed {
     pub(crate) fn new(node: Node) -> Self {
         let (index, cluster, newest) = Default::default();
         let feed = Self { node, index, cluster, newest };
-        // Changes from before this process started are unknown.
+        // Changes from before this process started are unknown, so make all earlier cursors reload.
         let now = feed.now();
         feed.index.lock().clear(now);
         feed
@@ -303,7 +307,7 @@ fn written_since(state: &State, revision: Revision) -> Option<BTreeMap<GroupKey,
             is_complete = true;
             break;
         }
-        // Entries are visited newest first.
+        // The scan runs newest first, so the first entry for a config has its latest revision.
         written.entry(record.key.clone()).or_insert(record.revision);
         oldest = Some(record.id);
     }
@@ -311,7 +315,7 @@ fn written_since(state: &State, revision: Revision) -> Option<BTreeMap<GroupKey,
     (is_complete || oldest.is_none_or(|id| id == 1)).then_some(written)
 }
 
-/// The state at the previous check.
+/// The values that the previous poll for changes saw, which the next poll compares with.
 #[derive(Debug, Default)]
 struct LastPoll {
     /// Whether the node has started. Until then, cluster time and sequence numbers can jump.

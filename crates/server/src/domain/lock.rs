@@ -22,13 +22,14 @@ use super::propose::propose;
 use crate::auth::policy::LOCK_GROUP;
 use crate::auth::{Allowed, Resource, ResourceKind, ResourcePath, Write};
 
-/// Maximum lease time (`nacos.lock.max_expire_time`).
+/// Maximum lease time of a lock. It corresponds to Nacos's `nacos.lock.max_expire_time` setting.
 pub(crate) const MAX_TTL: Duration = Duration::from_mins(30);
 /// Maximum length of a lock name or owner name, in bytes.
 const MAX_BYTES: usize = 512;
 /// Interval between scans for expired locks.
 const SWEEP_INTERVAL: Duration = Duration::from_mins(1);
-/// Time after expiry at which a lock is removed. Until then, releasing it reports success.
+/// How long an expired lock's KV entry is kept before it is removed. Until then, `force_release`
+/// reports success for it.
 const EXPIRED_RETENTION: Duration = Duration::from_mins(10);
 /// Maximum number of locks removed by one command.
 const SWEEP_BATCH: usize = 500;
@@ -224,7 +225,8 @@ async fn sweep_once(node: &Node) -> bool {
     }
 }
 
-/// Returns the writes that remove long-expired locks, unless they have been acquired again.
+/// Returns the writes that remove locks that expired at least `EXPIRED_RETENTION` ago. A write
+/// fails if its lock has been acquired again.
 fn expired_removals(state: &State, now: MonotonicTime) -> Vec<KvOp> {
     let long = u64::try_from(EXPIRED_RETENTION.as_millis()).unwrap_or(u64::MAX);
     let is_expired =

@@ -1,5 +1,5 @@
-//! Namespace records, which give a namespace ID a name and description. Configs can exist without
-//! one.
+//! Creates, lists, updates and removes namespace records, which give a namespace ID a name and
+//! description. A namespace can contain configs without having a record.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub(crate) struct ListedNamespace {
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) description: String,
-    /// Number of formal configs.
+    /// Number of configs that the caller may read, not counting gray releases.
     pub(crate) configs: usize,
 }
 
@@ -151,7 +151,8 @@ pub(crate) async fn edit(
 }
 
 /// Returns whether a namespace has active gray releases, which can exist without a formal config.
-/// This is checked before proposing, because older releases do not check it during apply.
+/// This is checked before a removal is proposed, because the state machine of older Quorate
+/// versions does not check it.
 async fn has_gray_releases(
     node: &Node,
     id: &NamespaceId,

@@ -56,7 +56,7 @@ pub(crate) enum NamingError {
     Failed(#[from] OperationError),
 }
 
-/// The borrowed address of an instance within its service.
+/// The IP address, port and cluster name that identify an instance within its service.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct InstanceLocation<'a> {
     pub(crate) ip: &'a str,

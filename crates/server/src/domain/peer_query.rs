@@ -11,12 +11,15 @@ use tokio::time::{Instant, timeout_at};
 use crate::audit::AuditFilter;
 use crate::platform::cpu_stats;
 
-/// A query to a peer. Config keys are in their stored form.
+/// A query that one node sends to the other nodes. Config keys are strings in the form of
+/// `GroupKey::as_str`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum PeerQuery {
-    /// Returns [`crate::domain::config::listeners::ClientHashes`] by address.
+    /// Returns the MD5s of this config's listeners by client address, as
+    /// [`crate::domain::config::listeners::ClientHashes`].
     ListenersOfKey(String),
-    /// Returns [`crate::domain::config::listeners::ClientHashes`] by key.
+    /// Returns the MD5s of the listeners at this IP address by config key, as
+    /// [`crate::domain::config::listeners::ClientHashes`].
     ListenersOfIp(String),
     /// Returns [`crate::domain::config::listeners::ListenerCounts`] for each key.
     CountListeners(Vec<String>),
@@ -27,7 +30,7 @@ pub(crate) enum PeerQuery {
         /// The revision to wait for.
         revision: u64,
     },
-    /// Returns the [`crate::domain::config::listeners::ListenerCounts`] for a dry run.
+    /// Returns the [`crate::domain::config::listeners::ListenerCounts`] for a dry run of a publish.
     AffectedListeners {
         key: String,
         /// MD5 of the new content.
@@ -35,18 +38,20 @@ pub(crate) enum PeerQuery {
         /// Kind and expression of a gray release's rule.
         rule: Option<(String, String)>,
     },
-    /// Returns [`crate::domain::config::listener_clients::ListenerList`].
+    /// Returns the node's listeners of a config, as a
+    /// [`crate::domain::config::listener_clients::ListenerList`].
     ClientsOfKey {
         key: String,
         /// Maximum number of clients to list.
         most: usize,
     },
-    /// Returns [`crate::domain::config::listener_clients::NodeListeners`].
+    /// Returns the node's listeners at a client address, as
+    /// [`crate::domain::config::listener_clients::NodeListeners`].
     ClientsAtAddress { address: String, namespace: Option<String> },
     /// Returns a map of the metrics that the clients at an address report.
     ClientMetrics {
         ip: String,
-        /// `dataId+group+namespace`
+        /// The config to report on, written as `dataId+group+namespace`.
         key: Option<String>,
     },
     /// Returns the node's subscribers of a service.
@@ -54,7 +59,8 @@ pub(crate) enum PeerQuery {
     /// Returns the [`crate::domain::naming::unhealthy::UnhealthyCause`] of each instance, or null if
     /// the node neither checks nor owns it.
     UnhealthyCauses { service: ServiceKey, instances: Vec<InstanceAddress> },
-    /// Returns [`crate::domain::cluster_health::NodeProgress`].
+    /// Returns the node's commit and applied indexes, as
+    /// [`crate::domain::cluster_health::NodeProgress`].
     Progress,
     /// Tells the node that an empty service was deleted.
     RemoveService(ServiceKey),
@@ -68,7 +74,7 @@ pub(crate) enum PeerQuery {
     CheckAudit,
     /// Returns the gRPC connections by ID.
     Connections,
-    /// Returns [`Load`].
+    /// Returns the node's gRPC connection count and CPU load, as [`Load`].
     Load,
     /// Tells one gRPC client to reconnect elsewhere. Returns whether the connection exists.
     Reset {

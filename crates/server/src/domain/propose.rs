@@ -81,7 +81,7 @@ pub(crate) async fn propose(
 /// Waits until the cluster's feature level supports a command.
 ///
 /// # Errors
-/// [`OperationError::FeatureLevel`] if a member is too old.
+/// [`OperationError::FeatureLevel`] if a member runs a Quorate version that is too old.
 pub(crate) async fn check_level(
     node: &Node,
     command: &Command,
@@ -94,7 +94,7 @@ pub(crate) async fn check_level(
     Err(OperationError::FeatureLevel { required, has: node.feature_level() })
 }
 
-/// Converts a reply to a result.
+/// Converts the state machine's reply to a result, in which a rejected command is an error.
 ///
 /// # Errors
 /// The failure that corresponds to the reply's outcome.

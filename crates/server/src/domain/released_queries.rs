@@ -1,4 +1,5 @@
-//! The released JSON of peer queries and their responses, which nodes exchange during an upgrade.
+//! Tests that queries between nodes and their responses keep the JSON format of the released
+//! version, because old and new nodes exchange them during a rolling upgrade.
 
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-//! The released JSON of KV records, including fields that no response shows.
+//! Tests that stored KV records keep the JSON format of the released version, including fields that
+//! no response shows.
 
 use quorate_core::naming::Instance;
 use serde_json::json;

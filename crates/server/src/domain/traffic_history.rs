@@ -1,4 +1,5 @@
-//! This node's traffic during the last hour, sampled from the metrics and the history.
+//! Records this node's traffic during the last hour, sampled from the metrics and the config
+//! history.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,9 +13,9 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::platform::clock;
 use crate::telemetry::metrics::Metrics;
 
-/// Time between two points, in milliseconds.
+/// Time between two traffic samples, in milliseconds.
 pub(crate) const INTERVAL_MS: u64 = 10_000;
-/// Maximum number of points: one hour.
+/// Maximum number of stored traffic samples, which cover one hour.
 const MAX_POINTS: usize = 360;
 
 /// The traffic of one interval.
@@ -78,7 +79,7 @@ impl TrafficTotals {
     }
 }
 
-/// Adds a point at every interval, starting when the node has its data.
+/// Records a traffic sample at every interval, once the node has finished starting.
 pub(crate) async fn run_sampling(node: Node, metrics: Arc<Metrics>, series: Arc<TrafficSeries>) {
     let mut startup = interval(Duration::from_millis(100));
     while !node.has_started() {

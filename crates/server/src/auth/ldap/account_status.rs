@@ -4,7 +4,7 @@ use ldap3::SearchEntry;
 
 use crate::codec::date::compact;
 
-/// OpenLDAP's ppolicy overlay: when the account was locked.
+/// The attribute in which OpenLDAP's ppolicy overlay stores when an account was locked.
 const LOCKED_TIME: &str = "pwdAccountLockedTime";
 /// The value of [`LOCKED_TIME`] for a lock that only an administrator can remove (slapo-ppolicy(5)).
 const PERMANENT_LOCK: &str = "000001010000Z";
@@ -25,7 +25,7 @@ const RULES: [(&str, Denies); 8] = [
     ("userAccountControl", |value, _| has_flag(value, DISABLED_FLAG)),
     ("msDS-User-Account-Control-Computed", |value, _| has_flag(value, LOCKOUT_FLAG)),
     ("msDS-UserAccountDisabled", |value, _| value.eq_ignore_ascii_case("true")),
-    // In units of 100 ns. Zero means never.
+    // The expiry, in units of 100 ns since 1601. Zero means that the account never expires.
     ("accountExpires", |value, now| {
         value.parse().is_ok_and(|end: u64| end != 0 && end / 10_000 <= now + WINDOWS_EPOCH_MS)
     }),
@@ -45,7 +45,8 @@ pub(super) enum AccountStatus {
     Disabled(&'static str),
 }
 
-/// Returns the attributes that [`status`] reads. Most are operational, so a search must name them.
+/// Returns the attributes that [`status`] reads. A search must request them by name, because most
+/// are operational attributes, which LDAP does not return by default.
 pub(super) fn attributes() -> impl Iterator<Item = &'static str> {
     RULES.into_iter().map(|(attribute, _)| attribute)
 }
@@ -74,7 +75,7 @@ fn has_flag(value: &str, flag: i64) -> bool {
     value.parse().is_ok_and(|flags: i64| flags & flag != 0)
 }
 
-/// Compares a `GeneralizedTime` in UTC, such as `20301231235959Z`, with the current time.
+/// Returns whether an LDAP `GeneralizedTime` in UTC, such as `20301231235959Z`, is after `now_ms`.
 fn is_future(time: &str, now_ms: u64) -> bool {
     let digits: String = time.chars().take_while(char::is_ascii_digit).collect();
     digits > compact(now_ms)

@@ -17,7 +17,7 @@ const MAX_GROUPS: u16 = 1000;
 const MAX_FILTER_TERMS: usize = 50;
 /// The result code of a truncated search (RFC 4511 section 4.1.9).
 const SIZE_LIMIT_EXCEEDED: u32 = 4;
-/// Matches groups, including those without members.
+/// An LDAP filter that matches any group entry, including groups without members.
 const IS_GROUP: &str = "(|(member=*)(uniqueMember=*)(memberUid=*)(objectClass=group)\
                         (objectClass=groupOfNames)(objectClass=groupOfUniqueNames)\
                         (objectClass=groupOfMembers)(objectClass=posixGroup))";
@@ -52,7 +52,8 @@ pub(super) struct Membership {
     pub(super) dns: BTreeSet<String>,
     /// The groups' names, except for ambiguous ones.
     pub(super) names: BTreeSet<String>,
-    /// Names that also belong to a group that the user is not in, each with that group's DN.
+    /// Names of the user's groups that another group, which the user is not in, also has. Each maps
+    /// to that other group's DN.
     pub(super) ambiguous: BTreeMap<String, String>,
 }
 
@@ -78,11 +79,14 @@ impl Searcher<'_> {
         if user.name == login && self.filter_compares_user_name() {
             return Ok(Some(user));
         }
-        // Two entries with different mail addresses could have the same user name.
+        // The login may have matched another attribute, such as the mail address, and two LDAP
+        // entries can have the same user name. Accept the entry only if a search by its user name
+        // finds this entry and no other.
         Ok(self.user_by_name(&user.name).await?.filter(|it| it.dn == user.dn))
     }
 
-    /// Finds the only user with this user name who satisfies the filter's other conditions.
+    /// Finds the user with this user name who also satisfies the other conditions of the configured
+    /// user filter. Returns `None` if several entries match.
     pub(super) async fn user_by_name(
         &mut self,
         name: &str,
@@ -145,7 +149,7 @@ impl Searcher<'_> {
                 for group in page.entries {
                     if found.dns.len() >= usize::from(MAX_GROUPS) {
                         is_truncated = true;
-                    // Each group is expanded once, which ends cycles.
+                    // Search for a group's parents only once, so that a membership cycle ends.
                     } else if found.dns.insert(normalize(&group.dn)) {
                         found.names.extend(values(&group, "cn").iter().cloned());
                         terms.push(member_terms(&group.dn));
@@ -185,7 +189,8 @@ impl Searcher<'_> {
                     }
                 }
             }
-            // A truncated result does not prove that the remaining names are unique.
+            // A truncated result does not prove that the names are unique. Search again with each
+            // half of the batch, and treat a single name as ambiguous.
             match batch {
                 _ if !page.is_truncated => {}
                 [name] => {
@@ -221,7 +226,7 @@ impl Searcher<'_> {
             if entries.len() >= usize::from(limit) {
                 return Ok(SearchPage { entries, is_truncated: true });
             }
-            // ldap3 panics on a malformed entry.
+            // The `ldap3` crate panics on a malformed entry, so turn the panic into an error.
             let read = std::panic::catch_unwind(AssertUnwindSafe(|| SearchEntry::construct(entry)));
             entries.push(read.map_err(|_| LdapRequestError::MalformedEntry)?);
         }
@@ -240,11 +245,13 @@ fn member_terms(dn: &str) -> String {
     format!("(member={dn})(uniqueMember={dn})")
 }
 
-/// Returns an entry's user name. Of several values, the one in the DN wins, and otherwise the lowest.
+/// Returns an LDAP entry's user name. If `attribute` has several values, prefers the one that the
+/// DN starts with, and otherwise the first in sort order.
 fn user_name(entry: &SearchEntry, attribute: &str) -> Option<String> {
     let mut names = values(entry, attribute);
     if names.is_empty() {
-        // Servers return an attribute under its primary name, such as `uid` for `userid`.
+        // A server may return the attribute under its primary name, such as `uid` for `userid`. Use
+        // the only returned attribute that is not about the account status.
         let is_status =
             |name: &str| account_status::attributes().any(|it| it.eq_ignore_ascii_case(name));
         let others: Vec<_> = entry.attrs.iter().filter(|(name, _)| !is_status(name)).collect();

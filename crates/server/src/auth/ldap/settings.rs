@@ -16,7 +16,8 @@ pub(crate) struct LdapSettings {
     /// An `ldaps://` URL, or an `ldap://` URL, which uses StartTLS unless the host is loopback.
     pub(crate) url: String,
     pub(crate) is_loopback: bool,
-    /// The maximum age of cached results.
+    /// How long a successful login is cached, and how often the users who hold tokens are
+    /// rechecked.
     pub(crate) revalidation_interval: Duration,
     /// The search base for users.
     pub(crate) base: String,
@@ -30,7 +31,7 @@ pub(crate) struct LdapSettings {
     pub(crate) group_base: String,
     /// Maximum depth of nested groups to resolve.
     pub(crate) nested_group_depth: usize,
-    /// `None` searches anonymously.
+    /// The account used for searches. If `None`, searches are anonymous.
     pub(crate) bind: Option<BindAccount>,
     pub(crate) tls: Arc<ClientConfig>,
 }

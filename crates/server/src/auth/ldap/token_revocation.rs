@@ -31,14 +31,14 @@ pub(in crate::auth) fn user_name(credential: &str) -> Option<String> {
     LdapClaims::parse(credential).map(|claims| claims.sub)
 }
 
-/// The contents of a [`credential`].
+/// The parsed claims of an LDAP user's [`credential`].
 #[derive(Debug, Deserialize)]
 struct LdapClaims {
     iss: String,
     sub: String,
     #[serde(default)]
     groups: Vec<String>,
-    /// Absent in tokens from version 0.2.
+    /// The normalized DNs of the user's groups. Absent in tokens that Quorate 0.2 issued.
     group_dns: Option<Vec<String>>,
 }
 
@@ -58,12 +58,12 @@ impl LdapClaims {
     }
 }
 
-/// The identifier of a token's user.
+/// The name by which a token's user is looked up on the LDAP server.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum TokenSubject {
-    /// By the value of the user name attribute.
+    /// The value of the user name attribute.
     Name(String),
-    /// By the name typed at login, as tokens from version 0.2 do.
+    /// The name typed at login, which tokens issued by Quorate 0.2 carry.
     Login(String),
 }
 

@@ -1,4 +1,4 @@
-//! The scopes and extra parameters of an authorization request.
+//! Builds the scopes and extra parameters of an OIDC authorization request.
 
 use std::collections::BTreeMap;
 
@@ -6,15 +6,15 @@ use super::GROUPS;
 use super::discovery::Discovery;
 use crate::auth::records::Issuer;
 
-/// The scope that requests a refresh token (OpenID Connect Core 1.0 §11).
+/// The scope that requests a refresh token (OpenID Connect Core 1.0, section 11).
 pub(super) const OFFLINE_ACCESS: &str = "offline_access";
 
 /// The `scope` parameter. Unlike other extra parameters, an operator's value for it is merged with
 /// Quorate's own. The scopes in that value are requested even if the provider does not list them.
 const SCOPE: &str = "scope";
 
-/// Parameters that an operator cannot set, because the security or the format of the flow depends on
-/// them.
+/// Authorization request parameters that an operator cannot set, because the security or the format
+/// of the authorization code flow depends on them.
 pub(crate) const RESERVED_PARAMETERS: [&str; 11] = [
     "client_id",
     "client_secret",

@@ -1,5 +1,5 @@
-//! `issuer_ca_file` and `issuer_secret_file`. Both are reloaded when they change, so that rotating a CA
-//! certificate or a client secret needs no restart.
+//! Loads the CA certificates (`issuer_ca_file`) and client secrets (`issuer_secret_file`) for OIDC
+//! providers. Both files are reloaded when they change, so that a rotation needs no restart.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -59,7 +59,7 @@ impl ClientSecrets {
     }
 }
 
-/// One version of the CA certificates, and the client that trusts them.
+/// The CA certificates from one load of `issuer_ca_file`, and the HTTP client that trusts them.
 #[derive(Default)]
 struct ProviderTrust {
     authorities: Vec<CertificateDer<'static>>,
@@ -67,7 +67,7 @@ struct ProviderTrust {
     client: OnceCell<HttpClient>,
 }
 
-/// The current content of both files.
+/// The current content of `issuer_ca_file` and `issuer_secret_file`.
 #[derive(Default)]
 pub(crate) struct IssuerFiles {
     ca_file: Option<PathBuf>,
@@ -104,7 +104,8 @@ impl IssuerFiles {
         }
     }
 
-    /// Returns a client that trusts the current CA certificates and honors the proxy variables.
+    /// Returns an HTTP client that trusts the current CA certificates and honors the proxy
+    /// environment variables.
     pub(super) async fn client(&self) -> Result<HttpClient, HttpError> {
         let current = Arc::clone(&self.trust.lock());
         let create = || async {
@@ -124,7 +125,8 @@ impl IssuerFiles {
         current.client.get_or_try_init(create).await.cloned()
     }
 
-    /// Returns the current secret of a client, or `None` for a public client.
+    /// Returns the current secret of an OAuth client, or `None` for a public client, which has
+    /// none.
     pub(super) fn client_secret(&self, issuer: &str, client: &str) -> Option<String> {
         self.secrets.lock().0.get(&(issuer.to_owned(), client.to_owned())).cloned()
     }
@@ -149,7 +151,8 @@ impl IssuerFiles {
         }
     }
 
-    /// Reads both files once, and returns the setting and the error message for each that is invalid.
+    /// Reloads the CA file and the secret file, and returns the setting name and the error message
+    /// for each that is invalid.
     fn reload(&self, expiry: &ExpiryMonitor) -> Vec<(&'static str, String)> {
         let mut errors = Vec::new();
         match self.ca_file.as_deref().map(authorities) {

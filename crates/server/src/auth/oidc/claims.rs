@@ -19,8 +19,8 @@ use crate::auth::tokens::token_digest;
 use crate::codec::glob::matches;
 
 /// The verified claims of a token. Their JSON serves as the session's credential ID, so that the
-/// caller can be reauthorized when permissions change. Local credential IDs never start with a
-/// brace.
+/// caller can be reauthorized when permissions change. A leading `{` distinguishes it from the ID
+/// of a local password or API token.
 #[derive(Debug, Clone)]
 pub(in crate::auth) struct IssuerClaims(pub(super) Value);
 
@@ -29,8 +29,8 @@ const DISPLAY_NAME_CLAIM: &str = "quorate:called";
 /// The claim that marks a browser login. If Quorate periodically revalidates that login with the
 /// provider, the claim holds the ID of the stored [`Login`].
 const LOGIN_CLAIM: &str = "quorate:login";
-/// Claims that hold a display name, in order of preference (OpenID Connect Core 1.0 §5.1). None of
-/// them is a stable identifier.
+/// Claims that hold a display name, in order of preference (OpenID Connect Core 1.0, section 5.1).
+/// They are used only for display, because none is a stable identifier.
 const NAME_CLAIMS: [&str; 3] = ["preferred_username", "email", "name"];
 /// Maximum length of a display name, in characters.
 const MAX_NAME_CHARS: usize = 64;
@@ -48,7 +48,7 @@ impl IssuerClaims {
     /// Returns the expiry in Unix seconds.
     pub(super) fn expires_at(&self) -> u64 {
         let end = self.0.get("exp");
-        // Some providers send fractional times.
+        // Some providers send a fractional `exp`, which is rounded down to whole seconds.
         let whole = |end: &Value| Some(Duration::try_from_secs_f64(end.as_f64()?).ok()?.as_secs());
         end.map_or(u64::MAX, |end| end.as_u64().or_else(|| whole(end)).unwrap_or_default())
     }
@@ -200,7 +200,8 @@ impl IssuerClaims {
         Ok(())
     }
 
-    /// Returns the display name.
+    /// Returns the first name claim that is short enough to display and has no invisible
+    /// characters.
     pub(super) fn display_name(&self) -> Option<&str> {
         let mut names = NAME_CLAIMS.iter().filter_map(|name| self.0.get(*name)?.as_str());
         names.find(|name| {
@@ -242,7 +243,7 @@ impl IssuerClaims {
     }
 }
 
-/// Revalidation of a login.
+/// Revalidation of a browser login with the OIDC provider.
 impl IssuerClaims {
     /// Returns the user's stable ID, a digest of the issuer, audience and subject.
     pub(in crate::auth) fn user_id(&self) -> String {
@@ -272,7 +273,8 @@ impl IssuerClaims {
         })
     }
 
-    /// Returns whether `current` contains every claim that was matched at login.
+    /// Returns whether `current` contains every claim that a role mapping matched at login, with
+    /// any value.
     pub(super) fn has_claims_in(&self, current: &Self) -> bool {
         self.matched_values().all(|(claim, _)| claim_matches(&current.0, claim, |_| true))
     }

@@ -1,9 +1,11 @@
-//! Browser login with the OIDC authorization code flow (OpenID Connect Core 1.0 §3.1) and PKCE (RFC
-//! 7636). The code is exchanged for an ID token, and the ID token for a Quorate login token.
+//! Browser login with the OIDC authorization code flow (OpenID Connect Core 1.0, section 3.1) and
+//! PKCE (RFC 7636). The code is exchanged for an ID token, and the ID token for a Quorate login
+//! token.
 //!
 //! The console page holds the state of a login, so any node can complete it. Every provider
-//! response is validated. To prevent mix-up attacks (RFC 9700 §4.4), each authorization response
-//! must either identify its issuer or arrive at a redirect URI that is specific to that issuer.
+//! response is validated. To prevent mix-up attacks (RFC 9700, section 4.4), each authorization
+//! response must either identify its issuer or arrive at a redirect URI that is specific to that
+//! issuer.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -26,16 +28,18 @@ use crate::auth::{Auth, AuthUnavailable};
 use crate::codec::{base64, form};
 use crate::platform::clock;
 
-/// Maximum number of concurrent code exchanges, which unauthenticated clients can trigger.
+/// Maximum number of concurrent authorization code exchanges, which unauthenticated clients can
+/// trigger.
 pub(super) const MAX_CODE_EXCHANGES: usize = 16;
-/// Timeout for the provider's part of a login. It is longer than `FETCH_TIMEOUT`, the timeout for
-/// fetching the provider's metadata and keys.
+/// Timeout for the requests to the OIDC provider during a login. It is longer than `FETCH_TIMEOUT`,
+/// the timeout for fetching the provider's metadata and keys.
 pub(super) const PROVIDER_TIMEOUT: Duration = Duration::from_secs(12);
 /// Timeout for a UserInfo request that is needed only for the display name.
 const DISPLAY_NAME_TIMEOUT: Duration = Duration::from_secs(3);
 /// Path of the redirect URI. An issuer-specific redirect URI appends the issuer's name.
 const REDIRECT_PATH: &str = "/console/login";
-/// Length of the random values. Each character has nearly six bits of entropy.
+/// Length of a login's random `state`, `nonce` and PKCE verifier. Each character has nearly six
+/// bits of entropy.
 const RANDOM_CHARS: usize = 43;
 
 /// The authorization URL, and the state that the console keeps during the login.
@@ -56,14 +60,15 @@ pub(crate) struct LoginTicket {
     verifier: String,
 }
 
-/// The provider's authorization response, with the ticket of its login.
+/// The provider's authorization response, together with the ticket that the console kept when it
+/// started the login.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AuthorizationResponse {
     kept: LoginTicket,
     code: String,
     state: String,
-    /// The issuer identifier (RFC 9207). Some providers omit it.
+    /// The issuer URL, from the response's `iss` parameter (RFC 9207). Some providers omit it.
     iss: Option<String>,
 }
 
@@ -97,7 +102,7 @@ struct CodeGrant<'a> {
     verifier: &'a str,
 }
 
-/// A token endpoint response. A missing token is empty.
+/// The response of the provider's token endpoint. A token that it omits is an empty string.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct IssuedTokens {
@@ -108,7 +113,8 @@ pub(super) struct IssuedTokens {
 
 /// A user whom the provider has authenticated and a role mapping admits.
 pub(crate) struct OidcLogin {
-    /// The user name shown in lists.
+    /// The user name in Quorate, built from the role mapping's name, the display name and the
+    /// subject.
     pub(super) name: String,
     pub(super) claims: IssuerClaims,
     /// Empty if the provider returned no refresh token.
@@ -156,8 +162,9 @@ impl Auth {
     }
 
     /// Returns the redirect URI for the role mapping `name`, below the console's base URL
-    /// `console`. Providers share one URI if a mix-up attack is impossible, because this provider
-    /// identifies itself with `iss` or is the only one. Otherwise the URI ends with `name`.
+    /// `console`. The shared URI is used if a mix-up attack is impossible: either this provider
+    /// sends `iss` in its responses, or it is the only provider. Otherwise, the URI ends with
+    /// `name`.
     fn redirect_uri(&self, console: &str, name: &str, discovery: &Discovery) -> String {
         if discovery.authorization_response_iss_parameter_supported || !self.has_several_issuers() {
             format!("{console}{REDIRECT_PATH}")
@@ -245,7 +252,8 @@ impl Auth {
         if iss.as_ref().is_some_and(|iss| *iss != issuer.url) {
             return Err(denied("the authorization response is from a different issuer (iss)"));
         }
-        // The space keeps this rate limit key distinct from all local user names.
+        // Failed code exchanges share the limit on failed logins. Local user names cannot contain a
+        // space, so this key never collides with one.
         let limit_key = format!("issuer {}", ticket.issuer);
         if self.passwords.is_blocked(&limit_key, from) {
             return Err(denied(
@@ -338,7 +346,8 @@ impl Auth {
             Err(KEY_NOT_FOUND) => {}
             read => return read,
         }
-        // The provider may have rotated its keys since the last fetch.
+        // The signing key is not cached. The provider may have rotated its keys, so fetch them and
+        // verify again.
         self.oidc_keys
             .fetch_keys(&issuer.url, PROVIDER_TIMEOUT)
             .await

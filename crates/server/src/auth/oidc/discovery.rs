@@ -1,4 +1,5 @@
-//! Fetches a provider's metadata (OpenID Connect Discovery 1.0 §4) and signing keys (RFC 7517).
+//! Fetches an OIDC provider's metadata (OpenID Connect Discovery 1.0, section 4) and signing keys
+//! (RFC 7517).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +18,7 @@ const MAX_KEYS: usize = 100;
 /// A public key and the one algorithm that it may be used with.
 #[derive(Debug)]
 pub(super) struct PublicKey {
-    /// `kid`, which is optional (RFC 7517 §4.5).
+    /// The key ID: the optional `kid` field of a JSON Web Key (RFC 7517, section 4.5).
     pub(super) id: Option<String>,
     pub(super) algorithm: Algorithm,
     pub(super) key: DecodingKey,
@@ -36,7 +37,8 @@ pub(super) enum KeySetError {
     NoUsableKey,
 }
 
-/// A provider's discovery document. Providers of workload tokens have no login endpoints.
+/// An OIDC provider's discovery document. Missing fields are empty: a provider that only issues
+/// tokens to workloads, such as CI jobs, has no login endpoints.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Discovery {
@@ -47,15 +49,16 @@ pub(super) struct Discovery {
     /// Empty if the provider has no UserInfo endpoint.
     pub(super) userinfo_endpoint: String,
     pub(super) scopes_supported: Vec<String>,
-    /// If empty, the default `client_secret_basic` applies.
+    /// The ways in which the token endpoint accepts a client secret. If empty, the default
+    /// `client_secret_basic` applies.
     pub(super) token_endpoint_auth_methods_supported: Vec<String>,
-    /// Whether every authorization response includes `iss` (RFC 9207 §3).
+    /// Whether every authorization response includes the `iss` parameter (RFC 9207, section 3).
     pub(super) authorization_response_iss_parameter_supported: bool,
 }
 
 impl Discovery {
-    /// Returns whether all endpoints use TLS. That is not required of a plain HTTP issuer on
-    /// loopback.
+    /// Returns whether every endpoint uses TLS. Always true if `issuer` itself is a plain HTTP URL,
+    /// which is allowed only on loopback.
     pub(super) fn uses_tls_if_required(&self, issuer: &str) -> bool {
         let is_secure =
             |url: &str| ProviderUrl::parse(url).is_ok_and(|address| address.is_secure());
@@ -74,7 +77,8 @@ struct KeySet {
     keys: Vec<Value>,
 }
 
-/// Fetches the signing keys and the metadata of `issuer`. `limit` applies to both requests together.
+/// Fetches the signing keys and the metadata of `issuer`. `limit` is the timeout for both requests
+/// together.
 pub(super) async fn fetch_keys_and_metadata(
     issuer: &str,
     files: &IssuerFiles,
@@ -111,7 +115,7 @@ pub(super) fn read_keys(text: &[u8]) -> Result<Keys, KeySetError> {
     if keys.len() > MAX_KEYS {
         return Err(KeySetError::TooManyKeys);
     }
-    // RFC 7517 §5: keys of an unsupported type are ignored.
+    // Ignore keys of an unsupported type, as RFC 7517, section 5, recommends.
     let keys = keys.into_iter().filter_map(|key| serde_json::from_value::<Jwk>(key).ok());
     let keys: Keys = keys.filter_map(signing_key).collect();
     if keys.is_empty() { Err(KeySetError::NoUsableKey) } else { Ok(keys) }

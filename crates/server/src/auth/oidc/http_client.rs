@@ -13,10 +13,11 @@ use crate::platform::http_client::{HttpClient, HttpError, HttpRequest, Url, is_l
 const MAX_RESPONSE_BYTES: usize = 256 << 10;
 /// Maximum length of a provider's error description in a message, in characters.
 const MAX_REASON_CHARS: usize = 200;
-/// Upper bound for one request. Callers set shorter deadlines for a whole exchange.
+/// Timeout for one request to a provider. Callers set shorter deadlines for a sequence of requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// `Accept` header for a JWK Set. kube-apiserver responds 406 unless the first type is accepted.
+/// The `Accept` header for fetching a JWK Set. It includes `application/jwk-set+json`, without
+/// which kube-apiserver responds with 406.
 pub(super) const ACCEPT_JWKS: &str = "application/jwk-set+json, application/json";
 
 /// The error code that Entra ID returns when a server redeems an authorization code for a client
@@ -30,7 +31,8 @@ pub(crate) enum ProviderError {
     InvalidUrl(String),
     #[error("{url}: {error}")]
     Request { url: String, error: HttpError },
-    /// `code` is the OAuth error code (RFC 6749 §5.2), or empty.
+    /// The provider responded with a status other than 200. `code` is the OAuth error code (RFC
+    /// 6749, section 5.2), or empty.
     #[error("{url} returned {status}{reason}")]
     Status { url: String, status: StatusCode, code: String, reason: String },
     #[error("{url}: {reason}")]
@@ -41,7 +43,7 @@ pub(crate) enum ProviderError {
     Timeout(Duration),
     #[error(transparent)]
     Client(#[from] HttpError),
-    /// An earlier request failed, and the provider is not contacted again yet.
+    /// The provider's discovery document is unavailable: the fetch failed or was rate limited.
     #[error("{0}")]
     Unavailable(String),
     #[error("{0}")]
@@ -63,7 +65,8 @@ impl ProviderError {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ProviderUrl(Url);
 
-/// The variable parts of a request. The default is an unauthenticated `GET` for JSON.
+/// The optional headers and body of a request to a provider. The default is an unauthenticated
+/// `GET` for JSON.
 #[derive(Default)]
 pub(super) struct ProviderRequest {
     pub(super) accept: Option<&'static str>,
@@ -72,7 +75,7 @@ pub(super) struct ProviderRequest {
     pub(super) form: Option<String>,
 }
 
-/// An OAuth error response (RFC 6749 §5.2).
+/// The body of an OAuth error response (RFC 6749, section 5.2).
 #[derive(Default, Deserialize)]
 struct OAuthErrorResponse {
     error: String,
@@ -87,7 +90,8 @@ impl ProviderUrl {
     /// [`ProviderError::InvalidUrl`] if it is malformed, contains credentials, or would send plain
     /// HTTP to another host.
     pub(crate) fn parse(text: &str) -> Result<Self, ProviderError> {
-        // `Url` repairs whitespace and missing slashes, but an issuer must match `iss` exactly.
+        // `Url` silently repairs whitespace and missing slashes, but an issuer URL must match `iss`
+        // exactly. Require that the stricter `Uri` parser also accepts the text.
         let is_strict = text.parse::<Uri>().is_ok_and(|uri| {
             uri.scheme().is_some() && uri.authority().is_some_and(|it| !it.as_str().contains('@'))
         });
@@ -155,7 +159,8 @@ impl OAuthErrorResponse {
     }
 }
 
-/// Parses a JSON response. Some providers send `null` instead of omitting a field.
+/// Parses a JSON response, and treats top-level `null` fields as missing. Some providers send
+/// `null` instead of omitting a field.
 pub(super) fn parse_json<T: DeserializeOwned>(body: &[u8]) -> serde_json::Result<T> {
     let mut body: Value = serde_json::from_slice(body)?;
     if let Value::Object(fields) = &mut body {

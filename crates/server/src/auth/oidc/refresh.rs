@@ -1,5 +1,5 @@
-//! Revalidation of OIDC logins with the refresh token (OpenID Connect Core 1.0 §12). A user who is
-//! deleted, logs out or leaves a group at the provider loses access to Quorate too.
+//! Revalidation of OIDC logins with the refresh token (OpenID Connect Core 1.0, section 12). A user
+//! who is deleted, logs out or leaves a group at the provider loses access to Quorate too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use crate::auth::records::{Issuer, Login, RefreshToken};
 use crate::auth::tokens::random_id;
 use crate::auth::{Auth, encryption};
 
-/// Number of consecutive timeouts after which a provider is skipped.
+/// Number of consecutive timeouts after which a provider's logins are skipped for the rest of a
+/// revalidation round.
 const MAX_CONSECUTIVE_TIMEOUTS: usize = 3;
 
 /// The result of revalidating a login.
@@ -32,8 +33,9 @@ pub(crate) enum RefreshOutcome {
     Failed(String),
 }
 
-/// Consecutive timeouts by issuer URL. An unresponsive provider is skipped for the rest of the
-/// round, so that it does not delay the users of other providers.
+/// The number of consecutive timeouts by issuer URL, in one round of revalidating all logins. An
+/// unresponsive provider is skipped for the rest of the round, so that it does not delay the users
+/// of other providers.
 #[derive(Debug, Default)]
 pub(crate) struct RefreshFailures(Mutex<BTreeMap<String, usize>>);
 
@@ -96,7 +98,7 @@ impl Auth {
             it.url == claims.string_claim("iss") && it.audience == claims.string_claim("aud")
         };
         let Some((_, issuer)) = self.role_mappings().into_iter().find(|(_, it)| same(it)) else {
-            // Without a role mapping the login grants nothing anyway.
+            // Without a role mapping the login grants nothing, so there is no need to revoke it.
             return RefreshOutcome::Valid(None);
         };
         if failures.should_skip(&issuer.url) {
@@ -170,7 +172,8 @@ impl Auth {
         tokens: &IssuedTokens,
     ) -> Result<Option<&'static str>, ProviderError> {
         const CHANGED: &str = "the user's claims have changed since the login";
-        // Some providers return no ID token on refresh.
+        // Some providers return no ID token on refresh. Start with only the subject, and get the
+        // other claims from the UserInfo endpoint below.
         let mut current = if tokens.id_token.is_empty() {
             IssuerClaims(json!({"sub": claims.subject()}))
         } else {

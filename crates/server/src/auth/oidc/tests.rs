@@ -14,7 +14,8 @@ fn issuers() -> OidcKeyCache {
     OidcKeyCache::new(Arc::default(), Counter::default())
 }
 
-/// Parses a key set with the key from RFC 7517 A.1 under each of `names`, plus unusable keys.
+/// Builds and parses a JWK Set that has one EC key for each key ID in `names`, plus keys that must
+/// be ignored. The EC key is the example in RFC 7517, appendix A.1.
 fn keys(names: &[&str]) -> Keys {
     let (x, y) = (
         "MKBCTNIcKUSDii11ySs3526iDZ8AiTo7Tu6KPAqv7D4",
@@ -262,7 +263,8 @@ fn issuer_record_is_compatible_with_previous_release() {
     let stored = r#"{"url":"https://a","audience":"q","claims":{"sub":"*"},"roles":["r"],"isForLogin":true,"scopes":["s"]}"#;
     let mut issuer: Issuer = serde_json::from_str(stored).unwrap();
     assert_eq!(serde_json::to_string(&issuer).unwrap(), stored);
-    // The previous release ignores unknown fields, so a new field may only be added to these.
+    // Release 0.2.0 ignores unknown fields, so adding `authParams` must leave the existing fields
+    // unchanged.
     issuer.auth_params.insert("prompt".to_owned(), "consent".to_owned());
     let extended = stored.replace(r#"["s"]"#, r#"["s"],"authParams":{"prompt":"consent"}"#);
     assert_eq!(serde_json::to_string(&issuer).unwrap(), extended);

@@ -45,7 +45,7 @@ const CHECKPOINT_MINUTES: u32 = 10;
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct AuditPage {
     pub(crate) records: Vec<AuditRecord>,
-    /// Whether older records were omitted.
+    /// Whether the page is incomplete: older records were omitted, or some could not be read.
     pub(crate) is_cut: bool,
     /// Number of nodes that did not respond.
     pub(crate) silent_nodes: usize,
@@ -117,7 +117,8 @@ struct FoundRecords {
 
 /// Appends an event to the replicated audit log. Returns false if it may not have been written.
 pub(crate) async fn replicate(node: &Node, audit: &AuditLog, event: &AuditEvent) -> bool {
-    // Members that run an older release cannot apply these records.
+    // Members that run an older release cannot apply these records, so do not propose them until
+    // the cluster has reached the feature level.
     if node.store().feature_level() < AUTH_LEVEL {
         return false;
     }
@@ -144,7 +145,7 @@ pub(crate) async fn replicate(node: &Node, audit: &AuditLog, event: &AuditEvent)
     }
 }
 
-/// Adds config changes from the history.
+/// Adds an audit record to `found` for each matching config change in the config history.
 fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
     if filter.is_refused {
         return;
@@ -161,7 +162,8 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
         let gray_name = entry.gray_name.as_deref().map(str::to_owned);
         let mut record =
             AuditRecord { time_ms: entry.time.0, node: String::new(), event, count: 1, gray_name };
-        // Filter before reading the entry from disk. Only the author is not in memory.
+        // Filter on everything but the user first, because the author is known only after the entry
+        // is read from disk.
         if !filter.matches_ignoring_user(&record) {
             continue;
         }
@@ -263,8 +265,8 @@ pub(crate) async fn run_checkpoints(node: Node, audit: Arc<AuditLog>) {
         }
         let end = audit.flush().await.filter(|end| end.number > 0);
         let Some(end) = end.filter(|end| last_checkpoint.as_ref() != Some(end)) else { continue };
-        // The files may have been rewritten while the process was down, so verify before the first
-        // checkpoint.
+        // The audit files may have been rewritten while the process was down, so verify them
+        // against the stored checkpoint before this process first replaces it.
         if last_checkpoint.is_none() && !verify_local_log(&node, &audit).await {
             continue;
         }

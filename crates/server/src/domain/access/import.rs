@@ -1,5 +1,5 @@
-//! Imports the users and roles of another cluster, with their password hashes. An existing entry
-//! that differs is kept unless the request asks to replace it.
+//! Imports the users and roles of another cluster, with their password hashes. An existing user or
+//! role that differs is kept unless the request asks to replace it.
 
 pub(crate) mod metadata;
 mod regex_permissions;
@@ -66,17 +66,18 @@ pub(crate) struct NewRole {
     pub(crate) permissions: BTreeSet<Permission>,
 }
 
-/// The result of an import, with one line per entry.
+/// The result of an import. Each string is a line of text about one user, role or permission.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct ImportReport {
-    /// Entries that were created.
+    /// The users and roles that were created.
     pub(crate) taken: Vec<String>,
-    /// Entries that exist with other values. They were overwritten if `replace` was set.
+    /// The users and roles that exist with other values. They were overwritten if `replace` was
+    /// set.
     pub(crate) changed: Vec<String>,
     /// Created users that cannot log in until an administrator enables them.
     pub(crate) disabled: Vec<String>,
-    /// Entries that are invalid or unsupported.
+    /// The users, roles and permissions that are invalid or unsupported.
     pub(crate) not_understood: Vec<String>,
 }
 
@@ -229,8 +230,8 @@ fn plan_user(
         credentials: valid_hash.map(credential).into_iter().collect(),
         roles: roles.clone(),
         is_admin: *is_admin,
-        // A user without a password cannot log in. Disable it, so that it does not count as an
-        // enabled administrator when the last one is protected from removal.
+        // A user without a password cannot log in. Disable it, so that the check for the last
+        // enabled administrator does not count it.
         is_disabled: *is_disabled || valid_hash.is_none(),
     };
     let key = user_key(name);

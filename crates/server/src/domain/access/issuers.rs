@@ -13,12 +13,13 @@ use crate::domain::kv::put;
 
 /// Maximum number of role mappings.
 const MAX_MAPPINGS: usize = 100;
-/// Maximum number of claims, roles, scopes or parameters in a mapping.
+/// Maximum length of each list in a role mapping: claims, roles, scopes and authorization
+/// parameters.
 const MAX_ITEMS: usize = 20;
 /// Maximum length of each string in a mapping, in bytes.
 const MAX_STRING_BYTES: usize = 512;
 
-/// Returns whether a string is a valid scope (RFC 6749 §3.3).
+/// Returns whether a string is a valid OAuth scope (RFC 6749, section 3.3).
 fn is_scope(text: &str) -> bool {
     let is_letter = |it: u8| it.is_ascii_graphic() && !b"\"\\".contains(&it);
     (1..=MAX_STRING_BYTES).contains(&text.len()) && text.bytes().all(is_letter)
@@ -26,7 +27,8 @@ fn is_scope(text: &str) -> bool {
 
 fn check(issuer: &Issuer) -> Result<(), AccessChangeError> {
     let Issuer { url, audience, claims, roles, is_for_login, scopes, .. } = issuer;
-    // An audience is a claim of OIDC tokens, which LDAP users do not have.
+    // An OIDC mapping needs a valid provider URL. An LDAP mapping must not use the options that
+    // apply only to OIDC, such as an audience.
     if url != LDAP_ISSUER {
         ProviderUrl::parse(url).map_err(|error| AccessChangeError::Invalid(error.to_string()))?;
     } else if !audience.is_empty() {

@@ -24,7 +24,7 @@ const KEY_ROTATION_INTERVAL: Duration = Duration::from_hours(90 * 24);
 const CHECK_INTERVAL: Duration = Duration::from_mins(1);
 /// Timeout of a write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of entries removed by one write.
+/// Maximum number of expired KV entries that one write removes.
 const REMOVAL_BATCH: usize = 1000;
 
 /// Runs the maintenance loop. It runs on every node but acts only on the leader.
@@ -39,8 +39,8 @@ pub(crate) async fn run_maintenance(node: &Node, access: &Auth) {
         if !writes.is_empty() {
             let command = Command::KvTransaction(writes);
             match propose(node, Subject::Access, command, Instant::now() + WRITE_TIMEOUT).await {
-                // `Exists` means that one expired entry was just rewritten, which fails the whole
-                // batch. The next run removes the other entries.
+                // `Exists` means that one of the expired KV entries was rewritten concurrently,
+                // which fails the whole transaction. The next run removes the other entries.
                 Ok(_) | Err(OperationError::Exists { .. }) => {}
                 Err(error) => {
                     tracing::warn!(%error, "cannot remove expired tokens, logins and services")

@@ -14,7 +14,7 @@ use crate::domain::kv::put;
 use crate::platform::clock;
 
 /// Maximum number of previous signing keys that stay valid. A previous key expires after two token
-/// lifetimes, so the limit matters only if there are more rotations than this in that time.
+/// lifetimes, so the limit is reached only by rotations in quick succession.
 const MAX_OLD_KEYS: usize = 16;
 
 /// Sets the auth mode. With `only_if_unset`, does nothing if a mode is already set.

@@ -46,7 +46,8 @@ pub(crate) async fn store_login(
         let Some((login, token)) = access.login_records(oidc_login, before) else {
             return Ok((Vec::new(), None));
         };
-        // The newest login's refresh token wins over any concurrent refresh.
+        // Write the refresh token unconditionally, so that it replaces one that a concurrent
+        // revalidation has stored.
         let token =
             KvOp { precondition: Precondition::Any, ..put(token_key.clone(), &token, None) };
         let writes = [put(key.clone(), &login, at), token];
@@ -133,7 +134,7 @@ async fn revalidate(
                 node.store().with_state(|state| remaining_ms(state, &token_key, now));
             let next = with_ttl(put(token_key, &next, Some(at)), Some(remaining_ms));
             let written = write(node, vec![next], Instant::now() + WRITE_TIMEOUT).await;
-            // A conflict means that a new login has stored a newer refresh token.
+            // A conflict is not an error: a new login has stored a newer refresh token.
             return written.err().filter(|it| !is_conflict(it)).map(|failure| failure.to_string());
         }
         RefreshOutcome::Revoked(reason) => reason,

@@ -17,7 +17,7 @@ use crate::platform::clock;
 /// The reason an access control change failed.
 #[derive(Debug)]
 pub(crate) enum AccessChangeError {
-    /// The change is invalid. The message is Nacos's where Nacos has one.
+    /// The change is invalid. The message is Nacos's error text, if Nacos has one for this case.
     Invalid(String),
     Record(RecordError),
     Busy,
@@ -30,14 +30,14 @@ impl From<OperationError> for AccessChangeError {
     }
 }
 
-/// The error for a record to create that already exists, or a record to change that does not exist.
+/// The error for creating a record that already exists, or changing one that does not.
 #[derive(Debug)]
 pub(crate) struct RecordError {
     pub(crate) exists: bool,
-    /// `user`, `role_binding` or `issuer`.
+    /// The kind of record: `user`, `role_binding` or `issuer`.
     pub(crate) kind: &'static str,
     pub(crate) name: String,
-    /// Nacos's message, where Nacos has one.
+    /// The message for the client. It is Nacos's error text, if Nacos has one for this case.
     pub(crate) message: String,
 }
 
@@ -98,7 +98,8 @@ impl AccessTransaction<'_> {
         decide: impl Fn(&State) -> Result<(Vec<KvOp>, T), AccessChangeError>,
     ) -> Result<T, AccessChangeError> {
         let Self { node, actor, deadline, access: _ } = self;
-        // The records may have just changed through another node.
+        // Catch up with the leader first, because the records may have just changed through another
+        // node.
         node.read_barrier(deadline).await.map_err(OperationError::Read)?;
         let with_record = move |state: &State| {
             let (mut writes, done) = decide(state)?;

@@ -48,7 +48,8 @@ pub(crate) fn for_grant(node: &Node, role: &str, permission: &Permission) -> Vec
     role_case_warning(&state, role).into_iter().chain(namespace).collect()
 }
 
-/// Warns if another permission still grants part of a revoked one on the same resource.
+/// Warns if, after a revocation, another permission of the role still grants one of the revoked
+/// actions on the same resource.
 pub(crate) fn for_revoke(node: &Node, role: &str, revoked: &Permission) -> Option<String> {
     let existing = permissions(&node.store().snapshot(), role);
     let Permission { resource, action } =

@@ -184,7 +184,7 @@ pub(crate) async fn set_password(
     Ok(token.map(|token| token.text))
 }
 
-/// Sets the lifetime of a write's entry. `None` means that it never expires.
+/// Sets the TTL of the KV entry that `write` stores. `None` means that it never expires.
 pub(super) fn with_ttl(mut write: KvOp, milliseconds: Option<u64>) -> KvOp {
     if let Mutation::Put { ttl_ms: lifetime_ms, .. } = &mut write.mutation {
         *lifetime_ms = milliseconds;

@@ -26,10 +26,10 @@ use crate::domain::propose::propose;
 /// applies all of them in one step.
 pub(crate) const MAX_PARTS: usize = 1000;
 
-/// Applies all changes atomically under one revision.
+/// Applies several publishes and deletions atomically, under one revision.
 ///
 /// # Errors
-/// [`OperationError`], which includes the number of the failing part.
+/// [`OperationError`], which includes the position of the failing item, starting at 1.
 pub(crate) async fn change(
     node: &Node,
     items: Allowed<Write, Vec<ChangeItem>>,
@@ -54,10 +54,10 @@ pub(crate) async fn change(
     propose(node, subject, Command::Changes(items), deadline).await
 }
 
-/// Checks validation rules and capacity before changes are proposed.
+/// Checks validation rules and capacity before an atomic change is proposed.
 ///
 /// # Errors
-/// Those of [`validation::check`] and [`capacity::check`], with the number of the failing part.
+/// Those of [`validation::check`] and [`capacity::check`], with the position of the failing item.
 pub(crate) async fn check(node: &Node, items: &[ChangeItem]) -> Result<(), OperationError> {
     for (part, item) in (1..).zip(items) {
         if let ChangeItem::Publish(publish) = item {
@@ -68,7 +68,8 @@ pub(crate) async fn check(node: &Node, items: &[ChangeItem]) -> Result<(), Opera
                 }
                 checked => checked?,
             }
-            // A change can have many parts, so let other tasks run.
+            // An atomic change can publish many configs, so let other tasks run between
+            // validations.
             tokio::task::yield_now().await;
         }
     }
@@ -111,8 +112,9 @@ enum UndoMode {
     IfUnchanged,
     /// Restore the previous content unconditionally.
     Forced,
-    /// Restore the content in the history entry: the new content for a creation, otherwise the
-    /// previous content.
+    /// Publish the content that the history entry stores, without any condition. If the entry
+    /// created the config, that is the initial content; otherwise, it is the content before the
+    /// change.
     RestoreShown,
 }
 
@@ -141,13 +143,14 @@ pub(crate) async fn find(
     target: RollbackTarget,
     deadline: Instant,
 ) -> Result<Vec<Arc<HistoryEntry>>, OperationError> {
-    // The change may have just been made through another node.
+    // Catch up with the leader, because the change may have just been made through another node.
     node.read_barrier(deadline).await.map_err(OperationError::Read)?;
     let state = node.store().snapshot();
     let mut records: Vec<_> = match target {
         RollbackTarget::Record(id) => state.history(id).into_iter().cloned().collect(),
         RollbackTarget::Revision(revision) => {
-            // IDs increase with revisions, so scan backward from the newest entry.
+            // History IDs increase with revisions, so one revision's entries are adjacent. Scan
+            // backward from the newest entry to find them.
             let newest = state.all_history().rev().skip_while(|it| it.revision > revision);
             newest.take_while(|it| it.revision == revision).cloned().collect()
         }
@@ -179,7 +182,8 @@ pub(crate) async fn build_rollback(
         let current = state.config(&record.key);
         // Whether the config is unchanged since this entry.
         let is_unchanged = match record.operation {
-            // The config may have been recreated and deleted again, which leaves newer entries.
+            // A missing config may have been recreated and deleted again, so also require that this
+            // deletion is its newest history entry.
             Operation::Delete => current.is_none() && is_newest(&state, record),
             Operation::Insert | Operation::Update => {
                 current.is_some_and(|current| current.modify_revision() == record.revision)
@@ -202,15 +206,16 @@ pub(crate) async fn build_rollback(
     let is_whole_revision = matches!(target, RollbackTarget::Revision(_));
     let items = tokio::task::spawn_blocking(move || {
         let (items, parts) = inverses(&found, mode, &write_source)?;
-        // History is trimmed entry by entry, so some entries of an atomic change may be gone. Never
-        // roll back only the rest.
+        // History is trimmed entry by entry, so some entries of an atomic change may be gone. Fail
+        // in that case, rather than roll back only part of the change.
         let is_truncated = is_whole_revision && items.len() < parts as usize;
         if is_truncated { Err(OperationError::NotFound { part: 0, revision }) } else { Ok(items) }
     });
     items.await.unwrap_or(Err(OperationError::History))
 }
 
-/// Checks that the restored content fits in one log entry, before any of it is read.
+/// Checks that the content to restore fits in one Raft log entry, before any of it is read from
+/// disk.
 fn check_size(
     found: &[(Arc<HistoryEntry>, Option<ConfigEntry>)],
     mode: UndoMode,
@@ -224,14 +229,14 @@ fn check_size(
     Err(OperationError::Propose { subject: Subject::Changes(found.len()), cause })
 }
 
-/// Returns whether an entry is the newest for its config's formal content.
+/// Returns whether a history entry is its config's newest, not counting those of gray releases.
 fn is_newest(state: &State, record: &HistoryEntry) -> bool {
     let newest = state.config_history(&record.key).find(|other| other.gray_name.is_none());
     newest.is_some_and(|newest| newest.id == record.id)
 }
 
-/// Returns the parts that revert the entries, and the number of parts in the original change.
-/// Blocking, because it reads the entries from disk.
+/// Returns the publishes and deletions that revert the history entries, and the number of items in
+/// the original atomic change. Blocking, because it reads the entries from disk.
 fn inverses(
     found: &[(Arc<HistoryEntry>, Option<ConfigEntry>)],
     mode: UndoMode,
@@ -248,7 +253,7 @@ fn inverses(
     Ok((items, parts))
 }
 
-/// Builds the part that reverts one entry, given the current config.
+/// Builds the publish or deletion that reverts one history entry, given the current config.
 fn inverse(
     record: &HistoryRecord,
     stored: &ConfigEntry,
@@ -258,7 +263,7 @@ fn inverse(
 ) -> ChangeItem {
     let cause = Cause::Rollback { history_id: record.id };
     let (key, write_source) = (record.key.clone(), write_source.clone());
-    // A concurrent write must fail the whole rollback.
+    // Require the current MD5, so that a concurrent write fails the whole rollback.
     let expected = current.map(|current| ExpectedMd5::Digest(current.md5()));
     if mode.removes(record.operation) {
         return ChangeItem::Remove(Remove {

@@ -18,12 +18,12 @@ use crate::domain::propose::propose;
 /// Maximum content bytes in a batch. A larger item gets a batch of its own.
 const MAX_BATCH_BYTES: usize = 8 * 1024 * 1024;
 
-/// The policy for a config that already exists.
+/// What a bulk import or clone does when a config already exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConflictPolicy {
-    /// Skip that config and all later ones.
+    /// Stop at the first existing config: report it as failed, and skip all later ones.
     Abort,
-    /// Skip that config.
+    /// Skip each existing config and continue.
     Skip,
     Overwrite,
 }

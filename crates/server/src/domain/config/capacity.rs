@@ -134,7 +134,8 @@ pub(crate) async fn set(
     set.await.map(drop)
 }
 
-/// A key with the size and MD5 of its new content, or `None` for a deletion.
+/// One write to check against the limits: a config's key, with the size and MD5 of its new content,
+/// or with `None` for a deletion.
 pub(crate) type WritePart<'a> = (&'a GroupKey, Option<(usize, Md5)>);
 
 /// Returns the [`WritePart`]s of an atomic change.
@@ -151,7 +152,7 @@ pub(crate) fn parts(items: &[ChangeItem]) -> Vec<WritePart<'_>> {
 /// # Errors
 /// [`OperationError::OverCapacity`].
 pub(crate) async fn check(node: &Node, parts: &[WritePart<'_>]) -> Result<(), OperationError> {
-    // This runs for every publish, and most clusters have no limits.
+    // Return early if no limits are stored, as in most clusters. This runs for every publish.
     let is_limited = |state: &State| {
         state.has_non_auth_kv_entries()
             && state.kv_entries_with_prefix(Table::Switches, PREFIX).next().is_some()
@@ -160,7 +161,8 @@ pub(crate) async fn check(node: &Node, parts: &[WritePart<'_>]) -> Result<(), Op
         return Ok(());
     }
     let result = check_in(&node.store().snapshot(), parts);
-    // Capacity may have just been freed through another node.
+    // Capacity may have just been freed through another node, so catch up with the leader and check
+    // again before rejecting the write.
     if result.is_err() && node.read_barrier(Instant::now() + READ_BARRIER_TIMEOUT).await.is_ok() {
         return check_in(&node.store().snapshot(), parts);
     }

@@ -52,9 +52,9 @@ impl Needle {
 pub(crate) struct LineQuery {
     pub(crate) needle: Needle,
     pub(crate) within: Option<NamespaceId>,
-    /// The cursor from the previous call.
+    /// The config key after which the search continues, as returned by the previous call.
     pub(crate) after: Option<GroupKey>,
-    /// The search stops after the config that brings the total to this many matches.
+    /// The number of matches at which the search stops, after finishing the current config.
     pub(crate) matches: usize,
     /// Maximum number of matches per config.
     pub(crate) lines: usize,
@@ -162,7 +162,8 @@ fn find_in(
                 line,
             }));
         }
-        // The cursor reveals a key, so stop only at one that the caller may read.
+        // The cursor is a config key and is sent to the caller, so end the page only at a config
+        // that the caller may read.
         let is_enough = is_visible && (found.matches.len() >= *max || bytes >= MAX_SCAN_BYTES);
         if is_enough || !cancellation.is_active() {
             found.next = all.peek().map(|_| key.clone());

@@ -17,7 +17,8 @@ use crate::domain::{config, propose};
 #[serde(rename_all = "camelCase")]
 pub(crate) struct DryRunReport {
     dry_run: bool,
-    /// `create`, `update`, `unchanged` or `refuse`.
+    /// What the publish would do: `create`, `update`, `unchanged`, or `refuse` if it would be
+    /// rejected.
     outcome: &'static str,
     /// The reason the publish would be rejected.
     reason: Option<String>,
@@ -27,7 +28,7 @@ pub(crate) struct DryRunReport {
     listeners: AffectedListeners,
 }
 
-/// The listeners on all nodes that responded.
+/// The config's listeners, counted on all nodes that responded.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct AffectedListeners {

@@ -30,8 +30,8 @@ pub(crate) struct ActiveGray {
     pub(crate) release: Arc<GrayRelease>,
 }
 
-/// Returns the active gray releases that the caller may read, ordered by config. The releases of
-/// one config are in the order in which they are matched against a client.
+/// Returns the active gray releases that the caller may read, ordered by config. The gray releases
+/// of one config are in the order in which they are matched against a client.
 pub(crate) fn list(
     node: &Node,
     caller: &Caller,

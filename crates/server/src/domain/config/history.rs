@@ -1,4 +1,4 @@
-//! Lists and reads configuration history. The `changes` module performs rollbacks.
+//! Lists and reads configuration history. The `atomic_changes` module performs rollbacks.
 //!
 //! History payloads are stored on disk, so [`read`] and [`content_after`] block.
 
@@ -35,11 +35,11 @@ pub(crate) struct HistoryFilter {
     pub(crate) data_id: TextMatcher,
     /// A lowercase substring or glob that the data ID or group must match ([`matches_name`]).
     pub(crate) name: String,
-    /// Only the latest deletion of each configuration that no longer exists.
+    /// Whether to return only the latest deletion of each configuration that no longer exists.
     pub(crate) is_removed: bool,
-    /// Only the entries that this revision wrote.
+    /// If set, only the history entries that this revision wrote are returned.
     pub(crate) revision: Option<u64>,
-    /// The cursor that the previous page returned.
+    /// The history ID before which the page starts, as returned with the previous page.
     pub(crate) before: Option<u64>,
     pub(crate) limit: usize,
 }
@@ -47,7 +47,8 @@ pub(crate) struct HistoryFilter {
 /// A history index entry and its full record, or `None` if the record is unreadable.
 pub(crate) type LoadedEntry = (Arc<HistoryEntry>, Option<Arc<HistoryRecord>>);
 
-/// Returns one page, newest first, and the next cursor. The page ends early at the scan limits.
+/// Returns one page of history entries, newest first, and the next cursor. A page can have fewer
+/// than `limit` entries if the scan reaches its entry or byte limit.
 pub(crate) fn scan_page(
     node: &Node,
     caller: &Caller,
@@ -116,7 +117,8 @@ pub(crate) fn read(entry: &HistoryEntry) -> Result<Arc<HistoryRecord>, Operation
     })
 }
 
-/// Returns the newest entry that holds an earlier version, ignoring gray releases.
+/// Returns the newest history entry that holds an earlier version of the config, which is an update
+/// or a deletion. Gray releases are ignored.
 pub(crate) fn previous(node: &Node, key: &Allowed<Read, GroupKey>) -> Option<Arc<HistoryEntry>> {
     let state = node.store().snapshot();
     let is_previous_version = |entry: &&Arc<HistoryEntry>| {

@@ -1,7 +1,7 @@
-//! The config list with filtering, sorting and cursor pagination. Blocking.
+//! Lists configs with filtering, sorting and cursor pagination. The functions block.
 //!
-//! With the key order (namespace, group, data ID) and a cursor, only one page of configs is read.
-//! Any other order scans all matches.
+//! A request that sorts by key (namespace, group, data ID) and has a cursor stops as soon as its
+//! page is full. Any other request scans all matches.
 
 use std::cmp::Ordering;
 
@@ -27,7 +27,7 @@ pub(crate) enum Sort {
     User,
 }
 
-/// A row's sort value.
+/// The value by which a config is sorted, before ties are ordered by key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SortValue {
     None,
@@ -36,7 +36,7 @@ pub(crate) enum SortValue {
     Text(String),
 }
 
-/// A position in the list. It stays valid if its row is deleted.
+/// A position in the sorted config list. It stays valid if the config that it names is deleted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CatalogCursor {
     pub(crate) value: SortValue,
@@ -51,7 +51,8 @@ pub(crate) struct CatalogFilter {
     pub(crate) name: String,
     pub(crate) sort: Sort,
     pub(crate) is_descending: bool,
-    /// The end of the previous page. If it is `None`, all matches are counted.
+    /// The end of the previous page. If it is `None`, the response also has the total number of
+    /// matches.
     pub(crate) after: Option<CatalogCursor>,
     /// Number of rows to skip.
     pub(crate) skip: usize,

@@ -11,7 +11,7 @@ use tokio::time::{Duration, Instant};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::peer_query::{PeerQuery, query_all_counting_failures};
 
-/// Timeout for the responses of peers.
+/// Timeout for the other cluster nodes to list their listeners.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of listeners that one node reports for an address.
 const MAX_PER_ADDRESS: usize = 10_000;
@@ -45,7 +45,7 @@ impl ListeningClient {
     }
 }
 
-/// The listeners on one node or on all nodes, outdated ones first.
+/// The listeners of one config on one node or on all nodes, outdated ones first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct ListenerList {
     /// Number of listeners, which can exceed the length of `clients`.
@@ -112,7 +112,7 @@ fn merge(responses: Vec<ListenerList>, max: usize) -> ListenerList {
     all
 }
 
-/// One node's listeners at a client address.
+/// The listeners that one node has for a client IP address.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct NodeListeners {
     /// The node's HTTP address.
@@ -144,7 +144,8 @@ pub(crate) fn local_at_address(
             is_cut = true;
         }
     });
-    // The store must not be read under a lock of the watch index.
+    // Look up the MD5s only after the scan, because the store must not be read under a lock of the
+    // watch index.
     let listeners = found.into_iter().map(|(key, waiter, labels, md5)| {
         let is_current = md5.has_version(node.store().md5_for(&key, &labels));
         (key.as_str().to_owned(), ListeningClient::new(waiter, &labels, md5, is_current))
@@ -164,7 +165,7 @@ pub(crate) struct ConfigListener {
 #[derive(Debug)]
 pub(crate) struct AddressListeners {
     pub(crate) listeners: Vec<ConfigListener>,
-    /// Whether a node had more listeners than it reports.
+    /// Whether the list is incomplete because a node reached its limit of listeners per address.
     pub(crate) is_cut: bool,
     pub(crate) unreachable_nodes: usize,
 }

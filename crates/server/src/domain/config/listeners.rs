@@ -20,13 +20,14 @@ use super::PublishRequest;
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::peer_query::{PeerQuery, query_all, query_all_counting_failures};
 
-/// Timeout for peers to list their listeners.
+/// Timeout for the other cluster nodes to list their listeners.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The minimum time that a node must have had to respond before it is reported as unreachable. The
-/// last query before a deadline can have less.
+/// A node counts as unreachable only if it failed to answer a query that had at least this much
+/// time. The last query before a deadline can have less.
 const MIN_RESPONSE_TIME: Duration = Duration::from_millis(100);
-/// Timeout for peers to count their listeners. It is short because a publish waits for the counts.
+/// Timeout for the other nodes to count their listeners. It is short because a publish waits for
+/// the counts.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Initial and maximum delay between checks of how many listeners have received a change.
@@ -103,8 +104,8 @@ pub(crate) enum NotifyWaitError {
     NotNotified,
 }
 
-/// Waits until this node has applied a revision and notified its listeners. Before that, some
-/// outdated listeners still appear up to date.
+/// Waits until this node has applied a revision and notified its listeners. Count listeners only
+/// afterward: until then, some outdated ones still appear up to date.
 ///
 /// # Errors
 /// The wait timed out.
@@ -347,7 +348,7 @@ impl AwaitedListeners {
                     silent_nodes: unreachable.max(self.unreachable),
                 };
             }
-            // Peers do not report progress, so poll them.
+            // The other nodes do not push their listener counts, so query them again after a delay.
             tokio::time::sleep(delay).await;
             delay = (delay * 2).min(max_delay);
         }

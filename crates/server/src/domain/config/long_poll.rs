@@ -1,4 +1,5 @@
-//! Config polling: compares a client's MD5s with the store and registers long polls.
+//! Config long polling: compares a client's MD5s with the store, and registers the poll if none
+//! differs.
 
 use std::sync::Arc;
 
@@ -41,7 +42,8 @@ pub(crate) fn register(
 ) -> RegisteredPoll {
     let PollLimits { polls: max, keys: max_keys } = polls.capacity();
     if polls.open_polls() >= max || polls.total_keys() + keys.len() > max_keys {
-        // At the limit, changes are still reported. Only holding the poll is rejected.
+        // The limit on held polls or keys is reached. Still report changed keys, and reject only a
+        // poll that would have to wait.
         let changed = compare(store, &keys, labels);
         return if changed.is_empty() { RegisteredPoll::Full } else { differs(&keys, &changed) };
     }

@@ -16,18 +16,20 @@ const GROUP: &str = "DEFAULT_GROUP";
 /// The timing of long polls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PollTiming {
-    /// `fixedDelayTime`: how long before the client's timeout a poll returns.
+    /// How long before the client's timeout the server ends a long poll. Nacos calls this switch
+    /// `fixedDelayTime`.
     pub(crate) lead: Duration,
-    /// `MIN_LONG_POOLING_TIMEOUT`: the minimum hold time.
+    /// The minimum time for which a long poll without changes is held. Nacos calls this switch
+    /// `MIN_LONG_POOLING_TIMEOUT`.
     pub(crate) min_hold: Duration,
-    /// `isFixedPolling` with `fixedPollingInertval` (Nacos's spelling). If set, a poll is held for
-    /// this interval, and only then are its MD5s compared with the store.
+    /// If set, a poll is held for this interval, and only then are its MD5s compared with the
+    /// store. It comes from Nacos's switches `isFixedPolling` and `fixedPollingInertval` (sic).
     pub(crate) fixed: Option<Duration>,
 }
 
 #[derive(Debug)]
 struct LastSwitches {
-    /// Modification revision of the config, or `None` if it did not exist.
+    /// Modification revision of the config that holds the switches, or `None` if it did not exist.
     revision: Option<Revision>,
     values: PollTiming,
 }

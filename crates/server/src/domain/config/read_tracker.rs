@@ -19,7 +19,7 @@ const MAX_TRACKING_TIME: Duration = Duration::from_secs(66);
 /// Maximum number of tracked keys, and of readers across all keys. Further ones are not tracked.
 const LIMITS: (usize, usize) = (10_000, 100_000);
 
-/// The latest revision of one key that each client address has read.
+/// For one config, the latest revision that each client address has read.
 #[derive(Debug)]
 struct Readers {
     until: Instant,
@@ -90,7 +90,8 @@ impl ReadTracker {
         }
     }
 
-    /// Marks the addresses that have read a key at revision `since` or later.
+    /// Sets `has_read` in `counts` for the client addresses that have read a config at revision
+    /// `since` or later.
     pub(crate) fn mark_readers(
         &self,
         key: &GroupKey,

@@ -26,11 +26,11 @@ pub(crate) struct PublishRequest {
     pub(crate) content_type: ContentType,
     /// The config metadata. [`super::check_fields`] checks its limits.
     pub(crate) metadata: ConfigMetadata,
-    /// The author.
+    /// The author of the change, as recorded in the history.
     pub(crate) write_source: WriteSource,
     /// The expected MD5 for compare-and-set.
     pub(crate) expected: Option<ExpectedMd5>,
-    /// The targeting rule of a gray release, or `None` for a formal publish.
+    /// The targeting rule of a gray release, or `None` to publish the formal (non-gray) content.
     pub(crate) rule: Option<GrayRule>,
     /// Whether the config must or must not exist.
     pub(crate) presence: Presence,
@@ -136,7 +136,7 @@ impl PublishRequest {
     }
 }
 
-/// Converts publish requests to the parts of an atomic change.
+/// Converts publish requests to the items of one atomic change.
 pub(crate) fn into_change_items(requests: Vec<PublishRequest>) -> Allowed<Write, Vec<ChangeItem>> {
     let into_change_items = requests.into_iter().map(|it| ChangeItem::Publish(it.into_publish()));
     Allowed::unchecked(into_change_items.collect())
@@ -157,13 +157,14 @@ pub(crate) fn stored_metadata(entry: &ConfigEntry) -> ConfigMetadata {
     }
 }
 
-/// Returns the metadata that a clone keeps, which excludes tags, use, effect and schema.
+/// Returns the metadata that a cloned config keeps: all but Nacos's `config_tags`, `use`, `effect`
+/// and `schema` fields.
 pub(crate) fn clone_metadata(entry: &ConfigEntry) -> ConfigMetadata {
     let (used_for, effect, schema) = Default::default();
     ConfigMetadata { tags: None, used_for, effect, schema, ..stored_metadata(entry) }
 }
 
-/// Converts a config to an archive item.
+/// Converts a config to an item of an exported ZIP archive.
 pub(crate) fn to_archive_item(key: &GroupKey, entry: &ConfigEntry) -> ArchiveItem {
     let ConfigMetadata { app, tags, description, encrypted_data_key, .. } = stored_metadata(entry);
     ArchiveItem {
@@ -178,7 +179,7 @@ pub(crate) fn to_archive_item(key: &GroupKey, entry: &ConfigEntry) -> ArchiveIte
     }
 }
 
-/// Splits an archive item into content, type and metadata.
+/// Splits an item of an imported ZIP archive into content, content type and metadata.
 pub(crate) fn from_archive_item(item: ArchiveItem) -> (Bytes, ContentType, ConfigMetadata) {
     let ArchiveItem {
         group: _,

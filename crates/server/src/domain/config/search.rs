@@ -67,7 +67,8 @@ pub(crate) struct ConfigFilter {
     pub(crate) group: TextMatcher,
     pub(crate) app: TextMatcher,
     pub(crate) content: TextMatcher,
-    /// At least one tag must match. An empty list matches any config.
+    /// Tag filters, at least one of which must match one of the config's tags. An empty list
+    /// matches any config.
     pub(crate) tags: Vec<TextMatcher>,
     /// The allowed content types. An empty list allows all.
     pub(crate) types: Vec<String>,
@@ -173,7 +174,7 @@ pub(crate) fn keys(
 pub(crate) fn config_id(key: &GroupKey) -> u64 {
     let Md5(digest) = Md5::compute(key.as_str().as_bytes());
     let first = digest.first_chunk().copied().unwrap_or_default();
-    // Clients parse it as a signed integer, so keep it positive.
+    // Clients parse the ID as a signed 64-bit integer, so clear the top bit.
     u64::from_be_bytes(first) >> 1
 }
 

@@ -32,7 +32,7 @@ use crate::auth::policy::RULES_GROUP;
 use crate::domain::error::OperationError;
 use crate::platform::blocking::off_thread;
 
-/// The data ID of a namespace's rules.
+/// The data ID of the config that holds a namespace's validation rules.
 pub(crate) const RULES_DATA_ID: &str = "validation.json";
 
 /// Maximum number of cached rule sets. At the limit the cache is cleared.
@@ -123,8 +123,9 @@ impl ValidationRules {
         let schemas = schemas
             .into_iter()
             .map(|SchemaBinding { data_id, group, schema }| {
-                // This regex engine has no look-around and runs in linear time. References must
-                // stay within the schema, because nothing is fetched.
+                // Use the `regex` engine for schema patterns: it runs in linear time, but has no
+                // look-around. A `$ref` must stay within the schema, because no external schema is
+                // fetched.
                 let options = jsonschema::options().with_pattern_options(PatternOptions::regex());
                 let validator = options.build(&schema).map_err(|cause| RulesError::Schema {
                     data_id: data_id.clone(),
@@ -219,7 +220,8 @@ pub(crate) struct SyntaxError {
     pub(crate) column: usize,
 }
 
-/// Checks a draft's syntax, regardless of the namespace's rules. Runs the parser on this thread.
+/// Checks the syntax of unpublished content, regardless of the namespace's validation rules. Runs
+/// the parser on the calling thread.
 pub(crate) fn check_syntax(kind: ContentType, content: &str) -> Option<SyntaxError> {
     let syntax::ContentError { text, position_text, position: (line, column) } =
         syntax::check(kind, content.as_bytes()).err()?;
@@ -290,7 +292,7 @@ mod tests {
         }
     }
 
-    /// Some editors write a byte order mark, and none displays it.
+    /// Some editors write a byte order mark. It is invisible, so the error must name it.
     #[test]
     fn byte_order_mark_is_named_in_error() {
         let well_formed = "{\"wellFormed\": [\"json\"]}";
@@ -306,7 +308,8 @@ mod tests {
         );
     }
 
-    /// The parser limits brackets and dotted keys separately, so their depths multiply.
+    /// The TOML parser limits the depth of brackets and of dotted keys separately, so combining
+    /// them can nest far deeper than either limit.
     #[test]
     fn deeply_nested_toml_is_rejected() {
         let nested = |tables: usize, parts: usize| {

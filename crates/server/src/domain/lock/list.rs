@@ -14,12 +14,13 @@ use crate::domain::scan_cancellation::Cancellation;
 #[derive(Debug)]
 pub(crate) struct HeldLock {
     pub(crate) name: LockName,
-    /// The type of an owned lock, or `None` for a lock with a fencing token.
+    /// Whether an owner-based lock (see the `owned` module) is reentrant. `None` for a lock that is
+    /// renewed and released with its fencing token.
     pub(crate) kind: Option<LockKind>,
     pub(crate) owner: String,
-    /// The number of times that the owner has acquired the lock.
+    /// The hold count: acquisitions by the current owner that it has not yet released.
     pub(crate) holds: u32,
-    /// The revision that created the lock.
+    /// The fencing token, which is the revision that created the lock.
     pub(crate) token: Revision,
     pub(crate) remaining_ms: u64,
 }

@@ -1,5 +1,7 @@
-//! Locks with an owner. The owner of a reentrant lock can acquire it repeatedly and must release it
-//! as often. These locks are distinct from ownerless locks of the same name.
+//! Owner-based locks, which a client acquires, renews and releases with its owner ID instead of a
+//! fencing token. The owner of a reentrant lock can acquire it repeatedly and must release it as
+//! often. These locks are independent of the parent module's locks, even if they have the same
+//! name.
 
 use std::time::Duration;
 
@@ -16,19 +18,19 @@ use crate::auth::{Allowed, Write};
 use crate::domain::error::{OperationError, Subject};
 use crate::domain::propose::update_kv;
 
-/// A lock that the caller may write.
+/// The name and type of an owner-based lock on which the caller has write permission.
 #[derive(Clone, Copy)]
 pub(crate) struct OwnedLock<'a> {
     pub(crate) name: &'a Allowed<Write, LockName>,
     pub(crate) kind: LockKind,
 }
 
-/// The type of an owned lock.
+/// Whether the current holder of an owner-based lock may acquire it again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LockKind {
-    /// The owner can acquire the lock again.
+    /// The owner can acquire the lock again while it holds it.
     Reentrant,
-    /// The owner can acquire the lock only once.
+    /// The owner cannot acquire the lock again until it has released it.
     NonReentrant,
 }
 
@@ -45,7 +47,8 @@ impl LockKind {
         }
     }
 
-    /// Returns the key of a lock of this type. The separator cannot occur in a lock name.
+    /// Returns the KV key of a lock of this type. It contains a separator that lock names cannot,
+    /// so it never equals the key of a lock that uses a fencing token.
     pub(crate) fn kv_key(self, name: &LockName) -> KvKey {
         KvKey::new(Table::Lock, &format!("{}{SEPARATOR}{}", self.as_str(), name.0))
     }
@@ -134,7 +137,8 @@ async fn change(
             .filter(|(current, ..)| current.owner == owner.0)
     };
     if node.store().with_state(|state| owned(state).is_none()) {
-        // The owner may have just acquired it through another node.
+        // The owner may have just acquired the lock through another node, so catch up with the
+        // leader.
         node.read_barrier(deadline).await.map_err(OperationError::Read)?;
     }
     let changed = update_kv(node, Subject::Lock(name.0.clone()), deadline, |state| {

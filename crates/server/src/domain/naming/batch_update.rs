@@ -20,7 +20,7 @@ pub(crate) struct InstanceUpdate {
     pub(crate) enabled: Option<bool>,
     /// Metadata to set on top of the instance's own.
     pub(crate) put: Metadata,
-    /// Override metadata keys to remove.
+    /// The keys to remove from the override's metadata. The values are ignored.
     pub(crate) removed: Metadata,
 }
 
@@ -64,7 +64,7 @@ pub(crate) async fn change(
     deadline: Moment,
 ) -> Result<Revision, NamingError> {
     if find(node, key, addresses).is_err() {
-        // The instances may have just been registered on another node.
+        // The instances may have just been registered on another node, so catch up and look again.
         node.catch_up_with_instances().await;
         node.read_barrier(deadline).await.map_err(OperationError::Read)?;
     }

@@ -33,12 +33,13 @@ use crate::platform::clock;
 
 /// Maximum number of concurrent checks, each of which uses a file descriptor.
 const MAX_CONCURRENT_CHECKS: usize = 256;
-/// At most one concurrent check is allowed per this many permitted client connections, so that
-/// checks do not exhaust a low open-file limit.
+/// The client connection limit is divided by this number to cap the concurrent health checks, so
+/// that they do not exhaust a low open-file limit.
 const CLIENTS_PER_CHECK: usize = 4;
 /// Interval at which due checks are started.
 const TICK_INTERVAL: Duration = Duration::from_millis(200);
-/// Delay in milliseconds before an instance whose cluster has no health check is considered again.
+/// Delay in milliseconds before checking again whether an instance's cluster has been given a
+/// health check.
 const UNCHECKED_MS: u64 = 5000;
 /// Timeout for connecting, and separately for the response.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -120,7 +121,7 @@ async fn check(
     };
     let is_disallowed = matches!(target, Err(CheckFailure::NotAllowed));
     let (outcome, intervals) = match &cluster.checker {
-        // An instance without a checker was handled above.
+        // `Checker::None` cannot occur here: the function has already returned in that case.
         Checker::None | Checker::Tcp => (tcp(target).await, &switches.tcp_health_params),
         Checker::Http { path, headers, .. } => {
             (http(target, path, headers).await, &switches.http_health_params)
@@ -160,14 +161,14 @@ async fn check(
     )
     .await
     {
-        // The next check will try again.
+        // The next health check will try to store the result again.
         tracing::warn!(%service, %error, "cannot store instance health");
     }
 }
 
 /// The target of a health check.
 struct CheckTarget<'a> {
-    /// The host as it was registered.
+    /// The instance's IP address or host name, as the client registered it.
     host: &'a str,
     port: u16,
     addresses: Vec<SocketAddr>,
@@ -210,7 +211,8 @@ async fn http(target: TargetOrFailure<'_>, path: &str, headers: &str) -> Result<
         let mut response = std::pin::pin!(sender.send_request(request(&target, path, headers)?));
         let response = tokio::select! {
             response = &mut response => response,
-            // The server may close the connection right after its response.
+            // The instance may close the connection right after its response, so still wait for
+            // that response.
             _ = &mut connection => response.await,
         };
         response.ok().map(|response| response.status().as_u16())

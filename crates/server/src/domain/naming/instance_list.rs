@@ -12,8 +12,8 @@ use super::service_info::{CachedBody, ListFormat, write};
 use super::state::Naming;
 use crate::auth::{Allowed, Read};
 
-/// Maximum age of a cached body. Some clients treat a list with an unchanged `lastRefTime` as stale
-/// and keep requesting it.
+/// Maximum age of a cached instance list. It is rebuilt even without a change, because some clients
+/// treat a response with an unchanged `lastRefTime` as stale and keep requesting it.
 const MAX_BODY_AGE: Duration = Duration::from_millis(500);
 
 impl Naming {

@@ -18,7 +18,8 @@ use crate::domain::error::{OperationError, Subject};
 use crate::domain::kv;
 use crate::domain::propose::update_kv;
 
-/// Validates an instance that is registered individually.
+/// Validates the weight, heartbeat settings and cluster name of an instance that is registered on
+/// its own, not in a batch.
 pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
     if !(0.0..=10_000.0).contains(&instance.weight) {
         let text = "instance format invalid: The weights range from 0.0 to 10000.0";
@@ -44,7 +45,7 @@ pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
 
 /// Time for which an empty service without stored settings stays listed.
 const EMPTY_SERVICE_TTL_MS: u64 = 60_000;
-/// Timeout for best-effort consensus operations that the response does not depend on.
+/// Timeout for best-effort Raft reads and writes, whose failure does not fail the request.
 const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Rejects mixing ephemeral and persistent instances in one service.
@@ -273,14 +274,16 @@ pub(crate) async fn deregister_persistent(
     deadline: Instant,
 ) -> Result<bool, NamingError> {
     if !is_persistent(node, key, address) {
-        // The instance may have just been registered through another node.
+        // The instance may have just been registered through another node, so catch up and look
+        // again.
         node.read_barrier(deadline).await.map_err(OperationError::Read)?;
         if !is_persistent(node, key, address) {
             return Ok(false);
         }
     }
     let InstanceAddress { ip, port, cluster } = address;
-    // The instance is keyed by address alone, but its override's key includes the cluster.
+    // A persistent instance's key has only its IP address and port, but its override's key also has
+    // the cluster name. Take that name from the stored instance.
     let is_it = |it: &&Instance| it.ip == *ip && it.port == *port;
     let existing = snapshot(node, key).instances;
     let cluster = existing.iter().find(is_it).map_or(&**cluster, Instance::cluster);
@@ -305,7 +308,7 @@ async fn retain_empty_service(node: &Node, key: &ServiceKey, deadline: Instant) 
     if let Mutation::Put { ttl_ms: lifetime_ms, .. } = &mut write.mutation {
         *lifetime_ms = Some(EMPTY_SERVICE_TTL_MS);
     }
-    // Best effort: this fails if settings were stored in the meantime or there is no quorum.
+    // Ignore a failure, which occurs if settings were stored in the meantime or there is no quorum.
     let deadline = deadline.min(Instant::now() + BEST_EFFORT_TIMEOUT);
     drop(write_kv(node, key, vec![write], deadline).await);
 }
@@ -421,7 +424,8 @@ pub(crate) fn orphaned_overrides(node: &Node, key: &ServiceKey) -> Vec<(KvKey, R
     orphaned.map(|(key, kv_key)| (key.clone(), kv_key.modify_revision)).collect()
 }
 
-/// Removes overrides, unless one of them has been modified since.
+/// Removes overrides in one transaction. Removes none if any has been modified since the revision
+/// given for it.
 pub(crate) async fn remove_overrides(
     node: &Node,
     key: &ServiceKey,

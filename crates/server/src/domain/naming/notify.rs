@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep_until};
 use super::state::Naming;
 use crate::domain::events::EventSubject;
 
-/// The merge windows of recently pushed services.
+/// The merge window of each recently pushed service: the time after a push during which further
+/// changes are held back and then pushed together.
 #[derive(Debug, Default)]
 struct MergeWindows {
     open: BTreeMap<ServiceKey, Instant>,

@@ -86,15 +86,15 @@ pub(crate) fn publishers_of(node: &Node, key: &Allowed<Read, ServiceKey>) -> Vec
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct PublicationCounts {
     pub(crate) instances: usize,
-    /// Instances registered by this node's clients.
+    /// Number of ephemeral instances whose registration this node owns.
     pub(crate) own_instances: usize,
-    /// Clients connected through gRPC.
+    /// Number of clients that registered through a gRPC connection.
     pub(crate) connections: usize,
-    /// Clients that send HTTP heartbeats.
+    /// Number of clients that send HTTP heartbeats.
     pub(crate) addresses: usize,
-    /// Addresses of persistent instances.
+    /// Number of distinct addresses of persistent instances.
     pub(crate) persistent: usize,
-    /// This node's clients.
+    /// Number of clients whose registrations this node owns.
     pub(crate) own_clients: usize,
 }
 

@@ -17,7 +17,7 @@ use super::{NamingCode, NamingError};
 /// The metadata key that controls whether instances expire without heartbeats.
 const CLIENT_BEAT: &str = "enableClientBeat";
 
-/// The health check type of a cluster.
+/// The kind of health check for the persistent instances in one cluster of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(tag = "type")]
 pub(crate) enum Checker {
@@ -80,7 +80,8 @@ fn code<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
     }
 }
 
-/// The settings of a cluster.
+/// The health check settings and metadata of a Nacos cluster, which is a group of instances within
+/// a service.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Cluster {
     pub(crate) check_port: u16,
@@ -102,7 +103,8 @@ pub(crate) enum Selector {
     /// Selects all instances.
     #[default]
     None,
-    /// Selects instances by the client's labels. Quorate has no label source, so it selects all.
+    /// A Nacos label expression, which selects instances by the client's labels. Quorate stores it
+    /// but has no source of labels, so it selects all instances.
     Label(String),
 }
 
@@ -133,8 +135,8 @@ fn is_term(text: &str) -> bool {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub(crate) struct ServiceSettings {
     pub(crate) is_ephemeral: bool,
-    /// From 0 to 1. If the healthy fraction is at or below it, all instances are reported as
-    /// healthy.
+    /// The protection threshold, from 0 to 1. If the fraction of healthy instances is at or below
+    /// it, all instances are reported as healthy.
     pub(crate) protect_threshold: f32,
     pub(crate) selector: Selector,
     pub(crate) metadata: Metadata,
@@ -215,7 +217,8 @@ pub(crate) fn effective_metadata(
     instance: &Instance,
 ) -> Option<Metadata> {
     let (overridden, service_metadata) = store.with_state(|state| {
-        // Fast path, because this runs for every heartbeat.
+        // Return early if there can be no override or service settings. This runs for every
+        // heartbeat.
         if !state.has_non_auth_kv_entries() {
             return (None, None);
         }
@@ -257,14 +260,16 @@ pub(crate) fn has_instances(state: &State, service: &ServiceKey) -> bool {
 #[derive(Debug, Clone)]
 pub(crate) struct Service {
     pub(crate) key: ServiceKey,
-    /// The registry's change counter. Data derived from this snapshot is valid until it changes.
+    /// The instance registry's change counter for this service. Data derived from this snapshot is
+    /// valid while the counter is unchanged.
     pub(crate) changed: u64,
     /// The time that instance lists report as `lastRefTime`, in milliseconds.
     pub(crate) refreshed_ms: u64,
     pub(crate) settings: Option<ServiceSettings>,
     /// The instances with their overrides applied, ordered by address.
     pub(crate) instances: Vec<Instance>,
-    /// Instances are either all ephemeral or all persistent.
+    /// Whether the service's instances are ephemeral. A service never mixes ephemeral and
+    /// persistent instances.
     pub(crate) is_ephemeral: bool,
     /// Whether the service has settings, or has or recently had instances.
     pub(crate) exists: bool,
@@ -294,7 +299,8 @@ impl Service {
 
 /// Returns a snapshot of a service.
 pub(crate) fn snapshot(node: &Node, key: &ServiceKey) -> Service {
-    // Read the change counter first, so that any later write changes it.
+    // Read the registry's change counter before the store, so that a concurrent write makes this
+    // snapshot count as outdated.
     let view = node.naming().view(key);
     snapshot_in(&node.store().snapshot(), key, view)
 }

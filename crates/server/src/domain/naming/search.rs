@@ -22,7 +22,7 @@ pub(crate) struct ServiceFilter {
     pub(crate) name: String,
     /// A prefix of an instance's `ip:port`. Empty matches any service, even one without instances.
     pub(crate) address: String,
-    /// Must match the metadata of the service or of one of its instances.
+    /// Conditions that the metadata of the service, or of one of its instances, must satisfy.
     pub(crate) metadata: MetadataFilter,
     /// The allowed statuses. An empty list allows all.
     pub(crate) statuses: Vec<ServiceStatus>,
@@ -51,7 +51,7 @@ impl MetadataFilter {
     }
 }
 
-/// The state of a service as its clients see it, worst first.
+/// The health of a service as its clients see it. Sorting by it puts failing services first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum ServiceStatus {
@@ -72,7 +72,8 @@ pub(crate) struct ServiceSummary {
     pub(crate) instances: usize,
     pub(crate) healthy: usize,
     pub(crate) enabled: usize,
-    /// The instances that receive traffic, including unhealthy ones while the service is protected.
+    /// Number of instances that receive traffic. It includes unhealthy ones while the protection
+    /// threshold is reached.
     pub(crate) available: usize,
     pub(crate) status: ServiceStatus,
     pub(crate) is_ephemeral: bool,
@@ -107,7 +108,7 @@ pub(crate) fn summarize(caller: &Caller, service: &Service) -> ServiceSummary {
 }
 
 fn has_address_prefix(instance: &Instance, address: &str) -> bool {
-    // Clients register IPv6 addresses with or without brackets.
+    // Clients register IPv6 addresses with or without brackets, so compare without them.
     let plain = |text: &str| text.replace(['[', ']'], "");
     plain(&format!("{}:{}", instance.ip, instance.port)).starts_with(&plain(address))
 }
@@ -145,7 +146,7 @@ pub(crate) fn find(
 #[derive(Debug)]
 pub(crate) struct InstanceSearch<'a> {
     pub(crate) cluster: Option<&'a str>,
-    /// A prefix of `ip:port`.
+    /// A prefix that an instance's `ip:port` must have.
     pub(crate) address: &'a str,
     pub(crate) metadata: MetadataFilter,
     pub(crate) skip: usize,

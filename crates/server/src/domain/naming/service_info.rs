@@ -12,22 +12,25 @@ use tokio::time::Instant;
 
 use super::records::Service;
 
-/// Maximum total size of the cached bodies. Beyond it the cache is cleared.
+/// Maximum total size of the cached instance lists. Beyond it the cache is cleared.
 const MAX_CACHE_BYTES: usize = 64 << 20;
-/// Maximum number of cached bodies per service. Clients use few combinations of clusters.
+/// Maximum number of cached instance lists per service, one for each format and filter. Clients use
+/// few such combinations.
 const MAX_BODIES_PER_SERVICE: usize = 16;
 
 /// The format of an instance list, which depends on the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ListFormat {
-    /// `name` includes the group, and `groupName` is set.
+    /// For HTTP responses: the JSON field `name` is `group@@service`, and `groupName` is set.
     Http,
-    /// `name` excludes the group, and `groupName` is set.
+    /// For gRPC responses: the JSON field `name` is the service name alone, and `groupName` is set.
     Grpc,
-    /// Like `Http`, plus the 1.x fields: `dom`, and `valid` on each instance.
+    /// Like `Http`, plus the JSON fields of Nacos 1.x: `dom` (the service name), and `valid` (the
+    /// health) on each instance.
     Legacy,
-    /// `name` includes the group, and `groupName` is omitted. The instances are serialized as in
-    /// `Http`, because clients compare a pushed list with the one that they requested.
+    /// For UDP pushes: the JSON field `name` is `group@@service`, and `groupName` is omitted. The
+    /// instances are serialized as in `Http`, because clients compare a pushed list with the one
+    /// that they requested.
     Udp,
     /// Like `Udp`, but the instances are serialized as in `Legacy`.
     LegacyUdp,
@@ -114,7 +117,7 @@ struct ServiceInfo<'a> {
     last_ref_time: u64,
     checksum: &'static str,
     all_ips: bool,
-    /// The Nacos 2.x spelling, which some clients require.
+    /// The same value as `all_ips`, under the JSON name of Nacos 2.x, which some clients require.
     #[serde(rename = "allIPs", skip_serializing_if = "Option::is_none")]
     all_ips_of_2x: Option<bool>,
     reach_protection_threshold: bool,

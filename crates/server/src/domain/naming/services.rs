@@ -17,7 +17,7 @@ use crate::domain::peer_query::{PeerQuery, query_all};
 use crate::domain::propose::update_kv;
 use crate::domain::scan_cancellation::Cancellation;
 
-/// Timeout for notifying peers of a deletion.
+/// Timeout for telling the other nodes that a service was deleted.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Creates a service.
@@ -81,7 +81,8 @@ pub(crate) struct ServiceOptions {
     pub(crate) metadata: Metadata,
 }
 
-/// Updates a service's protection threshold, selector and metadata. Its clusters and kind are kept.
+/// Updates a service's protection threshold, selector and metadata. Its clusters, and whether it is
+/// ephemeral, stay unchanged.
 pub(crate) async fn update(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -187,7 +188,7 @@ pub(crate) fn exists<A>(node: &Node, key: &Allowed<A, ServiceKey>) -> bool {
     records::snapshot(node, key).exists
 }
 
-/// Returns the catalog API's error for an unknown service.
+/// Returns the error that Nacos's catalog API gives for an unknown service.
 pub(crate) fn not_in_catalog(key: &ServiceKey) -> NamingError {
     NamingError::not_found(
         NamingCode::Server,

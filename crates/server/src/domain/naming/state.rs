@@ -80,7 +80,8 @@ impl Naming {
         }
     }
 
-    /// Returns the current switches. They are parsed again only after they change.
+    /// Returns the current naming switches. Their stored record is parsed again only after it
+    /// changes.
     pub(crate) fn switches(&self) -> Arc<Switches> {
         let at = self.node.store().kv_revision(&switches::SWITCHES_KEY);
         let mut cached = self.switches.lock();
@@ -113,7 +114,7 @@ impl Naming {
     }
 
     /// Prepares for shutdown, so that closing this node's client connections does not deregister
-    /// their instances. The other nodes keep those instances while the clients reconnect to them.
+    /// their instances. The other nodes keep those instances while the clients reconnect elsewhere.
     pub(crate) async fn stop(&self) {
         self.is_stopping.store(true, Ordering::SeqCst);
         self.node.save_instances().await;
@@ -124,7 +125,8 @@ impl Naming {
     }
 }
 
-/// Applies the switches and samples the metrics once a second.
+/// Once a second, enables or disables instance expiry according to the naming switches, and samples
+/// the naming metrics.
 pub(crate) async fn run_maintenance(naming: Arc<Naming>) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     loop {

@@ -1,4 +1,4 @@
-//! The subscribers of each service.
+//! Tracks, notifies and lists the subscribers of each service.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -156,8 +156,8 @@ mod tests {
         Subscriber { client: client.to_owned(), ip, port: 0, agent, app, clusters }
     }
 
-    /// A connection locks its outbox when it is notified. The lock order forbids taking that lock
-    /// while the subscriptions are locked.
+    /// A gRPC connection locks its outbox when it is notified. The lock order forbids that while
+    /// the subscriptions are locked, so `notify` must release its lock before it calls a listener.
     #[test]
     fn listeners_are_notified_outside_lock() {
         struct LockProbe(Arc<Subscriptions>, Mutex<Vec<bool>>);

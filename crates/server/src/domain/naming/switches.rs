@@ -1,4 +1,5 @@
-//! The naming switches, which operators change at runtime.
+//! Stores and updates the naming switches: Nacos's cluster-wide service discovery settings, which
+//! operators change at runtime.
 
 mod rules;
 
@@ -25,8 +26,8 @@ pub(crate) struct CheckIntervals {
     pub(crate) factor: f32,
 }
 
-/// All switches, in Nacos's order. Those without an effect in Quorate are still stored and
-/// returned.
+/// All naming switches, in the order of Nacos's response. Those without an effect in Quorate are
+/// still stored and returned.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Switches {
@@ -45,7 +46,7 @@ pub(crate) struct Switches {
     pub(crate) enable_standalone: bool,
     /// Whether changes are pushed to subscribers.
     pub(crate) push_enabled: bool,
-    /// Number of consecutive results that change an instance's health.
+    /// Number of consecutive successful or failed health checks that change an instance's health.
     pub(crate) check_times: u32,
     pub(crate) http_health_params: CheckIntervals,
     pub(crate) tcp_health_params: CheckIntervals,

@@ -28,7 +28,7 @@ use super::state::Naming;
 use super::subscribe::{ServiceListener, Subscriber};
 use crate::auth::{Allowed, Read};
 
-/// Minimum size of a packet that is compressed.
+/// A push of at least this many bytes is compressed with gzip.
 const COMPRESSED_BYTES: usize = 1024;
 /// Maximum UDP payload size.
 const MAX_BYTES: usize = 65_507;
@@ -42,17 +42,19 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// A client that requests UDP pushes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct UdpClient<'a> {
-    /// The remote address of its HTTP connection.
+    /// The source IP address of the client's HTTP connection.
     pub(crate) peer: IpAddr,
-    /// Its self-reported address (`clientIP`). If empty, `peer` is used.
+    /// The address that the client reports in the `clientIP` request parameter. If empty, `peer` is
+    /// used.
     pub(crate) client_ip: &'a str,
-    /// Its UDP port (`udpPort`).
+    /// The port on which the client receives pushes, from the `udpPort` request parameter.
     pub(crate) port: u16,
-    /// `User-Agent`, or `Client-Version` if that is empty.
+    /// The client's SDK name and version: the `User-Agent` header, or the `Client-Version` header
+    /// if that is empty.
     pub(crate) agent: &'a str,
-    /// Its application name.
+    /// The client's application name.
     pub(crate) app: &'a str,
-    /// Whether it expects the 1.x list format.
+    /// Whether the client expects instances in the Nacos 1.x JSON format, with a `valid` field.
     pub(crate) is_legacy: bool,
     /// Whether access control is enforced. If so, even a client on loopback cannot direct pushes to
     /// another address, because the connection may come from a local proxy.
@@ -139,7 +141,7 @@ pub(crate) async fn run(naming: Arc<Naming>) {
         let next = udp.leases.lock().next();
         tokio::select! {
             received = socket.recv_from(&mut buffer) => {
-                // Ignore errors, which a client's closed port can also cause.
+                // Ignore receive errors. An earlier push to a client's closed port can cause one.
                 if let Ok((length, from)) = received
                     && let Some(id) = buffer.get(..length).and_then(parse_ack)
                     && udp.leases.lock().acknowledged(from, id)
@@ -176,7 +178,8 @@ async fn execute_step(naming: &Naming, socket: &UdpSocket, lease_key: &LeaseKey,
     match step {
         LeaseStep::Send { id, list } => {
             let filter = InstanceFilter { clusters: list.clusters, healthy_only: false };
-            // The client was authorized when it requested the list.
+            // No authorization check is needed: the client was authorized when it requested the
+            // instance list.
             let service = Allowed::unchecked(lease_key.service.clone());
             let info = naming.info(&service, list.form, &filter);
             match send(socket, lease_key.address, &info, id).await {

@@ -15,17 +15,17 @@ use super::state::Naming;
 use crate::domain::peer_query::{PeerQuery, query_all_counting_failures};
 use crate::platform::clock;
 
-/// Timeout for the responses of peers.
+/// Timeout for the other nodes to report why instances are unhealthy.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The stable code of the reason that an instance is unhealthy.
+/// A stable, machine-readable code for the reason that an instance is unhealthy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum UnhealthyReason {
     HeartbeatMissed,
     /// The client registered the instance as unhealthy.
     RegisteredUnhealthy,
-    /// The instance's cluster has no health check.
+    /// An operator set the health, since the instance's cluster has no health check.
     SetManually,
     ConnectionRefused,
     ConnectionFailed,
@@ -35,7 +35,8 @@ enum UnhealthyReason {
     NoResponse,
     MysqlFailed,
     CheckNotAllowed,
-    /// No check has failed yet, or the responsible node did not respond.
+    /// No health check has failed yet, or the node that checks or owns the instance did not
+    /// respond.
     #[serde(other)]
     Unknown,
 }
@@ -147,7 +148,8 @@ fn resolve(
     if !service.is_ephemeral && service.cluster(instance.cluster()).checker == Checker::None {
         return UnhealthyCause::new(UnhealthyReason::SetManually);
     }
-    // No node reports an instance that was registered over gRPC, because it has no heartbeats.
+    // If every node responded and none reported an ephemeral instance, it was registered over gRPC
+    // and has no heartbeats to miss. Its client must have registered it as unhealthy.
     let unreported = if service.is_ephemeral && unreachable_nodes == 0 {
         UnhealthyReason::RegisteredUnhealthy
     } else {

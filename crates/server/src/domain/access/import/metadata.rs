@@ -4,7 +4,8 @@ use quorate_raft::node::Node;
 
 use crate::domain::config::PublishRequest;
 
-/// Fills in the fields that an archive does not specify, because a publish erases empty fields.
+/// Copies the stored metadata into the fields that an imported archive leaves empty. Otherwise,
+/// publishing the import would erase those fields.
 ///
 /// The encrypted data key is not kept, since it belongs to the content that is replaced.
 pub(crate) fn keep_stored_metadata(node: &Node, requests: &mut [PublishRequest]) {

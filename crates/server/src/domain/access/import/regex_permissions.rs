@@ -18,7 +18,8 @@ const MAX_DURATION: Duration = Duration::from_secs(1);
 /// Maximum size of a compiled expression, in bytes.
 const MAX_REGEX_BYTES: usize = 1 << 20;
 
-/// Compiles a resource as Nacos does. Returns `None` if it is not a valid regular expression.
+/// Compiles a permission's resource to a regular expression, as Nacos does. Returns `None` if the
+/// expression is invalid or too large.
 fn read(resource: &str) -> Option<Regex> {
     let namespace = if resource.starts_with(':') { "public" } else { "" };
     let anchored = format!("^(?:{namespace}{})$", resource.replace('*', ".*"));

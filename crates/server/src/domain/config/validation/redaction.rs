@@ -36,7 +36,7 @@ const XML_MESSAGES: &[(&str, &str)] = &[
     ("This document is larger", "document is too large or too complex"),
 ];
 
-/// Describes an XML error with a constant text.
+/// Describes an XML error with a fixed message that quotes nothing from the document.
 pub(super) fn xml(error: &xml::reader::Error) -> &'static str {
     let ErrorKind::Syntax(message) = error.kind() else {
         let is_truncated = matches!(error.kind(), ErrorKind::UnexpectedEof);
@@ -46,8 +46,8 @@ pub(super) fn xml(error: &xml::reader::Error) -> &'static str {
     known.map_or("syntax error", |(_, replacement)| replacement)
 }
 
-/// Returns a TOML error message without values. The parser quotes none, but serde quotes an integer that does not
-/// fit in 64 bits.
+/// Returns a TOML error message that quotes no config value. The TOML parser's own messages are
+/// safe. Serde's are replaced, because they quote an integer that does not fit in 64 bits.
 pub(super) fn toml(message: &str) -> &str {
     let is_from_serde = message.starts_with("invalid type") || message.starts_with("invalid value");
     if is_from_serde { "value out of range" } else { message }
@@ -83,8 +83,8 @@ impl MessageFormatter for YamlFormatter {
             return Cow::Borrowed("unsupported value or tag");
         }
         let message = UserMessageFormatter.format_message(error);
-        // The YAML scanner's message for an unquoted value that starts with a reserved character
-        // includes that character, which is part of the value.
+        // Replace the YAML scanner's message for an unquoted value that starts with a reserved
+        // character. It quotes that character, which is part of the value.
         if message.starts_with("unexpected character") {
             return Cow::Borrowed("unexpected character; quote the value");
         }
@@ -128,7 +128,8 @@ mod tests {
         }
     }
 
-    /// Puts every pair of special characters around a value.
+    /// Surrounds a secret with every pair of special characters, and checks that no error quotes
+    /// it.
     #[test]
     fn syntax_error_omits_value() {
         let well_formed = r#"{"wellFormed": ["json", "yaml", "toml", "xml", "properties"]}"#;

@@ -29,8 +29,8 @@ pub(super) fn can_check(kind: ContentType) -> bool {
 #[error("{text}")]
 pub(super) struct ContentError {
     pub(super) text: String,
-    /// The substring of `text` that gives the parser's own position, which may be counted
-    /// differently.
+    /// The substring of `text` in which the parser states the error's position. The parser may
+    /// count lines and columns differently from `position`.
     pub(super) position_text: String,
     /// The line and column as editors show them: starting at 1, with columns in UTF-16 code units.
     pub(super) position: (usize, usize),
@@ -121,7 +121,8 @@ pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, Co
             .map_err(|error| ContentError::from_json(&error, text).into()),
         "yaml" => {
             let mut documents = yaml(text)?;
-            // The parser omits empty documents.
+            // The YAML parser omits empty documents. Represent empty content as `null`, so that the
+            // schema still checks it.
             if documents.is_empty() {
                 documents.push(Value::Null);
             }
@@ -153,7 +154,7 @@ fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, ContentError> {
             error.location().map(|at| byte_offset(text, from_1(at.line()), from_1(at.column())));
         let position_text =
             error.location().map(|at| format!(" at line {}, column {}", at.line(), at.column()));
-        // An error about the whole document has no position.
+        // An error about the whole document has no position, and is reported at the start.
         let message = error.without_snippet().render_with_formatter(&redaction::YamlFormatter);
         let reason = format!("invalid YAML: {message}");
         ContentError {
@@ -180,8 +181,9 @@ fn toml(text: &str) -> Result<toml::Table, ContentError> {
     })
 }
 
-/// Returns the offset at which nesting becomes deep enough to risk a stack overflow. The parser
-/// limits brackets and dotted keys separately, but not their combination.
+/// Returns the byte offset at which TOML nesting first exceeds `MAX_DEPTH`. Deeper nesting risks a
+/// stack overflow, because the parser limits brackets and dotted keys separately, but not their
+/// combination.
 fn deep_toml(text: &str) -> Option<usize> {
     // `open` holds, for each open bracket, the depth that it adds: one level, plus one for each dot
     // in its key. `parts` counts the dots in the current key.

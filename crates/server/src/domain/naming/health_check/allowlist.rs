@@ -11,8 +11,9 @@ use tokio::net::lookup_host;
 /// The address policy for health checks.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HealthCheckPolicy {
-    /// The allowed networks. If empty, all addresses are allowed, except that enforced access
-    /// control excludes special ones, such as link-local and cloud metadata addresses.
+    /// The networks that health checks may connect to. If empty, all addresses are allowed, except
+    /// that special ones, such as link-local and cloud metadata addresses, are blocked while access
+    /// control is enforced.
     pub(crate) networks: Vec<IpNet>,
     /// Whether only local clients can reach this node. If so, loopback targets are allowed.
     pub(crate) is_on_loopback: bool,

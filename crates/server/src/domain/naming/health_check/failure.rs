@@ -16,7 +16,8 @@ pub(crate) enum CheckFailure {
     HttpStatus(u16),
     /// The MySQL server sent an error instead of its greeting.
     MysqlError,
-    /// The address is outside `probe_networks`, or belongs to a cluster node.
+    /// The `probe_networks` setting or the default policy blocks the address, or it belongs to a
+    /// Quorate node.
     NotAllowed,
     /// This node ran out of file descriptors or memory.
     LocalResources,

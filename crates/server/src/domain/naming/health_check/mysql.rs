@@ -8,28 +8,32 @@ use tokio::time::timeout;
 use super::CHECK_TIMEOUT;
 use super::failure::CheckFailure;
 
-/// The login name. A rejected login also completes the handshake.
+/// The MySQL user name that the check logs in with. It need not exist, because a rejected login
+/// also completes the MySQL handshake.
 const USER: &[u8] = b"quorate";
 /// Maximum size of a packet that is read. A greeting has about 80 bytes.
 const MAX_BYTES: usize = 4096;
 /// Maximum number of authentication round trips.
 const ROUNDS: usize = 4;
 
-/// Packet types, given by the first payload byte.
+/// MySQL packet types, given by the first payload byte: OK, authentication method switch, and
+/// error.
 const OK: u8 = 0;
 const SWITCH: u8 = 0xfe;
 const ERROR: u8 = 0xff;
 
-/// `CLIENT_LONG_PASSWORD`, `CLIENT_PROTOCOL_41` and `CLIENT_SECURE_CONNECTION`.
+/// The MySQL capability flags that the check always sends: `CLIENT_LONG_PASSWORD`,
+/// `CLIENT_PROTOCOL_41` and `CLIENT_SECURE_CONNECTION`.
 const CAPABILITIES: u32 = 1 | 0x200 | 0x8000;
-/// `CLIENT_PLUGIN_AUTH`: the client names its authentication method.
+/// MySQL's `CLIENT_PLUGIN_AUTH` capability flag, which means that the client names its
+/// authentication method.
 const PLUGIN_AUTH: u32 = 0x8_0000;
 const METHOD: &[u8] = b"mysql_native_password\0";
 /// The maximum packet size announced to the server.
 const MAX_PACKET_BYTES: u32 = 1 << 24;
-/// The `utf8_general_ci` character set.
+/// MySQL's ID for the `utf8_general_ci` collation, which the login packet declares.
 const UTF8: u8 = 33;
-/// `COM_QUIT`.
+/// The payload of MySQL's `COM_QUIT` command, which closes the session cleanly.
 const QUIT: &[u8] = &[1];
 
 /// Checks a server on a new connection.
@@ -82,7 +86,8 @@ fn packet(number: u8, body: &[u8]) -> Option<Vec<u8>> {
     Some([&[low, middle, high, number][..], body].concat())
 }
 
-/// Builds the handshake response. `greeting` starts after the protocol version.
+/// Builds the login packet's payload (MySQL's `HandshakeResponse41`). `greeting` is the server's
+/// first packet, starting after the protocol version byte.
 fn response(greeting: &[u8]) -> Option<Vec<u8>> {
     // The NUL-terminated server version is followed by the connection ID, eight bytes of the
     // challenge, a NUL, and the lower half of the capability flags.

@@ -17,9 +17,10 @@ use crate::domain::naming::switches::CheckIntervals;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CheckResult {
     Healthy,
-    /// A soft failure. Several in a row mark the instance unhealthy.
+    /// A failure that may be transient, such as a timeout. Several in a row mark the instance
+    /// unhealthy.
     SoftFailure,
-    /// A hard failure, which marks the instance unhealthy at once.
+    /// A definite failure, such as a refused connection. It marks the instance unhealthy at once.
     HardFailure,
     /// This node could not run the check, so the instance's health is unknown.
     Skipped,
@@ -73,7 +74,8 @@ impl CheckState {
         }
     }
 
-    /// Records a result. Returns the instance's health once the results are conclusive.
+    /// Records a check's result and adapts the check interval. Returns the instance's health after
+    /// a hard failure or `times` successes or failures in a row, and otherwise `None`.
     pub(super) fn record(
         &mut self,
         result: CheckResult,
@@ -161,7 +163,8 @@ impl Schedule {
         self.checks.get(&key.name)?.last_failure
     }
 
-    /// Releases the KV snapshot while health checks are disabled.
+    /// Drops the KV snapshot that the schedule was built from, so that it is not retained while
+    /// health checks are disabled.
     pub(super) fn pause(&mut self) {
         self.built_from = None;
     }
@@ -190,7 +193,8 @@ impl Schedule {
         name: &Arc<str>,
         update: impl FnOnce(&mut CheckState) -> T,
     ) -> Option<T> {
-        // An instance that was registered again during the check is already scheduled.
+        // Ignore the result if the instance was removed and registered again during the check: the
+        // new registration is already scheduled.
         let check = self.checks.get_mut(name).filter(|check| check.is_running)?;
         let noted = update(check);
         check.is_running = false;

@@ -49,7 +49,7 @@ fn is_true(text: &str) -> bool {
     text.eq_ignore_ascii_case("true")
 }
 
-/// Parses a boolean with the same spellings as instance flags.
+/// Parses a boolean switch: `true`, `y`, `yes`, `on` and `t` are true, in any letter case.
 fn parse_flag(text: &str) -> bool {
     ["true", "y", "yes", "on", "t"].iter().any(|yes| text.eq_ignore_ascii_case(yes))
 }
@@ -71,7 +71,7 @@ fn parse_checked_intervals(text: &str) -> SwitchResult<CheckIntervals> {
     }
 }
 
-/// Parses `url:status,url:status`.
+/// Parses the value of the `limitedUrlMap` switch, which has the form `url:status,url:status`.
 fn limited_urls(text: &str) -> SwitchResult<Map<String, Value>> {
     let mut limited = Map::new();
     for entry in text.split(',') {
@@ -128,7 +128,7 @@ impl Switches {
                 self.default_push_cache_millis = at_least(value, 10_000, message)?;
             }
             "defaultCacheMillis" => {
-                // The double space matches Nacos.
+                // The double space in this message is intentional: Nacos's message has it too.
                 let message = "min default cache time  is too small(<1000)";
                 self.default_cache_millis = at_least(value, 1000, message)?;
             }
@@ -156,7 +156,7 @@ impl Switches {
             "pushEnabled" => self.push_enabled = is_true(value),
             "disableAddIP" => self.disable_add_ip = is_true(value),
             "sendBeatOnly" => self.send_beat_only = is_true(value),
-            // As in Nacos, a non-empty value changes nothing.
+            // As in Nacos, only an empty value has an effect: it turns this switch off.
             "enableStandalone" if value.is_empty() => self.enable_standalone = false,
             "overriddenServerStatus" => {
                 let status = Some(value).filter(|it| !it.is_empty() && *it != "null");
@@ -171,7 +171,8 @@ impl Switches {
         }
     }
 
-    /// Parses `client:1.2.3`, the minimum client version that receives UDP pushes.
+    /// Sets the minimum version of one client type that receives UDP pushes, from a value such as
+    /// `java:1.2.3`.
     fn set_push_version(&mut self, value: &str) -> SwitchResult<()> {
         let (client, version) = value.split_once(':').unwrap_or((value, ""));
         let is_number = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());

@@ -13,9 +13,9 @@ use tokio::time::Instant;
 use crate::domain::naming::service_info::ListFormat;
 use crate::platform::clock;
 
-/// Maximum number of leases.
+/// Maximum number of UDP subscriptions (leases) on one node.
 const MAX_LEASES: usize = 100_000;
-/// Time without a request after which a lease expires.
+/// A UDP subscription expires if its client does not request the instance list for this long.
 const LEASE_TTL: Duration = Duration::from_secs(30);
 /// Delay between the first request and the first push.
 const FIRST_PUSH_DELAY: Duration = Duration::from_millis(500);
@@ -29,7 +29,7 @@ pub(super) struct LeaseKey {
     pub(super) service: ServiceKey,
 }
 
-/// The list that a client requested.
+/// The clusters and the format of the instance list that a client requested.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct LeasedList {
     pub(super) clusters: Box<str>,
@@ -39,7 +39,7 @@ pub(super) struct LeasedList {
 /// An action that is due for a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum LeaseStep {
-    /// Push the list with this ID.
+    /// Push the instance list. `id` is the push ID that the client's acknowledgment must repeat.
     Send { id: u64, list: LeasedList },
     /// Abandon the push after two unacknowledged attempts.
     Abandon,
@@ -78,7 +78,8 @@ pub(super) struct Leases {
 
 impl Default for Leases {
     fn default() -> Self {
-        // Start at the time in nanoseconds, as Nacos does, so that IDs increase across restarts.
+        // Start the push IDs at the Unix time in nanoseconds, as Nacos does, so that they increase
+        // across restarts.
         let last_id = clock::unix_ms().saturating_mul(1_000_000);
         Self { leases: BTreeMap::new(), times: BTreeSet::new(), sent: HashMap::new(), last_id }
     }

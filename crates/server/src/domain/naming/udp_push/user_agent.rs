@@ -6,7 +6,8 @@ use crate::domain::naming::switches::Switches;
 pub(super) fn supports_udp_push(agent: &str, switches: &Switches) -> bool {
     let kinds = [
         ("Nacos-Java-Client", &switches.push_version_of_java),
-        // Nacos compares the DNS client with the Python client's minimum version.
+        // As in Nacos, the DNS client must meet the minimum version that is set for the Python
+        // client.
         ("Nacos-DNS", &switches.push_version_of_python),
         ("Nacos-C-Client", &switches.push_version_of_c),
         ("vip-client4cpp", &switches.push_version_of_c),

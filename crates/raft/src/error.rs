@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-/// A write that ended without a result from the state machine.
+/// The error of a write that was not applied, or whose outcome is unknown.
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
     /// No leader was known until the deadline. Nothing was written: try again.
@@ -15,7 +15,7 @@ pub enum ProposeError {
         /// The maximum number of proposals in flight.
         limit: usize,
     },
-    /// The command exceeds the peer message size. Nothing was written: split the write.
+    /// The command is too large for a message between nodes. Nothing was written: split the write.
     #[error("the write is too large: {bytes} bytes, and the limit is {limit}")]
     TooLarge {
         /// The size of the command.

@@ -30,12 +30,12 @@ pub use runtime::{HostRng, Runtime};
 
 /// A replacement for the operating system under one node.
 pub trait Simulation: fmt::Debug + Send + Sync {
-    /// Allocates the number of a task that the node is about to start.
+    /// Allocates the ID of a task that the node is about to start.
     fn next_task_id(&self) -> u64;
     /// Registers a started task, so that a simulated crash can abort it.
     fn register_task(&self, task: AbortHandle);
-    /// Returns whether the task may run now. If not, wakes `waker` when it may. The runtime's own
-    /// scheduling order is not deterministic.
+    /// Returns whether the task may run now. If not, wakes `waker` when it may. The simulation
+    /// orders the tasks itself, because tokio's scheduling order is not deterministic.
     fn may_run(&self, task: u64, waker: &Waker) -> bool;
     /// Returns a random number.
     fn random(&self) -> u64;
@@ -50,14 +50,14 @@ pub trait Simulation: fmt::Debug + Send + Sync {
     /// # Errors
     /// Returns the simulated file system's error.
     fn write_at(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()>;
-    /// Returns the duration of the next sync.
+    /// Returns the simulated duration of the next fsync.
     fn sync_delay(&self) -> Duration;
     /// Makes what was written to the file durable.
     ///
     /// # Errors
     /// Returns the simulated file system's error.
     fn sync(&self, file: &File) -> io::Result<()>;
-    /// Makes the names in a directory durable.
+    /// Makes the creations, renames and removals of files in a directory durable.
     ///
     /// # Errors
     /// Returns the simulated file system's error.
@@ -120,8 +120,8 @@ impl Host {
         }
     }
 
-    /// Starts a thread. Everything that `body` awaits must block (see [`HostCondvar`]), so that a single
-    /// poll completes it. A simulation starts a task instead and returns no handle.
+    /// Starts a thread that polls `body` once. `body` must therefore block instead of returning
+    /// `Pending` (see [`HostCondvar`]). A simulation starts a task instead and returns no handle.
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
@@ -185,7 +185,7 @@ impl Host {
         }
     }
 
-    /// Waits for the simulated duration of a sync.
+    /// Waits for the simulated duration of an fsync. Returns immediately outside a simulation.
     pub(crate) async fn sync_delay(&self) {
         if let Some(simulation) = &self.0 {
             tokio::time::sleep(simulation.sync_delay()).await;
@@ -210,7 +210,7 @@ impl Host {
         }
     }
 
-    /// Reports a newly created file to the simulation. Must be called for each one.
+    /// Reports a new file to the simulation, if any. Call this for every file that is created.
     pub(crate) fn created(&self, path: &Path) {
         if let Some(simulation) = &self.0 {
             simulation.created(path);

@@ -11,8 +11,8 @@
 //! - [`host`]: the interface to time, threads and I/O, which the simulation replaces.
 //! - [`types`], [`error`]: shared types and errors.
 //!
-//! A node consists of parts that own their state. [`node::Node`] delegates to them, and
-//! `node/assembly.rs` creates them. Each part calls only parts that are listed before it:
+//! A node consists of components that own their state. [`node::Node`] delegates to them, and
+//! `node/assembly.rs` creates them. Each calls only those that are listed before it:
 //!
 //! 1. `NodeTasks`, `Replica`, `IdentityStore`, `PeerPool`, `Leadership`, `Alarms`: the shared
 //!    foundation, passed to constructors as `NodeContext`.

@@ -121,7 +121,7 @@ impl LogError {
         Self::Corrupt { path: path.to_owned(), offset, reason }
     }
 
-    /// Wraps one shared failure for one of its many waiters.
+    /// Converts the error that stopped the log into an `io::Error` for one waiting caller.
     fn shared(error: &Arc<Self>) -> io::Error {
         io::Error::new(error.kind(), Arc::clone(error))
     }
@@ -256,7 +256,7 @@ impl LogHandle {
         self.shared.state.lock().purged
     }
 
-    /// Returns the level of free space.
+    /// Returns whether the log's disk space is sufficient, low or exhausted.
     #[must_use]
     pub fn space(&self) -> SpaceLevel {
         self.shared.gauges.space()
@@ -274,8 +274,8 @@ impl LogHandle {
         self.shared.gauges.has_space_for(bytes as u64)
     }
 
-    /// Like [`LogHandle::has_space_for`], for replicated entries, which must stay in order. After one
-    /// rejection, all entries are rejected until space is available again.
+    /// Returns whether the log has space for `bytes` of entries from the leader. These must stay in
+    /// order, so after one rejection all entries are rejected until space is available again.
     #[must_use]
     pub fn admit_replicated(&self, bytes: usize) -> bool {
         let has_space = self.has_space_for(bytes);
@@ -352,7 +352,7 @@ impl LogStore {
     }
 }
 
-/// Cache size during recovery. It is small because few recovered entries are read again.
+/// Size of the entry cache during recovery. It is small because few entries are read again.
 const RECOVERY_CACHE_BYTES: usize = 128 << 10;
 
 fn open_on(

@@ -4,11 +4,14 @@
 //! ID of the membership that it was based on, which detects a concurrent change by another leader.
 //!
 //! - `bootstrap`, `join`: create a cluster, or join one.
-//! - `request`, `change`, `reconcile`, `feature_level`: change the members and the feature level.
-//! - `handshake`, `incarnations`, `conflict`: identify peers, and detect copies and other clusters.
-//! - `probe`, `monitor`, `peer_status`, `disk_space`: track the state of the other nodes.
-//! - `progress`, `voters`: the leader's view of the other members.
-//! - `leader`, `transfer`, `leader_eligibility`: track the leader, and transfer leadership.
+//! - `change_request`, `change`, `reconcile`, `feature_level`: change the members and the feature
+//!   level.
+//! - `handshake`, `incarnations`, `conflict`: identify peers, and detect copied data directories
+//!   and nodes of other clusters.
+//! - `handshake_schedule`, `handshake_results`, `alarm_monitor`, `disk_space`: track the state of
+//!   the other nodes.
+//! - `progress`, `voter_health`: the leader's view of the other members.
+//! - `current_leader`, `transfer`, `leader_eligibility`: track the leader, and transfer leadership.
 
 pub(crate) mod alarm_monitor;
 pub(crate) mod bootstrap;

@@ -1,9 +1,12 @@
-//! A Raft node. This file has its public handle: status queries and shutdown.
+//! The public handle of a Raft node: access to its state, status queries and shutdown.
 //!
-//! - [`startup`], `recovery`, [`identity`], [`data_dir_layout`]: open the data directory and start the node.
+//! - [`startup`], `recovery`, [`identity`], [`data_dir_layout`]: open the data directory and start
+//!   the node.
 //! - [`settings`], `timing`, `version`: settings, timeouts and feature levels.
-//! - `state`, `context`, `operations`: create and connect the parts, and delegate to them.
-//! - `tasks`, `identity_store`, `readiness`, `notifications`: parts that belong to no other module.
+//! - `assembly`, `base_parts`, `operations`: create and connect the node's components, and delegate
+//!   to them.
+//! - `tasks`, `identity_store`, `readiness`, `notifications`: components that belong to no other
+//!   module.
 //! - `state_machine`, `clock`: the apply path and the cluster time.
 //! - `compaction`, [`history_retention`]: background maintenance.
 //! - [`status`], [`alarms`], `metrics`, [`connection_limit`]: reports and the connection limit.
@@ -170,7 +173,7 @@ impl Node {
         self.inner.context.alarms.active()
     }
 
-    /// Returns this node's active alarms by subject.
+    /// Returns this node's active alarms, keyed by their kind.
     #[must_use]
     pub fn alarms_by_kind(&self) -> BTreeMap<AlarmKind, Alarm> {
         self.inner.context.alarms.active_by_kind()
@@ -302,7 +305,7 @@ impl Node {
     }
 
     /// Returns whether a release with access control created this data directory. If not, the
-    /// cluster is not new.
+    /// cluster does not count as new when access control is initialized.
     pub async fn was_created_with_auth(&self) -> bool {
         self.inner.context.identity.was_created_with_auth().await
     }
@@ -371,7 +374,7 @@ impl Node {
         self.inner.queries.set_handler(handler);
     }
 
-    /// Runs a peer query on this node.
+    /// Runs the handler for queries from other nodes on this node itself, without a network call.
     ///
     /// # Errors
     /// Returns the handler's error, or an error if no handler is registered.
@@ -418,7 +421,7 @@ impl Node {
         }
         context.tasks.wait().await;
         context.replica.disk.close().await;
-        // An error means that the thread panicked, so it has stopped either way.
+        // Ignore an error: it means that the shutdown panicked, and nothing more can be done.
         drop(context.tasks.host().run_blocking(move || log.shutdown()).await);
         context.tasks.shut_down_runtime();
     }

@@ -5,9 +5,11 @@
 //! mismatch, so that a node that took over an address is never mistaken for its predecessor.
 //! [`service`] is the receiving side.
 //!
-//! - `client`, `pool`, `connector`, `control`, `listen`: outgoing and incoming connections.
+//! - `client`, `pool`, `connector`, `control_connection`, `listen`: outgoing and incoming
+//!   connections.
 //! - `tls`, [`certificates`], `authenticate`: encryption and peer authentication.
-//! - `heartbeat`, `latency`, `round_trips`, `append_timeout`, `stall_guard`: pacing and timeouts.
+//! - `heartbeat`, `latency_monitor`, `round_trips`, `append_timeout`, `stall_guard`: pacing and
+//!   timeouts.
 //! - `snapshot`, [`query`]: snapshot transfer, and the server's queries to other nodes.
 
 mod append_timeout;
@@ -65,26 +67,27 @@ pub(crate) use self::client::{Client, Credentials, client};
 pub(crate) const SECRET_KEY: &str = "quorate-secret";
 /// Metadata key of the sender's node ID, hexadecimal.
 pub(crate) const FROM_KEY: &str = "quorate-from";
-/// Metadata key of the recipient's node ID, hexadecimal; absent on hello.
+/// gRPC metadata key of the recipient's node ID, hexadecimal. Absent from hello and join RPCs.
 pub(crate) const TO_KEY: &str = "quorate-to";
-/// Metadata key of the sender's peer address, for a node that knows no members yet.
+/// gRPC metadata key of the sender's peer address. A receiver that knows no members yet needs it to
+/// start a handshake with the sender.
 pub(crate) const ADDRESS_KEY: &str = "quorate-address";
-/// Metadata key of the sender's incarnation. Release 0.1 omits it.
+/// gRPC metadata key of the sender's incarnation (start counter and nonce). Release 0.1 omits it.
 pub(crate) const INCARNATION_KEY: &str = "quorate-run";
-/// Metadata key of the cluster ID, hexadecimal; absent on hello.
+/// gRPC metadata key of the cluster ID, hexadecimal. Absent from hello and join RPCs.
 pub(crate) const CLUSTER_KEY: &str = "quorate-cluster";
 
 /// The status message for a caller with a different secret or none.
 pub(crate) const WRONG_SECRET: &str = "wrong cluster secret";
-/// The status message for an incarnation that has not completed a handshake. Peers of all releases
-/// match on this text.
+/// The gRPC error message for a caller that has not completed a handshake. Peers of all releases
+/// match on this text, so it must not change.
 pub(crate) const HANDSHAKE_REQUIRED: &str = "say hello first";
 
-/// Maximum message size. It fits an entry with the largest content (30 MiB of UTF-8) and its
-/// header.
+/// Maximum size of a gRPC message between nodes. It fits a log entry with the largest config
+/// content (30 MiB of UTF-8) and the entry's other fields.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 64 << 20;
-/// Maximum command size, which leaves space for the message header. A larger entry could never be
-/// replicated, and would block all later ones.
+/// Maximum size of an encoded command, which leaves 64 KiB for the other fields of the gRPC
+/// message. A larger entry could never be replicated, and would block all later ones.
 pub const MAX_COMMAND_BYTES: usize = MAX_MESSAGE_BYTES - (64 << 10);
 /// HTTP/2 stream window of peer connections, large enough to saturate a high-latency link.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -98,7 +101,7 @@ pub(crate) struct Network {
     pub(crate) cluster: Arc<std::sync::OnceLock<u64>>,
     pub(crate) incarnations: Arc<Incarnations>,
     pub(crate) control: Arc<ControlConnections>,
-    /// Wakes the task that sends hellos.
+    /// Wakes the task that performs handshakes with peers.
     pub(crate) hello_needed: Arc<Notify>,
     pub(crate) peer_space: Arc<PeerDiskSpace>,
     pub(crate) snapshot_transfers: Arc<SnapshotTransfers>,
@@ -149,9 +152,11 @@ impl Network {
 /// The traffic that a connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ConnectionPurpose {
-    /// Entries and snapshots. openraft retries immediately, so the link backs off after a failure.
+    /// Log entries and snapshots. openraft retries immediately, so `PeerConnection` adds a backoff
+    /// after a failure.
     Entries,
-    /// Heartbeats, which have their own interval and which openraft times out.
+    /// Heartbeats. They need no backoff, because they are sent at intervals and openraft times them
+    /// out.
     Heartbeats,
 }
 
@@ -182,7 +187,8 @@ pub(crate) async fn fetch_vote_term(mut client: Client, local_id: NodeId) -> Opt
 /// reads any input.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
-/// Maximum multiplier of the backoff between snapshot attempts.
+/// The backoff before resending a snapshot is multiplied by the number of consecutive failures, up
+/// to this factor.
 const MAX_BACKOFF_FACTOR: u32 = 4;
 
 fn backoff(failures: u32) -> Duration {
@@ -237,7 +243,7 @@ impl PeerConnection {
             return Ok(client.clone());
         }
         let cluster = cluster.get().copied();
-        // With an unparsable address, every use of the link fails.
+        // This fails only if the address cannot be parsed. Report the peer as unreachable.
         let new_client = client(&address, credentials, cluster, Some(self.target))
             .map_err(|error| Unreachable::from_string(&error))?;
         self.client = Some((address, new_client.clone()));

@@ -20,7 +20,7 @@ use crate::node::state_machine::Replica;
 use crate::node::tasks::NodeTasks;
 use crate::types::revision_of;
 
-/// The waits that make a local read consistent.
+/// Delays a local read until this node's state is new enough for the requested consistency.
 pub(crate) struct ConsistentReader {
     replica: Arc<Replica>,
     tasks: Arc<NodeTasks>,
@@ -36,8 +36,8 @@ impl ConsistentReader {
         }
     }
 
-    /// Waits until this node's state is at least as new as every write that was acknowledged
-    /// anywhere before this call (read index, Raft dissertation §6.4).
+    /// Waits until this node has applied every write that any node acknowledged before this call,
+    /// so that a local read is linearizable. It uses Raft's ReadIndex protocol.
     pub(crate) async fn read_barrier(&self, deadline: Instant) -> Result<(), ReadError> {
         let started = Instant::now();
         let index = tokio::select! {

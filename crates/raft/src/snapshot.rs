@@ -1,7 +1,6 @@
-//! Snapshot files, built concurrently with apply or received from a leader. The newest two are
-//! retained.
+//! Builds, receives, verifies and prunes this node's snapshot files. The newest two are retained.
 //!
-//! A file gets its final name only when it is complete. `quorate_core::store::dump` defines the
+//! A file gets its final name only when it is complete. `quorate_core::store::snapshot` defines the
 //! format and its checksums.
 
 use std::fs::{self, File};
@@ -50,7 +49,7 @@ struct OwnedPath {
 impl Drop for OwnedPath {
     fn drop(&mut self) {
         if self.is_temporary {
-            // The next start deletes any leftover.
+            // Ignore a failure: the next start deletes leftover temporary files.
             drop(discard(&self.path));
         }
     }
@@ -70,7 +69,8 @@ impl SnapshotFile {
     }
 }
 
-/// The builds that have failed since the last snapshot was built or installed.
+/// The count and last error of the snapshot builds that failed since a snapshot was last built or
+/// installed.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct BuildFailures {
     pub(crate) count: u32,
@@ -184,8 +184,8 @@ impl SnapshotDir {
         Ok(None)
     }
 
-    /// Makes the newest file the current snapshot after reading only its header, to keep startup
-    /// fast. [`Self::verify_newest`] reads the rest. Blocking.
+    /// Makes the newest snapshot file the current snapshot. Reads only its file header, to keep
+    /// startup fast. [`Self::verify_newest`] reads the rest. Blocking.
     ///
     /// # Errors
     /// Fails if a file cannot be read.
@@ -197,7 +197,7 @@ impl SnapshotDir {
                 return Ok(());
             }
             if verified.is_some_and(|verified| id > verified) {
-                // Loading the state already found this file corrupt.
+                // Skip a file that is newer than the loaded one: `load_newest` found it corrupt.
                 continue;
             }
             match snapshot::read_header(&path) {
@@ -225,7 +225,8 @@ impl SnapshotDir {
                 self.mark_verified(id);
                 true
             }
-            // The node is stopping, or a newer snapshot has replaced this one.
+            // Do not report corruption if the node is stopping, or a newer snapshot has replaced
+            // this one.
             Err(_) if self.stopping.load(Ordering::Relaxed) || self.verified() > Some(id) => true,
             Err(error) => {
                 log_verification_error(&id, snapshot.path(), &error);
@@ -370,7 +371,7 @@ impl SnapshotDir {
         let partial = self.partial();
         let state = read_verified(&partial, position).inspect_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {
-                // If this fails, the next sender restarts the file.
+                // Ignore a failure to delete the file: the next transfer overwrites it.
                 drop(discard(&partial));
             }
         })?;
@@ -387,7 +388,7 @@ impl SnapshotDir {
         self.dir.join(format!("incoming-{number}.tmp"))
     }
 
-    /// Discards all but the newest snapshots. The next call retries failures.
+    /// Discards all but the newest `RETAINED_SNAPSHOTS` snapshots. The next call retries failures.
     fn prune(&self) {
         let old = self.files().map(|files| files.into_iter().skip(RETAINED_SNAPSHOTS));
         let removed = old.and_then(|mut old| old.try_for_each(|(_, path)| discard(&path)));

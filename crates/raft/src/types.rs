@@ -101,7 +101,7 @@ impl fmt::Display for Record {
 /// A member's addresses. They can change and are not part of its identity.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct Member {
-    /// `host:port` of its peer listener.
+    /// The `host:port` at which other nodes reach this member.
     pub peer: String,
     /// `host:port` where clients reach its HTTP listener.
     pub http: String,

@@ -1,6 +1,5 @@
-//! Backups. A backup is a snapshot that includes every write acknowledged before the request. It is
-//! retained under its own name for the client to download. See [`crate::admin::restore`] for restoring
-//! one.
+//! Creates backups and serves them for download. A backup is a snapshot that includes every write
+//! acknowledged before it was requested. [`crate::admin::restore`] restores one.
 
 use std::fs::{self, File};
 use std::io;
@@ -55,7 +54,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
         .and_then(|mut from| io::copy(&mut from, &mut File::create(&temp_path)?))
         .and_then(|_| fs::rename(&temp_path, to));
     copied.inspect_err(|_| {
-        // The next start deletes any leftover.
+        // Ignore a failure: the next start deletes the whole backup directory.
         drop(slow_delete::discard(&temp_path));
     })
 }
@@ -110,9 +109,10 @@ impl BackupDir {
         fs::create_dir_all(&self.path)?;
         let backup_path = self.path.join(format!("{name}.{SUFFIX}"));
         match fs::hard_link(path, &backup_path) {
-            // An earlier backup at the same log position already has this name and content.
+            // Reuse the existing file: a backup with this name is at the same log position, so it
+            // has the same content.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            // The snapshots are on another file system, or hard links are not supported.
+            // Copy the file if it cannot be linked, for example from another file system.
             Err(_) => copy(path, &backup_path)?,
             Ok(()) => {}
         }

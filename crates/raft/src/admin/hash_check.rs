@@ -13,10 +13,10 @@ use crate::peer::pool::{ClusterMember, PeerPool};
 use crate::types::{Member, NodeId};
 use crate::write::propose::Proposer;
 
-/// Time that a member has to apply the compared revision.
+/// Maximum time that a member waits to apply the revision at which the hashes are compared.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One member's result for the compared revision.
+/// One member's result in a state hash comparison.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MemberHash {
     /// The member's state hash.
@@ -92,7 +92,9 @@ impl PeerPool {
 }
 
 impl Replica {
-    /// Waits until this node has applied a checkpoint, and returns its state hash at that revision.
+    /// Waits until this node has applied the checkpoint command at `revision`, and returns the
+    /// state hash that it recorded there. The hash is empty after a timeout, or if none was
+    /// recorded.
     pub(crate) async fn fingerprint_at(&self, revision: Revision) -> generated::FingerprintReply {
         let progress = &self.progress;
         let reached = tokio::time::timeout(CATCH_UP_TIMEOUT, progress.wait_for(revision)).await;

@@ -31,12 +31,13 @@ use crate::node::startup::StartError;
 use crate::snapshot::file_name;
 use crate::types::{LogId, Member, Membership, StoredMembership, Vote, log_id, revision_of};
 
-/// Highest revision that a restore may raise to. It leaves 10^15 writes below 2^53, above which many
-/// JSON parsers round integers.
+/// Highest revision at which a restored cluster may start. It leaves room for 10^15 writes before
+/// the revision reaches 2^53, above which many JSON parsers round integers.
 const MAX_RAISED_REVISION: u64 = 8_000_000_000_000_000;
 /// 2025-01-01 in microseconds since 1970. A clock that shows an earlier time has not been set.
 const MIN_CLOCK_MICROS: u64 = 1_735_689_600_000_000;
-/// The bump when the clock cannot be used: the amount that etcd's recovery guide suggests.
+/// The amount added to the backup's revision if the wall clock is unusable. etcd's recovery guide
+/// suggests this amount.
 const FALLBACK_BUMP: u64 = 1_000_000_000;
 
 /// The method by which a restore raises the revision.
@@ -47,7 +48,7 @@ pub enum RevisionBump {
     /// another cluster that was restored from the same backup. Adding a fixed amount would repeat
     /// that cluster's revisions.
     ToTime(SystemTime),
-    /// Adds this amount, as etcd's `--bump-revision` does.
+    /// Adds this amount to the backup's revision, as etcd's `--bump-revision` does.
     By(u64),
 }
 
@@ -98,10 +99,10 @@ pub enum RestoreError {
     NotEmpty {
         /// The data directory.
         data_dir: PathBuf,
-        /// The name of one entry in the directory.
+        /// The name of one file or subdirectory that was found in it.
         found: OsString,
     },
-    /// The backup contains no applied entry.
+    /// The backup was taken before its node had applied any log entry.
     #[error("the backup is empty: its node had not applied any log entry")]
     EmptyBackup,
     /// The raised revision would be too high.
@@ -128,10 +129,10 @@ pub fn read(backup: &Path) -> Result<State, RestoreError> {
     Ok(snapshot::read(backup)?.0)
 }
 
-/// Entries allowed in an empty data directory: the file system's `lost+found`, and the lock file of
-/// an earlier node or restore.
+/// Names that a data directory may contain and still count as empty: the file system's
+/// `lost+found`, and the lock file of an earlier node or restore.
 const IGNORED_ENTRIES: [&str; 2] = [LOST_AND_FOUND, "LOCK"];
-/// The directories that a restore creates before the identity.
+/// The subdirectories that a restore creates before it writes `node.json`.
 const RESTORED_DIRS: [&str; 2] = ["raft", "snapshot"];
 
 /// Creates a data directory from a backup. A node can start on it only if the restore completed.
@@ -154,7 +155,8 @@ pub async fn restore(
     }
     let is_new = !data_dir.exists();
     let _lock = recovery::lock(data_dir)?;
-    // A node may have been started there while the backup was read.
+    // Check again under the lock, because a node may have used the directory while the backup was
+    // being read.
     check_empty(data_dir)?;
     // Revisions are derived from log indexes, so raising the revision means starting the new log
     // `amount` entries later.
@@ -195,7 +197,7 @@ fn check_empty(data_dir: &Path) -> Result<(), RestoreError> {
     for entry in entries {
         let entry = entry.map_err(io_error("read the data directory"))?;
         let found = entry.file_name();
-        // `sled/` may be the mount point of a separate, empty volume.
+        // Accept an empty `sled/`, which may be the mount point of a separate volume.
         let is_empty_store = || found == "sled" && is_empty_dir(&entry.path()).unwrap_or(false);
         if !disposable.iter().any(|name| found == **name) && !is_empty_store() {
             return Err(RestoreError::NotEmpty { data_dir: data_dir.to_owned(), found });
@@ -204,7 +206,7 @@ fn check_empty(data_dir: &Path) -> Result<(), RestoreError> {
     Ok(())
 }
 
-/// Deletes the files of an incomplete restore, and then its marker.
+/// Deletes the files of an incomplete restore, and then the file that marks it as in progress.
 fn clear(data_dir: &Path) -> io::Result<()> {
     remove_restored_dirs(data_dir)?;
     fs::remove_file(data_dir.join(RESTORE_MARKER))
@@ -223,11 +225,11 @@ async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), Res
     Identity::begin_restoring(dir).map_err(StartError::Identity)?;
     failpoint::point("restore-begun");
     remove_restored_dirs(dir).map_err(io_error("delete the files of an interrupted restore"))?;
-    // JSON and the peer protocol treat 0 as "none".
+    // Never use the ID 0, which means "none" in JSON and in the peer protocol.
     let random_id =
         || Host::default().random().map(|id| id.max(1)).map_err(io_error("generate a random ID"));
     let (node_id, cluster_id) = (random_id()?, random_id()?);
-    // The node gets its addresses from its settings at startup.
+    // Leave the member's addresses empty. The node gets them from its settings at startup.
     let nodes = BTreeMap::from([(node_id, Member::default())]);
     let membership = Membership::new(vec![BTreeSet::from([node_id])], nodes)
         .map_err(|error| io_error("create the single-node membership")(io::Error::other(error)))?;

@@ -1,5 +1,5 @@
-//! Offline check of a data directory. The check modifies no data: opening the on-disk store writes
-//! to it, so a copy is checked instead.
+//! Checks the data directory of a stopped node, without modifying its data. Opening the on-disk
+//! store would write to it, so a copy of the store is checked instead.
 
 use std::fs;
 use std::io;
@@ -17,7 +17,7 @@ use crate::types::{LogId, log_id, term_of};
 /// The results of a check, as one line per finding.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// The parts that are intact.
+    /// Descriptions of the intact data: the node identity, snapshots, Raft log and on-disk store.
     pub intact: Vec<String>,
     /// Problems that the next start repairs automatically.
     pub repairable: Vec<String>,
@@ -206,7 +206,8 @@ fn store(dir: &Path, last: Option<LogId>, findings: &mut Findings) {
 }
 
 fn load_copy(dir: &Path, findings: &mut Findings) -> io::Result<LoadResult> {
-    // The volume may be full or read-only, so fall back to the temporary directory.
+    // Copy the store next to the original. If that volume is full or read-only, use the system's
+    // temporary directory.
     let temp_name = format!("quorate-{}.checking", std::process::id());
     let copy_dir = dir.with_extension("checking");
     let loaded = load_copy_at(&copy_dir, dir, findings);

@@ -1,6 +1,7 @@
-//! A cache file of the ephemeral instances, so that clients get the last known lists instead of
-//! empty ones after the whole cluster restarts. If other nodes kept running while this node was
-//! down, a cached instance expires when those nodes would have removed it.
+//! Saves the ephemeral instances to a cache file and loads them at startup, so that clients get the
+//! last known instance lists instead of empty ones after the whole cluster restarts. If other nodes
+//! kept running while this node was down, a cached instance expires when those nodes would have
+//! removed it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use tokio::time::{Instant, sleep};
 use super::sync::InstanceSync;
 use crate::node::identity::write_durably;
 
-/// Minimum interval between writes. The file is written only after a change.
+/// Minimum interval between writes of the cache file. It is written only if the registry has
+/// changed.
 const MIN_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a write lasts at least this many times as long as the write, so that saving a
 /// large registry takes at most about 1% of the time.
@@ -42,7 +44,8 @@ impl InstanceSync {
         }
     }
 
-    /// Writes the cache file. Returns false on failure, or if the file has not been loaded yet.
+    /// Writes the cache file, and returns whether it did. Writes nothing before the initial sync,
+    /// which loads the previous file.
     pub(crate) async fn save(&self) -> bool {
         if !*self.initial_sync.borrow() {
             return false;
@@ -110,8 +113,8 @@ fn encode_cache(registry: &Registry, now_ms: u64) -> Vec<u8> {
     encode_cache
 }
 
-/// Parses the cache file into its write time and its deltas, each with the time for which its node
-/// had been unreachable.
+/// Parses the cache file into its write time and its deltas, each with the time for which its owner
+/// node had been unreachable. Returns `None` if the file is corrupt.
 fn decode_cache(text: &[u8]) -> Option<(u64, Vec<(Duration, Delta)>)> {
     let end = text.iter().position(|byte| *byte == b'\n')?;
     let (header, body) = (text.get(..end)?, text.get(end + 1..)?);

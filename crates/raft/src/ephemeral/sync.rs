@@ -35,12 +35,12 @@ pub use super::work_assignment::WorkAssignment;
 
 /// Interval at which the member list and instance expiry are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The shorter check interval until this node has synced the other nodes' instances.
+/// Replaces `CHECK_INTERVAL` until this node has synced the other nodes' instances.
 const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Time for which a node without changes holds a sync request. It also bounds the delay of a
 /// forwarded heartbeat.
 const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Additional time allowed for a response.
+/// Time allowed for a sync response in addition to `LONG_POLL_TIMEOUT`.
 const RESPONSE_SLACK: Duration = Duration::from_secs(2);
 /// Minimum interval between sync requests to a peer whose instances change constantly. One request
 /// costs both nodes as much CPU time as several registrations. Syncing more often would gain
@@ -60,7 +60,8 @@ const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
 const POST_PAUSE_WINDOW: Duration = Duration::from_secs(5);
 /// Time for which a node with a leader waits for its peers' instances at startup.
 const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time after which a node without a leader falls back to its cached instances.
+/// Time after startup at which a node that has not synced with its peers serves its cached
+/// instances.
 const CACHE_FALLBACK_DELAY: Duration = Duration::from_secs(10);
 /// Time after which an unreachable node's instances are removed, unless their clients appear on
 /// another node. It allows for nacos-sdk-python, which tries to register again only every 30 s and
@@ -81,9 +82,10 @@ enum SyncRequest {
     Changes { known: RecordVersion, beats: Vec<u64> },
     /// Like `Changes`, but returns immediately even without changes.
     Now { known: RecordVersion },
-    /// Lists the receiver's copies of orphaned sets, whose owner is unreachable or has restarted,
-    /// as [`OrphanedSets`]. `own` is the sender's current set. It tells the receiver that the sender's
-    /// earlier sets are orphaned, even if the receiver did not notice the restart.
+    /// Requests the receiver's copies of orphaned sets, whose owner is unreachable or has
+    /// restarted, as [`OrphanedSets`]. `own` is the sender's current set. It tells the receiver
+    /// that the sender's earlier sets are orphaned, even if the receiver did not notice the
+    /// restart.
     #[serde(rename = "Silent")]
     Orphans { own: SetId },
     /// Returns the records of `set` after version `since` as a [`Delta`], or an empty response if
@@ -96,7 +98,7 @@ enum SyncRequest {
 struct OrphanedSets {
     /// The set in which the responding node records its own clients' registrations.
     own: SetId,
-    /// Whether the node has finished its initial sync.
+    /// Whether the responding node has finished its initial sync.
     is_settled: bool,
     /// Each orphaned set, with the milliseconds since its owner became unreachable.
     sets: Vec<(SetId, u64)>,
@@ -130,7 +132,8 @@ pub(crate) struct InstanceSync {
     /// initial sync, which shows that the cluster kept running while this node was down.
     has_peer_orphans: AtomicBool,
     retained_orphans: AtomicUsize,
-    /// The time of the last check at which this node was up to date with its peers.
+    /// The time of the last periodic check. After a process pause, it advances only once this node
+    /// has caught up with its peers.
     last_check: watch::Sender<Instant>,
     /// The last pause of this process.
     last_pause: Mutex<Option<ProcessPause>>,
@@ -168,13 +171,14 @@ impl InstanceSync {
         *self.initial_sync.borrow()
     }
 
-    /// Returns whether this node is in sync with its peers, rather than relying on its cache for
-    /// lack of peers.
+    /// Returns whether this node has synced its peers' instances and has caught up after any
+    /// process pause. Loading the cache file does not count as syncing.
     pub(crate) fn is_synced(&self) -> bool {
         self.is_synced.load(Ordering::Relaxed) && self.is_current()
     }
 
-    /// Returns the grace period of disconnected clients. See [`crate::node::Node::disconnect_grace`].
+    /// Returns how long to retain a disconnected client's instances: zero, except after a process
+    /// pause. See [`crate::node::Node::disconnect_grace`].
     pub(crate) fn grace(&self) -> Duration {
         let since = self.paused_since();
         since.map_or(Duration::ZERO, |since| ORPHAN_GRACE.saturating_sub(since.elapsed()))
@@ -204,7 +208,7 @@ impl InstanceSync {
         is_recent(&self.last_check.borrow())
     }
 
-    /// Returns the start of the last pause, if the process has only just resumed.
+    /// Returns when the last pause of this process began, if the process has only just resumed.
     fn paused_since(&self) -> Option<Instant> {
         let last_check = *self.last_check.borrow();
         if !is_recent(&last_check) {
@@ -217,7 +221,8 @@ impl InstanceSync {
     }
 }
 
-/// Returns whether the check after the one at `last_check` is not yet overdue.
+/// Returns whether the next periodic check is at most `PAUSE_THRESHOLD` late, given the time of the
+/// last one.
 fn is_recent(last_check: &Instant) -> bool {
     last_check.elapsed() <= CHECK_INTERVAL + PAUSE_THRESHOLD
 }
@@ -281,7 +286,7 @@ impl InstanceSync {
                 continue;
             }
             ready_since = if is_ready() { ready_since.or(Some(now)) } else { None };
-            // A node that has just started does not know the members yet.
+            // Require this node in the member list, which is empty just after startup.
             let has_all = all.contains(&self.peers.id) && registry.is_synced_with(&all);
             let is_synced =
                 has_all || ready_since.is_some_and(|since| now >= since + INITIAL_SYNC_TIMEOUT);
@@ -334,7 +339,8 @@ impl InstanceSync {
         drop(timeout(CATCH_UP_TIMEOUT, all).await);
     }
 
-    /// Fetches a peer's latest changes. Returns whether the local copy is now complete.
+    /// Fetches a peer's latest changes. Returns whether this node's copy of the peer's records is
+    /// now complete.
     async fn catch_up_with(&self, id: NodeId) -> bool {
         let registry = &self.registry;
         let request = SyncRequest::Now { known: registry.synced_version(id) };
@@ -350,7 +356,8 @@ impl InstanceSync {
         let mut fetched_from = None;
         loop {
             let known = registry.synced_version(id);
-            // A restarted peer may have sets in its cache file that this node missed.
+            // Fetch the peer's orphaned sets at first contact and after each restart of the peer,
+            // whose cache file may have sets that this node missed.
             if fetched_from.is_none_or(|fetched_from| fetched_from < known.set) {
                 fetched_from = self.fetch_orphaned_sets(id).await.ok().flatten();
             }

@@ -24,8 +24,8 @@ impl WorkAssignment {
     }
 }
 
-/// Assigns a work item to a node by rendezvous hashing. Nodes with the same list agree, and when a
-/// node joins or leaves, only its own items move.
+/// Assigns a work item to one of `nodes` by rendezvous hashing. All callers with the same `nodes`
+/// get the same result. When a node joins or leaves, only that node's items move.
 fn owner(name: &str, nodes: &[NodeId]) -> Option<NodeId> {
     let weight = |node: &NodeId| {
         let mut hash = 0xcbf2_9ce4_8422_2325 ^ node;

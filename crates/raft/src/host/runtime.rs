@@ -30,7 +30,7 @@ struct SimulatedTask<F> {
     task: Pin<Box<F>>,
 }
 
-/// A guard that restores the previous simulation, even if the task panics.
+/// A guard that resets `CURRENT` to its value from before a poll, even if the task panics.
 struct RestoreGuard(Option<Arc<dyn Simulation>>);
 
 impl Drop for RestoreGuard {

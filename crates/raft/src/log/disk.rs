@@ -33,14 +33,14 @@ pub(super) struct Faults {
 }
 
 impl LogDisk {
-    /// Returns the disk of `host`, without faults.
+    /// Returns a disk that does its I/O through `host`, with no injected faults.
     pub(super) fn on(host: &Host) -> Self {
         let mut disk = Self::default();
         disk.host.clone_from(host);
         disk
     }
 
-    /// Keeps the log's directory open.
+    /// Opens the log's directory and keeps it open for `sync_dir`.
     ///
     /// # Errors
     /// Returns the file system's error.
@@ -74,7 +74,7 @@ impl LogDisk {
         self.host.sync(file)
     }
 
-    /// Makes the names in the log's directory `dir` durable.
+    /// Fsyncs the log's directory, `dir`, so that created, renamed and removed files are durable.
     pub(super) async fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.host.sync_delay().await;
         match &self.dir {

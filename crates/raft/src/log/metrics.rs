@@ -14,7 +14,7 @@ pub struct LogMetrics {
     pub fsyncs: Counter,
     /// Bytes written, including record headers and control records.
     pub appended_bytes: Counter,
-    /// Operations per batch.
+    /// Number of log operations, such as appends and votes, in each batch of the writer thread.
     pub batch_operations: Histogram,
     /// Bytes per write.
     pub batch_bytes: Histogram,

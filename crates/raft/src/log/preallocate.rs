@@ -20,8 +20,8 @@ use super::segment::{PreallocatedFile, Segment};
 use super::space::SpaceTracker;
 use crate::host::HostCondvar;
 
-/// Pause after each MiB of zeros and each step of a deletion, so that the log's fsyncs are not
-/// delayed.
+/// Pause after writing each MiB of a preallocated segment and after each step of deleting a
+/// segment, so that the log's fsyncs are not delayed.
 const THROTTLE_DELAY: Duration = Duration::from_millis(20);
 /// Delay before retrying on a full disk.
 pub(super) const DISK_FULL_RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -85,7 +85,7 @@ impl Preallocator {
         Ok(Self { state, thread })
     }
 
-    /// Requests preallocation of the segment with this number.
+    /// Asks the thread to preallocate the segment with this sequence number.
     pub(super) fn request(&self, sequence: u64) {
         self.state.work.lock().requested = Some(sequence);
         self.state.changed.notify_all();
@@ -97,7 +97,8 @@ impl Preallocator {
         self.state.changed.notify_all();
     }
 
-    /// Waits for the requested file. On a full disk, keeps waiting only while `should_continue` returns true.
+    /// Waits for the preallocated file that `request` asked for. On a full disk, keeps waiting only
+    /// while `should_continue` returns true.
     ///
     /// # Errors
     /// [`LogError::Io`], or [`LogError::Stopped`] if the wait was abandoned.
@@ -135,7 +136,7 @@ impl Drop for Preallocator {
     /// Deletes the queued segments, and then stops the thread.
     fn drop(&mut self) {
         self.state.stopping.store(true, Ordering::Relaxed);
-        // Take the lock, so that the thread cannot miss the flag between its check and its wait.
+        // Take the lock, so that the thread cannot miss `stopping` between its check and its wait.
         drop(self.state.work.lock());
         self.state.changed.notify_all();
         if let Some(thread) = self.thread.take()
@@ -253,7 +254,8 @@ impl PreallocatorState {
             // Free the file's blocks gradually, unless a reader still has it open.
             let mut throttle = || {
                 self.pause();
-                // If the writer is waiting for this thread, free the rest at once.
+                // If the log writer is waiting for a preallocated file, stop throttling and free
+                // the remaining blocks at once.
                 let is_awaited = self.awaited.load(Ordering::Relaxed);
                 if is_awaited { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
             };

@@ -24,7 +24,7 @@ pub(super) enum LogOperation {
     Vote(Vote, oneshot::Sender<std::io::Result<()>>),
     /// Removes the entries after this log ID, syncs, and then replies.
     TruncateAfter(Option<LogId>, oneshot::Sender<std::io::Result<()>>),
-    /// Removes the entries up to this log ID.
+    /// Removes the entries up to and including this log ID.
     Purge(LogId),
     /// Records the last committed log ID.
     Committed(Option<LogId>),
@@ -81,8 +81,8 @@ impl LogQueue {
         Ok(QueueReservation { queue: self, permit, cost })
     }
 
-    /// Takes the queued operations, up to the capacity, and waits if there are none. Returns `None`
-    /// when the queue is stopped and empty.
+    /// Moves queued operations to `into` until their total size reaches the queue's capacity. Waits
+    /// if there are none. Returns `None` when the queue is stopped and empty.
     pub(super) async fn drain(&self, into: &mut VecDeque<LogOperation>) -> Option<()> {
         let take = |queued: &mut QueuedOperations| {
             if queued.must_wait() {
@@ -142,7 +142,7 @@ impl QueuedOperations {
     }
 }
 
-/// Reserved capacity for one operation.
+/// Queue capacity that is reserved for one log operation.
 #[derive(Debug)]
 pub(super) struct QueueReservation<'a> {
     queue: &'a LogQueue,

@@ -1,4 +1,4 @@
-//! Reading entries: the newest from memory, the others from their segments.
+//! Reads Raft log entries: the newest from the cache, the others from their segment files.
 
 use std::fmt::Debug;
 use std::io;
@@ -60,7 +60,7 @@ impl LogReader {
                 let limit = cursor.reader.shared.options.read_bytes;
                 match cursor.reader.read(cursor.remaining.clone(), Some(limit)).await {
                     Ok(entries) => {
-                        // An empty chunk marks the end of the log.
+                        // An empty chunk means that the log has no more entries, so end the stream.
                         let next =
                             entries.last().map_or(cursor.remaining.end, |e| e.log_id.index + 1);
                         cursor.remaining.start = next;

@@ -19,10 +19,10 @@ use crate::types::{Entry, LogId, LogIndex, Record, TypeConfig, Vote};
 /// Size of a record header.
 pub(super) const RECORD_HEADER_BYTES: usize = 29;
 
-/// Offset of the kind byte in a header.
+/// Offset of the record type byte (`kind`) in a record header.
 pub(super) const KIND_OFFSET: usize = 8;
 
-/// Maximum payload size. Offsets within a segment are 32 bits wide.
+/// Maximum payload size of a record. It keeps offsets within a segment from exceeding 32 bits.
 pub(super) const MAX_PAYLOAD_BYTES: usize = 1 << 30;
 
 const BLANK: u8 = 0;
@@ -43,7 +43,7 @@ pub(super) enum RecordKind {
     TruncateAfter,
     /// The last log ID known to be committed.
     Committed,
-    /// Removes the entries up to a log ID.
+    /// Removes the entries up to and including a log ID.
     Purged,
     /// Ends the segment. The log continues in the next one.
     Seal,
@@ -64,7 +64,8 @@ impl RecordKind {
         }
     }
 
-    /// Returns the kind with this number. Zero is invalid, so that a zeroed tail holds no record.
+    /// Returns the record type with this number. Zero is invalid, so that the zero-filled end of a
+    /// segment is never parsed as a record.
     pub(super) const fn from_number(number: u8) -> Option<Self> {
         Some(match number {
             0 => return None,
@@ -88,7 +89,7 @@ pub(super) struct RecordHeader {
     pub(super) crc: u32,
     /// The record type.
     pub(super) kind: RecordKind,
-    /// Log index, or the node ID of a vote.
+    /// The log index. A vote record stores the ID of the node voted for here.
     pub(super) index: u64,
     /// The term of the log ID or vote.
     pub(super) term: u64,
@@ -97,7 +98,7 @@ pub(super) struct RecordHeader {
 }
 
 impl RecordHeader {
-    /// Parses a header. Returns `None` if the input is too short or its kind is zero.
+    /// Parses a record header. Returns `None` if the input is too short or the record type is zero.
     pub(super) fn parse(mut bytes: &[u8]) -> Option<Self> {
         let len = bytes.try_get_u32_le().ok()?;
         let crc = bytes.try_get_u32_le().ok()?;
@@ -108,15 +109,16 @@ impl RecordHeader {
         Some(Self { len, crc, kind, index, term, synced })
     }
 
-    /// Returns whether the payload's length and checksum match this header, given the segment's
-    /// seed.
+    /// Returns whether the payload's length and checksum match this record header. `seed` is the
+    /// segment's checksum seed.
     pub(super) fn matches(&self, seed: u32, payload: &[u8]) -> bool {
         usize::try_from(self.len) == Ok(payload.len())
             && self.crc == checksum(seed, self.kind, self.index, self.term, self.synced, &[payload])
     }
 }
 
-/// Returns the seed of every checksum in a segment.
+/// Returns the initial CRC value for all record checksums of the segment with this sequence number
+/// and salt.
 pub(super) fn seed(sequence: u64, salt: u64) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&sequence.to_le_bytes()), &salt.to_le_bytes())
 }
@@ -141,7 +143,7 @@ fn checksum(
 pub(super) struct PendingRecord<'a> {
     /// The record type.
     pub(super) kind: RecordKind,
-    /// Log index, or the node ID of a vote.
+    /// The log index. A vote record stores the ID of the node voted for here.
     pub(super) index: u64,
     /// The term of the log ID or vote.
     pub(super) term: u64,
@@ -185,7 +187,7 @@ impl<'a> PendingRecord<'a> {
         Self { kind: RecordKind::Vote, index, term, tag: None, body }
     }
 
-    /// Creates a control record with an optional log ID.
+    /// Creates a truncate, commit, purge or seal record, with the log ID that it refers to, if any.
     pub(super) fn control(kind: RecordKind, log_id: Option<&LogId>) -> Self {
         let (index, term, body) = match log_id {
             Some(id) => (id.index, id.leader_id.term, SOME),
@@ -231,11 +233,11 @@ pub(super) enum DecodedRecord {
     TruncateAfter(Option<LogId>),
     /// The last log ID known to be committed.
     Committed(Option<LogId>),
-    /// Removes the entries up to this log ID.
+    /// Removes the entries up to and including this log ID.
     Purged(LogId),
     /// The segment ends here.
     Seal,
-    /// A record from a newer release. This release must not continue the log.
+    /// A record type or entry type from a newer release. Recovery fails on it.
     Unknown,
 }
 
@@ -355,7 +357,8 @@ mod tests {
     fn checksum_detects_every_flipped_bit() {
         let mut bytes = Vec::new();
         PendingRecord::entry(&normal(40)).encode_into(&mut bytes, seed(0, 0), 1);
-        // The following bytes in the file must not make a wrong length valid.
+        // Add the zeros that follow a record in a segment, so that a corrupted, larger length still
+        // finds bytes to read.
         bytes.extend_from_slice(&[0; 64]);
         for bit in 0..(bytes.len() - 64) * 8 {
             let mut bytes = bytes.clone();

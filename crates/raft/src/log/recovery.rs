@@ -38,18 +38,19 @@ pub(super) struct Replay {
     pub(super) summary: LogSummary,
 }
 
-/// The end of the log.
+/// The end of the valid records in the newest segment, as found by recovery.
 #[derive(Debug)]
 pub(super) struct Tail {
     /// The newest segment.
     pub(super) segment: Arc<Segment>,
-    /// The offset at which its valid records end.
+    /// The offset at which the segment's valid records end.
     pub(super) end: u64,
-    /// Whether its last record is a seal.
+    /// Whether the segment's last record is a seal, after which the log continues in a new segment.
     pub(super) is_sealed: bool,
     /// The offset up to which the segment is known to be durable.
     synced: u64,
-    /// The end of the nonzero bytes that follow the valid records.
+    /// The offset after the last nonzero byte that follows the valid records, or `end` if there is
+    /// none.
     dirty_end: u64,
 }
 
@@ -127,7 +128,7 @@ impl Tail {
 struct Replayer {
     state: LogIndexState,
     summary: LogSummary,
-    /// The index of the next entry; unknown before the oldest segment.
+    /// The index that the next entry record must have. `None` until the oldest segment is opened.
     expected: Option<LogIndex>,
     cache_bytes: usize,
 }
@@ -180,7 +181,8 @@ impl Replayer {
         match decoded {
             DecodedRecord::Entry(entry) => {
                 let index = entry.log_id.index;
-                // A log can start at any index, but must then be contiguous.
+                // The first entry of an empty log may have any index. Later ones must follow
+                // without a gap.
                 let begins = state.last.is_none() && state.placed_entries() == 0;
                 if self.expected != Some(index) && !(begins && self.expected == Some(0)) {
                     return Err(LogCorruption::EntryOutOfSequence);
@@ -209,7 +211,8 @@ impl Replayer {
         Ok(())
     }
 
-    /// Checks that the segments start with the first entry that was not purged.
+    /// Checks that no old segment is missing: the log must start with segment 1, or directly after
+    /// the last purged entry. `first` is the oldest segment's sequence number.
     fn check_complete(&self, first: u64, path: &Path) -> Result<(), LogError> {
         let is_complete = match self.state.purged {
             None => first == 1,
@@ -263,8 +266,8 @@ impl SegmentRecords {
     }
 }
 
-/// Scans the bytes after the newest segment's last valid record, and fails if they prove
-/// corruption.
+/// Scans the bytes after the newest segment's last valid record, to find the end of a torn write.
+/// Fails if a later record shows that the invalid bytes had already been fsynced.
 fn find_end(segment: Arc<Segment>, scan: &SegmentScan) -> Result<Tail, LogError> {
     let wrap = |e| LogError::io(&segment.path, "read", e);
     let file_end = segment.file.metadata().map_err(wrap)?.len();
@@ -292,7 +295,7 @@ fn find_end(segment: Arc<Segment>, scan: &SegmentScan) -> Result<Tail, LogError>
                 }
             }
         }
-        // Overlap the chunks, so that a header that spans two of them is found.
+        // Overlap the reads, so that a record header that spans two of them is found.
         let step = if read < SCAN_BUFFER_BYTES { read } else { read - (RECORD_HEADER_BYTES - 1) };
         if step == 0 {
             break;
@@ -302,7 +305,8 @@ fn find_end(segment: Arc<Segment>, scan: &SegmentScan) -> Result<Tail, LogError>
     Ok(Tail { end: scan.end, is_sealed: scan.is_sealed, synced: scan.synced, dirty_end, segment })
 }
 
-/// Returns whether there is a valid record at `at` that was written after offset `invalid_offset` was durable.
+/// Returns whether offset `at` holds a valid record that was written after the bytes at
+/// `invalid_offset` were fsynced. If so, those bytes are corrupt rather than torn.
 fn proves_corruption(
     segment: &Segment,
     header: &[u8],
@@ -310,7 +314,7 @@ fn proves_corruption(
     invalid_offset: u64,
     file_end: u64,
 ) -> io::Result<bool> {
-    // Fast path: the kind byte rules out most offsets.
+    // Check the record type byte first, because it rules out most offsets cheaply.
     let kind = header.get(KIND_OFFSET).and_then(|kind| RecordKind::from_number(*kind));
     if matches!(kind, None | Some(RecordKind::Unknown(_))) {
         return Ok(false);

@@ -3,8 +3,9 @@
 //! ```text
 //! magic 8 | format version u32 | sequence u64 | first index u64 | salt u64 | facts u32 | crc32c u32
 //! ```
-//! The file name also contains the sequence number. A file gets its `.seg` name only after its
-//! header is durable, so a `.seg` file without a valid header is corrupt.
+//! `facts` is the size of the state records after the header (`SegmentHeader::state_bytes`). The
+//! file name also contains the sequence number. A file gets its `.seg` name only after its header
+//! is durable, so a `.seg` file without a valid header is corrupt.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -20,7 +21,7 @@ use super::disk::LogDisk;
 use super::record;
 use crate::types::LogIndex;
 
-/// Bytes of the header.
+/// Size of the header at the start of a segment file.
 pub(super) const HEADER_BYTES: usize = 44;
 
 const MAGIC: &[u8; 8] = b"QRTRLOG\0";
@@ -81,8 +82,8 @@ pub(super) struct SegmentHeader {
     pub(super) first_index: LogIndex,
     /// A random checksum salt, so that clients cannot forge a record of this segment.
     pub(super) salt: u64,
-    /// Size of the state records that follow the header. They are synced before the file gets its
-    /// `.seg` name, so they cannot be torn.
+    /// Total size of the vote, commit and purge records that directly follow the segment header.
+    /// They are synced before the file gets its `.seg` name, so they cannot be torn.
     pub(super) state_bytes: u32,
 }
 
@@ -101,7 +102,7 @@ impl SegmentHeader {
         Ok(Self { sequence, first_index, salt, state_bytes })
     }
 
-    /// Encodes the header.
+    /// Encodes the segment header.
     pub(super) fn bytes(&self) -> Vec<u8> {
         let Self { sequence, first_index, salt, state_bytes } = self;
         let mut bytes = Vec::with_capacity(HEADER_BYTES);
@@ -116,7 +117,7 @@ impl SegmentHeader {
         bytes
     }
 
-    /// Decodes a header. Later format versions must keep this header layout, so that this release
+    /// Decodes a segment header. Later format versions must keep this layout, so that this release
     /// can tell a newer segment from a corrupt one.
     fn parse(bytes: &[u8; HEADER_BYTES], path: &Path) -> Result<Self, LogError> {
         let corrupt = |offset, reason| LogError::corrupt(path, offset, reason);
@@ -178,7 +179,7 @@ impl PreallocatedFile {
         match zero(disk, &file, 0, bytes, should_continue) {
             Ok(()) => Ok(Self { file: Arc::new(file), path, sequence, bytes }),
             Err(error) => {
-                // A partial file must not keep a full disk full.
+                // Remove the partial file, so that it takes no space on a disk that may be full.
                 disk.host.remove(&path)?;
                 Err(error)
             }
@@ -191,8 +192,8 @@ impl PreallocatedFile {
     }
 }
 
-/// Writes zeros from `start` to `end`. Syncs each chunk, so that the log's own fsync never waits
-/// for all of them.
+/// Writes zeros from offset `start` to `end`. Syncs after each MiB, so that an fsync of the log
+/// never has to wait for all of the zeros.
 ///
 /// # Errors
 /// Returns the file system's error, or `Interrupted` if `should_continue` returns false.
@@ -219,7 +220,7 @@ pub(super) fn zero(
     Ok(())
 }
 
-/// Lists the segments of a directory in order. Their numbers must be contiguous.
+/// Lists the segment files of a directory with their sequence numbers, oldest first.
 ///
 /// # Errors
 /// [`LogError::Io`], or [`LogError::Corrupt`] if a segment is missing.

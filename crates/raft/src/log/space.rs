@@ -39,8 +39,8 @@ pub enum ExhaustedResource {
     FileDescriptors,
 }
 
-/// The space indicators that the log's threads update. They clear automatically when space is
-/// available again.
+/// The log's disk space status, updated by the writer and preallocation threads. A shortage clears
+/// automatically when space is available again.
 #[derive(Debug, Default)]
 pub(super) struct SpaceTracker {
     /// Whether the next segment cannot be allocated.
@@ -52,7 +52,7 @@ pub(super) struct SpaceTracker {
     is_closed: AtomicBool,
     /// The resource that was exhausted last.
     exhausted_resource: Mutex<ExhaustedResource>,
-    /// The size of the newest segment. `remaining` is its unwritten part.
+    /// The file size of the newest segment, in bytes. `remaining` of them are not written yet.
     capacity: AtomicU64,
     remaining: AtomicU64,
     /// The time at which the writer started its current batch.
@@ -66,7 +66,8 @@ impl SpaceTracker {
         Self { full, ..Self::default() }
     }
 
-    /// Records the exhausted resource. Must be called before the shortage is reported.
+    /// Records whether `error` is a lack of disk space or of file descriptors. Call this before
+    /// `set_next_available` or `set_waiting` reports the shortage.
     pub(super) fn record_exhaustion(&self, error: &io::Error) {
         *self.exhausted_resource.lock() = if is_fd_exhausted(error) {
             ExhaustedResource::FileDescriptors
@@ -102,7 +103,7 @@ impl SpaceTracker {
         is_new
     }
 
-    /// Rejects entries until the next segment is available.
+    /// Makes the log reject all entries for as long as the next segment cannot be allocated.
     pub(super) fn close(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
     }
@@ -168,7 +169,7 @@ mod tests {
     fn entries_are_rejected_after_one_does_not_fit() {
         let tracker = SpaceTracker::default();
         tracker.set_extent(800, 0);
-        // Closing has no effect while a next segment is available.
+        // `close` rejects no entries while the next segment can be allocated.
         tracker.close();
         assert!(tracker.has_space_for(1));
         tracker.set_next_available(false);

@@ -27,7 +27,7 @@ pub(super) struct LogIndexState {
     pub(super) purged: Option<LogId>,
     /// The last log ID, or the purged one if no entry is left.
     pub(super) last: Option<LogId>,
-    /// The durable vote.
+    /// The last vote that was fsynced.
     pub(super) vote: Option<Vote>,
     /// The last committed log ID that Raft reported.
     pub(super) committed: Option<LogId>,
@@ -66,14 +66,15 @@ impl EntryLocation {
     }
 }
 
-/// A change that the writer has written. Changes are applied in write order.
+/// A change to the log that the writer thread has written to a segment. It updates the in-memory
+/// entry locations, in write order.
 #[derive(Debug)]
 pub(super) enum Placement {
     /// An entry was written at this location in the newest segment.
     Entry(LogIndex, EntryLocation),
     /// The entries from this index on were removed.
     TruncateFrom(LogIndex),
-    /// The entries up to this index were removed.
+    /// The entries up to and including this index were removed.
     Purge(LogIndex),
 }
 
@@ -120,7 +121,8 @@ impl LogIndexState {
         self.cache.push_back(entry);
     }
 
-    /// Removes the entries after `after` from the logical view.
+    /// Removes the entries after `after` from the cache and the log's bounds. Their disk locations
+    /// stay until the truncation is written.
     pub(super) fn truncate_after(&mut self, after: Option<LogId>) {
         self.truncations += 1;
         let after = after.max(self.purged);
@@ -136,7 +138,8 @@ impl LogIndexState {
         self.last = after;
     }
 
-    /// Removes the entries up to `upto` from the logical view.
+    /// Removes the entries up to and including `upto` from the cache and the log's bounds. Their
+    /// disk locations stay until the purge is written.
     pub(super) fn purge(&mut self, upto: LogId) {
         if self.purged.is_some_and(|purged| purged.index >= upto.index) {
             return;
@@ -178,7 +181,7 @@ impl LogIndexState {
         });
     }
 
-    /// Applies a written change to the placed view.
+    /// Updates the entries' disk locations for a change that was written to a segment.
     pub(super) fn place(&mut self, change: &Placement) {
         match *change {
             Placement::Entry(index, location) => {
@@ -229,7 +232,7 @@ impl LogIndexState {
         emptied
     }
 
-    /// Returns the index of the oldest placed entry.
+    /// Returns the index of the oldest entry on disk that was not purged.
     pub(super) fn placed_first(&self) -> Option<LogIndex> {
         self.segments.iter().find(|placed| !placed.locations.is_empty()).map(|placed| placed.first)
     }
@@ -239,12 +242,12 @@ impl LogIndexState {
         newest.map_or(0, SegmentEntries::end)
     }
 
-    /// Returns the number of placed entries.
+    /// Returns the number of entries on disk that were neither purged nor truncated.
     pub(super) fn placed_entries(&self) -> usize {
         self.segments.iter().map(|placed| placed.locations.len()).sum()
     }
 
-    /// Returns the size on disk of the placed entries in `range`.
+    /// Returns the size on disk of the entries in `range` that have been written.
     pub(super) fn bytes_between(&self, range: &Range<LogIndex>) -> u64 {
         self.segments
             .iter()
@@ -257,7 +260,8 @@ impl LogIndexState {
             .sum()
     }
 
-    /// Returns the lowest index from which the placed entries take at most `bytes`.
+    /// Returns the lowest index such that the entries from it to the end take at most `bytes` on
+    /// disk.
     pub(super) fn first_index_within(&self, bytes: u64) -> LogIndex {
         let mut remaining = bytes;
         let mut keep = self.next_index();

@@ -18,7 +18,7 @@ use crate::types::{Entry, LogId, Record, TypeConfig, Vote};
 /// Bytes of queue capacity that each entry takes in addition to its payload.
 const ENTRY_COST: usize = 64;
 
-/// The Raft log of this node. One writer; readers come from `get_log_reader`.
+/// The Raft log of this node, as openraft writes it. `get_log_reader` creates concurrent readers.
 #[derive(Debug)]
 pub struct LogStore {
     pub(super) shared: Arc<SharedLog>,
@@ -63,7 +63,7 @@ impl LogStore {
             ?applied,
             "truncated Raft log entries that conflict with the snapshot"
         );
-        // The state already includes all valid entries of the log.
+        // Remove the whole log, because the applied state already includes all its valid entries.
         self.truncate_after(None).await
     }
 }

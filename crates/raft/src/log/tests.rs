@@ -41,7 +41,7 @@ fn id(term: u64, index: u64) -> LogId {
 }
 
 fn entry(term: u64, index: u64, len: usize) -> Entry {
-    // No zeros, so that the tests see where a record ends.
+    // Avoid zero bytes, so that tests can find the end of the records as the last nonzero byte.
     let content: Vec<u8> = index.to_be_bytes().map(|byte| byte | 1).repeat(len.div_ceil(8));
     let content = content.into_iter().rev().take(len).collect::<Vec<_>>();
     let payload = match len {
@@ -191,7 +191,7 @@ async fn segments_roll_and_purge_deletes_them() {
     assert_eq!(log.reader.read_vote().await.unwrap(), Some(vote));
     assert_eq!(log.store.read_committed().await.unwrap(), Some(id(1, 250)));
 
-    // A snapshot ahead of the log.
+    // Purge beyond the last entry, as happens after a newer snapshot is installed.
     log.store.purge(id(5, 1000)).await.unwrap();
     assert_eq!(log.handle.last_log_id(), Some(id(5, 1000)));
     log.append(vec![entry(5, 1001, 1)]).await.unwrap();
@@ -307,7 +307,7 @@ async fn reads_fall_back_to_disk_beyond_cache() {
     let streamed: Vec<_> = stream.map(|entry| entry.unwrap()).collect().await;
     assert_eq!(streamed, entries(3..498, 100));
 
-    // A decoded record owns exactly its bytes.
+    // A decoded entry's buffer is exactly as large as its payload.
     let EntryPayload::Normal(Record(bytes)) = limited[0].payload.clone() else { panic!() };
     drop(limited);
     assert_eq!(bytes.try_into_mut().unwrap().capacity(), 100);
@@ -321,7 +321,7 @@ async fn rewritten_entries_stay_in_memory_until_they_are_written() {
     let truncation = log.store.queue_truncation(Some(id(1, 9))).await.unwrap();
     let new: Vec<_> = (10..60).map(|index| entry(2, index, 100)).collect();
     let flushed = log.submit(new.clone()).await.unwrap();
-    // The disk still has the old entries at these indexes.
+    // Eviction must keep the new entries, because the disk still has the old ones at these indexes.
     log.handle.shared.state.lock().evict(0);
     assert_eq!(log.all().await[10..], new);
     log.store.shared.queue.set_paused(false);
@@ -376,7 +376,7 @@ async fn open_fails_while_log_is_locked() {
     let second = LogStore::open(log.dir.path(), small());
     assert!(matches!(second, Err(LogError::Locked { .. })), "{second:?}");
     assert!(matches!(verify(log.dir.path()), Err(LogError::Locked { .. })));
-    // Dropping the last owner releases the lock without a shutdown.
+    // Dropping the store and the handle unlocks the log directory, even while a reader remains.
     let TestLog { dir, store, handle, reader, .. } = log;
     drop(handle);
     drop(store);

@@ -43,7 +43,7 @@ pub(super) struct LogWriter {
     pub(super) offset: u64,
     /// The offset up to which the segment is durable.
     pub(super) synced: u64,
-    /// The state with which the next segment starts.
+    /// The vote, commit position and purge position to write at the start of the next segment.
     pub(super) segment_state: SegmentState,
     pub(super) next_index: LogIndex,
     pub(super) batch: WriteBatch,
@@ -58,7 +58,8 @@ pub(super) struct SegmentState {
     pub(super) purged: Option<LogId>,
 }
 
-/// The batch in progress.
+/// The log operations that the writer is processing together, with their encoded records and
+/// callbacks.
 #[derive(Default)]
 pub(super) struct WriteBatch {
     operations: VecDeque<LogOperation>,
@@ -85,7 +86,7 @@ impl Callback {
     fn finish(self, result: io::Result<()>) {
         match self {
             Self::Append(done) => done.io_completed(result),
-            // The operation is durable even if its caller has stopped waiting.
+            // Ignore a send error, which only means that the caller has stopped waiting.
             Self::Vote(_, done) | Self::Truncation(done) => drop(done.send(result)),
         }
     }
@@ -106,7 +107,7 @@ impl LogWriter {
                 .batch_operations
                 .observe(f64::from(u32::try_from(operations).unwrap_or(u32::MAX)));
             shared.gauges.set_busy(true);
-            // A panic must fail the waiters, or Raft would wait forever.
+            // Catch a panic and fail the pending operations, or Raft would wait for them forever.
             let outcome = AssertUnwindSafe(self.process()).catch_unwind().await;
             shared.gauges.set_busy(false);
             if let Err(error) = outcome.unwrap_or(Err(LogError::Stopped)) {
@@ -143,7 +144,8 @@ impl LogWriter {
         } else {
             Vec::new()
         };
-        // The purge must be durable before anything is deleted.
+        // Also sync before deleting segments, because the record of their purge must be durable
+        // first.
         if self.batch.needs_sync || !emptied.is_empty() {
             self.sync().await?;
         }
@@ -202,7 +204,8 @@ impl LogWriter {
     async fn put(&mut self, record: &PendingRecord<'_>) -> Result<(), LogError> {
         let record_bytes = (RECORD_HEADER_BYTES + record.payload_bytes()) as u64;
         let end = self.offset + self.batch.buffer.len() as u64;
-        // An entry larger than a segment gets one of its own, which grows.
+        // Roll over if the record and a final seal record do not fit. A segment that is still empty
+        // grows instead, so that it can hold an entry larger than the segment size.
         if end + record_bytes + RECORD_HEADER_BYTES as u64 > self.capacity && !self.is_fresh(end) {
             self.roll().await?;
         }
@@ -215,7 +218,8 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Returns whether the segment holds no more than its header and initial state records.
+    /// Returns whether a segment that is filled up to offset `end` holds no more than its header
+    /// and its initial vote, commit and purge records.
     fn is_fresh(&self, end: u64) -> bool {
         const STATE_RECORDS: usize = 3;
         end <= (HEADER_BYTES + STATE_RECORDS * (RECORD_HEADER_BYTES + 1)) as u64
@@ -230,7 +234,8 @@ impl LogWriter {
         })
     }
 
-    /// Writes the buffer; then the entries in it can be read from the file.
+    /// Writes the buffered records to the segment without syncing, and records their locations so
+    /// that readers can find them.
     async fn write(&mut self) -> Result<(), LogError> {
         let len = self.batch.buffer.len();
         if len > 0 {
@@ -269,10 +274,11 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Seals this segment and continues in the next one.
+    /// Ends the current segment with a seal record, and continues in the next one.
     async fn roll(&mut self) -> Result<(), LogError> {
         self.write().await?;
-        // Get the next file before sealing, so that this segment stays open while the disk is full.
+        // Get the next file before writing the seal, so that the current segment is not sealed
+        // while the disk has no space for another.
         let preallocated = self.preallocator.take(|| !self.shared.queue.is_stopping()).await?;
         let synced = self.offset_to_u32(self.synced)?;
         let seal = PendingRecord::control(RecordKind::Seal, None);
@@ -312,7 +318,8 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Retries a write while the disk is full. Never used for an fsync.
+    /// Runs `write`, and retries it while disk space or file descriptors are exhausted. Must not be
+    /// used for an fsync, whose failure may have lost data.
     async fn retry(
         &self,
         op: &'static str,
@@ -378,8 +385,8 @@ impl LogWriter {
     }
 }
 
-/// The header and initial state records that turn a preallocated file into a segment. They must be
-/// synced before the file is renamed.
+/// The first bytes of a new segment: its header and its initial vote, commit and purge records.
+/// They must be written to the preallocated file and synced before it gets its `.seg` name.
 pub(super) struct PreparedSegment {
     segment: Arc<Segment>,
     bytes: Vec<u8>,

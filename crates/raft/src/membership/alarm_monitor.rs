@@ -17,9 +17,10 @@ use crate::types::NodeId;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without a leader before an alarm is raised. It is longer than a normal election, and than
-/// the two seconds between the hellos that show which voters are unreachable.
+/// the two-second interval of the handshakes that show which voters are unreachable.
 const NO_LEADER_ALARM_DELAY: Duration = Duration::from_secs(5);
-/// Latency must stay too high for this long before it is an alarm.
+/// Time for which the round trip to a quorum must exceed what the election timeouts allow before an
+/// alarm is raised.
 const LATENCY_ALARM_DELAY: Duration = Duration::from_secs(3);
 /// Time for which a member must be unreachable before an alarm is raised. It is long enough that a
 /// normal restart of the member raises none.
@@ -132,7 +133,8 @@ impl MemberMonitor {
             return;
         }
         self.check_learners(&members);
-        // An address at which a different node responds is covered by another alarm.
+        // Skip a member if a different node responds at its address. Another alarm covers that
+        // case.
         let unreachable: BTreeMap<_, _> = unreachable
             .map(|it| (it.id, self.peers.address_of(it.id, &it.member.peer)))
             .filter(|(_, address)| !self.peer_statuses.get(address).is_reachable)
@@ -151,7 +153,8 @@ impl MemberMonitor {
         }
     }
 
-    /// Raises alarms for learners at the address of a voter, which has probably lost its disk.
+    /// Raises an alarm for each learner that has the same peer address as a voter. That voter has
+    /// probably lost its disk, and the learner is its replacement.
     fn check_learners(&self, members: &[ClusterMember]) {
         let mut waiting = BTreeMap::new();
         for ClusterMember { id, member, .. } in members.iter().filter(|it| !it.is_voter) {

@@ -1,9 +1,9 @@
-//! Bootstraps a cluster from the `peers` list, once and automatically.
+//! Bootstraps a new cluster from the `peers` setting, or joins the existing cluster of those peers.
 //!
 //! An empty node with peers never bootstraps alone. It contacts every configured peer. Only when
-//! all have responded, are empty and have the same list does the node with the lowest ID initialize
-//! the cluster, with all of them as voters. If a peer already belongs to a cluster, the node joins
-//! that cluster instead.
+//! all have responded, are empty and have the same `peers` setting does the node with the lowest ID
+//! initialize the cluster, with all of them as voters. If a peer already belongs to a cluster, the
+//! node joins that cluster instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,17 +34,18 @@ const WAIT_ALARM_DELAY: Duration = Duration::from_secs(15);
 /// while other nodes join and leave, and should not raise an alarm then.
 const ALARM_DELAY: Duration = Duration::from_secs(2);
 
-/// The result of one round of hellos.
+/// The next step of a node without a cluster, based on one round of handshakes with its peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum BootstrapStep {
     /// These peers did not respond.
     PeersUnreachable(Vec<String>),
-    /// This peer has a different `peers` list, or is join-only.
+    /// The peer at this address is join-only, advertises another address, repeats a node ID, or has
+    /// a different `peers` setting.
     PeersMismatch(String),
-    /// This peer belongs to a cluster.
+    /// The peer at this address already belongs to a cluster, which this node should join.
     JoinExisting(String),
-    /// These peers belong to different clusters, and there is a tie for the cluster with the most
-    /// peers.
+    /// The peers belong to different clusters, and several clusters tie for the most peers. Holds
+    /// one peer address of each cluster.
     Ambiguous(Vec<String>),
     /// This other node has the lowest ID and bootstraps the cluster.
     OtherBootstraps(NodeId),
@@ -58,7 +59,7 @@ pub(super) enum BootstrapStep {
 
 type HelloResult = Result<HelloReply, tonic::Status>;
 
-/// The result of a hello to the address `peer`.
+/// The response or error of the hello RPC to the address `peer`.
 struct PeerReply {
     peer: String,
     reply: HelloResult,
@@ -149,7 +150,8 @@ impl Bootstrapper {
         self.alarms.set(AlarmKind::Bootstrap, None, Duration::ZERO);
     }
 
-    /// Returns an alarm if `peers` lists HTTP or client gRPC ports.
+    /// Returns an alarm if the `peers` setting lists HTTP or client gRPC ports instead of peer
+    /// ports.
     fn wrong_port_alarm(&self) -> Option<Alarm> {
         let peers = self.local.peers.iter();
         let wrong: Vec<_> =
@@ -179,7 +181,7 @@ impl Bootstrapper {
         }
     }
 
-    /// Sends a hello to all other `peers`, and to the address `extra`.
+    /// Calls the hello RPC of every other node in the `peers` setting, and of the address `extra`.
     async fn hello_peers(&self, extra: Option<&String>) -> Vec<PeerReply> {
         let all: BTreeSet<&String> = self.local.peers.iter().chain(extra).collect();
         let others = all.into_iter().filter(|peer| **peer != self.local.member.peer);
@@ -255,15 +257,15 @@ impl Bootstrapper {
                 );
                 Ok(())
             }
-            // An earlier attempt, or a leader's call, has already initialized Raft.
+            // Count this as success: an earlier attempt or a leader has already initialized Raft.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             Err(error) => Err(BootstrapError::Initialize(Box::new(error))),
         }
     }
 }
 
-/// Returns the first peer of the cluster to which most responding peers belong, or `Ambiguous` in a tie.
-/// Returns `None` if no peer has a cluster.
+/// Chooses the cluster to which most responding peers belong, and returns the step that joins it,
+/// or `Ambiguous` in a tie. Returns `None` if no peer belongs to a cluster.
 fn existing_cluster(replies: &[PeerReply]) -> Option<BootstrapStep> {
     let mut clusters: BTreeMap<u64, Vec<&String>> = BTreeMap::new();
     for PeerReply { peer, reply } in replies {
@@ -282,7 +284,7 @@ fn existing_cluster(replies: &[PeerReply]) -> Option<BootstrapStep> {
 }
 
 impl LocalNode {
-    /// Returns the alarm for a round that keeps this node from bootstrapping or joining.
+    /// Returns an alarm if `step` means that this node can neither bootstrap nor join a cluster.
     fn blocking_alarm(&self, step: &BootstrapStep) -> Option<Alarm> {
         let add = format!("quorate cluster add {}", self.member.peer);
         let (condition, remedy) = match step {
@@ -389,7 +391,7 @@ mod tests {
         let exists = |peer: &str| Some(BootstrapStep::JoinExisting(peer.to_owned()));
         assert_eq!(existing_cluster(&replies(&[None, None])), None);
         assert_eq!(existing_cluster(&replies(&[None, Some(1)])), exists("n1"));
-        // The first address of an outdated list now belongs to another cluster.
+        // The first peer belongs to another cluster than the other two, so the node joins theirs.
         assert_eq!(existing_cluster(&replies(&[Some(1), Some(2), Some(2)])), exists("n1"));
         let torn = BootstrapStep::Ambiguous(vec!["n0".to_owned(), "n1".to_owned()]);
         assert_eq!(existing_cluster(&replies(&[Some(1), Some(2)])), Some(torn));

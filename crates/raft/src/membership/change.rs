@@ -31,13 +31,13 @@ use crate::write::propose::Proposer;
 
 /// Timeout for committing a change. The change may still commit later.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for waiting on a concurrent change.
+/// Maximum time that a membership change waits for the previous one to finish.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The feature level that introduced `Command::RetireNodes`.
 const RETIRE_LEVEL: u32 = 2;
 /// Number of leadership transfer attempts, of two seconds each.
 const TRANSFER_ATTEMPTS: usize = 3;
-/// Delay before retrying a change, unless the leader changes sooner.
+/// Delay before retrying a membership change that no leader accepted. A new leader ends it early.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 fn format_id(id: NodeId) -> String {
@@ -60,7 +60,7 @@ pub(crate) struct MembershipChanger {
     transfer: Arc<LeaderTransfer>,
     proposer: Arc<Proposer>,
     progress: MemberProgress,
-    /// Held during a change.
+    /// Held during a membership change, so that only one runs at a time.
     lock: Mutex<()>,
 }
 
@@ -96,7 +96,8 @@ impl MembershipChanger {
         self.lock.try_lock().ok()
     }
 
-    /// Executes a change on whichever node leads, and returns a description of the result.
+    /// Executes a membership change on this node if it leads, and otherwise forwards it to the
+    /// leader. Returns a description of the result.
     pub(crate) async fn submit(
         &self,
         change: MembershipChange,
@@ -218,7 +219,8 @@ impl MembershipChanger {
         let removed_voters: BTreeSet<_> = voters.intersection(&ids).copied().collect();
         let description = format!("removed {}", format_ids(&ids));
         let learners: BTreeSet<_> = ids.difference(&voters).copied().collect();
-        // Removed voters do not become learners, because `retain` is false.
+        // Pass `retain = false` to `commit`, so that removed voters leave the cluster instead of
+        // becoming learners.
         let change = ChangeMembers::Batch(vec![
             ChangeMembers::RemoveNodes(learners),
             ChangeMembers::RemoveVoters(removed_voters),
@@ -234,7 +236,8 @@ impl MembershipChanger {
         if !voters.contains(&old) {
             return ChangeOutcome::Rejected(format!("node {} is not a voter", format_id(old)));
         }
-        // A leader must first transfer leadership to be replaced, which needs another voter.
+        // The only voter is the leader, and a leader can be replaced only after it has transferred
+        // leadership to another voter.
         if voters.len() == 1 {
             return ChangeOutcome::Rejected(format!(
                 "node {} is the only voter and cannot be replaced: add a node without --learner, \
@@ -286,7 +289,8 @@ impl MembershipChanger {
             if !voters.contains(&to) {
                 return ChangeOutcome::Rejected(format!("node {} is not a voter", format_id(to)));
             }
-            // A transfer cannot be canceled, and stops writes until another node leads.
+            // Check first that the target responds, because a transfer cannot be canceled, and
+            // stops writes until another node leads.
             self.progress.await_metrics(|| !self.progress.is_unreachable(to)).await;
             if !self.responds(to, &members).await && self.leadership.is_leader() {
                 return ChangeOutcome::Rejected(format!(
@@ -299,10 +303,10 @@ impl MembershipChanger {
                 "cannot transfer leadership: there is no other voter".to_owned(),
             );
         }
-        // Retry, because the target's disk may only be slow.
+        // Try several times, because a target with a slow disk may not take over in time.
         for _ in 0..TRANSFER_ATTEMPTS {
             self.transfer.run(to).await;
-            // This node may have stepped down before a successor was elected.
+            // If this node has already stepped down, wait until a successor is elected.
             if self.raft.metrics().borrow_watched().state != ServerState::Leader {
                 self.transfer.await_successor().await;
             }
@@ -315,7 +319,8 @@ impl MembershipChanger {
         ChangeOutcome::Unknown("the leadership transfer timed out".to_owned())
     }
 
-    /// Commits a membership change, provided that the membership is still `base`.
+    /// Commits a membership change, provided that the membership is still `base`. With `retain`,
+    /// removed voters stay as learners.
     pub(super) async fn commit(
         &self,
         change: ChangeMembers<NodeId, Member>,
@@ -411,8 +416,8 @@ impl MembershipChanger {
         })
     }
 
-    /// Returns whether a member acknowledges this leader and responds to a hello now. Acknowledgments
-    /// alone would miss a member that has only just died.
+    /// Returns whether a member has recently acknowledged this leader, and also responds to a hello
+    /// RPC now. Acknowledgments alone would miss a member that has only just died.
     async fn responds(&self, id: NodeId, members: &StoredMembership) -> bool {
         let Some(member) = members.membership().get_node(&id) else { return false };
         let address = self.peers.address_of(id, &member.peer);

@@ -9,7 +9,8 @@ impl From<MembershipChange> for generated::administer_request::Change {
             MembershipChange::Add { address, stays_learner } => {
                 Self::Add(generated::Add { address, stays_learner })
             }
-            // A joining node contacts the leader directly, so this variant is never sent.
+            // `Admit` is never forwarded, because a joining node contacts the leader directly. It
+            // has no message of its own, and maps to `Add`.
             MembershipChange::Admit { member, .. } => {
                 Self::Add(generated::Add { address: member.peer, stays_learner: false })
             }

@@ -1,5 +1,5 @@
-//! Detects cluster ID conflicts, where `peers` lists nodes of other clusters. This happens
-//! when nodes were first started separately, or when a data directory is misplaced.
+//! Detects cluster ID conflicts, where the `peers` setting lists nodes of other clusters. This
+//! happens when nodes were first started separately, or when a data directory is misplaced.
 //!
 //! A node that detects a conflict raises an alarm. If it is a single-node cluster, it also rejects
 //! clients, because they would get different data from each of the listed nodes. It does so until
@@ -77,7 +77,8 @@ fn format_config_count(configs: u64) -> String {
     if configs == 1 { "1 configuration".to_owned() } else { format!("{configs} configurations") }
 }
 
-/// Returns the alarm that reports `conflicting_peers`, or `None` if that list is empty.
+/// Returns the alarm for a cluster ID conflict, or `None` if `conflicting_peers` is empty.
+/// `is_unresolved` means that this node rejects clients until an operator decides.
 fn conflict_alarm(
     my_address: &str,
     local: &PeerInfo,
@@ -239,8 +240,8 @@ impl ConflictDetector {
         self.alarms.set(AlarmKind::ClusterConflict, peers, ALARM_DELAY);
     }
 
-    /// Adds the addresses in the `peers` setting that are current members to the record in
-    /// `node.json`, and returns that record.
+    /// Records in `node.json` which addresses of the `peers` setting are current members, so that
+    /// they are not reported as conflicts after they leave. Returns the updated record.
     async fn update_known_peers(&self, members: &[ClusterMember]) -> KnownPeers {
         let saved = self.identity.known_peers().await;
         let peers = &self.local.peers;
@@ -275,8 +276,8 @@ impl ConflictDetector {
     }
 
     async fn save_known_peers(&self, known_peers: KnownPeers) {
-        // A later check retries a failed write. If the node restarts first, it only checks the
-        // `peers` setting again.
+        // Only log a failure, because a later conflict check retries the write. If the node
+        // restarts first, it checks the `peers` setting for conflicts again.
         if let Err(error) =
             self.identity.update(|identity| identity.save_known_peers(known_peers)).await
         {

@@ -18,15 +18,16 @@ use crate::node::tasks::NodeTasks;
 use crate::peer::pool::PeerPool;
 use crate::types::{LogIndex, Member, NodeId, Vote};
 
-/// Interval at which a leader checks whether a majority has acknowledged it yet. It must poll,
-/// because no event that it waits for reports this.
+/// Interval at which a new leader checks whether a majority has acknowledged it. It polls, because
+/// the openraft metrics that it watches do not change when that happens.
 const ACK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A leader counts as lost after this many maximum election timeouts without contact. This timeout
 /// is needed because without a quorum no election starts, so Raft never reports the loss.
 const LEADER_LOSS_TIMEOUTS: u32 = 4;
 
-/// A leader that has had no response from a majority for this long is not ready.
+/// A leader that has had no response from a majority for this long, or for the maximum election
+/// timeout if that is longer, stops acting as leader and is not ready.
 pub(crate) const LEASE: Duration = Duration::from_secs(3);
 
 /// A leader and the term it leads.
@@ -44,8 +45,8 @@ pub(crate) struct LeaderContact {
     term: watch::Sender<u64>,
     /// The time of the last contact, and the commit index reported so far.
     last: Mutex<(Instant, Option<LogIndex>)>,
-    /// Notified on each contact, because the same leader may return in the same term after a
-    /// silence.
+    /// Notified on each contact. Watching `term` is not enough, because a leader that was
+    /// considered lost may return in the same term.
     contacted: Notify,
 }
 
@@ -111,7 +112,7 @@ impl Leadership {
         &self.contact
     }
 
-    /// Returns whether this node leads and has a majority.
+    /// Returns whether this node is the leader and a majority has recently acknowledged it.
     pub(crate) fn is_leader(&self) -> bool {
         self.leader.borrow().as_ref().is_some_and(|leader| leader.id == self.id)
             && self.has_majority()
@@ -163,7 +164,7 @@ impl Leadership {
                     recheck_after = Some(ACK_POLL_INTERVAL);
                 }
                 let term = metrics.vote.leader_id.term;
-                // A candidate votes for itself, so its vote does not identify the leader.
+                // A candidate reports no leader, because its vote is for itself.
                 let is_confirmed = match metrics.state {
                     ServerState::Leader => is_acknowledged,
                     ServerState::Follower | ServerState::Learner => {
@@ -206,7 +207,7 @@ impl Leadership {
 
 fn log_leader_change(before: Option<&Leader>, now: Option<&Leader>, local_id: NodeId) {
     match now {
-        // Only the leader's address changed.
+        // Log nothing if the leader and term are the same, and only its addresses changed.
         Some(Leader { id, term, .. })
             if before.is_some_and(|before| (before.id, before.term) == (*id, *term)) => {}
         Some(Leader { id, term, .. }) if *id == local_id => tracing::info!(term, "became leader"),

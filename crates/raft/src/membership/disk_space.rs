@@ -1,5 +1,5 @@
-//! The disk space that each member last reported. Older releases do not report it and are assumed
-//! to have enough.
+//! Tracks the disk space level that each member last reported. A member of an older release reports
+//! none, and is assumed to have enough space.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,8 @@ impl PeerDiskSpace {
         }
     }
 
-    /// Records that a member rejected entries without naming the exhausted resource.
+    /// Marks a member as out of space after it rejected entries. The rejection does not name the
+    /// exhausted resource, so the last reported one is kept.
     pub(crate) fn mark_exhausted(&self, id: NodeId) {
         self.low.lock().entry(id).or_default().0 = SpaceLevel::Exhausted;
     }
@@ -65,7 +66,7 @@ mod tests {
     fn file_descriptors_are_reported_only_if_no_peer_lacks_disk_space() {
         let peer_space = PeerDiskSpace::default();
         peer_space.record(1, SpaceLevel::Exhausted, ExhaustedResource::FileDescriptors);
-        // Rejected entries do not overwrite the reported resource.
+        // Marking a member as exhausted keeps the resource that it reported earlier.
         peer_space.mark_exhausted(1);
         peer_space.record(2, SpaceLevel::Low, ExhaustedResource::DiskSpace);
         assert_eq!(peer_space.exhausted_resource(), ExhaustedResource::FileDescriptors);

@@ -1,4 +1,5 @@
-//! The feature level that all members support. [`super::reconcile`] commits it.
+//! Computes the highest feature level that all members support, and waits for the cluster to reach
+//! a level. [`super::reconcile`] raises the level.
 
 use quorate_core::time::Revision;
 use tokio::time::Instant;
@@ -8,8 +9,8 @@ use crate::node::version::FEATURE_LEVEL;
 use crate::peer::pool::PeerPool;
 use crate::types::NodeId;
 
-/// Returns the highest feature level that all `nodes` support. A node without a handshake
-/// counts as level 1.
+/// Returns the highest feature level that all `nodes` support. A node that has not reported its
+/// level in a handshake counts as level 1.
 pub(super) fn common_level(peers: &PeerPool, nodes: impl Iterator<Item = NodeId>) -> u32 {
     let level = |id| {
         if id == peers.id {
@@ -21,8 +22,9 @@ pub(super) fn common_level(peers: &PeerPool, nodes: impl Iterator<Item = NodeId>
     nodes.map(level).min().unwrap_or(1)
 }
 
-/// Waits until the cluster has committed a feature level, unless a member is known not to
-/// support it. A new cluster raises its level shortly after all handshakes complete.
+/// Waits until the cluster has committed feature level `required`, and returns whether it did by
+/// the deadline. Returns false early if a member is known not to support that level. A new cluster
+/// raises its level shortly after all handshakes complete.
 pub(crate) async fn wait_for_level(
     peers: &PeerPool,
     replica: &Replica,

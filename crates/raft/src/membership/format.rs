@@ -29,7 +29,7 @@ struct StoredMembers {
 
 #[derive(Serialize, Deserialize)]
 struct Position {
-    /// The term, which identifies its single leader.
+    /// The term of the log entry. It is stored as `leader_id`, because a term has a single leader.
     leader_id: u64,
     index: LogIndex,
 }
@@ -64,7 +64,7 @@ pub(crate) fn decode(bytes: &[u8]) -> io::Result<Membership> {
     parse::<Members>(bytes)?.try_into()
 }
 
-/// Encodes the membership for the state.
+/// Encodes the membership with its log ID, as the state machine and snapshots store it.
 pub(crate) fn encode_stored(stored: &StoredMembership) -> Vec<u8> {
     let log_id = stored.log_id().as_ref();
     json(&StoredMembers {
@@ -73,7 +73,7 @@ pub(crate) fn encode_stored(stored: &StoredMembership) -> Vec<u8> {
     })
 }
 
-/// Decodes the membership of the state.
+/// Decodes a membership with its log ID, as the state machine and snapshots store it.
 ///
 /// # Errors
 /// Fails like [`decode`].
@@ -139,7 +139,7 @@ mod tests {
             "",
             "[]",
             r#"{"configs":[[1]]}"#,
-            // A voter without an address, and an empty voter set.
+            // Valid JSON, but a voter is missing from `nodes`, or the voter set is empty.
             r#"{"configs":[[1]],"nodes":{}}"#,
             r#"{"configs":[[]],"nodes":{}}"#,
         ] {

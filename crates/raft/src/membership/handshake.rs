@@ -1,9 +1,9 @@
-//! The hello handshake, in which nodes exchange their identities. It runs at startup, every two
-//! seconds, and when a call arrives before a handshake.
+//! The peer handshake, in which two nodes exchange their identities through the hello RPC. It runs
+//! at startup, every two seconds, and when a peer calls before a handshake has completed.
 //!
-//! A node accepts entries, snapshots and votes from a peer process only after sending it a hello.
-//! This gives the peer a chance to reject the node first, for example because the node runs on a
-//! copied or outdated data directory.
+//! A node accepts entries, snapshots and votes from a peer process only after it has called that
+//! peer's hello RPC. This gives the peer a chance to reject the node first, for example because the
+//! node runs on a copied or outdated data directory.
 
 pub(crate) mod state;
 
@@ -30,25 +30,27 @@ use crate::peer::generated;
 use crate::peer::pool::PeerPool;
 use crate::types::{LogId, NodeId};
 
-/// Timeout of the hello that checks whether a node's previous incarnation is still running.
+/// Timeout of the hello RPC that checks whether a restarted peer's previous process is still
+/// running.
 const PREDECESSOR_TIMEOUT: Duration = Duration::from_millis(600);
 
-/// The result of a hello to one address.
+/// The result of a handshake with the node at one address.
 #[derive(Debug)]
 pub(super) enum HelloOutcome {
     Admitted(NodeId),
     /// A member responded but failed the identity check, so it must not take part in the cluster.
     Rejected(NodeId, Alarm),
-    /// No member of this cluster responded.
+    /// No member of this cluster responded at the address, or the member rejected this node.
     Absent,
 }
 
-/// Returns the reason for rejecting this node, if the reply is a rejection from its own cluster.
+/// Returns the reason why the responding peer rejected this node. Ignores a rejection by a node of
+/// another cluster.
 fn rejection_reason(reply: &generated::HelloReply, cluster: u64) -> Option<String> {
     (reply.cluster_id == Some(cluster) && !reply.refused.is_empty()).then(|| reply.refused.clone())
 }
 
-/// The sender and receiver of hellos.
+/// Performs handshakes with peers, as both client and server of the hello RPC.
 pub(crate) struct Handshaker {
     id: NodeId,
     local: Arc<LocalNode>,
@@ -80,7 +82,7 @@ impl Handshaker {
         }
     }
 
-    /// Sends a hello to an address, and records the status and clocks in the response.
+    /// Calls the hello RPC at a peer address, and records that node's status and clock readings.
     pub(crate) async fn hello(
         &self,
         address: &str,
@@ -116,7 +118,7 @@ impl Handshaker {
         generated::Clocks { date_ms, steady_us, applied: Some(applied.0) }
     }
 
-    /// Returns this node's summary as its peers see it.
+    /// Returns the summary of this node that its hello responses report to peers.
     pub(super) fn local_peer_info(&self) -> PeerInfo {
         PeerInfo {
             id: self.id,
@@ -127,7 +129,8 @@ impl Handshaker {
         }
     }
 
-    /// Handles a hello.
+    /// Handles a peer's hello RPC: checks the identity of a caller from the same cluster, and
+    /// returns this node's identity and status.
     pub(crate) async fn hello_reply(
         &self,
         request: generated::HelloRequest,
@@ -215,14 +218,15 @@ impl Handshaker {
         })
     }
 
-    /// Sends a hello to one member now, and returns whether that member responded and was admitted.
+    /// Performs a handshake with one member now, and returns whether that member responded and
+    /// passed the identity check.
     pub(crate) async fn handshake_with(&self, id: NodeId) -> bool {
         let Some(member) = self.peers.membership().get_node(&id).cloned() else { return false };
         let (_, result) = self.probe(self.peers.address_of(id, &member.peer)).await;
         matches!(result, HelloOutcome::Admitted(admitted) if admitted == id)
     }
 
-    /// Sends a hello to an address, and returns the address with the result.
+    /// Performs a handshake with the node at an address, and returns the address with the result.
     pub(super) async fn probe(&self, address: String) -> (String, HelloOutcome) {
         let result = match (self.hello(&address).await, self.peers.cluster.get()) {
             (Ok(reply), Some(cluster)) => self.check_reply(reply, *cluster).await,

@@ -1,4 +1,5 @@
-//! The last hello result of each address that this node contacts: members, `peers` and callers.
+//! Records the result of the last handshake (hello RPC) with each peer address, and the callers
+//! that have a different cluster secret.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,12 +12,12 @@ use crate::peer::{generated, wrong_port};
 use crate::types::NodeId;
 
 /// Time after its last call for which a caller with a different cluster secret is still reported.
-/// It spans several hellos, which a running node sends every two seconds.
+/// It spans several handshakes, which a running node attempts every two seconds.
 const MISMATCH_TTL: Duration = Duration::from_secs(10);
 /// Maximum number of tracked callers with a different secret.
 const MAX_UNAUTHENTICATED: usize = 16;
 
-/// The summary of a node from its hello response.
+/// The summary that a node reports about itself in a handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PeerInfo {
     pub(crate) id: NodeId,
@@ -42,42 +43,44 @@ impl From<&generated::HelloReply> for PeerInfo {
     }
 }
 
-/// The hello status of one address.
+/// The result of the last handshake with one peer address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct PeerStatus {
-    /// The node that last responded there, retained while the address is unreachable.
+    /// The node that last responded at this address. It is retained while the address is
+    /// unreachable.
     pub(crate) peer_info: Option<PeerInfo>,
-    /// Whether the last hello succeeded.
+    /// Whether the last hello RPC got a response.
     pub(crate) is_reachable: bool,
-    /// Whether the last hello failed because of a secret mismatch.
+    /// Whether the last hello RPC failed because of a cluster secret mismatch.
     pub(crate) has_secret_mismatch: bool,
-    /// Whether the last hello reached an HTTP or client gRPC port instead of a peer port.
+    /// Whether the last hello RPC reached an HTTP or client gRPC port instead of a peer port.
     pub(crate) is_wrong_port: bool,
 }
 
 /// A caller with a different cluster secret.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum UnauthenticatedPeer {
-    /// The address of a member or of one of the `peers`.
+    /// The caller's address, which is a member's or is listed in the `peers` setting.
     Known(String),
     /// A description of an unidentified caller.
     Unknown(String),
 }
 
-/// The hello status of all addresses, and the callers that failed authentication.
+/// The last handshake result of each peer address, and the callers that failed authentication.
 #[derive(Debug, Default)]
 pub(crate) struct PeerStatuses {
     addresses: Mutex<BTreeMap<String, PeerStatus>>,
     /// The callers with a different secret, and the time of each one's last call.
     secret_mismatches: Mutex<BTreeMap<UnauthenticatedPeer, Instant>>,
-    /// The last time that a mismatch was attributed to a known address.
+    /// The last time that a cluster secret mismatch was attributed to a member or a configured
+    /// peer.
     last_identified: Mutex<Option<Instant>>,
     /// The number of calls that failed peer authentication.
     pub(crate) rejected_calls: Counter,
 }
 
 impl PeerStatuses {
-    /// Records the result of a hello.
+    /// Records the response or error of a hello RPC to `address`.
     pub(crate) fn record_hello(
         &self,
         address: &str,
@@ -104,7 +107,7 @@ impl PeerStatuses {
         self.addresses.lock().get(address).cloned().unwrap_or_default()
     }
 
-    /// Returns the addresses whose last hello failed.
+    /// Returns the addresses whose last hello RPC failed.
     pub(crate) fn unreachable(&self) -> Vec<String> {
         let addresses = self.addresses.lock();
         addresses
@@ -145,7 +148,8 @@ impl PeerStatuses {
             *last_identified = Some(Instant::now());
             return known;
         }
-        // Unidentified calls may come from a known node, from before its secret was corrected.
+        // Do not report unidentified callers shortly after a known node had a mismatch. Their calls
+        // may be that node's, from before its secret was corrected.
         if last_identified.is_some_and(|last_identified| last_identified.elapsed() < MISMATCH_TTL) {
             BTreeSet::new()
         } else {

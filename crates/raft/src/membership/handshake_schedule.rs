@@ -19,14 +19,15 @@ use crate::node::state_machine::Replica;
 use crate::node::tasks::NodeTasks;
 use crate::peer::pool::PeerPool;
 
-/// Interval between hellos to each member.
+/// Interval between handshakes with each member.
 const HELLO_INTERVAL: Duration = Duration::from_secs(2);
-/// The shorter interval while this node may not serve because of a possible cluster ID conflict.
+/// Replaces `HELLO_INTERVAL` while this node rejects clients because of a possible cluster ID
+/// conflict.
 const CONFLICT_HELLO_INTERVAL: Duration = Duration::from_millis(200);
-/// Delay of a hello that is requested ahead of schedule.
+/// Delay between a request for an early round of handshakes and the start of that round.
 const EARLY_HELLO_DELAY: Duration = Duration::from_millis(50);
 
-/// The task that sends hellos to the other members.
+/// The task that performs the periodic handshakes with the other members.
 pub(crate) struct MemberProber {
     local: Arc<LocalNode>,
     replica: Arc<Replica>,
@@ -54,8 +55,9 @@ impl MemberProber {
         }
     }
 
-    /// Sends a hello to every other member periodically and on demand, until the node stops. Each
-    /// response takes effect at once, so an address that times out delays no other handshake.
+    /// Performs a handshake with every other member periodically and on demand, until the node
+    /// stops. Each response takes effect at once, so an address that times out delays no other
+    /// handshake.
     pub(crate) async fn run(self, mut conflicts: ConflictDetector) {
         let mut in_flight = FuturesUnordered::new();
         let (mut pending, mut results) = (BTreeSet::<String>::new(), BTreeMap::new());
@@ -84,9 +86,9 @@ impl MemberProber {
                     let addresses = self.start_probe_round();
                     results.retain(|address, _| addresses.contains::<String>(address));
                     self.publish_probes(&results);
-                    // Check for conflicts now if there is no address to probe, or if hellos of the
-                    // previous round are still pending. Otherwise, the check runs after this
-                    // round's last response.
+                    // Check for cluster ID conflicts now if there is no address to probe, or if
+                    // handshakes of the previous round are still pending. Otherwise, the check runs
+                    // after this round's last response.
                     if addresses.is_empty() || !pending.is_empty() {
                         conflicts.check().await;
                     }
@@ -97,7 +99,8 @@ impl MemberProber {
         }
     }
 
-    /// Resolves when a round of hellos is needed ahead of schedule.
+    /// Resolves when a round of handshakes is needed ahead of schedule: on request, or to read the
+    /// peers' clocks after monotonic cluster time was set back.
     async fn hello_requested(&self) {
         tokio::select! {
             biased;
@@ -106,7 +109,8 @@ impl MemberProber {
         }
     }
 
-    /// Returns the addresses to probe, and forgets other addresses and former members.
+    /// Returns the addresses for the next round of handshakes, and drops the recorded state of
+    /// other addresses and of former members.
     fn start_probe_round(&self) -> BTreeSet<String> {
         let members = self.peers.members();
         let mut addresses: BTreeSet<String> =
@@ -124,7 +128,8 @@ impl MemberProber {
         addresses
     }
 
-    /// Updates the reachable members and the alarms from the last result of each address.
+    /// Updates the set of reachable members and the alarms about rejected members, from the last
+    /// handshake result of each address.
     fn publish_probes(&self, results: &BTreeMap<String, HelloOutcome>) {
         let (mut reachable, mut rejected) = (BTreeSet::new(), BTreeMap::new());
         for result in results.values() {

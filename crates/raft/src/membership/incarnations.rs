@@ -16,14 +16,14 @@ use crate::types::{LogId, LogIndex, Member, NodeId};
 /// An incarnation: one process running on a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Incarnation {
-    /// The number of starts of the data directory, including this one.
+    /// The number of times that a node has started on the data directory, including this start.
     pub(crate) starts: u64,
     /// A random number that identifies the process.
     pub(crate) nonce: u64,
 }
 
 impl Incarnation {
-    /// Parses the form used in gRPC metadata.
+    /// Parses `STARTS.NONCE`, both hexadecimal, as sent in the gRPC metadata of peer calls.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (starts, nonce) = text.split_once('.')?;
         let number = |text| u64::from_str_radix(text, 16).ok();
@@ -41,12 +41,12 @@ impl fmt::Display for Incarnation {
 #[derive(Debug, Clone)]
 pub(crate) struct PeerHello {
     pub(crate) id: NodeId,
-    /// `None` for release 0.1, which does not report it.
+    /// The node's start counter and nonce. `None` for release 0.1, which does not report them.
     pub(crate) incarnation: Option<Incarnation>,
     /// The node's last log entry when it started.
     pub(crate) last: Option<LogId>,
     pub(crate) member: Member,
-    /// Empty for earlier releases, which do not report it.
+    /// The node's Quorate version. Empty for earlier releases, which do not report it.
     pub(crate) release: String,
     pub(crate) feature_level: u32,
 }
@@ -91,10 +91,11 @@ pub(crate) enum HandshakeRejection {
 /// The admission decision for a handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// The incarnation is known, or is the first with its node ID.
+    /// The node may participate: its process is already known, or is the first seen with its node
+    /// ID.
     Admitted,
-    /// A later incarnation, admitted if its predecessor has stopped. Holds the predecessor and its
-    /// address.
+    /// The node has a higher start counter than its last known process, and may participate if that
+    /// process has stopped. Holds that process's incarnation and peer address.
     Successor(Incarnation, Option<String>),
     /// The node must not participate, for this reason.
     Rejected(HandshakeRejection),
@@ -133,13 +134,14 @@ impl Incarnations {
         Admission::Admitted
     }
 
-    /// Records a later incarnation whose predecessor has stopped.
+    /// Records the new process of a restarted node. The caller has checked that the previous
+    /// process no longer responds.
     pub(crate) fn record_successor(&self, hello: &PeerHello) {
         self.0.lock().insert(hello.id, KnownIncarnation::from(hello));
     }
 
-    /// Returns whether to accept calls from this incarnation: it must be the known one, or the
-    /// first with its node ID.
+    /// Returns whether to accept a call from this process of node `id`. It must be the last known
+    /// process of that node, or the first one seen, which is then recorded.
     pub(crate) fn accepts_call(&self, id: NodeId, incarnation: Option<Incarnation>) -> bool {
         let Some(incarnation) = incarnation else { return true };
         let mut incarnations = self.0.lock();

@@ -28,15 +28,16 @@ pub(super) enum JoinObstacle {
     NoLeader(Alarm),
 }
 
-/// Requests to join a peer's cluster, following at most one redirect to the leader. Returns the
-/// obstacle if the cluster reported one.
+/// Asks the node at the address `peer` to add this node to its cluster, following at most one
+/// redirect to the leader. Returns the reason if the cluster rejects the request or has no leader.
 pub(super) async fn request_join(peers: &PeerPool, peer: &str) -> Option<JoinObstacle> {
     let mut address = peer.to_owned();
     for _ in 0..2 {
         match join_at(peers, &address).await {
             Ok(generated::JoinReply { accepted: true, .. }) => {
                 tracing::info!("join request accepted");
-                // Wait for the leader's first call before repeating the request.
+                // Wait until the leader starts replicating to this node, so that the caller does
+                // not repeat the join request in the meantime.
                 let _initialized_or_timed_out = tokio::time::timeout(JOIN_TIMEOUT, async {
                     while !peers.is_initialized().await {
                         tokio::time::sleep(Duration::from_millis(50)).await;

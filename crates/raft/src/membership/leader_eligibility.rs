@@ -1,4 +1,4 @@
-//! Leader eligibility: a leader needs a responsive disk with free space.
+//! Keeps a node with a full or stalled disk from leading the cluster.
 //!
 //! A full or stalled disk must affect only its own node. Members report their disk space in every
 //! append response. A leader transfers leadership to a voter with more space, and an ineligible
@@ -23,7 +23,8 @@ use crate::peer::pool::PeerPool;
 
 /// Interval of the eligibility check. A stalled disk raises no event, so it must be polled.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// A disk that spends this long on one batch counts as stalled. A busy disk takes up to a second.
+/// The disk counts as stalled once the log writer has spent this long on one batch. A disk that is
+/// merely busy takes up to a second.
 const DISK_STALL_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// The task that watches this node's disk.
@@ -117,7 +118,7 @@ impl EligibilityMonitor {
                 self.transfer.run(Some(to)).await;
             } else {
                 // Either no voter has more space, or this node has not completed a handshake with
-                // the voter that has. Request hellos in case it is the latter.
+                // the voter that has. Request a round of handshakes in case it is the latter.
                 self.handshakes.request_hellos();
             }
         }

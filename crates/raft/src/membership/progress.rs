@@ -31,7 +31,7 @@ impl MemberProgress {
     pub(super) async fn await_metrics(&self, condition: impl Fn() -> bool) {
         let mut metrics = self.raft.data_metrics();
         let satisfied = async { while !condition() && metrics.changed().await.is_ok() {} };
-        // The caller handles the timeout by checking again.
+        // Ignore a timeout, because the caller checks the members' progress again.
         drop(tokio::time::timeout(self.unreachable_timeout(), satisfied).await);
     }
 
@@ -55,7 +55,7 @@ impl MemberProgress {
         last_ack.map_or(Duration::MAX, |at| at.elapsed())
     }
 
-    /// Returns whether a member has replicated this leader's log, except for entries in flight.
+    /// Returns whether a member's log is at most `MAX_LAG_ENTRIES` behind this leader's.
     pub(super) fn is_caught_up(&self, id: NodeId) -> bool {
         const MAX_LAG_ENTRIES: u64 = 1000;
         let metrics = self.raft.metrics();

@@ -31,13 +31,13 @@ use crate::write::propose::Proposer;
 
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
 const RAISE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A step that keeps failing for this long raises an alarm.
+/// Time for which an automatic membership change must keep failing before an alarm is raised.
 const ALARM_DELAY: Duration = Duration::from_secs(15);
 
 /// One reconciliation step.
 struct ReconcileStep {
     change: ChangeMembers<NodeId, Member>,
-    /// A description of the change, for the log.
+    /// A description of the membership change, for log messages and alarms.
     description: String,
     /// The voter that the step removes permanently.
     removed: Option<NodeId>,
@@ -114,7 +114,7 @@ impl Reconciler {
                 continue;
             }
             let led_since = *led_since.get_or_insert_with(Instant::now);
-            // An operator's change takes priority.
+            // Skip this round if an operator's membership change is in progress.
             let Some(_guard) = self.changer.try_lock() else { continue };
             let members = self.peers.stored_membership();
             let failed = match self.next_step(&members, led_since).await {
@@ -213,7 +213,8 @@ impl Reconciler {
                     .await
                     .is_ok_and(|reply| reply.node_id == *id);
             if is_reachable {
-                // A membership restored from a backup has no addresses.
+                // The stored address is empty after a restore from a backup, so do not report a
+                // move.
                 let description = if stored.peer.is_empty() {
                     format!("set the address of {id:016x} to {reported}")
                 } else {
@@ -234,8 +235,9 @@ impl Reconciler {
         })
     }
 
-    /// Returns a step that replaces a voter, but only if all other voters are reachable and caught
-    /// up. Two of three voters are never replaced automatically.
+    /// Returns a step that replaces the voter `old` with the learner `new`, but only if all other
+    /// voters are reachable and caught up. If two voters are lost, neither is replaced
+    /// automatically.
     fn replacement(
         &self,
         old: NodeId,

@@ -17,10 +17,12 @@ use crate::node::state_machine::Raft;
 use crate::peer::pool::PeerPool;
 use crate::types::{LogId, LogIndex, NodeId};
 
-/// A live voter responds within this many heartbeats, or within `MIN_RESPONSE_WINDOW` if that is longer.
+/// A voter counts as responsive if it has acknowledged the leader within this many heartbeat
+/// intervals, or within `MIN_RESPONSE_WINDOW` if that is longer.
 const RESPONSE_HEARTBEATS: u32 = 4;
 const MIN_RESPONSE_WINDOW: Duration = Duration::from_secs(1);
-/// Number of entries that a successor may lack, to allow for entries in flight.
+/// Maximum number of entries by which a voter's log may trail the leader's for it to take over.
+/// This allows for entries in flight.
 const MAX_LAG_ENTRIES: LogIndex = 1000;
 
 /// The availability of disk space for a write.
@@ -41,10 +43,10 @@ struct VoterStatus {
     space: SpaceLevel,
     /// Whether the voter responds, or `None` if this leader does not know yet.
     is_responsive: Option<bool>,
-    /// The age of the last request that it acknowledged.
+    /// The age of the last request from this leader that the voter acknowledged.
     since_last_ack: Duration,
-    /// Whether this node has completed a handshake with the voter's process, which it requires
-    /// before voting for it.
+    /// Whether this node has completed a handshake with the voter's process. Without one, this node
+    /// would not vote for it.
     has_handshake: bool,
     matching: Option<LogId>,
 }
@@ -71,7 +73,7 @@ fn rank_targets(mut others: Vec<VoterStatus>) -> Vec<NodeId> {
     others.iter().map(|it| it.id).collect()
 }
 
-/// Returns whether full disks are the only reason why a leader with space has no quorum.
+/// Returns whether a leader that has disk space lacks a quorum only because other voters have none.
 fn lacks_quorum_for_space(others: &[VoterStatus]) -> bool {
     let majority = others.len().div_ceil(2) + 1;
     let exhausted = others.iter().filter(|it| it.space == SpaceLevel::Exhausted).count();
@@ -120,7 +122,8 @@ impl Voters {
                 WriteCapacity::Here
             };
         }
-        // A voter with space takes over shortly, although it may need a handshake first.
+        // This leader has no space. If a voter that is not known to be down has some, leadership
+        // moves there shortly, so the write can be retried.
         let is_better =
             |it: &VoterStatus| it.space < SpaceLevel::Exhausted && it.is_responsive != Some(false);
         if others.iter().any(is_better) {

@@ -33,7 +33,8 @@ impl fmt::Display for Alarm {
     }
 }
 
-/// The subject of an alarm. Each subject has at most one alarm at a time.
+/// The kind of an alarm, with the member or address that it concerns. Each value has at most one
+/// alarm at a time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AlarmKind {
     /// The log's disk is full or stalled, or file descriptors are exhausted.
@@ -48,18 +49,20 @@ pub enum AlarmKind {
     Latency,
     /// This node cannot bootstrap or join a cluster.
     Bootstrap,
-    /// `peers` lists nodes of other clusters, and this node rejects clients until an operator
-    /// decides.
+    /// The `peers` setting lists nodes of other clusters, and this node rejects clients until an
+    /// operator decides which data to keep.
     UnresolvedConflict,
-    /// `peers` or the membership lists nodes of other clusters, and this node keeps serving.
+    /// The `peers` setting or the membership lists nodes of other clusters, and this node keeps
+    /// serving.
     ClusterConflict,
     /// The node at this address has a different cluster secret.
     SecretMismatch(String),
     /// A member is unreachable.
     MemberUnreachable(NodeId),
-    /// A member's process was rejected in the handshake.
+    /// A member failed the handshake's identity check, for example because its data directory is a
+    /// copy.
     MemberRejected(NodeId),
-    /// A learner needs an operator to replace a voter with it.
+    /// This learner has the address of a lost voter, and needs an operator to replace that voter.
     Learner(NodeId),
     /// An automatic membership change keeps failing.
     MembershipChange,
@@ -71,8 +74,8 @@ pub enum AlarmKind {
 struct AlarmState {
     alarm: Alarm,
     since: Instant,
-    /// The text with which the alarm was raised, repeated when it clears. `None` until it is
-    /// raised.
+    /// The condition text that was logged when the alarm was raised, and is logged again when it
+    /// clears. `None` until the alarm is raised.
     raised_as: Option<String>,
 }
 
@@ -83,13 +86,13 @@ enum AlarmTransition {
     Cleared(String),
 }
 
-/// The alarms of a node. Their number is bounded by the members, `peers` and the alarm kinds.
+/// The alarms of a node, at most one per `AlarmKind` value.
 #[derive(Debug, Default)]
 pub(crate) struct Alarms(Mutex<BTreeMap<AlarmKind, AlarmState>>);
 
 impl Alarms {
-    /// Sets or clears the alarm for one subject. The alarm is raised and logged once its condition
-    /// has lasted for `delay`.
+    /// Sets the alarm of one kind, or clears it if `alarm` is `None`. The alarm is raised and
+    /// logged by the first call after its condition has lasted for `delay`.
     pub(crate) fn set(&self, kind: AlarmKind, alarm: Option<Alarm>, delay: Duration) {
         let mut states = self.0.lock();
         match update(&mut states, kind, alarm, delay) {
@@ -101,7 +104,7 @@ impl Alarms {
         }
     }
 
-    /// Clears the alarms whose subject matches `predicate`.
+    /// Clears the alarms whose kind matches `predicate`.
     pub(crate) fn clear_matching(&self, predicate: impl Fn(&AlarmKind) -> bool) {
         let cleared: Vec<_> =
             self.0.lock().keys().filter(|kind| predicate(kind)).cloned().collect();
@@ -115,7 +118,7 @@ impl Alarms {
         self.0.lock().retain(|kind, _| !predicate(kind));
     }
 
-    /// Returns the active alarms by subject.
+    /// Returns the alarms that have been raised, keyed by their kind.
     pub(crate) fn active_by_kind(&self) -> BTreeMap<AlarmKind, Alarm> {
         let states = self.0.lock();
         let active = states.iter().filter(|(_, state)| state.raised_as.is_some());

@@ -1,7 +1,7 @@
-//! The composition root: creates the parts of a node and connects them.
+//! Creates the components of a node, connects them and starts their background tasks.
 //!
-//! Each part owns its state, and holds only the parts that it calls. The parts form layers, in the
-//! order in which [`NodeState::new`] creates them. None refers back to the node.
+//! Each component owns its state, and holds only the components that it calls. They form layers, in
+//! the order in which [`NodeState::new`] creates them. None refers back to the node.
 
 use std::fmt;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ use crate::read::ConsistentReader;
 use crate::read::read_index::ReadIndex;
 use crate::write::propose::Proposer;
 
-/// The parts that the node's handle calls.
+/// The components of a node, to which its public handle, `Node`, delegates.
 pub(super) struct NodeState {
     pub(super) notifications: Arc<Notifications>,
     pub(super) readiness: Arc<Readiness>,
@@ -70,8 +70,8 @@ impl fmt::Debug for NodeState {
 }
 
 impl NodeState {
-    /// Creates the parts, and starts maintenance on `raft_runtime` and notifications on
-    /// `api_runtime`. Returns the tasks to start once this node accepts peer calls.
+    /// Creates the node's components, and starts maintenance on `raft_runtime` and notifications on
+    /// `api_runtime`. Also returns the tasks to start once this node accepts peer calls.
     ///
     /// Changing the order in which tasks start changes the run that each simulation seed produces.
     pub(super) async fn new(

@@ -1,4 +1,5 @@
-//! The lowest layer of a node's parts, from which the other parts are constructed.
+//! Defines `NodeContext`, the shared components from which a node's other components are
+//! constructed.
 
 use std::sync::Arc;
 
@@ -13,8 +14,8 @@ use crate::membership::handshake::state::Handshakes;
 use crate::membership::handshake_results::PeerStatuses;
 use crate::peer::pool::PeerPool;
 
-/// The parts that most other parts depend on. A constructor clones the ones that its part needs;
-/// no part keeps the whole context.
+/// The components that most others in a node depend on. Each constructor clones only the fields
+/// that it needs.
 pub(crate) struct NodeContext {
     pub(crate) raft: Raft,
     pub(crate) log: LogHandle,

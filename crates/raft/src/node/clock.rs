@@ -22,7 +22,7 @@ use self::monotonic::MonotonicClock;
 pub(crate) use self::monotonic::{ClockReading, StampedEntry};
 use crate::types::NodeId;
 
-/// 2025-01-01. A clock that shows an earlier date has never been set.
+/// 2025-01-01 in milliseconds since 1970. A clock that shows an earlier date has never been set.
 const EARLIEST_MS: u64 = 1_735_689_600_000;
 /// Time for which a member's clock reading stays valid.
 const READING_TTL: Duration = Duration::from_secs(10);
@@ -41,11 +41,12 @@ pub(crate) struct ClusterClock {
 
 #[derive(Debug)]
 struct WallClocks {
-    /// The date of the applied state, and the instant at which it was recorded.
+    /// The wall-clock timestamp of the applied state, and the instant at which it was recorded
+    /// here.
     last: (LogTime, Instant),
     /// The last wall-clock reading of each other member, and the instant at which it arrived.
     others: BTreeMap<NodeId, (u64, Instant)>,
-    /// Whether the majority has outvoted this node's wall clock.
+    /// Whether this node's wall clock is too far from the time that most members agree on.
     is_skewed: bool,
 }
 
@@ -54,7 +55,7 @@ fn millis(duration: Duration) -> u64 {
 }
 
 impl ClusterClock {
-    /// Resumes at the timestamps of a stored state.
+    /// Creates a clock that continues from the timestamps in the recovered state machine's header.
     pub(crate) fn new(wall: WallClock, state: &StateHeader) -> Self {
         let last = (state.time, Instant::now());
         Self {
@@ -101,7 +102,8 @@ impl ClusterClock {
         self.monotonic.lock().observe(member, reading);
     }
 
-    /// Records a peer's wall clock, and logs when this node's wall clock is outvoted.
+    /// Records a peer's wall-clock reading, and logs an error when this node's clock differs from
+    /// the majority's by more than `MAX_SKEW_MS`.
     pub(crate) fn observe_wall_clock(&self, member: NodeId, date_ms: u64) {
         let now = Instant::now();
         let own = self.wall.read();
@@ -163,7 +165,8 @@ impl ClusterClock {
 }
 
 impl WallClocks {
-    /// Returns the majority's date, given this node's wall-clock reading `own`.
+    /// Returns the wall-clock time that most members agree on, in milliseconds since 1970. `own` is
+    /// this node's reading.
     fn majority_time(&self, own: u64) -> u64 {
         let (last, at) = self.last;
         let expected = last.0.saturating_add(millis(at.elapsed()));

@@ -48,7 +48,7 @@ pub(crate) struct Maintenance {
     threshold_bytes: u64,
     interval: Duration,
     keep_bytes: u64,
-    /// The log's appended-bytes counter when the last snapshot was requested.
+    /// The value of the log's `appended_bytes` counter when the last snapshot was requested.
     appended_at_last_snapshot: u64,
     last_attempt: Instant,
     /// The log size and snapshot age inherited at startup, which count toward this process's first
@@ -131,7 +131,7 @@ impl Maintenance {
             self.rebuild_store().await;
             if self.snapshot_receiver.is_abandoned() {
                 let receiver = Arc::clone(&self.snapshot_receiver);
-                // An error means that the sweep panicked. The next iteration retries.
+                // Ignore a panic of the deletion, because the next iteration retries it.
                 drop(self.tasks.host().run_blocking(move || receiver.delete_abandoned()).await);
             }
         }
@@ -163,8 +163,8 @@ impl Maintenance {
             // Count the retry delay from the end of the attempt, which may itself take longer than
             // the delay.
             self.last_attempt = Instant::now();
-            // Also retry, even before the delay ends, once the log has grown by a quarter of the
-            // snapshot threshold.
+            // Count three quarters of the size threshold as already reached, so that log growth of
+            // another quarter triggers a retry even before the delay ends.
             self.backlog.bytes = self.threshold_bytes / 4 * 3;
         }
     }

@@ -1,6 +1,6 @@
-//! The connection limit. Each connection uses a file descriptor, so all listeners share one limit
-//! that leaves descriptors for the log's next segment. Part of the limit is reserved for peers,
-//! without which this node could not participate in the cluster.
+//! Limits the number of open connections. Each connection uses a file descriptor, so all listening
+//! sockets share one limit that leaves descriptors for the log's next segment. Some connections are
+//! reserved for peers, without which this node could not participate in the cluster.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,13 +11,14 @@ use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-/// One overflow connection is allowed per this many regular ones, up to `MAX_OVERFLOW`.
+/// Beyond the connection limit, one extra connection for liveness probes is allowed per this many
+/// regular ones, up to `MAX_OVERFLOW`.
 const CONNECTIONS_PER_OVERFLOW: usize = 8;
 const MAX_OVERFLOW: usize = 16;
 /// Delay after a failed accept.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// The class of a connection.
+/// The class of a connection, which determines the limit that applies to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConnectionClass {
     /// An HTTP, gRPC or DNS client.

@@ -1,5 +1,5 @@
-//! The entries of a data directory that belong to the node, and how they are set aside when the node
-//! joins another cluster. Any other entry belongs to the operator and is never moved.
+//! Lists the files and subdirectories that a node owns in its data directory, and moves them aside
+//! when the node joins another cluster. Anything else belongs to the operator and is never moved.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -9,29 +9,33 @@ use std::path::{Path, PathBuf};
 use quorate_core::store::disk::DiskStore;
 use rustix::fs::{Access, access};
 
-/// Name prefix of a directory with set-aside data. The former node ID follows it.
+/// Name prefix of the subdirectory that keeps a node's old data after it joins another cluster. The
+/// former node ID follows it.
 pub(crate) const SET_ASIDE_PREFIX: &str = "given-up.";
 /// The store's directory. Its content can be rebuilt from the snapshots and the log.
 const STORE: &str = "sled";
-/// The token signing secret that a node without a cluster secret generates.
+/// The file with the token signing secret that a node without a cluster secret generates.
 const SECRET: &str = "secret";
-/// Entries that hold the data of one cluster.
+/// The files and subdirectories that hold a cluster's data, and are moved aside when the node joins
+/// another cluster.
 const CLUSTER_DATA: [&str; 6] =
     ["raft", "snapshot", STORE, "audit", "instances.known", "instances.tmp"];
-/// Entries that every start reuses, replaces or removes.
+/// The files and subdirectories that are not moved aside, because every start reuses, replaces or
+/// removes them.
 const PROCESS_FILES: [&str; 7] =
     ["node.json", "node.tmp", "LOCK", "ports.json", "ports.tmp", "operator.key", "backup"];
 
-/// The origin of a node's secret.
+/// The origin of a node's secret, which determines whether the file `secret` is moved aside with
+/// the cluster's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SecretSource {
-    /// The node generates the file `secret`.
+    /// The node generates the file `secret`, which is moved aside.
     Generated,
-    /// The operator provides it, possibly in a file with that same name.
+    /// The operator provides the secret. A file named `secret` may be the operator's, and stays.
     Configured,
 }
 
-/// Returns whether a node writes the data directory entry with this name.
+/// Returns whether a file or subdirectory with this name in the data directory belongs to the node.
 #[must_use]
 pub fn is_node_entry(name: &OsStr) -> bool {
     let mut names = CLUSTER_DATA.iter().chain(&PROCESS_FILES).chain(&[SECRET]);
@@ -42,7 +46,7 @@ fn is_set_aside_dir(name: &OsStr) -> bool {
     name.as_encoded_bytes().starts_with(SET_ASIDE_PREFIX.as_bytes())
 }
 
-/// A failure to set one entry aside.
+/// A failure to move one file or subdirectory of the data directory aside.
 #[derive(Debug)]
 pub(crate) struct MoveError {
     pub(crate) path: PathBuf,
@@ -174,7 +178,7 @@ mod tests {
         std::os::unix::fs::symlink("../disk", data.join("raft")).unwrap();
         for node in ["given-up.1", "given-up.2"] {
             fs::write(disk.join("1.seg"), node).unwrap();
-            // The second call is the start after a crash.
+            // The second call simulates a restart after a crash, which repeats the move.
             for _ in 0..2 {
                 set_aside(&data, &data.join(node), SecretSource::Generated).unwrap();
             }

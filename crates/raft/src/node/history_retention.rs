@@ -1,5 +1,6 @@
-//! History retention. The leader periodically removes entries that exceed the age, count or size
-//! limits. It does so with a replicated command, so that all replicas remove the same entries.
+//! Trims the config history. The leader periodically removes history entries that exceed the age,
+//! count or size limits. It uses a replicated command, so that all replicas remove the same
+//! entries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,17 +19,17 @@ use crate::write::propose::Proposer;
 const TRIM_INTERVAL: Duration = Duration::from_mins(1);
 /// Interval at which the leader compares the history's size with its limit.
 const SIZE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of entries removed by one command, which is applied in one step.
+/// Maximum number of history entries that one trim command removes.
 const TRIM_BATCH: u32 = 1000;
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time without a clock jump that is required before entries expire by age. Entries removed because
-/// of a wrong clock cannot be recovered.
+/// Time for which the wall clock must not have jumped before history entries expire by age. Entries
+/// removed because of a wrong clock cannot be recovered.
 const MIN_STABLE_CLOCK: Duration = Duration::from_hours(1);
 
 /// History retention limits. Only the leader's values are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HistoryRetention {
-    /// The maximum age of an entry.
+    /// The maximum age of a config history entry.
     pub max_age: Duration,
     /// The maximum number of entries per config, at most [`history::MAX_VERSIONS`].
     pub versions: u32,
@@ -92,7 +93,7 @@ impl HistoryTrimmer {
         }
     }
 
-    /// Removes one batch of entries. Returns whether more may remain.
+    /// Proposes the removal of one batch of history entries. Returns whether more may remain.
     async fn trim_once(&self, trim: TrimHistory) -> bool {
         if self.replica.feature_level() < history::LEVEL || !self.replica.store.would_trim(trim) {
             return false;
@@ -114,7 +115,7 @@ impl HistoryTrimmer {
     }
 }
 
-/// A detector of jumps in the date.
+/// A detector of wall-clock jumps, which compares the wall clock with the monotonic clock.
 struct ClockJumpDetector {
     last_date: LogTime,
     last_observed: Instant,

@@ -49,7 +49,7 @@ pub enum IdentityError {
         /// The parse error.
         reason: String,
     },
-    /// The directory has a log or snapshots but no identity, so it was modified externally.
+    /// The directory has a Raft log or snapshots but no `node.json`, so it was modified externally.
     #[error(
         "{0} contains Raft data but no node.json: move the directory aside and start the node \
          with an empty data directory"
@@ -73,12 +73,12 @@ struct NodeFile {
     node_id: String,
     cluster_id: Option<String>,
     starts: u64,
-    /// Earlier releases do not know this field, and drop it when they rewrite the file.
+    /// The history of the `peers` setting. Earlier releases drop it when they rewrite the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     past: Option<KnownPeers>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     joins: Option<StoredJoinTarget>,
-    /// Earlier releases drop this field too. 0 if an earlier release created the directory.
+    /// Feature level of the release that created the directory. Earlier releases reset it to 0.
     #[serde(default, skip_serializing_if = "is_zero")]
     made_at_level: u32,
 }
@@ -101,7 +101,7 @@ pub(crate) struct KnownPeers {
     /// The accepted `peers` setting. While the setting is unchanged, a node of another cluster at
     /// one of its addresses does not block clients.
     pub(crate) served: Vec<String>,
-    /// The listed addresses that are or were members.
+    /// The addresses in the `peers` setting that are or were members of this cluster.
     pub(crate) members: BTreeSet<String>,
 }
 
@@ -176,7 +176,7 @@ impl Identity {
     }
 
     fn new(path: PathBuf, node_id: NodeId) -> Self {
-        // JSON and the peer protocol treat 0 as "none".
+        // Never use the ID 0, which means "none" in JSON and in the peer protocol.
         let node_id = node_id.max(1);
         let known_peers = Some(KnownPeers::default());
         let created_at_level = FEATURE_LEVEL;
@@ -374,7 +374,7 @@ impl Identity {
         if self.cluster_id.is_some()
             && let Some(data_dir) = self.path.parent()
         {
-            // Once the target is recorded, the node cannot start until the move succeeds.
+            // Check now: once the target is saved, the node cannot start until its data is moved.
             data_dir_layout::check_movable(data_dir)?;
         }
         self.target = Some(target);
@@ -387,14 +387,14 @@ pub(crate) fn has_interrupted_restore(data_dir: &Path) -> bool {
     data_dir.join(RESTORE_MARKER).exists()
 }
 
-/// Files up to this size keep a spare file of the same size, to reserve disk space.
+/// Maximum size of a file for which `write_durably` keeps a spare copy to reserve disk space.
 const SMALL_BYTES: usize = 4096;
 
 /// Replaces a file atomically: writes a temporary file, fsyncs it, renames it and fsyncs the
 /// directory.
 ///
-/// A small file is exchanged with the old one, whose blocks serve the next write. A node can
-/// therefore start on a full disk, serve reads, and possibly free space.
+/// A small file is swapped with the old file, whose blocks the next write reuses. That write needs
+/// no free space, so a node can start on a full disk, serve reads and possibly free space.
 ///
 /// # Errors
 /// Returns the file system's error.

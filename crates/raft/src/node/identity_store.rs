@@ -11,7 +11,7 @@ use crate::host::Host;
 /// The identity of a running node.
 pub(crate) struct IdentityStore {
     identity: tokio::sync::Mutex<Identity>,
-    /// The cluster ID, shared with the parts that read it without waiting.
+    /// The cluster ID, shared so that other components can read it without locking `identity`.
     cluster: Arc<OnceLock<u64>>,
     host: Host,
 }
@@ -59,7 +59,8 @@ impl IdentityStore {
         self.identity.lock().await.target().cloned()
     }
 
-    /// Returns the history of `peers`, or `None` if an earlier release kept none.
+    /// Returns the recorded history of the `peers` setting, or `None` if an earlier release ran
+    /// here last.
     pub(crate) async fn known_peers(&self) -> Option<KnownPeers> {
         self.identity.lock().await.known_peers().cloned()
     }

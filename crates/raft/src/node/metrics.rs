@@ -65,7 +65,8 @@ fn gauge_values(inner: &NodeState) -> Vec<(&'static str, &'static str, i64)> {
     let last = metrics.last_log_index.map_or(-1, int);
     let lag = context.replica.disk.backlog();
     let members = context.peers.members();
-    // Release this borrow before building the list, which borrows the leader again.
+    // Copy the ID to end the borrow. Readiness below borrows the leader again, and two borrows on
+    // one thread can deadlock.
     let leader = context.leadership.current().as_ref().map(|leader| leader.id);
     let has_majority = context.leadership.has_majority();
     let has_leader = leader.is_some_and(|leader| leader != context.peers.id || has_majority);

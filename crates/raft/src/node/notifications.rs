@@ -34,7 +34,8 @@ impl Notifications {
         &self.subscribers
     }
 
-    /// Notifies the listeners of the keys that apply changes, until the replica's queue is closed.
+    /// Notifies the listeners of each key that a log entry changes, until the replica's
+    /// notification queue is closed.
     pub(super) async fn dispatch(self: Arc<Self>, replica: Arc<Replica>) {
         let store = Arc::clone(&replica.store);
         let lookup = move |key: &_| store.published_versions(key);

@@ -1,5 +1,5 @@
 //! The operations of the public handle: writes, consistent reads, membership changes, backups and
-//! consistency checks. Each delegates to the part that implements it.
+//! consistency checks. Each delegates to the component that implements it.
 
 use std::sync::Arc;
 
@@ -28,8 +28,8 @@ impl Node {
         self.inner.proposer.propose(command, deadline).await
     }
 
-    /// Waits until this node's state is at least as new as every write that was acknowledged
-    /// anywhere before this call (read index, Raft dissertation §6.4).
+    /// Waits until this node has applied every write that any node acknowledged before this call,
+    /// so that a local read is linearizable. It uses Raft's ReadIndex protocol.
     ///
     /// # Errors
     /// [`ReadError`] if no leader confirms the read index, or this node does not catch up, before
@@ -50,7 +50,8 @@ impl Node {
         self.inner.reader.wait_revision(revision, deadline).await
     }
 
-    /// Executes a change on the leader, and returns a description of the result.
+    /// Executes a membership change or leadership transfer on the leader, and returns a description
+    /// of the result.
     ///
     /// # Errors
     /// [`MembershipError`] if there is no leader, the change is rejected, or its outcome is
@@ -127,13 +128,13 @@ impl Node {
     /// result.
     ///
     /// # Errors
-    /// [`ProposeError`] when the checkpoint was not written.
+    /// [`ProposeError`] if the checkpoint command, which makes each member record its hash, fails.
     pub async fn compare(&self, deadline: Instant) -> Result<HashComparison, ProposeError> {
         let NodeContext { peers, replica, .. } = &self.inner.context;
         hash_check::compare(&self.inner.proposer, peers, replica, deadline).await
     }
 
-    /// Returns whether all members support the comparison, which needs feature level 2.
+    /// Returns whether all members support the state hash comparison, which needs feature level 2.
     #[must_use]
     pub fn can_compare(&self) -> bool {
         self.feature_level() >= 2

@@ -25,8 +25,8 @@ pub(crate) struct Readiness {
     conflict: Arc<ConflictState>,
     tasks: Arc<NodeTasks>,
     was_ready: AtomicBool,
-    /// The number of entries that this node must apply before its state is valid. 0 if it started
-    /// with a state, and `u64::MAX` until a leader reports its commit index.
+    /// The number of log entries that this node must have applied before it serves its state. 0 if
+    /// it started with data. Otherwise `u64::MAX` until a leader reports its commit index.
     entries_needed: AtomicU64,
 }
 

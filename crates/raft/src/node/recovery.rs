@@ -41,7 +41,8 @@ pub enum StartError {
         #[source]
         source: io::Error,
     },
-    /// The log was purged past the newest readable state.
+    /// Neither the on-disk store nor a valid snapshot covers the entries that were purged from the
+    /// log.
     #[error(
         "this node's data is lost: the Raft log starts after index {purged}, and no valid \
          snapshot covers the earlier entries; move {data_dir} aside and start the node with an \
@@ -94,7 +95,7 @@ pub(crate) fn lock(data_dir: &Path) -> Result<std::fs::File, StartError> {
     let parent = data_dir.parent().filter(|parent| !parent.as_os_str().is_empty());
     let parent = std::fs::File::open(parent.unwrap_or(Path::new(".")));
     if let Err(error) = parent.and_then(|parent| parent.sync_all()) {
-        // The parent may be unreadable, for example above the root of a volume.
+        // Continue anyway: the parent may be unreadable, for example above the root of a volume.
         tracing::debug!(%error, "failed to sync the parent of the data directory");
     }
     let file = std::fs::File::options()
@@ -133,15 +134,16 @@ pub(super) fn open(settings: &NodeSettings) -> Result<Opened, StartError> {
     let snapshot_dir = settings.data_dir.join("snapshot");
     let snapshots = SnapshotDir::open(&snapshot_dir, Arc::clone(&cluster))
         .map_err(io_error("open the snapshot directory"))?;
-    // Purging relies on the snapshot's file name, which a killed process may not have made durable.
+    // Fsync the directories, because a killed process may have renamed a snapshot without doing so,
+    // and the log will be purged up to that snapshot.
     for dir in [&snapshot_dir, &settings.data_dir] {
         settings.host.sync_dir(dir).map_err(io_error("fsync the snapshot directory"))?;
     }
     crate::admin::backup::discard_leftovers(&settings.data_dir.join("backup"))
         .map_err(io_error("delete leftover backup files"))?;
     let sled_root = settings.data_dir.join("sled");
-    // The store is only a copy, possibly on a separate disk that is full, broken or unmounted. The
-    // node can start without it.
+    // Only warn about failures here. The on-disk store is a rebuildable copy, possibly on a
+    // separate disk that is full, broken or unmounted, and the node can start without it.
     let sled = DiskStore::prepare_dir(&sled_root).unwrap_or_else(|error| {
         tracing::warn!(%error, "failed to prepare the sled/ directory; using its current layout");
         DiskStore::store_dir(&sled_root)
@@ -243,7 +245,7 @@ fn load_state(
                 slow_delete::discard(sled)
             };
             if let Err(error) = moved {
-                // The store stays suspended until it can be rebuilt.
+                // Start anyway. The on-disk store stays suspended until it can be rebuilt.
                 tracing::warn!(%error, "failed to move the unusable on-disk store aside");
             }
         }
@@ -370,7 +372,7 @@ mod tests {
         let limiter = ConnectionLimiter::new(16, 16);
         let node =
             Node::start(settings, listener, limiter, &mut Registry::default()).await.unwrap();
-        // Raft publishes its metrics shortly after it is created.
+        // Wait for Raft's metrics, which it publishes shortly after it is created.
         let has_applied = |metrics: &openraft::RaftMetrics<_>| metrics.last_applied.is_some();
         let wait = node.inner.context.raft.wait(Some(Duration::from_secs(10)));
         wait.metrics(has_applied, "an entry is applied").await.unwrap();
@@ -381,7 +383,7 @@ mod tests {
 
     #[test]
     fn open_rejects_data_of_newer_release() {
-        // Simulate rows of an unknown type by making the data after the header unreadable.
+        // Simulate a newer release's row types by corrupting the snapshot after its file header.
         let corrupt = |temp_dir: &Path| {
             let path = temp_dir.join("snapshot").join(file_name(&log_id(1, 1)));
             let mut bytes = std::fs::read(&path).unwrap();

@@ -16,7 +16,7 @@ use crate::types::Member;
 pub struct NodeSettings {
     /// The directory for all persistent data.
     pub data_dir: PathBuf,
-    /// The addresses that this node advertises. If `peers` is not empty, it contains the peer
+    /// The addresses that this node advertises. A nonempty `peers` must include this node's peer
     /// address.
     pub local_member: Member,
     /// The peer addresses of the initial members, including this node. Empty for a single node.

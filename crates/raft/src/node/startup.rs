@@ -202,7 +202,8 @@ async fn assemble(
     let id = identity.node_id();
     let host = settings.host.clone();
     let credentials = credentials(&settings, &identity)?;
-    // An installed snapshot may be ahead of the log.
+    // Take the applied position from the state, because an installed snapshot may be ahead of the
+    // log.
     let applied = state.header().applied.map(|(term, index)| log_id(term, index));
     prepare_log(&mut log, id, applied).await.map_err(io_error("recover the Raft log"))?;
     let last = handle.last_log_id().max(handle.purged()).max(applied);
@@ -288,7 +289,8 @@ impl Node {
         let serve = tonic::transport::Server::builder()
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            // A peer that loses power or its network does not close its connections.
+            // Use keepalive pings, because a peer that loses power or its network does not close
+            // its connections.
             .http2_keepalive_interval(Some(PEER_KEEP_ALIVE))
             .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE))
             .add_service(service)

@@ -1,9 +1,9 @@
 //! The Raft state machine. It applies entries to the store in index order, queues change
 //! notifications, and replies to proposers.
 //!
-//! The order within a chunk is fixed: the state becomes readable, the changed keys are queued for
-//! notification, and then proposers get their replies. The on-disk store is updated last, and
-//! blocks apply only when its queue is full.
+//! Entries are applied in chunks. For each chunk, the state becomes readable, the changed keys are
+//! queued for notification, and then proposers get their replies. The on-disk store is updated
+//! last, and blocks apply only when its queue is full.
 
 use std::collections::VecDeque;
 use std::io;
@@ -38,10 +38,11 @@ use crate::write::pending::PendingProposals;
 /// The openraft node, with this crate's types.
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
-/// Maximum number of entries applied under one lock acquisition.
+/// Maximum number of log entries applied per acquisition of the store's write lock.
 const CHUNK_ENTRIES: usize = 256;
 
-/// The state that apply updates, shared with readers and waiters.
+/// This node's copy of the replicated state, with everything else that applying a log entry
+/// updates.
 #[derive(Debug)]
 pub(crate) struct Replica {
     pub(crate) store: Arc<Store>,
@@ -63,7 +64,7 @@ impl Replica {
     }
 }
 
-/// The newest checkpoints of this replica: revision and state hash.
+/// The state hashes that this node recorded for the latest checkpoint commands, by revision.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoints(Mutex<VecDeque<(Revision, [u8; 16])>>);
 
@@ -83,7 +84,7 @@ impl Checkpoints {
     }
 }
 
-/// openraft's state machine.
+/// The implementation of openraft's state machine interface for this node's `Replica`.
 #[derive(Debug)]
 pub(crate) struct StateMachine(pub(crate) Arc<Replica>);
 
@@ -139,7 +140,7 @@ fn check_contiguous(header: &StateHeader, prepared: &[(LogId, PreparedEntry)]) -
     }
 }
 
-/// The results of applying one chunk.
+/// The results of applying a group of log entries under one acquisition of the store's lock.
 #[derive(Default)]
 struct ChunkResult {
     replies: Vec<(Option<ProposalId>, Reply)>,

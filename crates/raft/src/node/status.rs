@@ -148,7 +148,7 @@ mod tests {
             }
         });
         if ended.recv_timeout(Duration::from_secs(30)).is_err() {
-            // A deadlocked node cannot be stopped, and unwinding would wait for it.
+            // Abort instead of panicking, because unwinding would wait for the deadlocked node.
             eprintln!("no status within 30 s: the node hangs");
             std::process::abort();
         }

@@ -12,8 +12,8 @@ use crate::host::Host;
 
 /// The tasks of a node, their stop signal, and the resources that must outlive them.
 ///
-/// Every part that runs a task holds this value. The data directory therefore stays locked, and
-/// the runtime keeps running, even if the last node handle is dropped without a call to `stop`.
+/// Every component that runs a task holds this value. The data directory therefore stays locked,
+/// and the runtime keeps running, even if the last node handle is dropped without a call to `stop`.
 #[derive(Debug)]
 pub(crate) struct NodeTasks {
     host: Host,

@@ -25,8 +25,8 @@ impl Timing {
     /// election by half of the added tick length on average. This function subtracts that delay.
     pub(crate) fn lease(self) -> Duration {
         let delay = self.heartbeat_timeout().saturating_sub(self.heartbeat) * 13 / 128;
-        // Subtract at most a quarter of the range. Election timeouts that are too close together
-        // cause split votes.
+        // Subtract at most a quarter of the range between the minimum and maximum election
+        // timeouts. Timeouts that are too close together cause split votes.
         let spread = self.election_max.saturating_sub(self.election_min);
         self.election_max - delay.min(spread / 4)
     }
@@ -38,13 +38,14 @@ impl Timing {
         self.election_min.min(self.lease().saturating_sub(self.heartbeat) / 2)
     }
 
-    /// Returns the timeout for connecting to a peer: TCP and TLS take two round trips, or four when
-    /// the peer rejects the secret's key and requires a certificate.
+    /// Returns the timeout for connecting to a peer. TCP and TLS take two round trips, or four if
+    /// the peer rejects the key derived from the cluster secret and this node retries with its
+    /// certificate.
     pub(crate) fn connect_timeout(self) -> Duration {
         (self.election_min * 4).max(Duration::from_secs(1))
     }
 
-    /// Returns the timeout of a hello, which opens its own connection.
+    /// Returns the timeout of a hello RPC, including the time to open a new connection for it.
     pub(crate) fn hello_timeout(self) -> Duration {
         self.connect_timeout() + self.election_min
     }

@@ -1,6 +1,6 @@
-//! Timeouts for append responses. Entries in flight to a follower cannot be purged. Without a
-//! timeout, a follower with a stalled disk would make the leader retain its whole log until its own
-//! disk is full.
+//! Times out a follower's responses to AppendEntries requests. Entries in flight to a follower
+//! cannot be purged. Without a timeout, a follower with a stalled disk would make the leader retain
+//! its whole log until its own disk is full.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,20 +15,21 @@ use tonic::Status;
 use super::codec::content_bytes;
 use crate::types::TypeConfig;
 
-/// Maximum time between two responses, excluding transmission time.
+/// Maximum time to wait for a follower's next append response, excluding transmission time.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The lowest bandwidth, in bytes per second, at which large entries do not time out.
+/// The lowest bandwidth to allow for. A request's timeout is extended by the time that its entries
+/// take to send at this rate.
 const MIN_BYTES_PER_SECOND: u64 = 256 << 10;
 /// Interval of the timeout check.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The requests in flight on one stream. Clones share them.
+/// The append requests on one stream that await a response. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct InflightAppends(Arc<Mutex<InflightState>>);
 
 #[derive(Debug, Default)]
 struct InflightState {
-    /// The timeout of each request.
+    /// The timeout of each request that awaits a response, oldest first.
     timeouts: VecDeque<Duration>,
     /// The time at which the wait for the oldest request started.
     since: Option<Instant>,
@@ -112,8 +113,9 @@ mod tests {
         }
     }
 
-    /// Sends requests, and responds after each of the `pauses` in seconds. Returns the number of
-    /// responses, whether the stream timed out, and the elapsed time.
+    /// Sends requests of the sizes in `requests` to a simulated follower, which responds once after
+    /// each of `pauses`, in seconds. Returns the number of responses, whether the stream timed out,
+    /// and the elapsed time.
     async fn stream(requests: &[usize], pauses: &[u64]) -> (usize, bool, Duration) {
         let inflight = InflightAppends::default();
         let requests = stream::iter(requests.iter().map(|bytes| request(*bytes)));

@@ -77,7 +77,8 @@ impl PeerAuthenticator {
         self.local.credentials.security.as_ref()
     }
 
-    /// Checks the secret, for every call.
+    /// Checks the caller's cluster secret, and returns the node ID that it claims. Every peer call
+    /// must pass this check.
     pub(super) fn check_secret(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
         let secrets = &self.local.credentials.secrets;
         let given =
@@ -91,7 +92,8 @@ impl PeerAuthenticator {
             .ok_or_else(|| Status::unauthenticated("the request has no sender node ID"))
     }
 
-    /// Checks the secret, and that the call is addressed to this node.
+    /// Checks the cluster secret, and that the call is addressed to this node's ID. Returns the
+    /// caller's node ID.
     pub(super) fn check_recipient(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
         let from = self.check_secret(caller)?;
         if hex(caller.metadata, TO_KEY) != Some(self.id) {
@@ -144,8 +146,8 @@ impl PeerAuthenticator {
         self.peer_statuses.rejected_calls.inc();
     }
 
-    /// Records a call without this node's secret. The address that the caller claims is used only
-    /// if it is a member's address or in `peers`.
+    /// Records a call with a wrong or missing cluster secret. The caller is identified by the
+    /// address that it claims only if that is a member's address or in the `peers` setting.
     pub(super) fn record_secret_mismatch(
         &self,
         claimed_address: Option<&str>,

@@ -20,7 +20,8 @@ use crate::membership::incarnations::Incarnation;
 use crate::node::timing::Timing;
 use crate::types::NodeId;
 
-/// An unresponsive connection is closed after this interval plus the timeout.
+/// Interval between HTTP/2 keepalive pings. A connection is closed if a ping gets no response
+/// within `KEEP_ALIVE_TIMEOUT`, or within the longest supported round trip if that is longer.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -68,7 +68,7 @@ fn entry_from_wire(entry: generated::Entry) -> Result<Entry, MalformedMessage> {
     let log_id = log_id_from_wire(entry.id.ok_or(MalformedMessage("entry id"))?);
     let payload = match entry.payload.ok_or(MalformedMessage("entry payload"))? {
         generated::entry::Payload::Blank(_) => EntryPayload::Blank,
-        // The bytes are a slice of the receive buffer: copied once, so that they do not pin it.
+        // Copy the bytes, so that the entry does not keep the whole receive buffer alive.
         generated::entry::Payload::Record(bytes) => {
             EntryPayload::Normal(Record(Bytes::copy_from_slice(&bytes)))
         }

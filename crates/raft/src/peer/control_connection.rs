@@ -1,4 +1,5 @@
-//! One long-lived connection to each peer for votes, heartbeats, leadership transfers and pings.
+//! Keeps one long-lived connection to each peer for votes, heartbeats, leadership transfers and
+//! pings.
 //!
 //! openraft creates a client for every vote request, and the request times out after
 //! `raft_election_min`. On a new connection, a vote would take three round trips instead of one,
@@ -21,7 +22,7 @@ struct CachedClient {
     client: Client,
 }
 
-/// The control connections of this node.
+/// This node's connection to each peer for votes, heartbeats, leadership transfers and pings.
 #[derive(Debug)]
 pub(crate) struct ControlConnections {
     credentials: Credentials,
@@ -36,7 +37,8 @@ impl ControlConnections {
         Self { credentials, cluster, clients, are_heartbeats_suspended }
     }
 
-    /// Returns the client of a peer, replacing it if the peer has moved.
+    /// Returns the cached client of a peer. Creates a new one if the peer's address or this node's
+    /// cluster ID has changed.
     pub(crate) fn client(
         &self,
         id: NodeId,

@@ -1,4 +1,4 @@
-//! The leader's heartbeats: their pace, and their suspension after the loss of the quorum.
+//! Sends the leader's heartbeats, and suspends them periodically while the leader has no quorum.
 //!
 //! A follower that receives heartbeats refuses to vote. A leader that has lost its quorum but still
 //! reaches some followers, in a partial partition or over a slow link, would therefore block every
@@ -26,14 +26,16 @@ use crate::node::tasks::NodeTasks;
 /// (`GRACE_PERIODS`), so a leader that is cut off from all voters never suspends its heartbeats.
 const REACHABLE_WINDOW: Duration = Duration::from_millis(1400);
 
-// The following are multiples of `raft_election_max`.
+// The `*_PERIODS` constants below are in units of the `raft_election_max` setting.
 
-/// Time without a quorum before the first suspension. By then, every follower that receives no
-/// heartbeats has started an election.
+/// Number of maximum election timeouts without a quorum before a leader first suspends its
+/// heartbeats. By then, every follower that receives no heartbeats has started an election.
 const GRACE_PERIODS: u128 = 2;
-/// Length of a suspension: a follower's lease, its election timeout, and the election.
+/// Number of maximum election timeouts for which heartbeats are suspended: one each for a
+/// follower's lease to expire, for its election timeout, and for the election.
 const SUSPENDED_PERIODS: u128 = 3;
-/// Time between two suspensions, in which the leader can regain its quorum.
+/// Number of maximum election timeouts between two suspensions of heartbeats, in which the leader
+/// can regain its quorum.
 const RESUMED_PERIODS: u128 = 1;
 
 fn is_suspended(without_quorum: Duration, election_max: Duration) -> bool {
@@ -77,9 +79,9 @@ impl HeartbeatSender {
             ticks.tick().await;
             let acknowledged = self.raft.data_metrics().borrow_watched().last_quorum_acked;
             let progress = self.leadership.term().map(|term| (term, acknowledged));
-            // Restart the time without a quorum if this node does not lead, a quorum has responded,
-            // or no voter is reachable. A leader that reaches no voter blocks no election, and
-            // should keep sending heartbeats to regain its quorum quickly.
+            // Reset `since`, the start of the time without a quorum, if this node does not lead, a
+            // quorum has responded, or no voter is reachable. A leader that reaches no voter blocks
+            // no election, and should keep sending heartbeats to regain its quorum quickly.
             if progress.is_none() || progress != last_progress || !self.reaches_any_voter() {
                 (last_progress, since) = (progress, Instant::now());
             }

@@ -1,6 +1,7 @@
 //! Measures the round-trip time to each peer, and detects when it is too long for the Raft timeouts.
 //!
-//! The pings also keep the control connections open, so that an election needs no handshake.
+//! The pings also keep the connections for votes open, so that an election needs no TCP or TLS
+//! handshake.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ use crate::node::timing::Timing;
 use crate::types::NodeId;
 
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// Added to the connect timeout. Generous, so that a slow peer is not reported as unreachable.
+/// Time allowed for a ping in addition to the connect timeout. It is generous, so that a slow peer
+/// is not reported as unreachable.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Another voter that responds to pings.
@@ -136,7 +138,8 @@ impl LatencyProber {
         let mut client = self.control.client(id, &address).ok()?;
         let (sent, limit) = (Instant::now(), self.peers.timing().connect_timeout() + PING_TIMEOUT);
         let response = timeout(limit, client.ping(generated::PingRequest {})).await.ok()?;
-        // An earlier release has no such RPC, but its rejection takes one round trip too.
+        // Count `Unimplemented` as a response. An earlier release has no ping RPC, but its error
+        // also takes one round trip.
         let has_responded = response.err().is_none_or(|it| it.code() == tonic::Code::Unimplemented);
         has_responded.then(|| sent.elapsed())
     }

@@ -17,7 +17,8 @@ use super::authenticate::PeerAuthenticator;
 use super::tls::{self, PeerConnectError, TLS_HANDSHAKE_BYTE};
 use crate::node::connection_limit::{ConnectionClass, ConnectionLimiter, ConnectionPermit, accept};
 
-/// Timeout for the first byte of a connection.
+/// Maximum time that a node without a cluster secret waits for a connection's first byte, which
+/// shows whether the caller uses TLS.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent TLS handshakes. An idle one times out within seconds.
 const MAX_HANDSHAKES: usize = 1024;
@@ -71,7 +72,8 @@ impl AcceptedStream {
         let Self { stream, from, permit } = self;
         let stream = match authenticator.security() {
             None => {
-                // A peer that starts a TLS handshake has a secret, and this node has none.
+                // This node has no cluster secret. Reject a caller that starts a TLS handshake,
+                // because that caller has one.
                 let mut first = [0];
                 let peeked = timeout(FIRST_BYTE_TIMEOUT, stream.peek(&mut first)).await;
                 if matches!(peeked, Ok(Ok(1))) && first == [TLS_HANDSHAKE_BYTE] {

@@ -1,5 +1,4 @@
-//! The members, their current addresses, and a pool of connections to them. Callers define the
-//! requests.
+//! Looks up the cluster's members and their current addresses, and caches a gRPC client for each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,7 +16,7 @@ use crate::node::state_machine::Raft;
 use crate::node::timing::Timing;
 use crate::types::{Member, Membership, NodeId, StoredMembership};
 
-/// A member of the effective membership.
+/// A member of the cluster, according to the latest membership entry in this node's log.
 #[derive(Debug, Clone)]
 pub(crate) struct ClusterMember {
     pub(crate) id: NodeId,
@@ -58,13 +57,13 @@ impl PeerPool {
         Self { id, local, cluster, incarnations, round_trips, raft, clients }
     }
 
-    /// Returns Raft's effective membership.
+    /// Returns the latest membership in this node's log, which may not be committed yet.
     pub(crate) fn membership(&self) -> Membership {
         let metrics = self.raft.server_metrics();
         metrics.borrow_watched().membership_config.membership().clone()
     }
 
-    /// Returns the effective membership with the ID of its log entry.
+    /// Returns the latest membership in this node's log, with the ID of its log entry.
     pub(crate) fn stored_membership(&self) -> Arc<StoredMembership> {
         Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config)
     }

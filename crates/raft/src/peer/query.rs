@@ -66,7 +66,7 @@ impl PeerPool {
         join_all(requests).await
     }
 
-    /// Sends a query to the ephemeral instance sync of one member.
+    /// Sends an ephemeral instance sync request to one member, and returns its response.
     pub(crate) async fn query_instances(
         &self,
         id: NodeId,

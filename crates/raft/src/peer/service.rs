@@ -1,5 +1,5 @@
 //! The receiving side of the peer transport. It authenticates each call and passes it to Raft, or to
-//! the part of the node that handles it.
+//! the component that handles it.
 
 use std::fmt;
 use std::future::ready;
@@ -37,14 +37,15 @@ use crate::types::{NodeId, TypeConfig};
 use crate::write::pending::AttemptError;
 use crate::write::propose::Proposer;
 
-/// Maximum number of rejections queued for one follower.
+/// Maximum number of rejections of forwarded proposals that are queued for one follower.
 const REJECTION_QUEUE_CAPACITY: usize = quorate_core::model::dedup::MAX_REPLIES;
 
 /// Incoming entries are rejected once the log writer has spent this long on one batch. Otherwise
 /// they would pile up here, because the leader resends them each time that its longer response
 /// timeout expires (`peer/append_timeout.rs`).
 const REJECT_ENTRIES_AFTER: Duration = Duration::from_secs(5);
-/// After a stall this long, heartbeats are rejected too, because they also wait for the disk.
+/// Incoming heartbeats are rejected too once the log writer has spent this long on one batch,
+/// because they also wait for the disk.
 const REJECT_HEARTBEATS_AFTER: Duration = Duration::from_secs(60);
 const DISK_STALLED: &str = "the follower's disk is unresponsive";
 
@@ -103,7 +104,8 @@ fn stopped(error: impl fmt::Display) -> Status {
     Status::unavailable(format!("Raft stopped: {error}"))
 }
 
-/// Returns the status with which every release reports a failed query.
+/// Converts a failed peer query to the gRPC status `Unimplemented`, which every release uses for
+/// it.
 fn unimplemented(error: impl fmt::Display) -> Status {
     Status::unimplemented(error.to_string())
 }
@@ -157,8 +159,8 @@ impl generated::peer_server::Peer for PeerService {
         let rejection = Arc::new(OnceLock::new());
         let reject = Arc::clone(&rejection);
         let requests = tokio_stream::StreamExt::map_while(request.into_inner(), move |request| {
-            // An error means that the leader closed the stream or the link broke. The leader opens
-            // another.
+            // End the stream on an error, which means that the leader closed it or the connection
+            // broke. The leader then opens another.
             let request = append_from_wire(request.ok()?)
                 .inspect_err(|error| tracing::warn!(%error, "closing the append stream after a malformed request"))
                 .ok()?;

@@ -53,7 +53,8 @@ fn meta_from_wire(header: &generated::SnapshotHead) -> Result<SnapshotMeta, Malf
     })
 }
 
-/// The length and checksum of a file prefix.
+/// The length and checksum of the first bytes of a snapshot file. The sender and receiver compare
+/// them to resume a transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Prefix {
     bytes: u64,
@@ -62,13 +63,14 @@ struct Prefix {
 }
 
 impl Prefix {
-    /// Returns the prefix extended by `next`.
+    /// Returns the length and checksum after appending the bytes `next`.
     fn extended_by(self, next: &[u8]) -> Self {
         let checksum = crc32c::crc32c_append(self.checksum, next);
         Self { bytes: self.bytes + next.len() as u64, checksum }
     }
 
-    /// Extends the prefix by reading `file` up to offset `end` or its end. Blocking.
+    /// Extends the length and checksum by reading `file` up to offset `end`, or to the end of the
+    /// file if that comes first. Blocking.
     fn extended_to(mut self, file: &File, end: u64) -> io::Result<Self> {
         while self.bytes < end {
             let remaining = usize::try_from(end - self.bytes).unwrap_or(usize::MAX);
@@ -119,8 +121,8 @@ pub(super) async fn send(
         sent = sending => sent,
     };
     if sent.as_ref().is_err_and(|status| status.code() == Code::Aborted) {
-        // The snapshot became outdated while the peer could not take it. The link did not fail, so
-        // the newer snapshot must not wait for a backoff.
+        // The log was purged past this snapshot during the transfer. The connection did not fail,
+        // so send the newer snapshot without a backoff.
         connection.failures = 0;
     }
     let vote = sent.map_err(|status: Status| {

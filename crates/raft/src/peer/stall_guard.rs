@@ -16,8 +16,8 @@ use super::RpcError;
 use super::codec::content_bytes;
 use crate::types::TypeConfig;
 
-/// Number of identical empty append requests that indicates a stall. On a healthy stream, each
-/// empty request carries a new commit index.
+/// A stream counts as stalled once the same empty append request has been repeated this many times
+/// in a row. On a healthy stream, each empty request carries a new commit index.
 const MAX_REPEATS: u32 = 3;
 
 /// The reason for ending a stream.
@@ -32,8 +32,9 @@ enum StallReason {
 pub(super) struct StallGuard(Arc<OnceLock<StallReason>>);
 
 impl StallGuard {
-    /// Passes requests through until they only repeat, or carry payloads while the follower has no
-    /// space. A new leader's first entry has no payload, so it still gets through.
+    /// Passes append requests through, and ends the stream when an empty request keeps repeating,
+    /// or a request carries commands while the follower has no disk space. A new leader's first
+    /// entry has no command, so it still gets through.
     pub(super) fn watch<S, F>(
         &self,
         requests: S,
@@ -71,7 +72,7 @@ impl StallGuard {
                 let text = "the entries that the follower needs were purged";
                 RpcError::Network(NetworkError::from_string(text))
             }
-            // openraft backs off after an `Unreachable` error.
+            // Report the follower as unreachable, so that openraft backs off before it retries.
             StallReason::NoSpace => {
                 RpcError::Unreachable(Unreachable::from_string("the follower's disk is full"))
             }

@@ -39,11 +39,12 @@ use super::wrong_port;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first byte of a TLS connection. Plaintext HTTP/2 starts with a letter.
 pub(super) const TLS_HANDSHAKE_BYTE: u8 = 0x16;
-/// The PKCS #8 encoding of an Ed25519 key, up to its seed.
+/// The fixed bytes that precede the 32-byte seed in the PKCS #8 encoding of an Ed25519 private key.
 const PKCS8_PREFIX: [u8; 16] =
     [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
-/// Derives the key pair from a secret. The public key is in the form presented in the handshake.
+/// Derives an Ed25519 key pair from a cluster secret. The public key is encoded as the TLS
+/// handshake presents it, as a raw public key.
 fn derive_key_pair(secret: &str) -> Result<(Arc<dyn SigningKey>, CertificateDer<'static>), Error> {
     let seed = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), b"peer");
     let key = PrivatePkcs8KeyDer::from([&PKCS8_PREFIX, seed.as_ref()].concat());
@@ -143,8 +144,9 @@ pub(crate) enum PeerConnectError {
     /// The peer has a different cluster secret, or none.
     #[error("cluster secret mismatch")]
     SecretMismatch,
-    /// The peer presented a secret-derived key, but a certificate is required. It is either a node
-    /// that has not switched yet, or not a node.
+    /// The caller offered a key derived from the cluster secret, but this node requires a
+    /// certificate. The caller is a node that has not switched to certificates yet, or is not a
+    /// node.
     #[error("the peer presented no node certificate")]
     MissingCertificate,
     /// The address is an HTTP or client gRPC port.
@@ -273,7 +275,8 @@ impl PeerSecurity {
         }
     }
 
-    /// Performs the server side of the handshake.
+    /// Performs the server side of the TLS handshake. Accepts plaintext instead only while a member
+    /// may run a release without peer TLS.
     ///
     /// # Errors
     /// [`PeerConnectError`] if the peer fails authentication or the handshake times out.
@@ -299,7 +302,7 @@ impl PeerSecurity {
             };
             match hello.into_stream(config).await {
                 Ok(stream) => Ok(Stream::Right(Box::new(stream.into()))),
-                // The peer receives an alert, and retries with its certificate if it has one.
+                // The caller receives a TLS alert, and retries with its certificate if it has one.
                 Err(error) if lacks_certificate && is_tls_error(&error) => {
                     Err(PeerConnectError::MissingCertificate)
                 }

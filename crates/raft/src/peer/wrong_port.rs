@@ -10,15 +10,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::{Code, Status};
 
-/// The message of the status that [`status`] returns. It is never sent to another node.
+/// The message of the gRPC error that marks a call to a wrong port. It is created locally, and
+/// never sent to another node.
 const MESSAGE: &str = "not a peer port";
 
 /// The remedy that every report of a wrong port includes.
 pub(crate) const REMEDY: &str =
     "use the node's peer port (default 7848), not its HTTP or client gRPC port";
 
-/// Returns the status of a call to a wrong port. Its code is not `Unimplemented`, which callers
-/// treat as a response from an older release.
+/// Returns the gRPC error for a call to an address that is not a peer port. Its code is not
+/// `Unimplemented`, which callers treat as a response from an older release.
 pub(crate) fn status() -> Status {
     Status::unavailable(MESSAGE)
 }

@@ -1,4 +1,5 @@
-//! Waiting for this node to apply a revision. Waiters wake in revision order, at O(log n) each.
+//! Lets tasks wait until this node has applied a revision. They wake in revision order, at O(log n)
+//! each.
 
 use std::collections::BTreeMap;
 

@@ -23,13 +23,13 @@ use crate::peer::fetch_vote_term;
 use crate::peer::pool::PeerPool;
 use crate::types::{Member, NodeId};
 
-/// Timeout of one response on a local network.
+/// Timeout of a request for a voter's term, before it is extended by the measured round-trip time.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before retrying a peer that failed. A dead node refuses connections immediately, which
 /// would cause one attempt per read.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// A peer's last response.
+/// The result of the last request for a voter's term.
 #[derive(Debug, Clone, Copy)]
 struct TermAck {
     /// The number of reads that had arrived when the request was sent.
@@ -40,7 +40,8 @@ struct TermAck {
 
 type TermAcks = BTreeMap<NodeId, TermAck>;
 
-/// The read counter and peer responses from which reads confirm leadership.
+/// Confirms this node's leadership for linearizable reads, by asking the other voters for their
+/// terms.
 #[derive(Debug)]
 pub(crate) struct LeaderCheck {
     peers: Arc<PeerPool>,
@@ -85,9 +86,9 @@ impl LeaderCheck {
         Self { peers, tasks, read_seq, in_flight, acks }
     }
 
-    /// Returns the highest term that a majority, including this node, reports after this call, or
-    /// `None` if no majority responds. The result excludes this node's own term; the caller
-    /// compares the two.
+    /// Asks the other voters for their terms. Once they form a majority together with this node,
+    /// returns the highest term that they reported, which the caller compares with this node's
+    /// term. Returns `None` if no majority responds.
     pub(crate) async fn confirm_term(self: &Arc<Self>) -> Option<u64> {
         let read_seq = self.read_seq.fetch_add(1, Ordering::SeqCst) + 1;
         let (membership, local_id) = (self.peers.membership(), self.peers.id);

@@ -1,5 +1,5 @@
-//! Obtains the read index: the entry that a linearizable read must wait for (Raft dissertation
-//! §6.4). The leader returns it after a majority has confirmed its leadership.
+//! Obtains the read index: the log index that a linearizable read must wait for, as in Raft's
+//! ReadIndex protocol. The leader returns it after a majority has confirmed its leadership.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +62,8 @@ impl ReadIndex {
         }
         let mut client = self.client_for(leader)?;
         let response = client.read_index(generated::ReadIndexRequest {});
-        // Allows for a new connection to the leader, and another from the leader to a follower.
+        // Allow six more round trips: three for a request on a new connection to the leader, and
+        // three for one from the leader to a follower.
         let limit = self.peers.round_trips.extend(ATTEMPT_TIMEOUT, 6);
         let reply = tokio::time::timeout(limit, response).await.ok()?.ok()?;
         reply.into_inner().index

@@ -21,8 +21,8 @@ const MAX_BATCH_PROPOSALS: usize = 1024;
 /// bounds memory: openraft limits its queue by count only, and does not drain it while it waits for
 /// the disk.
 const MAX_PENDING_BYTES: usize = 2 * MAX_COMMAND_BYTES;
-/// Maximum time that a batch delays the next one. With a slow disk or a distant quorum, several
-/// batches are in flight.
+/// Maximum time that the next batch waits for the one in flight to complete. With a slow disk or a
+/// distant quorum, several batches are therefore in flight at once.
 const MAX_BATCH_WAIT: Duration = Duration::from_millis(4);
 /// Maximum time that a batch waits to grow as large as the previous one, whose clients are likely
 /// to write again. It cannot be shorter, because timers have millisecond resolution.
@@ -55,7 +55,8 @@ impl ProposalQueue {
     }
 }
 
-/// A guard that each proposal of a batch holds until it completes.
+/// A guard that each proposal of a batch holds until it has a result. Dropping the last clone
+/// signals that the batch is complete.
 type BatchGuard = Arc<oneshot::Sender<()>>;
 
 /// Starts the task that submits proposals to Raft until the node stops, and returns its queue.
@@ -99,7 +100,8 @@ struct Batcher {
 impl Batcher {
     async fn next(&mut self) -> Option<(Vec<QueuedProposal>, BatchGuard)> {
         if let Some(ended) = self.in_flight.take() {
-            // The receiver fails when the batch's last guard is dropped, which signals completion.
+            // Ignore the result: `ended` resolves with an error when the batch's last guard is
+            // dropped, and after a timeout the next batch starts anyway.
             drop(timeout(MAX_BATCH_WAIT, ended).await);
         }
         let mut proposals = Vec::new();

@@ -26,7 +26,7 @@ use crate::types::NodeId;
 const QUEUE_CAPACITY: usize = quorate_core::model::dedup::MAX_REPLIES;
 /// Maximum number of proposals in one message.
 const MAX_BATCH_PROPOSALS: usize = 256;
-/// Size at which a message is sent without adding more commands.
+/// Maximum total size of the commands in one forwarding message. A larger command is sent alone.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -66,7 +66,8 @@ impl Forwarder {
         }
     }
 
-    /// Queues a proposal for a leader. The outcome is signaled to its open proposal.
+    /// Queues a proposal for forwarding to `leader`. A failure is signaled to the waiting proposer
+    /// through `PendingProposals`.
     pub(crate) fn send(&self, leader: &Leader, id: ProposalId, command: Bytes) {
         let LeaderStream { queue, attempt_id } = self.stream(leader);
         self.replica.pending.set_attempt(id.sequence, attempt_id);
@@ -178,7 +179,8 @@ async fn send_batches(
         let mut request = generated::ForwardRequest::default();
         let mut bytes = 0;
         for ForwardedProposal { id, command } in items.drain(..) {
-            // A command of the maximum size needs a message of its own.
+            // Send the current message first if this command would take it over the size limit. A
+            // command of the maximum size needs a message of its own.
             if bytes > 0 && bytes + command.len() > MAX_BATCH_BYTES {
                 bytes = 0;
                 if out.send(std::mem::take(&mut request)).await.is_err() {

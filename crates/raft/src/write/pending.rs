@@ -1,4 +1,5 @@
-//! This node's proposals in flight. They are numbered, bounded, and completed by apply.
+//! Tracks this node's proposals in flight: numbers them, limits their count, and delivers their
+//! replies.
 //!
 //! This node's own apply completes a proposal, because it sees every committed proposal with its
 //! ID. A reply therefore always means that a majority has the write on disk and this node has
@@ -15,8 +16,9 @@ use crate::error::ProposeError;
 use crate::log::ExhaustedResource;
 use crate::types::NodeId;
 
-/// Maximum number of proposals in flight per node, and maximum distance from the lowest open
-/// sequence number. It equals the size of apply's deduplication window.
+/// Maximum number of proposals in flight per node. A new proposal is rejected if its sequence
+/// number is this far above the lowest one in flight. It equals the number of replies that the
+/// state machine keeps to deduplicate retries.
 pub(crate) const MAX_IN_FLIGHT: u64 = MAX_REPLIES as u64;
 
 /// An event for a waiting proposer.
@@ -28,7 +30,7 @@ pub(crate) enum Signal {
     AttemptFailed(AttemptError),
 }
 
-/// The reason why an attempt failed.
+/// The reason why one attempt to send a proposal to the leader failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AttemptError {
     /// The target is not the leader, or has lost its majority.
@@ -49,8 +51,8 @@ pub(crate) struct AttemptId(u64);
 #[derive(Debug)]
 struct ProposalWaiter {
     signals: mpsc::Sender<Signal>,
-    /// The route of the latest attempt, cleared when that attempt fails. Failures of earlier
-    /// attempts are ignored.
+    /// The forwarding stream or local submission of the latest attempt, cleared when that attempt
+    /// fails. Failures of earlier attempts are ignored.
     attempt_id: AttemptId,
 }
 
@@ -61,7 +63,7 @@ struct PendingTable {
     waiting: BTreeMap<u64, ProposalWaiter>,
 }
 
-/// The proposals in flight of this incarnation.
+/// The proposals that this process has made and that are not yet applied.
 #[derive(Debug)]
 pub(crate) struct PendingProposals {
     origin: NodeId,
@@ -70,8 +72,9 @@ pub(crate) struct PendingProposals {
 }
 
 impl ProposalWaiter {
-    /// Signals a failed attempt. Must be called under the lock. The channel holds one rejection and
-    /// the reply, and two concurrent rejections could otherwise take both slots.
+    /// Signals a failed attempt to the proposer, unless an earlier failure is still unread. This
+    /// keeps the channel's second slot free for the reply. Must be called under the `PendingTable`
+    /// lock, or two concurrent failures could take both slots.
     fn fail_attempt(&mut self, error: AttemptError) {
         self.attempt_id = AttemptId::default();
         if self.signals.capacity() > 1
@@ -108,13 +111,15 @@ impl PendingProposals {
         Ok(PendingProposal { pending: self, sequence, signals })
     }
 
-    /// Returns the lowest open sequence number. Apply may forget the replies below it.
+    /// Returns the lowest sequence number in flight. The state machine may drop its cached replies
+    /// to this process's proposals below that number.
     fn floor(&self) -> u64 {
         let open = self.open.lock();
         open.waiting.first_key_value().map_or(open.next, |(lowest, _)| *lowest)
     }
 
-    /// Completes a proposal if this incarnation made it. Apply calls this for every proposal.
+    /// Delivers the reply to the waiting proposer, if this process made the proposal. The state
+    /// machine calls this for every proposal that it applies.
     pub(crate) fn applied(&self, id: ProposalId, reply: Reply) {
         if id.origin == self.origin && id.nonce == self.nonce {
             let waiting = self.open.lock().waiting.remove(&id.sequence);
@@ -124,21 +129,21 @@ impl PendingProposals {
         }
     }
 
-    /// Allocates a new route ID.
+    /// Allocates the ID of a new forwarding stream or local submission.
     pub(crate) fn new_attempt_id(&self) -> AttemptId {
         let mut open = self.open.lock();
         open.last_attempt_id += 1;
         AttemptId(open.last_attempt_id)
     }
 
-    /// Records the route of a proposal's next attempt.
+    /// Records the forwarding stream or local submission that carries a proposal's next attempt.
     pub(crate) fn set_attempt(&self, sequence: u64, attempt_id: AttemptId) {
         if let Some(waiting) = self.open.lock().waiting.get_mut(&sequence) {
             waiting.attempt_id = attempt_id;
         }
     }
 
-    /// Allocates a route for a single attempt of a proposal, and records it.
+    /// Allocates and records the ID for submitting a proposal to this node's own Raft.
     pub(crate) fn start_local_attempt(&self, sequence: u64) -> AttemptId {
         let attempt_id = self.new_attempt_id();
         self.set_attempt(sequence, attempt_id);
@@ -154,7 +159,8 @@ impl PendingProposals {
         }
     }
 
-    /// Signals that a route has closed. The proposals last sent on it may or may not have arrived.
+    /// Signals `LinkLost` to the proposals that were last sent on the closed forwarding stream
+    /// `attempt_id`. They may or may not have reached the leader.
     pub(crate) fn lost(&self, attempt_id: AttemptId) {
         let mut open = self.open.lock();
         let lost = open.waiting.values_mut().filter(|waiting| waiting.attempt_id == attempt_id);

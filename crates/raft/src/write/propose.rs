@@ -31,12 +31,12 @@ use crate::types::{NodeId, Record};
 /// Delay before retrying a rejected attempt.
 const RETRY_DELAY: Duration = Duration::from_millis(30);
 
-/// The state of a proposal's attempts.
+/// The state of the attempts to send one proposal to a leader.
 #[derive(Debug, Default)]
 struct Attempts {
     /// The number of attempts that no leader rejected, which may still commit.
     in_doubt: u32,
-    /// The leader of the last attempt.
+    /// The leader to which the last attempt was sent.
     last: Option<Leader>,
     /// Whether the last attempt is still in flight.
     is_in_flight: bool,
@@ -53,7 +53,7 @@ pub(crate) struct Proposer {
     tasks: Arc<NodeTasks>,
     voters: Arc<Voters>,
     forwarder: Forwarder,
-    /// Proposals for this node's Raft.
+    /// The queue in which proposals are batched for Raft while this node leads.
     queue: ProposalQueue,
 }
 
@@ -92,7 +92,7 @@ impl Proposer {
             return Err(ProposeError::TooLarge { bytes: bytes.len(), limit: MAX_COMMAND_BYTES });
         }
         if !self.log.has_space_for(bytes.len()) {
-            // Other nodes might commit the write, but this node could not apply it.
+            // Reject the write: other nodes might commit it, but this node could not apply it.
             return Err(self.log.exhausted_resource().into());
         }
         let mut proposal = self.replica.pending.open()?;
@@ -166,7 +166,8 @@ impl Proposer {
         if last.term >= leader.term {
             return None;
         }
-        // Read this before the state, so that an entry applied in between still ends the wait.
+        // Read the applied revision before checking the state, so that an entry applied in between
+        // still ends the caller's wait.
         let next = Revision(self.replica.progress.applied().0 + 1);
         let ProposalId { origin, nonce, sequence, .. } = proposal.id();
         let may_send = self.replica.store.with_state(|state| {
@@ -202,7 +203,7 @@ impl Proposer {
     ) -> Result<(), ProposeError> {
         match self.voters.write_capacity(command.len()) {
             WriteCapacity::Here => {}
-            // Another node is about to take over as leader.
+            // Another voter is about to take over as leader, so make the proposer retry.
             WriteCapacity::Elsewhere => {
                 reject(AttemptError::NotLeader);
                 return Ok(());

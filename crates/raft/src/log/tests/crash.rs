@@ -52,7 +52,8 @@ async fn recovery_truncates_last_record_torn_at_any_byte() {
                 assert_eq!(summary.torn_at, dirty.then(|| (path.clone(), begin as u64)));
                 assert_eq!(records_end(&path), begin_of_zero(&intact, begin), "zeroed");
             }
-            // The truncated bytes must not reappear after the next record.
+            // The discarded bytes of the torn record must not reappear after another append and
+            // restart.
             log.append(vec![entry(2, all.len() as u64, 3)]).await.unwrap();
             let mut log = log.reopen().await;
             assert_eq!(log.all().await.len(), all.len() + 1);
@@ -80,7 +81,8 @@ async fn recovery_truncates_valid_records_after_torn_one() {
     fs::write(&path, &bytes).unwrap();
     let mut log = open(dir).await.unwrap();
     assert_eq!(log.all().await, entries(0..7, 40));
-    // The new record is as long as the bad one, so stale records would line up after it.
+    // Append a record as long as the torn one. If recovery had not zeroed the old records after it,
+    // they would now look valid again.
     log.append(vec![entry(2, 7, 40)]).await.unwrap();
     assert_eq!(log.reopen().await.all().await.len(), 8);
 }
@@ -91,7 +93,8 @@ async fn recovery_rejects_flipped_byte_in_durable_record() {
     let intact = fs::read(&path).unwrap();
     let record = record::RECORD_HEADER_BYTES + 41;
     let first = records_end(&path) - 10 * record;
-    // All but the last record were durable when the last was written.
+    // Corrupt each byte of the first nine records. They were fsynced before the tenth was written,
+    // so recovery must report corruption rather than a torn write.
     for at in first..first + 9 * record {
         let mut bytes = intact.clone();
         bytes[at] ^= 0x10;
@@ -106,7 +109,7 @@ async fn recovery_rejects_flipped_byte_in_durable_record() {
     }
     let error = LogStore::open(dir.path(), small()).unwrap_err();
     assert!(error.to_string().contains("00000001.seg at offset"), "{error}");
-    // A rejected log is not modified.
+    // A failed open does not truncate the corrupt segment.
     assert_eq!(fs::read(&path).unwrap().len(), intact.len());
 }
 
@@ -236,7 +239,8 @@ async fn recovery_deletes_segments_purged_before_crash() {
     let left = segment::list(dir.path()).unwrap();
     let deleted = files.len() - left.len();
     assert!(deleted >= 3);
-    // Segments are deleted oldest first, so a crash can leave any suffix of them.
+    // Segments are deleted oldest first, so a crash can leave the newest of the purged ones behind.
+    // Test each possible number of them.
     for back in 1..=deleted {
         for at in deleted - back..deleted {
             fs::write(&files[at].1, &copies[at]).unwrap();
@@ -258,7 +262,8 @@ async fn recovery_rejects_corrupt_initial_state_records() {
     let mut log = TestLog::new(small()).await;
     log.store.save_vote(&Vote::new(3, 3)).await.unwrap();
     log.append(entries(0..26, 100)).await.unwrap();
-    // Reduce the newest segment to its initial state records.
+    // Append until a new segment starts. The loop below zeroes everything after that segment's
+    // first record, the vote, and corrupts that record.
     let newest = |log: &TestLog| segment::list(log.dir.path()).unwrap().pop().unwrap().1;
     let first = newest(&log);
     let mut next = 26;

@@ -9,7 +9,7 @@ use crate::log::record::{KIND_OFFSET, PendingRecord, RECORD_HEADER_BYTES, Record
 use crate::log::segment::{HEADER_BYTES, Segment, SegmentHeader};
 use crate::types::Member;
 
-/// One record of each kind as release 0.1 writes it, after a segment's header.
+/// A segment header and one record of each type as release 0.1 writes them, in hexadecimal.
 const RECORDS: &str = include_str!("../../../../../tests/fixtures/records/log.txt");
 
 fn line(written: &mut String, name: &str, bytes: &[u8]) {
@@ -68,7 +68,8 @@ async fn log_with_three_entries() -> (TempDir, PathBuf, u64) {
     (dir, path, end)
 }
 
-/// Rewrites the segment's last entry with another kind or tag and a valid checksum.
+/// Applies `change` to the bytes of the segment's last record, and recomputes its checksum. Returns
+/// the record's offset.
 fn change_last(path: &Path, end: u64, change: impl FnOnce(&mut [u8])) -> u64 {
     let begin = end - (RECORD_HEADER_BYTES + 10) as u64;
     let segment = Segment::open(path, 1, true).unwrap();

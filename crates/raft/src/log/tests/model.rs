@@ -1,4 +1,5 @@
-//! Random operations and restarts, compared with a plain list.
+//! Property tests that run random operations and restarts on the log, and compare it with an
+//! in-memory model.
 
 use proptest::prelude::*;
 
@@ -146,7 +147,8 @@ proptest! {
     #[test]
     fn record_parser_does_not_panic_on_arbitrary_bytes(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         fuzz_record(&bytes);
-        // Most inputs fail on the kind or the length, so fix those to reach the decoder.
+        // Most random inputs have an invalid record type or length. Correct both, so that the input
+        // reaches the payload decoder.
         let mut bytes = bytes;
         if let Some(kind) = bytes.get_mut(record::KIND_OFFSET) {
             *kind = *kind % 6 + 1;

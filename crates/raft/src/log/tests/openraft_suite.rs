@@ -1,4 +1,4 @@
-//! openraft's own suite for log storage, with a state machine that only counts.
+//! Runs openraft's storage test suite on the log, with a stub state machine.
 
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
@@ -73,8 +73,7 @@ impl RaftStateMachine<TypeConfig> for StubStateMachine {
     }
 }
 
-/// A log builder for the suite, which runs with the default cache and with one so small that nearly
-/// all reads go to disk.
+/// Creates a log with these options for each test of openraft's suite.
 struct LogBuilder(LogOptions);
 
 impl StoreBuilder<TypeConfig, LogStore, StubStateMachine, TempDir> for LogBuilder {

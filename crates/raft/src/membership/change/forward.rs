@@ -35,7 +35,8 @@ pub(super) async fn forward(
             use tonic::Code::{FailedPrecondition, Unauthenticated, Unimplemented};
             let code = status.code();
             if matches!(code, FailedPrecondition | Unauthenticated) {
-                // The request was rejected before it was processed.
+                // The receiver rejected the call without starting the change, so it is safe to
+                // retry.
                 ChangeOutcome::NotLeader
             } else if code == Unimplemented {
                 ChangeOutcome::Rejected(

@@ -1,5 +1,5 @@
-//! An operator's decisions in a cluster ID conflict: to keep this node's data, or to set it aside
-//! and join another cluster.
+//! Resolves a cluster ID conflict as an operator decides: keeps this node's data, or sets it aside
+//! and joins another cluster.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ fn reject<T>(reason: impl Into<String>) -> Result<T, MembershipError> {
     Err(MembershipError::Rejected(reason.into()))
 }
 
-/// The executor of an operator's decision.
+/// Resolves a cluster ID conflict by keeping this node's data or by joining another cluster.
 pub(crate) struct ConflictResolver {
     local: Arc<LocalNode>,
     identity: Arc<IdentityStore>,
@@ -38,7 +38,7 @@ pub(crate) struct ConflictResolver {
     conflict: Arc<ConflictState>,
     handshaker: Arc<Handshaker>,
     changer: Arc<MembershipChanger>,
-    /// Canceled when the node must restart.
+    /// Canceled to request the restart that sets this node's data aside.
     restart: CancellationToken,
 }
 
@@ -178,8 +178,8 @@ impl ConflictResolver {
         }
     }
 
-    /// Checks that no reachable member depends on this node, and that the operator agreed to set
-    /// its data aside.
+    /// Checks that this node may leave its cluster: no other member of it is reachable, and the
+    /// operator has agreed to set the data aside (`discard_data`).
     async fn check_can_leave(&self, discard_data: bool) -> Result<(), MembershipError> {
         let cluster = self.peers.cluster.get().copied();
         let others = self.peers.others().into_iter();

@@ -5,14 +5,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// The flags that keep a node from serving during a cluster ID conflict.
 #[derive(Debug, Default)]
 pub(crate) struct ConflictState {
-    /// Whether an operator must decide, or `peers` has not been checked yet.
+    /// Whether a conflict awaits an operator's decision, or a changed `peers` setting has not been
+    /// checked for conflicts yet.
     is_unresolved: AtomicBool,
     /// Whether an operator has decided to set this node's data aside.
     is_leaving: AtomicBool,
 }
 
 impl ConflictState {
-    /// Returns whether a conflict is unresolved, or `peers` has not been checked yet.
+    /// Returns whether a conflict awaits an operator's decision, or a changed `peers` setting has
+    /// not been checked for conflicts yet.
     pub(super) fn is_unresolved(&self) -> bool {
         self.is_unresolved.load(Ordering::Relaxed)
     }

@@ -39,7 +39,7 @@ fn former_member_in_peers_is_not_a_conflict() {
     let all = ["a", "b", "d", "e"];
     assert_eq!(conflicts(&["a"], &all, &[]), ["b"]);
     assert_eq!(conflicts(&["a"], &all, &["b"]), names(&[]));
-    // A foreign node at a current member's address is always a conflict.
+    // A node of another cluster at a current member's address is always a conflict.
     assert_eq!(conflicts(&["a", "b"], &all, &["b"]), ["b"]);
     assert_eq!(conflicts(&["a", "c"], &[], &[]), ["c"]);
 }

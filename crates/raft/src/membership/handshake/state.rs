@@ -1,5 +1,5 @@
-//! This node's identity in handshakes, and the record of completed handshakes. [`super`] performs
-//! them.
+//! Holds the identity that this node presents in peer handshakes, and records the completed
+//! handshakes. [`super`] performs them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,14 +14,14 @@ use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_from_wire, mem
 use crate::peer::{Credentials, client, generated, wrong_port};
 use crate::types::{LogId, Member, NodeId};
 
-/// Maximum number of callers queued for a hello.
+/// Maximum number of addresses of calling peers that are queued for a handshake.
 const MAX_CALLERS: usize = 64;
 
 /// The identity and settings that this node presents to its peers.
 #[derive(Debug)]
 pub(crate) struct LocalNode {
     pub(crate) member: Member,
-    /// `--peers`, sorted.
+    /// The addresses in the `peers` setting, sorted.
     pub(crate) peers: Vec<String>,
     pub(crate) join_only: bool,
     /// The start of a CLI command that addresses this node when run on its host, such as `quorate
@@ -47,7 +47,7 @@ impl LocalNode {
         format!("{} {subcommand}", self.command)
     }
 
-    /// Sends a hello to an address.
+    /// Calls the hello RPC at a peer address, presenting this node's identity.
     pub(crate) async fn hello(
         &self,
         cluster_id: Option<u64>,
@@ -73,15 +73,16 @@ impl LocalNode {
         }
     }
 
-    /// Returns the wrong-port status if the hello failed because the address is not a peer port,
-    /// and otherwise `status` unchanged.
+    /// Returns the wrong-port error if a hello RPC failed because `address` is not a peer port.
+    /// Otherwise returns the call's original error, `status`.
     async fn diagnose(
         &self,
         address: &str,
         status: tonic::Status,
         deadline: Instant,
     ) -> tonic::Status {
-        // With a secret, the TLS handshake has already classified the failure.
+        // Probe for an HTTP server only on a plaintext connection. With a cluster secret, the TLS
+        // handshake has already detected a wrong port.
         let is_plaintext =
             self.credentials.security.is_none() && !self.credentials.host.is_simulated();
         let may_be_http = is_plaintext && status.code() != tonic::Code::Unauthenticated;
@@ -94,8 +95,8 @@ impl LocalNode {
     }
 }
 
-/// Explains to an operator why a hello to `address` failed. `remedy` applies if the node is
-/// unreachable.
+/// Explains to an operator why the hello RPC to `address` failed. The text includes `remedy` only
+/// if the node is unreachable.
 pub(in crate::membership) fn explain_failed_hello(
     address: &str,
     status: &tonic::Status,
@@ -133,18 +134,18 @@ pub(crate) fn peer_hello_from_wire(
 pub(crate) struct Handshakes {
     /// The incarnation of each peer that has accepted this process.
     completed: Mutex<BTreeMap<NodeId, Incarnation>>,
-    /// The addresses of callers that still need a hello.
+    /// The addresses of peers that called this node before it completed a handshake with them.
     callers: Mutex<BTreeSet<String>>,
-    /// The members whose last hello succeeded.
+    /// The members whose last handshake succeeded.
     reachable: Mutex<BTreeSet<NodeId>>,
-    /// Wakes the task that sends hellos.
+    /// Wakes the task that performs handshakes.
     hello_needed: Arc<Notify>,
     /// The reason why the cluster rejected this process, if it has.
     rejection: watch::Sender<Option<String>>,
 }
 
 impl Handshakes {
-    /// Creates the initial state. Notifying `hello_needed` triggers hellos ahead of schedule.
+    /// Creates the initial state. Notifying `hello_needed` starts handshakes ahead of schedule.
     pub(crate) fn new(hello_needed: Arc<Notify>) -> Self {
         Self {
             completed: Mutex::default(),
@@ -155,18 +156,19 @@ impl Handshakes {
         }
     }
 
-    /// Returns whether this node has completed a hello to this incarnation of peer `id`, which gave
-    /// the peer the chance to reject this node.
+    /// Returns whether this node has completed a handshake with this process of peer `id`, which
+    /// gave the peer the chance to reject this node. True if the peer reports no incarnation.
     pub(crate) fn is_completed(&self, id: NodeId, incarnation: Option<Incarnation>) -> bool {
         incarnation.is_none_or(|incarnation| self.completed.lock().get(&id) == Some(&incarnation))
     }
 
-    /// Triggers a round of hellos.
+    /// Starts a round of handshakes ahead of schedule.
     pub(crate) fn request_hellos(&self) {
         self.hello_needed.notify_one();
     }
 
-    /// Triggers a round of hellos that includes a caller's address.
+    /// Starts a round of handshakes ahead of schedule, which includes the calling peer at
+    /// `address`.
     pub(crate) fn request_hello_to(&self, address: Option<&str>) {
         let mut callers = self.callers.lock();
         if let Some(address) = address.filter(|_| callers.len() < MAX_CALLERS) {
@@ -175,12 +177,12 @@ impl Handshakes {
         self.request_hellos();
     }
 
-    /// Resolves when hellos are needed ahead of schedule.
+    /// Resolves when a round of handshakes is requested ahead of schedule.
     pub(in crate::membership) fn hello_needed(&self) -> Notified<'_> {
         self.hello_needed.notified()
     }
 
-    /// Removes and returns the callers that need a hello.
+    /// Removes and returns the addresses of the calling peers that are queued for a handshake.
     pub(in crate::membership) fn take_callers(&self) -> BTreeSet<String> {
         std::mem::take(&mut self.callers.lock())
     }
@@ -195,7 +197,7 @@ impl Handshakes {
         *self.reachable.lock() = members;
     }
 
-    /// Returns the members whose last hello succeeded.
+    /// Returns the members whose last handshake succeeded.
     pub(crate) fn reachable(&self) -> BTreeSet<NodeId> {
         self.reachable.lock().clone()
     }

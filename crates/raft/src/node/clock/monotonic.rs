@@ -37,13 +37,14 @@ pub(crate) struct StampedEntry {
     pub(crate) revision: Revision,
 }
 
-/// The source of this node's monotonic cluster time.
+/// The leader whose clock this node's monotonic cluster time follows.
 #[derive(Debug, Clone, Copy)]
 enum Timeline {
-    /// This process has stamped an entry as the leader of this term.
+    /// This node's own clock, because it has timestamped an entry as the leader of this term.
     Own { term: u64 },
-    /// Another leader's timeline, which started at or before `since`. A snapshot does not record
-    /// the term.
+    /// The clock of the leader of `term`, whose timestamps start at or before revision `since`.
+    /// `term` is `None` after a restart or snapshot installation, because the state does not record
+    /// it.
     Followed { term: Option<u64>, since: Revision },
 }
 
@@ -51,7 +52,7 @@ enum Timeline {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Offset(i128);
 
-/// Monotonic cluster time as an offset from the monotonic clock.
+/// A clock that keeps monotonic cluster time as an offset from this process's monotonic clock.
 #[derive(Debug)]
 pub(super) struct MonotonicClock {
     started: Instant,
@@ -65,7 +66,7 @@ pub(super) struct MonotonicClock {
 }
 
 impl MonotonicClock {
-    /// Resumes at the last timestamp of a stored state.
+    /// Creates a clock that continues from the last timestamp of the recovered state.
     pub(super) fn new(state: &StateHeader) -> Self {
         Self {
             started: Instant::now(),
@@ -129,7 +130,8 @@ impl MonotonicClock {
         self.applied_term = state.applied.map(|(term, _)| term);
     }
 
-    /// Advances the clock to a peer's reading, if that reading is on this node's timeline.
+    /// Records a peer's clock reading. If this node follows another leader's clock and the peer has
+    /// applied that leader's first timestamp, advances this clock to the reading.
     pub(super) fn observe(&mut self, peer: NodeId, reading: ClockReading) {
         let offset = self.offset_for(reading.monotonic_us);
         self.peers.insert(peer, (reading.applied, offset));

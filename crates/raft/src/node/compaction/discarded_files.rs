@@ -40,7 +40,7 @@ pub(crate) async fn delete_discarded_files(
         match tasks.host().run_blocking(delete_discarded_files).await.flatten() {
             Ok(()) => has_failed = false,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return,
-            // Running out of file descriptors is temporary.
+            // Retry without a warning, because a lack of file descriptors is temporary.
             Err(error) if is_fd_exhausted(&error) => {}
             Err(error) => {
                 if !std::mem::replace(&mut has_failed, true) {

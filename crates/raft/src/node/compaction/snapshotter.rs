@@ -9,7 +9,7 @@ use crate::node::state_machine::{Raft, Replica, build};
 use crate::node::tasks::NodeTasks;
 use crate::types::{LogIndex, log_id};
 
-/// Timeout for Raft to register a new snapshot.
+/// Maximum time to wait for a new snapshot to appear in openraft's metrics.
 const SNAPSHOT_REGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The builder of this node's snapshots.
@@ -60,8 +60,8 @@ impl Snapshotter {
         if self.replica.snapshots.verified() < Some(at) {
             build(self.tasks.host(), Arc::clone(&self.replica.snapshots), state).await?;
             self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
-            // Raft registers the snapshot asynchronously, and the caller expects to see it in the
-            // status.
+            // Wait until Raft has registered the snapshot, which it does asynchronously, so that
+            // the caller sees it in the node's status.
             let is_registered = |metrics: &openraft::RaftMetrics<_>| metrics.snapshot >= Some(at);
             let registered = self
                 .raft

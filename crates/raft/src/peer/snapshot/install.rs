@@ -17,7 +17,8 @@ use crate::peer::generated;
 use crate::snapshot::RaftSnapshot;
 use crate::types::{SnapshotMeta, Vote};
 
-/// Maximum time that a response waits for the installation. The sender then polls again.
+/// Maximum time that a call waits for the snapshot to be installed. After that, it responds without
+/// a result and the sender polls again.
 const INSTALL_WAIT: Duration = Duration::from_secs(5);
 
 fn response(received_prefix: Prefix, vote: Option<Vote>) -> generated::SnapshotHeld {
@@ -43,7 +44,8 @@ impl SnapshotInstaller {
         }
     }
 
-    /// Handles one message of a snapshot transfer.
+    /// Stores one chunk of an incoming snapshot, or installs the snapshot if it is complete. The
+    /// response reports the bytes received so far and, after the installation, this node's vote.
     pub(crate) async fn handle_chunk(
         self: &Arc<Self>,
         put: generated::SnapshotPut,

@@ -1,5 +1,5 @@
-//! The legacy snapshot transfer in a single streaming call, used by releases before feature level
-//! 6.
+//! Sends and receives a snapshot in a single streaming call, for peers whose release predates
+//! feature level 6.
 
 use std::fs::File;
 use std::io;
@@ -21,10 +21,10 @@ use crate::peer::{Client, generated};
 use crate::snapshot::{IncomingSnapshot, RaftSnapshot, SnapshotDir};
 use crate::types::Vote;
 
-/// Small enough for each chunk to arrive within ten seconds of the previous one, even over a slow
-/// link.
+/// Size of a snapshot chunk. It is small enough for each chunk to arrive within ten seconds of the
+/// previous one, even over a slow link.
 const CHUNK_BYTES: usize = 128 << 10;
-/// Chunks read ahead of the network.
+/// Maximum number of chunks that are read from the file but not yet sent.
 const CHUNKS_AHEAD: usize = 4;
 /// Timeout for receiving the next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_mins(1);
@@ -43,7 +43,7 @@ pub(super) async fn send(
     tokio::pin!(response);
     let reply = tokio::select! {
         biased;
-        // An early response is a rejection.
+        // A response before the whole file was sent means that the peer rejected the snapshot.
         reply = &mut response => reply?,
         read = reading => {
             read?;
@@ -54,7 +54,8 @@ pub(super) async fn send(
     Ok(vote_from_wire(reply.into_inner().vote)?)
 }
 
-/// Reads the file into the queue, some chunks ahead of the network.
+/// Sends the snapshot's metadata and then the file's chunks to the channel `parts`, which feeds the
+/// streaming call.
 async fn read_file(
     host: &Host,
     file: Arc<File>,

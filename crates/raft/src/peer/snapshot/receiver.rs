@@ -44,7 +44,7 @@ struct ReceiverState {
 
 #[derive(Debug)]
 enum ReceivePhase {
-    /// The file is not open. An earlier process may have left one.
+    /// The partial snapshot file is not open, but an earlier process may have left one on disk.
     Unopened,
     Partial(Partial),
     Complete(Installing),
@@ -79,10 +79,10 @@ pub(super) struct SnapshotChunk {
     bytes: Bytes,
 }
 
-/// The next step after a message.
+/// The receiver's next step after it has handled one message of a snapshot transfer.
 #[derive(Debug)]
 pub(super) enum ReceiveAction {
-    /// Respond with the prefix received so far.
+    /// Respond with the length and checksum of the bytes received so far.
     Acknowledge(Prefix),
     /// Install the snapshot, which is complete.
     Install(watch::Sender<Installed>, Installing),
@@ -120,10 +120,12 @@ impl Partial {
     /// transfer lets the leader retry often without resending data, and keeps a partial snapshot
     /// from filling the disk that the log also uses.
     fn check_space(&self, size_bytes: u64) -> io::Result<()> {
-        // Without usable statistics, the writes themselves report a full disk.
+        // Skip the check if the file system reports no usable size. A write then detects a full
+        // disk.
         let stats = rustix::fs::fstatvfs(&self.file).ok().filter(|stats| stats.f_blocks > 0);
         let Some(stats) = stats else { return Ok(()) };
-        // Root may use the reserved blocks.
+        // Count the file system's reserved blocks as free if the file belongs to root, who may use
+        // them.
         let blocks = if self.file.metadata()?.uid() == 0 { stats.f_bfree } else { stats.f_bavail };
         let free = blocks.saturating_mul(stats.f_frsize);
         if free < size_bytes {
@@ -133,7 +135,8 @@ impl Partial {
         Ok(())
     }
 
-    /// Appends the next part, or restarts the file if the offset is 0. Ignores any other part.
+    /// Appends a chunk that starts where the received bytes end, and restarts the file if `offset`
+    /// is 0. Ignores a chunk at any other offset.
     fn receive_chunk(&mut self, path: &Path, offset: u64, chunk: &SnapshotChunk) -> io::Result<()> {
         if offset == 0 {
             if self.received.bytes > 0 {
@@ -161,8 +164,8 @@ impl SnapshotReceiver {
 
     /// Stores a message's chunk, if any, and returns the next step. Blocking.
     pub(super) fn receive_chunk(&self, message: &SnapshotChunk) -> Result<ReceiveAction, Status> {
-        // An earlier call that the sender gave up on may still hold the lock while it writes its
-        // chunk.
+        // Do not wait for the lock. An earlier call that the sender gave up on may still hold it
+        // while it writes its chunk.
         let slot = self.slot.try_lock();
         let mut slot =
             slot.ok_or_else(|| Status::unavailable("another snapshot chunk is being written"))?;
@@ -191,14 +194,15 @@ impl SnapshotReceiver {
         if let Some(offset) = message.offset.filter(|_| !message.bytes.is_empty()) {
             let result = partial.receive_chunk(&self.path, offset, message);
             if result.as_ref().is_err_and(is_disk_full) && partial.received.bytes > 0 {
-                // Free the space for the log, which needs it more.
+                // The disk is full. Delete the partial snapshot, because the Raft log needs the
+                // space more.
                 discard(&self.path).map_err(|error| storage_error_status(&error))?;
             }
             result.map_err(|error| storage_error_status(&error))?;
         }
         let received = partial.received;
-        // The end is a separate message, sent after the sender has verified the checksum of all
-        // chunks.
+        // The sender ends the transfer with an empty chunk at the end of the file, after it has
+        // verified the checksum of all bytes received here.
         let is_end = message.bytes.is_empty() && message.offset == Some(message.size_bytes);
         if !is_end || received.bytes != message.size_bytes {
             slot.phase = ReceivePhase::Partial(partial);
@@ -225,7 +229,8 @@ impl SnapshotReceiver {
         }
     }
 
-    /// Returns whether an abandoned partial file may exist.
+    /// Returns whether no sender has been active for `PARTIAL_FILE_TTL`, so that a partial snapshot
+    /// file, if any, can be deleted.
     pub(crate) fn is_abandoned(&self) -> bool {
         self.slot.try_lock().is_some_and(|slot| slot.is_abandoned())
     }

@@ -49,7 +49,7 @@ pub(super) struct SnapshotSender<'a> {
     file: Arc<File>,
     header: generated::SnapshotHead,
     hold: &'a LogRetentionGuard,
-    /// The prefix of this file that the peer is believed to have.
+    /// The length and checksum of the bytes of this snapshot that the receiver is believed to have.
     peer_prefix: Prefix,
     /// Whether the peer has confirmed `peer_prefix` since the last failed call.
     is_confirmed: bool,
@@ -134,8 +134,9 @@ impl<'a> SnapshotSender<'a> {
         }
     }
 
-    /// Returns the next message and the prefix that the peer should have afterward. The message is
-    /// a query if the peer's prefix is unconfirmed, and otherwise the next chunk or the end marker.
+    /// Returns the next message, and the length and checksum that the receiver should report after
+    /// it. While `peer_prefix` is unconfirmed, the message only asks what the receiver has.
+    /// Otherwise it carries the next chunk, which is empty at the end of the file.
     async fn next(&self) -> io::Result<(generated::SnapshotPut, Prefix)> {
         let header = Some(self.header.clone());
         if !self.is_confirmed {
@@ -152,7 +153,8 @@ impl<'a> SnapshotSender<'a> {
         Ok((generated::SnapshotPut { head: header, offset: Some(peer_prefix.bytes), bytes }, after))
     }
 
-    /// Resumes from the peer's prefix if it matches this file, and otherwise restarts.
+    /// Continues after the bytes that the receiver reports if their checksum matches this file.
+    /// Otherwise restarts the transfer at offset 0.
     async fn update_peer_prefix(
         &mut self,
         response: &generated::SnapshotHeld,

@@ -94,7 +94,8 @@ impl Peer {
         *self.receiver.lock() = Arc::new(SnapshotReceiver::new(&self.dir));
     }
 
-    /// Handles one call. `faults` returns whether the request and the response are lost.
+    /// Handles one snapshot RPC. Given the call's number, `faults` returns whether the request is
+    /// lost and whether the response is lost.
     async fn handle(
         self: Arc<Self>,
         message: generated::SnapshotPut,
@@ -149,12 +150,12 @@ impl Peer {
         sender.run(|message| Arc::clone(self).handle(message, faults).boxed()).await
     }
 
-    /// Returns the bytes received since the last call.
+    /// Returns the number of snapshot bytes sent to this peer, and resets the count.
     fn carried(&self) -> u64 {
         self.carried.swap(0, Ordering::Relaxed)
     }
 
-    /// Returns the names of all files.
+    /// Deletes the discarded files, and returns the names of those left in the snapshot directory.
     fn files(&self) -> Vec<String> {
         slow_delete::delete_discarded(self.temp_dir.path(), &mut || Ok(())).unwrap();
         let entries = std::fs::read_dir(self.temp_dir.path()).unwrap();
@@ -264,8 +265,9 @@ async fn receiver_does_not_share_install_outcome_with_later_term() {
         Ok(ReceiveAction::Await(_))
     ));
 
-    // The same node is re-elected. Raft rejects the old vote by responding with the new one, which
-    // the new leader would read as success.
+    // The same node is re-elected while its snapshot is being installed. Raft rejects the old vote
+    // by responding with the new one. The new term's transfer must not get that result, which it
+    // would read as success.
     let reelected = Vote { leader_id: RaftLeaderId::new(4, 1), committed: true };
     let query = chunk(&header_to_wire(&reelected, &snapshot), None, Bytes::new());
     assert_eq!(receiver.receive_chunk(&query).unwrap_err().code(), Code::Unavailable);

@@ -14,8 +14,8 @@ use crate::types::{LogIndex, NodeId};
 
 /// Maximum time that a transfer may go without progress.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_mins(10);
-/// Time for which the log is retained after a transfer, until Raft sends the entries or another
-/// snapshot.
+/// Time for which the entries after a snapshot are still retained once its transfer has ended, so
+/// that Raft can start sending them, or another snapshot.
 const RETENTION_AFTER_TRANSFER: Duration = Duration::from_secs(5);
 
 /// The outgoing snapshot transfers.
@@ -25,7 +25,7 @@ pub(crate) struct SnapshotTransfers(Mutex<TransferTable>);
 #[derive(Debug, Default)]
 struct TransferTable {
     by_node: BTreeMap<NodeId, Transfer>,
-    /// The last index released for purging.
+    /// The highest log index up to which `purge_limit` has allowed a purge.
     purged: LogIndex,
 }
 
@@ -42,8 +42,8 @@ struct TransferProgress {
     index: LogIndex,
     size_bytes: u64,
     is_outdated: AtomicBool,
-    /// The time at which the peer last accepted a chunk. No log is retained for a peer that accepts
-    /// none.
+    /// The time at which the receiver last accepted a chunk. Log entries are retained only for a
+    /// transfer that has made progress within `STALL_TIMEOUT`.
     last_progress: Mutex<Option<Instant>>,
 }
 
@@ -58,8 +58,8 @@ impl LogRetentionGuard {
         self.0.last_progress.lock().replace(Instant::now());
     }
 
-    /// Returns whether the log was purged past the snapshot anyway, which makes the snapshot
-    /// useless.
+    /// Returns whether entries that follow the snapshot were purged despite this guard. The
+    /// receiver could then not catch up from this snapshot.
     pub(super) fn is_outdated(&self) -> bool {
         self.0.is_outdated.load(Ordering::Relaxed)
     }
@@ -76,8 +76,8 @@ impl Transfer {
 }
 
 impl SnapshotTransfers {
-    /// Registers the transfer of a snapshot that ends at `index`. It is outdated from the start if
-    /// the log was purged past it since Raft chose it.
+    /// Registers the transfer to node `to` of a snapshot whose last entry is `index`. The transfer
+    /// is marked outdated at once if later entries have already been purged.
     pub(super) fn begin(&self, to: NodeId, index: LogIndex, size_bytes: u64) -> LogRetentionGuard {
         let mut transfers = self.0.lock();
         let (is_outdated, last_progress) =
@@ -87,8 +87,9 @@ impl SnapshotTransfers {
         LogRetentionGuard(progress)
     }
 
-    /// Returns the index, at most `requested`, up to which the log may be purged. `last_index_before` returns the
-    /// last index before the newest given number of log bytes.
+    /// Returns the index, at most `requested`, up to which the log may be purged.
+    /// `last_index_before(n)` must return the highest index that can be purged while keeping the
+    /// newest `n` bytes of the log.
     ///
     /// The entries that follow a snapshot in transfer are retained until their size reaches the
     /// snapshot's. If the transfer is still incomplete by then, the log grows faster than the peer

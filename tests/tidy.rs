@@ -140,7 +140,8 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Maximum lines in a source file whose header gives no `Long file:` reason.
+/// Maximum number of lines in a source file, unless its module comment gives a reason after `Long
+/// file:`.
 const MAX_FILE_LINES: usize = 500;
 
 fn root() -> PathBuf {
@@ -306,7 +307,8 @@ fn registered_metrics() -> BTreeSet<String> {
         }
         let literals = file.text.split('"').filter(|text| text.starts_with(PREFIX));
         let is_name = |text: &&str| text.bytes().all(|b| b == b'_' || b.is_ascii_alphanumeric());
-        // Tests refer to a histogram by its sample names.
+        // Strip the sample suffixes, because tests refer to a histogram `x` as `x_bucket`, `x_sum`
+        // or `x_count`.
         let family = |text: &str| {
             let ends = ["_bucket", "_sum", "_count"];
             ends.iter().find_map(|end| text.strip_suffix(end)).unwrap_or(text).to_owned()

@@ -1,5 +1,5 @@
 //! The `rights` scenario: the cost of authorization for HTTP and gRPC reads, with few users and
-//! with many. One node switches between the `off` and `enforce` modes.
+//! with many. One node switches between the auth modes `off` and `enforce`.
 //!
 //! The cost is smaller than the variation between identical nodes, or on one node over time. Each
 //! trial therefore compares short consecutive windows, and the median of many trials is printed.
@@ -22,13 +22,15 @@ use crate::{access, echo, get, http, policy};
 
 /// Number of connections, each with one request in flight.
 const CLIENTS: usize = 64;
-/// Target throughput, as a fraction of the throughput without authorization.
+/// Target for the throughput with authorization enforced, as a fraction of the throughput without
+/// it.
 const MIN_THROUGHPUT_RATIO: f64 = 0.97;
 const WINDOW: Duration = Duration::from_millis(150);
 const WARM_UP: Duration = Duration::from_millis(20);
-/// Number of trials for each of `--rounds`.
+/// Number of trials per round. `--rounds` sets the number of rounds.
 const TRIALS_PER_ROUND: usize = 30;
-/// Size of the large data set: users, roles, and permissions per role.
+/// Size of the large access control data set: the numbers of users, of roles, and of permissions
+/// per role.
 const USERS: usize = 10_000;
 const ROLES: usize = 1000;
 const PERMISSIONS: usize = 100;
@@ -40,9 +42,10 @@ const HASH: &str = "$2a$10$7EqJtq98hPqEX7fNZaFWoOhi5uJcGqGkQhUYgkVjaZQNiWf4dkW1W
 /// Reads per second in the three windows of one trial.
 struct Trial {
     enforced: f64,
-    /// The same requests under `off`.
+    /// Reads per second for the same requests, with a token, in auth mode `off`.
     off: f64,
-    /// Under `off` and without a token, which also makes the requests smaller.
+    /// Reads per second in auth mode `off` and without a token, which also makes the requests
+    /// smaller.
     anonymous: f64,
 }
 

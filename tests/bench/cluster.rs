@@ -55,8 +55,8 @@ impl Kind {
         }
     }
 
-    /// Returns whether this is a built-in baseline: one stateless process that chooses its own
-    /// port.
+    /// Returns whether this is one of the benchmark's own baseline servers, `Echo` or `Sends`. Each
+    /// is one stateless process that chooses its own port.
     pub(crate) const fn is_builtin_baseline(self) -> bool {
         matches!(self, Self::Echo | Self::Sends)
     }
@@ -80,7 +80,8 @@ pub(crate) struct Cluster {
     servers: Vec<Server>,
     /// Process ID of a server that the benchmark did not start.
     external_pid: Option<u32>,
-    /// Removed on drop, after the servers.
+    /// Holds the data directories and logs. It is declared after `servers`, so it is removed only
+    /// after they are killed.
     directory: TempDir,
 }
 
@@ -135,8 +136,9 @@ impl Cluster {
         Ok(path.to_str().context("the directory's path is not UTF-8")?.to_owned())
     }
 
-    /// Starts all nodes without waiting for readiness. It waits only for r-nacos nodes, which join
-    /// a running first node, and for a baseline server to report its port.
+    /// Starts all nodes without waiting for readiness. There are two exceptions: it waits for
+    /// r-nacos nodes, which must join a running first node, and for a built-in baseline server to
+    /// report its port.
     pub(crate) fn spawn_all(&mut self) -> anyhow::Result<()> {
         for (index, launch) in self.launches.iter().enumerate() {
             self.servers.push(Server::spawn(launch)?);
@@ -206,7 +208,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Fails with the last lines of its log if a server has exited.
+    /// If a server has exited, returns an error with the last lines of its log.
     pub(crate) fn check_alive(&mut self) -> anyhow::Result<()> {
         for (server, launch) in self.servers.iter_mut().zip(&self.launches) {
             if let Some(status) = server.exit_status()? {

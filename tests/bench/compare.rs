@@ -13,7 +13,8 @@ use crate::report::{self, LOAD_HEADER, Table};
 use crate::{get, naming, wait};
 
 const CLIENTS: usize = 64;
-/// Nacos makes a publish readable asynchronously, which takes long after a bulk load.
+/// Time limit for a published key to become readable. Nacos does this asynchronously, and slowly
+/// after a bulk load.
 const READABLE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(120);
 
 /// Collects the detailed table and the summary that the chart shows.

@@ -1,5 +1,6 @@
-//! Baseline: a minimal hyper server with HTTP/1.1, two workers and a fixed response with the
-//! headers of a config read. It holds long polls until any publish, then completes them all.
+//! A minimal hyper server that serves as a baseline. It uses HTTP/1.1 and two worker threads, and
+//! sends a fixed response with the headers of a config read. It holds long polls until any publish
+//! arrives, then completes them all.
 
 use std::convert::Infallible;
 use std::io::Write as _;
@@ -57,22 +58,23 @@ async fn accept() -> anyhow::Result<()> {
         let publishes = publishes.clone();
         connections.spawn(async move {
             let service = service_fn(|request| handle(request, &publishes));
-            // The client reports connection errors.
+            // Ignore connection errors, because the load generator reports them.
             drop(http1::Builder::new().serve_connection(TokioIo::new(stream), service).await);
         });
         while connections.try_join_next().is_some() {}
     }
 }
 
-/// Responds to `GET /3000` with 3000 bytes, to a publish with `true`, and otherwise with
-/// [`BODY_BYTES`] bytes.
+/// Responds to `GET /N` with N bytes, to a publish with `true`, and otherwise with [`BODY_BYTES`]
+/// bytes.
 async fn handle(
     request: Request<Incoming>,
     publishes: &watch::Sender<u64>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     if request.method() == Method::POST {
         if request.uri().path().ends_with("/listener") {
-            // An error means that the process is exiting.
+            // Hold the long poll until the next publish. An error means that the process is
+            // exiting.
             drop(publishes.subscribe().changed().await);
         } else {
             publishes.send_modify(|count| *count += 1);

@@ -75,7 +75,8 @@ pub(crate) fn launches(
 ) -> anyhow::Result<(Vec<SocketAddr>, Vec<Launch>)> {
     let mut members = Vec::new();
     for member in 0..count {
-        // Avoid the addresses of the Quorate nodes.
+        // Offset the index, so that etcd members and Quorate nodes get different loopback
+        // addresses.
         let address = node_address(member + 8);
         let ports = free_ports(address, 2)?;
         let at = |index: usize| Some(SocketAddr::new(IpAddr::V4(address), *ports.get(index)?));
@@ -141,7 +142,7 @@ impl Kv {
         stream.set_nodelay(true)?;
         let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
         let (sender, connection) = handshake.await?;
-        // Connection errors surface in the calls.
+        // Ignore the connection's error, because the calls on it fail too.
         drivers.spawn(async move { drop(connection.await) });
         let origin: Uri = format!("http://{address}").parse()?;
         Ok(Self(Grpc::with_origin(Http2Channel(sender), origin)))

@@ -18,7 +18,7 @@ const NODES: usize = 3;
 const WRITE_PERIOD: Duration = Duration::from_millis(700);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A way to stop the leader, and its targets.
+/// A way to stop the leader, and the targets for the write outage that it causes.
 #[derive(Clone, Copy)]
 struct StopMethod {
     name: &'static str,

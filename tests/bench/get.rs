@@ -16,7 +16,8 @@ use crate::report::{self, LOAD_HEADER, Table};
 
 /// Number of connections in both closed-loop and open-loop mode.
 const CLIENTS: usize = 64;
-/// Target throughput, as a fraction of the echo server's.
+/// Target for Quorate's read throughput, as a fraction of the throughput of the minimal hyper
+/// server in `echo.rs`.
 const MIN_ECHO_RATIO: f64 = 0.8;
 
 /// Writes the keys, then reads them from the first node of each system in turn.

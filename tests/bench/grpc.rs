@@ -43,7 +43,7 @@ const MAX_TIME_RATIO: f64 = 0.5;
 const MAX_CPU_RATIO: f64 = 0.4;
 
 const MAX_RSS_KB: f64 = 20.0;
-/// Target CPU usage for 10,000 idle connections, in cores.
+/// Target for the server's maximum CPU usage with 10,000 idle connections, in cores.
 const MAX_IDLE_CORES: f64 = 0.1;
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -216,7 +216,8 @@ impl Drop for Listeners {
     fn drop(&mut self) {
         self.stop.cancel();
         for thread in self.threads.drain(..) {
-            // A panic was already printed, and the missing counts fail the measurement.
+            // Ignore a thread's panic. It was already printed, and the measurement fails because
+            // that thread's counts are missing.
             drop(thread.join());
         }
     }
@@ -316,8 +317,8 @@ fn fan_out_table(clusters: &[Cluster], options: &Options) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Returns, for each publish, the time until the last listener has read it and the CPU time, in
-/// milliseconds.
+/// Returns two values for each publish, both in milliseconds: the time until the last listener has
+/// read the config, and the CPU time that the first node used.
 pub(crate) fn fan_out(
     cluster: &Cluster,
     options: &Options,

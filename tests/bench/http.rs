@@ -1,5 +1,6 @@
-//! A minimal HTTP/1.1 client that leaves the CPU to the servers. Requests are byte templates that
-//! are patched in place, and responses are parsed only for status and length.
+//! A minimal HTTP/1.1 client that uses little CPU, because it shares cores with the servers.
+//! Requests are byte templates that are patched in place, and responses are parsed only for status
+//! and length.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -13,7 +14,8 @@ use tokio::net::{TcpSocket, TcpStream};
 pub(crate) const GROUP: &str = "DEFAULT_GROUP";
 /// Number of digits at the end of a data ID.
 const KEY_DIGITS: usize = 8;
-/// Number of digits in the stamp that starts each value and makes it unique.
+/// Number of digits in the stamp, a number at the start of each published value that makes the
+/// value unique.
 pub(crate) const STAMP_DIGITS: usize = 16;
 
 /// Returns the data ID of a numbered key.
@@ -28,7 +30,8 @@ pub(crate) fn value(stamp: u64, size: usize) -> String {
     text
 }
 
-/// A request whose key and stamp are overwritten before each use.
+/// An encoded request in which the key number and the value's unique stamp are overwritten before
+/// each use.
 #[derive(Clone)]
 pub(crate) struct Template {
     bytes: Vec<u8>,
@@ -98,8 +101,8 @@ pub(crate) fn publish(host: SocketAddr, data_id: &str, content: &str) -> Vec<u8>
     post(host, "/nacos/v1/cs/configs", "", &body)
 }
 
-/// Encodes a long poll for one key with a two-minute timeout. An empty MD5 means that the config is
-/// absent.
+/// Encodes a long poll for one key with a two-minute timeout. `content` is the client's current
+/// content, or `None` if the config does not exist.
 pub(crate) fn listen(host: SocketAddr, data_id: &str, content: Option<&str>) -> Vec<u8> {
     let md5 = content.map(hex_md5).unwrap_or_default();
     let body = format!("Listening-Configs={data_id}%02{GROUP}%02{md5}%01");
@@ -114,7 +117,8 @@ pub(crate) fn hex_md5(content: &str) -> String {
 /// The status of a response and the position of its body in the read buffer.
 pub(crate) struct ParsedResponse {
     pub(crate) status: u16,
-    /// Empty for a response with several chunks, which the benchmark does not reassemble.
+    /// The body's position in the read buffer. It is empty for a response with several chunks,
+    /// which the benchmark does not reassemble.
     pub(crate) body: Range<usize>,
     /// Content length in bytes, also for a chunked response.
     pub(crate) length: usize,
@@ -156,7 +160,7 @@ pub(crate) fn parse_response(bytes: &[u8]) -> anyhow::Result<Option<ParsedRespon
     bail!("the response has no content length")
 }
 
-/// Content bytes of a complete chunked body; `None` while the last chunk is missing.
+/// Returns the content length of a chunked body, or `None` if its last chunk has not arrived yet.
 fn chunked_length(mut body: &[u8]) -> anyhow::Result<Option<usize>> {
     let mut total = 0;
     loop {

@@ -28,10 +28,11 @@ mod probe;
 const NODES: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Tolerance for the fields after a list, which differ between a response and a push. It is less
-/// than the size by which any change grows the list.
+/// How many bytes smaller than the final query response a push may be and still count as the final
+/// instance list. The fields after the list differ between the two, by less than any change grows
+/// the list.
 const TRAILER_BYTES: usize = 16;
-/// Targets for unrelated publishes, in milliseconds.
+/// Targets for the p99 and maximum latency of the unrelated config publishes, in milliseconds.
 const MAX_P99_MS: f64 = 100.0;
 const MAX_LATENCY_MS: f64 = 250.0;
 
@@ -53,7 +54,7 @@ struct Deployment {
     nodes: Vec<SocketAddr>,
     leader: SocketAddr,
     instances: u32,
-    /// Interval between the replacements of two instances.
+    /// Time between one instance's replacement and the next during the rolling deploy.
     deploy_step: Duration,
     deploy: watch::Sender<bool>,
     subscribers: Vec<Deliveries>,
@@ -232,7 +233,8 @@ impl Deployment {
         Ok(())
     }
 
-    /// Waits until every subscriber was pushed the final list. Returns when the last one got it.
+    /// Waits until every subscriber has received the final instance list. Returns the time at which
+    /// the last one received it.
     fn await_subscribers(&mut self, version: &str) -> anyhow::Result<Instant> {
         self.await_list(version)?;
         let threshold = self.list_bytes.saturating_sub(TRAILER_BYTES);

@@ -21,7 +21,8 @@ const RECORD: u8 = 1;
 const STOP: u8 = 2;
 /// Time allowed for in-flight requests to finish after the window.
 const GRACE: Duration = Duration::from_secs(10);
-/// Maximum number of queued arrivals per client. Excess arrivals are dropped and counted as errors.
+/// Maximum number of open-loop requests that are due and queued for one client. Further requests
+/// are dropped and counted as errors.
 const BACKLOG: usize = 4096;
 
 /// A client that sends one request at a time.
@@ -42,7 +43,8 @@ pub(crate) trait Fleet: Sync {
     ) -> impl Future<Output = anyhow::Result<Vec<Self::Client>>>;
 }
 
-/// Per-client generator of pseudorandom keys and unique stamps.
+/// Per-client generator of pseudorandom keys, and of stamps: numbers that make each published value
+/// unique.
 pub(crate) struct KeyGenerator {
     state: u64,
     stamp: u64,
@@ -77,7 +79,7 @@ pub(crate) struct Plan {
     pub(crate) threads: usize,
     pub(crate) warm_up: Duration,
     pub(crate) window: Duration,
-    /// Arrivals per second, or `None` for a closed loop.
+    /// Requests per second in an open loop, or `None` for a closed loop.
     pub(crate) rate: Option<u32>,
 }
 
@@ -158,8 +160,8 @@ pub(crate) fn run<F: Fleet>(
     })
 }
 
-/// Runs the phases. Returns the window's length, the servers' resource usage and the number of
-/// dropped arrivals.
+/// Runs the warm-up and the measurement window. Returns the window's length, the servers' resource
+/// usage and the number of open-loop requests that were dropped.
 fn run_phases(
     plan: &Plan,
     phase: &AtomicU8,
@@ -194,7 +196,8 @@ fn pace(plan: &Plan, feeds: &[mpsc::Sender<Arrival>], length: Duration, is_measu
         if due >= started + length {
             break;
         }
-        // `thread::sleep` is accurate to about 50 µs, tokio's timer only to 1 ms.
+        // Use `thread::sleep`, which is accurate to about 50 µs. Tokio's timer is accurate only to
+        // 1 ms.
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
         if feed.try_send(Arrival { due, is_measured }).is_err() {
             dropped += 1;

@@ -39,7 +39,8 @@ mod rnacos;
 mod send_baseline;
 mod snapshot;
 mod start;
-/// Provides `crate::codec::glob` for the server's policy module, which `policy` includes.
+/// Provides the path `crate::codec::glob`. The benchmark's `policy` module compiles in the server's
+/// policy source file, which imports that path.
 mod codec {
     pub(crate) use crate::policy::glob;
 }

@@ -41,7 +41,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 enum NamingWorkload {
     Register,
     Heartbeat,
-    /// Lists a service. Holds the number of instances and the response size in bytes.
+    /// Lists a service's instances. The fields are the number of instances and the response size in
+    /// bytes.
     List(usize, usize),
     RegisterGrpc,
 }
@@ -271,11 +272,11 @@ fn push_latency_table(clusters: &[Cluster], options: &Options) -> anyhow::Result
 #[derive(Default)]
 struct SubscriberProgress {
     ready: AtomicUsize,
-    /// The most recently registered port.
+    /// The port of the most recently registered instance.
     port: AtomicU64,
-    /// Number of subscribers that have received that port.
+    /// Number of subscribers that have received a push with the instance at `port`.
     count: AtomicUsize,
-    /// Time at which the latest of them received it.
+    /// Time at which a subscriber most recently received the instance at `port`.
     last: Mutex<Option<Instant>>,
     /// The first subscriber error.
     failed: Mutex<Option<anyhow::Error>>,
@@ -312,7 +313,8 @@ async fn subscribe(
     let mut listening = JoinSet::new();
     for _ in 0..count {
         let mut client = GrpcClient::connect_naming(address).await?;
-        // Nacos can accept a connection shortly before its naming module knows the client.
+        // Retry once, because Nacos can accept a connection shortly before its naming module knows
+        // the client.
         if client.subscribe("reach").await.is_err() {
             tokio::time::sleep(Duration::from_millis(500)).await;
             client.subscribe("reach").await?;
@@ -330,7 +332,7 @@ async fn listen(mut client: GrpcClient, progress: Arc<SubscriberProgress>) -> an
     let mut highest = None;
     loop {
         let push = client.next_push().await?;
-        // A push may be repeated.
+        // Count each port only once, because the server may repeat a push.
         if push.port > highest && push.port == Some(progress.port.load(Ordering::Acquire)) {
             *progress.last.lock() = Some(Instant::now());
             progress.count.fetch_add(1, Ordering::AcqRel);

@@ -10,7 +10,7 @@ use crate::options::Options;
 use crate::publish::{measure_publishes, start_systems, wait_until_idle};
 use crate::report::{self, Table, at_most};
 
-/// Few enough keys that each is written hundreds of times.
+/// Number of keys. It is small, so that each key is written hundreds of times.
 const KEYS: u64 = 1000;
 /// Target for the maximum write latency, in milliseconds.
 const MAX_LATENCY_MS: f64 = 150.0;

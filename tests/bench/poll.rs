@@ -18,7 +18,7 @@ use crate::waiters::{PollTarget, Waiters};
 const DESCRIPTOR_MARGIN: usize = 2000;
 /// Time for the server to register all long polls after they are sent.
 const SETTLE: Duration = Duration::from_secs(2);
-/// Number of publishes per set of waiters.
+/// Number of publishes that are measured with each set of long-polling clients.
 const PUBLISHES: u64 = 3;
 /// Timeout for sending all long polls, and for receiving all responses.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -101,11 +101,11 @@ fn measure_idle_polls(
     ])
 }
 
-/// The measurements of one publish to many waiters.
+/// The measurements of one publish that completes many long polls.
 struct FanOut {
-    /// From sending the publish to its acknowledgement.
+    /// Time from sending the publish to its acknowledgment.
     acknowledged: Duration,
-    /// From sending the publish to the last long-poll response.
+    /// Time from sending the publish to the last long-poll response.
     last: Duration,
     /// CPU time of the node that held the long polls.
     cpu: Duration,
@@ -185,8 +185,8 @@ fn fan_out_table(waiters: usize, options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Opens new waiters and publishes several times. Content is numbered from `first`, so that no
-/// round repeats a value.
+/// Starts `count` long-polling clients and measures several publishes to them. The contents are
+/// numbered from `first`, so that no round repeats a value.
 fn fan_out(
     cluster: &Cluster,
     count: usize,

@@ -13,8 +13,8 @@ use crate::report::{self, LOAD_HEADER, Table, load_row};
 
 /// Number of connections in open-loop mode.
 const OPEN_LOOP_CLIENTS: usize = 64;
-/// Interval for checking that all systems are idle before a window. One of them takes seconds to
-/// remove the instances of disconnected clients.
+/// Interval between the checks that all systems are idle before a measurement window. A system can
+/// stay busy for seconds while it removes the instances of disconnected clients.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Total CPU usage, in cores, below which the systems count as idle.
 const MAX_IDLE_CORES: f64 = 0.1;
@@ -36,7 +36,8 @@ impl Load {
         }
     }
 
-    /// Returns the target throughput ratio to a baseline.
+    /// Returns the target for Quorate's throughput as a multiple of `baseline`'s, if this workload
+    /// has one.
     fn floor(&self, baseline: Kind) -> Option<f64> {
         let target = |etcd, rnacos| match baseline {
             Kind::Etcd => Some(etcd),

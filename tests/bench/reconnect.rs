@@ -1,8 +1,9 @@
 //! The `reconnect` scenario: a fleet of clients, with authentication and TLS, loses one node and
 //! then all three.
 //!
-//! A client is served when it has listened, registered and subscribed again, and holds complete
-//! instance lists. No client ever stops, so every instance that a list lacks is a live one.
+//! A client counts as served once it has listened, registered and subscribed again, and has
+//! complete instance lists. No client ever stops, so any instance that is missing from a list is
+//! missing in error.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,12 +34,12 @@ const NODES: usize = 3;
 const TLS_FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/tls");
 const TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Interval between the first starts of two clients.
+/// Delay between starting one client and the next, at the beginning of a round.
 const START_INTERVAL: Duration = Duration::from_millis(1);
 /// Time for the first pushes to finish before memory is measured.
 const SETTLE: Duration = Duration::from_secs(3);
 
-/// A failure and its target.
+/// A failure to inject, and the target for the time until all clients are served again.
 struct Outage {
     name: &'static str,
     /// The node that is killed, or `None` if all nodes are killed and restarted.
@@ -237,7 +238,8 @@ impl Storm {
             cluster.kill_all()?;
             cluster.spawn_all()?;
         }
-        // A client of a killed node may not have noticed yet.
+        // Ignore a time from before the outage if the client's node was killed, because the client
+        // may not have noticed yet.
         let served_at =
             |it: Progress| it.served_at.filter(|at| *at > started || !is_killed(it.node));
         let mut recovery_cpu = None;

@@ -10,12 +10,12 @@ use std::thread;
 use anyhow::Context as _;
 use parking_lot::Mutex;
 
-/// The same size as a real response to a long poll on one key.
+/// The prebuilt response to a long poll. It has the same size as a real response for one key.
 const CHANGED: &[u8] = b"HTTP/1.1 200 OK\r\npragma: no-cache\r\nexpires: Thu, 01 Jan 1970 00:00:00 GMT\r\n\
     cache-control: no-cache,no-store\r\ncontent-length: 33\r\ndate: Thu, 01 Jan 1970 00:00:00 GMT\r\n\r\n\
     shared-by-all%02DEFAULT_GROUP%01\n";
 const PUBLISHED: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ntrue";
-/// Each connection has a thread, which sleeps while its poll is held.
+/// Stack size of each connection's thread, which sleeps while its long poll is held.
 const STACK_BYTES: usize = 64 * 1024;
 
 type HeldPolls = Mutex<Vec<Arc<TcpStream>>>;
@@ -31,7 +31,7 @@ pub(crate) fn serve() -> anyhow::Result<()> {
         let (stream, _) = listener.accept()?;
         stream.set_nodelay(true)?;
         let held = Arc::clone(&held);
-        // The client reports connection errors.
+        // Ignore connection errors, because the load generator reports them.
         let serve = move || drop(handle_connection(&Arc::new(stream), &held));
         thread::Builder::new().stack_size(STACK_BYTES).spawn(serve)?;
     }
@@ -47,7 +47,7 @@ fn handle_connection(stream: &Arc<TcpStream>, held: &HeldPolls) -> anyhow::Resul
         }
         (&**stream).write_all(PUBLISHED)?;
         for poll in std::mem::take(&mut *held.lock()) {
-            // The client counts missing responses.
+            // Ignore write errors, because the load generator counts missing responses.
             drop((&*poll).write_all(CHANGED));
         }
     }

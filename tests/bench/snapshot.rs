@@ -21,7 +21,7 @@ use crate::report::{self, LOAD_HEADER, Table, at_most, load_row};
 const CONTENT_BYTES: usize = 64 * 1024;
 /// Number of connections in open-loop mode.
 const CLIENTS: usize = 64;
-/// Target for the ratio of p99 publish latency with and without snapshots.
+/// Target for the p99 publish latency during snapshots, as a multiple of the p99 without them.
 const MAX_P99_RATIO: f64 = 3.0;
 /// Timeout for a rate-limited snapshot of several gigabytes.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);

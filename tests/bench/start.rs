@@ -13,7 +13,7 @@ use crate::wait;
 
 /// Size of each config.
 const CONTENT_BYTES: usize = 100;
-/// Startup timeout.
+/// Time limit for a started node to serve its first read or write.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
 /// Delay before reading memory usage, so that memory freed after startup is returned to the OS.
 const SETTLE: Duration = Duration::from_secs(3);

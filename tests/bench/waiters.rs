@@ -23,7 +23,8 @@ const MAX_CONCURRENT_CONNECTS: usize = 64;
 pub(crate) enum PollTarget {
     /// A separate key per waiter that never exists.
     OwnAbsentKey(SocketAddr),
-    /// One key for all waiters, with the MD5 of content number `first + round`.
+    /// One key for all waiters. In each round, they send the MD5 of `shared_content(first +
+    /// round)`.
     SharedKey { address: SocketAddr, first: u64 },
 }
 
@@ -65,13 +66,14 @@ struct Counts {
 pub(crate) struct Waiters {
     count: u64,
     counts: Arc<Counts>,
-    /// Number of rounds that the waiters may send. They exit when the channel closes.
+    /// Number of rounds for which the waiters may send a long poll. They exit when this channel
+    /// closes.
     rounds: Option<watch::Sender<u64>>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl Waiters {
-    /// Starts the waiters. They connect when first armed.
+    /// Starts the waiters. They connect only when `arm` is first called.
     pub(crate) fn open(target: PollTarget, count: usize, threads: usize) -> anyhow::Result<Self> {
         let (sender, receiver) = watch::channel(0);
         let counts = Arc::new(Counts::default());
@@ -118,7 +120,8 @@ impl Drop for Waiters {
     fn drop(&mut self) {
         self.rounds = None;
         for thread in self.threads.drain(..) {
-            // A panic was already printed, and the missing counts fail the measurement.
+            // Ignore a thread's panic. It was already printed, and the measurement fails because
+            // that thread's counts are missing.
             drop(thread.join());
         }
     }
@@ -142,7 +145,8 @@ async fn hold_all(
                 outcome = work => if outcome.is_err() {
                     counts.failed.fetch_add(1, Ordering::AcqRel);
                 },
-                // The value changes every round. Exit only when the channel closes.
+                // Wait only for the channel to close. Its value changes every round, so the
+                // predicate ignores it.
                 _ = closed.wait_for(|_| false) => {}
             }
         });
@@ -150,7 +154,7 @@ async fn hold_all(
     while tasks.join_next().await.is_some() {}
 }
 
-/// Sends each round's long poll when the round is armed, and waits for the response.
+/// Sends one long poll each time that `Waiters::arm` starts a round, and waits for the response.
 async fn hold(
     target: PollTarget,
     index: usize,

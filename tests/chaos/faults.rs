@@ -14,7 +14,8 @@ use crate::world::{NODES, SMALL_DISK, World};
 /// Minimum duration of the long faults, which pause nodes or fill a disk. It exceeds the election
 /// timeout.
 const LONG_STOP: Duration = Duration::from_secs(6);
-/// Duration of a long outage of a node. It exceeds the longest write gap that the test accepts.
+/// Duration of a long outage of a node. It exceeds the longest time without an acknowledged write
+/// that the test accepts.
 const LONG_DOWNTIME: Duration = Duration::from_secs(8);
 
 const KINDS: [&str; 14] = [

@@ -12,7 +12,8 @@ use crate::world::{NODES, World};
 
 /// Longest time that a healthy, connected majority may take to acknowledge a write.
 const MAX_GAP: Duration = Duration::from_secs(5);
-/// Shorter pauses between two writes are normal and are not logged.
+/// Minimum time between two acknowledged writes that counts as a gap. Shorter pauses are normal and
+/// are not logged.
 const MIN_GAP: Duration = Duration::from_millis(500);
 /// Pause between two probes that detect stalls of the test machine. A probe that takes longer than
 /// [`MAX_PROBE`] counts as a stall.
@@ -26,7 +27,7 @@ type Period = Range<Duration>;
 struct Fault {
     kind: &'static str,
     nodes: Vec<usize>,
-    /// Ends at `Duration::MAX` while the fault is active.
+    /// When the fault was active. The end is `Duration::MAX` until the fault is healed.
     period: Period,
 }
 
@@ -43,7 +44,8 @@ pub(crate) struct Timeline {
 #[derive(Debug)]
 pub(crate) struct GapReport {
     period: Period,
-    /// Longest part of the gap in which one majority was healthy, without machine stalls.
+    /// Longest time within the gap in which the same majority was free of faults, not counting
+    /// stalls of the test machine.
     healthy: Duration,
     stalled: Duration,
     faults: Vec<String>,

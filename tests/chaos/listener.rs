@@ -68,7 +68,7 @@ async fn wait_unresponsive(client: &Client) {
     }
 }
 
-/// Reads the keys named in a long-poll response and returns their number, or `None` if a read
+/// Reads the keys named in a long-poll response. Returns how many it read, or `None` if a read
 /// fails.
 async fn read_changes(
     world: &World,

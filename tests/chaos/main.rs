@@ -26,10 +26,11 @@ mod world;
 use std::process::Command;
 use std::time::Duration;
 
-/// Environment variable that marks the child process inside the new namespaces.
+/// Environment variable that marks the child process that runs inside the new Linux namespaces.
 const INSIDE: &str = "QUORATE_CHAOS_INSIDE";
 
-/// Re-executes itself in new namespaces, so that everything it creates is removed when it exits.
+/// Runs this test binary again in new Linux namespaces, so that everything it creates is removed
+/// when it exits.
 #[test]
 #[ignore = "long: a minute of faults"]
 fn invariants_hold_with_real_processes() {

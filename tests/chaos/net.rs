@@ -1,5 +1,5 @@
-//! Test network: one namespace per node, joined by a bridge that the clients use. Everything is
-//! nested in the test's own namespaces and removed with them.
+//! The test network: one Linux network namespace per node, joined by a bridge that the clients use.
+//! Everything is nested in the test's own namespaces and removed with them.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Command;

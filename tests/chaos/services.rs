@@ -18,7 +18,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout for a request to a node, which may be paused.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const BACK_OFF: Duration = Duration::from_millis(50);
-/// Time for a registration to be replicated and persisted on all nodes. Longer than any fault.
+/// Time allowed for a registration to be replicated and persisted on all nodes, after which every
+/// node must list it. It is longer than any fault lasts.
 const PROPAGATION_TIME: Duration = Duration::from_secs(15);
 /// Time limit for deregistered instances to disappear. It exceeds the time in which an instance
 /// without heartbeats expires, because a deregistration less than a second before all nodes are

@@ -19,16 +19,18 @@ const READERS: usize = 3;
 const LISTENERS: usize = 12;
 /// Number of long-lived instances of each type: heartbeat-based and connection-based.
 const INSTANCES: u64 = 5;
-/// Number of keys that are written throughout the run. The other keys rotate.
+/// Number of keys that are written throughout the run. The other keys are replaced with new ones at
+/// every `KEY_ROTATION`.
 pub(crate) const LONG_LIVED_KEYS: usize = 4;
 /// Number of keys in use at a time.
 pub(crate) const ACTIVE_KEYS: usize = 12;
 /// Key rotation interval. It keeps each key's history short enough for the linearizability search.
 const KEY_ROTATION: Duration = Duration::from_secs(4);
-/// The node with the small disk, and the size of that disk.
+/// Index of the node that has the small disk. The next constant is the size of that disk.
 pub(crate) const SMALL_DISK: usize = 2;
 const SMALL_DISK_BYTES: &str = "96m";
-/// Minimum rates per second. They prevent a run from passing because almost nothing happened.
+/// Minimum numbers of writes, reads, notifications and checked instance lists per second. They
+/// prevent a run from passing because almost nothing happened.
 const MIN_WRITE_RATE: u64 = 10;
 const MIN_READ_RATE: u64 = 10;
 const MIN_NOTIFICATION_RATE: u64 = 2;

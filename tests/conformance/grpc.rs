@@ -1,6 +1,6 @@
 //! Runs the gRPC vectors: sends JSON bytes and compares the type and JSON bytes of the response.
 //!
-//! Each vector uses its own connection. A step is one of:
+//! Each vector uses its own connection. One of these JSON fields determines the kind of each step:
 //!
 //! - `call`: sends a request of this type with `body` (or `hex` for binary data), and expects
 //!   `type` and `answer`.
@@ -53,7 +53,7 @@ struct Step {
     told: Option<String>,
     path: Option<String>,
     half_close: bool,
-    /// The stream ends with this status.
+    /// The gRPC status code with which the stream is expected to end.
     ends: Option<i32>,
     status: i32,
     text: String,

@@ -232,7 +232,7 @@ async fn errors_explain_the_fix() {
         let text = String::from_utf8_lossy(&answer.body);
         assert!(answer.status == status && text.contains(reason), "{}: {text}", answer.status);
     }
-    // Nacos's error text cannot change, so a header carries the explanation.
+    // The error text must match Nacos's, so a response header lists the valid characters.
     let name = "/nacos/v1/cs/configs?dataId=a%20b&group=G";
     let allowed = get(address, name).await.header("Quorate-Allowed").map(str::to_owned);
     assert_eq!(allowed.as_deref(), Some("letters, digits, _ - . and :"));
@@ -275,7 +275,7 @@ async fn export_round_trips() {
         client.remove(&Key::new("a.json")).await.acknowledged();
         let again = upload(address, &format!("{V1}&policy=OVERWRITE"), Some(&answer.body)).await;
         assert_eq!(body(&again)["data"]["succCount"], 2, "{path}");
-        // Restore the tags, which the 1.x format and the v3 API omit.
+        // Reimport the original to restore the tags, which Nacos 1.x and v3 API exports omit.
         assert_eq!(
             body(&upload(address, &format!("{V1}&policy=OVERWRITE"), Some(&archive)).await)["code"],
             200
@@ -381,7 +381,7 @@ async fn export_is_rejected_when_import_would_exceed_the_upload_limit() {
     let options = Options::default().with("--form-body-max-bytes", "64KiB");
     let cluster = Cluster::start_standalone(&options).await;
     for number in 0..4 {
-        // Digests compress to about half their length.
+        // Use MD5 digests as content, because they compress to only about half their length.
         let digest = |line| Md5::compute(format!("{number} {line}").as_bytes()).to_string();
         let content: String = (0..1500).map(digest).collect();
         publish(cluster.client(0), &format!("random-{number}"), &content).await;
@@ -442,7 +442,7 @@ async fn bulk_delete_removes_listed_ids() {
     }
 }
 
-/// The v3 API restricts IDs to the given namespace.
+/// The v3 API ignores the numeric ID of a config that is not in the requested namespace.
 #[tokio::test]
 async fn v3_ignores_ids_of_other_namespaces() {
     let cluster = Cluster::start_standalone(&Options::default()).await;

@@ -26,7 +26,7 @@ async fn wait_for_body(client: &Client, what: &str, path: &str, expected: &str) 
     .await;
 }
 
-/// Covers vectors 54 to 58, with shorter timeouts than the defaults.
+/// Uses shorter heartbeat timeouts than the defaults, which it sets in the instance's metadata.
 #[tokio::test]
 async fn instance_expires_without_heartbeats() {
     let cluster = Cluster::start_standalone(&Options::default()).await;

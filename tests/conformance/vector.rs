@@ -57,7 +57,7 @@ pub(crate) struct ExpectedResponse {
     body_like: Option<String>,
 }
 
-/// Headers in file order.
+/// HTTP headers, in the order in which the vector file lists them.
 #[derive(Debug, Clone, Default)]
 struct Headers(Vec<(String, String)>);
 
@@ -106,7 +106,8 @@ pub(crate) struct RawResponse {
     pub(crate) closed: bool,
     /// Time from sending the request to the end of the response.
     pub(crate) took: Duration,
-    /// The worst scheduling delay in that time ([`timed`](super::harness::timed)).
+    /// The longest scheduling delay on the test machine during the request, as measured by
+    /// [`timed`](super::harness::timed).
     pub(crate) late: Duration,
 }
 

@@ -15,8 +15,8 @@ pub(crate) fn free_addresses(count: usize) -> Vec<SocketAddr> {
     listeners.iter().map(|listener| listener.local_addr().expect("bound")).collect()
 }
 
-/// Returns the peer, HTTP and gRPC addresses of `count` nodes. Clients expect gRPC at the HTTP port
-/// + 1000.
+/// Returns the peer, HTTP and gRPC addresses of `count` nodes. The gRPC port is the HTTP port plus
+/// 1000, as Nacos clients expect.
 pub(crate) fn free_nodes(count: usize) -> Vec<[SocketAddr; 3]> {
     loop {
         let addresses = free_addresses(2 * count);

@@ -50,7 +50,7 @@ pub(crate) async fn quorate_with(
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary starts");
     let mut pipe = child.stdin.take().expect("piped");
-    // A command that reads no input may already have exited.
+    // Ignore write errors, because a command that reads no input may already have exited.
     drop(pipe.write_all(input.as_bytes()).await);
     drop(pipe);
     let output = child.wait_with_output().await.expect("the command exits");

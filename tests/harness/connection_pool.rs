@@ -95,7 +95,7 @@ impl ConnectionPool {
         stream.set_nodelay(true)?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
         self.drivers.spawn(async move {
-            // The pending request receives any connection error.
+            // Ignore the connection's error, because the pending request receives it too.
             drop(pin!(connection).await);
         });
         Ok(sender)

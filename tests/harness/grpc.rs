@@ -87,7 +87,7 @@ impl GrpcClient {
     }
 
     fn from_channel(channel: Channel) -> Self {
-        // The sender is disconnected until a stream is opened.
+        // Use a placeholder sender without a receiver until a stream is opened.
         let (sender, _) = mpsc::channel(1);
         let grpc = Grpc::new(channel).max_decoding_message_size(64 << 20);
         Self { grpc, send: sender, inbound: None }

@@ -192,7 +192,8 @@ impl Node {
         self.wrapper = wrapper;
     }
 
-    /// Sets the failpoint at which future starts crash (`quorate_core::crash`).
+    /// Sets the failpoint (see `quorate_core::failpoint`) at which the node crashes after future
+    /// starts.
     pub(crate) fn crash_at(&mut self, point: Option<&str>) {
         self.crash_at = point.map(str::to_owned);
     }
@@ -200,7 +201,7 @@ impl Node {
     /// Starts a process on the existing data directory.
     pub(crate) fn start(&mut self) {
         assert!(self.child.is_none(), "started twice");
-        // Do not mistake the previous process's ports for those of this one.
+        // Remove the previous process's ports file, so that no test reads stale ports from it.
         drop(fs::remove_file(self.data_dir().join("ports.json")));
         let mut log = self.open_log();
         writeln!(log, "---- start {}", self.flags.join(" ")).expect("a log line");
@@ -321,7 +322,8 @@ impl Node {
     }
 
     fn assert_alive(&self) {
-        // A child that has exited remains a zombie until it is reaped.
+        // Check the process state, because a child that has exited stays in `/proc` as a zombie
+        // until it is reaped.
         let pid = self.id();
         let status = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         let state = status.rsplit_once(") ").map_or("gone", |(_, rest)| rest);

@@ -5,7 +5,8 @@ use std::future::Future;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-/// Long enough for a debug build on a busy machine to start, elect and catch up.
+/// Time limit for a node to become ready. It allows a debug build on a busy machine to start, elect
+/// a leader and catch up.
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -36,7 +37,7 @@ where
     }
 }
 
-/// Asserts every 20 ms, for the duration `duration`, that `condition` holds. Use it to check that
+/// Asserts every 20 ms that `condition` holds, until `duration` has passed. Use it to check that
 /// something does not happen, since there is no event to wait for.
 pub(crate) async fn assert_holds<F>(
     description: &str,

@@ -16,7 +16,7 @@ use super::client::{Client, Key, Outcome};
 use super::wait::wait_until;
 
 const WRITES_PER_KEY: u64 = 25;
-/// Every nth write deletes its key.
+/// One in this many writes deletes its key instead of publishing it.
 const REMOVE_EVERY: u64 = 10;
 /// Delay before a writer tries the next node after a rejected write, as a real client would.
 const BACK_OFF: Duration = Duration::from_millis(20);

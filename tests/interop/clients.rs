@@ -161,7 +161,8 @@ pub(crate) async fn compile(name: &str, program: &str, defines: &[&str]) -> Resu
 /// Returns a Java command that uses its working directory as the home directory.
 pub(crate) fn java(class_path: &str) -> Command {
     let mut command = Command::new("java");
-    // Java takes the home directory from the user database and ignores `HOME`.
+    // Set `user.home`, because Java takes the home directory from the user database and ignores
+    // `HOME`.
     command.args(["-Duser.home=.", "-Xmx256m", "-cp", class_path]);
     command
 }
@@ -170,7 +171,7 @@ pub(crate) async fn java_client(version: &str) -> Result<String, String> {
     let is_newer = version.starts_with('3');
     let defines = [
         &*format!("-Dnacos.version={version}"),
-        // `NewerClient` does not compile against older clients.
+        // `NewerClient.java` does not compile against older SDK versions, so exclude it for them.
         if is_newer { "-Dexcluded=none" } else { "-Dexcluded=NewerClient.java" },
     ];
     compile(&format!("java-{version}"), "java", &defines).await

@@ -105,7 +105,7 @@ async fn login_checks_password_and_applies_role_mappings() {
             ("a*", "secret"),
             ("ada)(uid=*", "secret"),
             ("nobody", "secret"),
-            // A local user takes precedence.
+            // bob is also a local user, who takes precedence, so the LDAP password is rejected.
             ("bob", "secret"),
         ] {
             assert_eq!(log_in(&cluster, name, password).await, None, "{name} {password}");
@@ -153,7 +153,8 @@ async fn console_session_ends_when_user_is_deleted() {
 async fn locked_or_disabled_account_loses_tokens_connections_and_logins() {
     let now = run(Command::new("date").args(["-u", "+%Y%m%d%H%M%SZ"])).await.unwrap().stdout;
     let now = String::from_utf8(now).unwrap();
-    // The attribute, a value that permits access, and a value that denies it.
+    // Each case is an account status attribute, its values that permit access, and a value that
+    // denies access.
     let cases: [(&str, &[&str], &str); 9] = [
         ("pwdAccountLockedTime", &[], "000001010000Z"),
         ("pwdAccountLockedTime", &[], now.trim()),
@@ -352,7 +353,9 @@ async fn every_login_spelling_yields_same_user() {
     let password_file = slapd.write("bob", "local");
     run_cli(&cluster, &["user", "add", "bob", "--password-file", &password_file]).await;
     run_cli(&cluster, &["user", "disable", "bob"]).await;
-    // A disabled local user blocks the LDAP user. Two entries have the user name `twin`.
+    // Each login must fail. A disabled local user named bob blocks the LDAP user under every
+    // spelling, and `t2@example.org` maps to the user name `twin`, which is ambiguous because two
+    // LDAP entries have it.
     for login in ["bob@example.org", "bob", "BOB", "bob%20", "t2@example.org"] {
         assert_eq!(log_in(&cluster, login, "secret").await, None, "{login}");
     }
@@ -371,7 +374,8 @@ async fn user_attribute_may_differ_from_login_attribute() {
     let ada = token(&cluster, "ada@example.org").await;
     let bob = token(&cluster, "bob@example.org").await;
     assert!(can_read(&cluster, &ada, "dev").await && can_read(&cluster, &bob, "test").await);
-    // Users are rechecked in alphabetical order, so ada has passed a recheck when bob is revoked.
+    // The node rechecks LDAP users in alphabetical order, so ada has passed a recheck by the time
+    // bob loses access.
     slapd.delete("uid=bob,ou=people").await;
     wait_for_access(&cluster, &bob, "test", false).await;
     assert!(can_read(&cluster, &ada, "dev").await);
@@ -399,7 +403,8 @@ async fn start_tls_accepts_self_signed_certificate_from_ca_file() {
     let certificate = format!("{}/self", home.path().display());
     // This server rejects every request on a connection without TLS.
     let slapd = Slapd::start_with(&ada_and_bob(), &certificate, "security tls=1").await;
-    // StartTLS is skipped only for loopback addresses and for "localhost" in lowercase.
+    // The node skips StartTLS only for loopback IP addresses and for "localhost" in lowercase, so
+    // the uppercase name makes it use StartTLS.
     let url = slapd.plain.replace("127.0.0.1", "LOCALHOST");
     let ca_file = format!("{certificate}.pem");
     let flags = [("--ldap-url", url.as_str()), ("--issuer-ca-file", ca_file.as_str())];

@@ -327,10 +327,11 @@ async fn python_2_client_passes_config_cases_over_tls() {
     check_tls(Client::Python("2.0.11")).await;
 }
 
-/// Token TTL. The Java client checks every 5 s whether 90% of it has elapsed.
+/// Lifetime of a login token. The Java client checks every 5 s whether 90% of it has elapsed.
 const TOKEN_TTL: &str = "100s";
 
-/// Clients reuse their login token while it is valid, and some do not log in again after a denial.
+/// Clients reuse their login token until it expires, and some do not log in again after a denial.
+/// Rotating the signing key must not interrupt them.
 #[tokio::test]
 #[ignore = "long: runs for two token lifetimes"]
 async fn clients_keep_working_after_signing_key_rotation() {

@@ -13,7 +13,7 @@ use super::harness::{Cluster, READY_TIMEOUT, quorate_with, wait_until};
 /// Debian packages with the server and its tools. They do not start a service.
 const PACKAGES: [&str; 2] = ["mariadb-server-core", "mariadb-client"];
 
-/// The imported columns of Nacos's tables, and a few others.
+/// SQL that creates Nacos's tables, with the columns that Quorate imports and a few others.
 const TABLES: &str = r"
 CREATE TABLE config_info (id bigint NOT NULL AUTO_INCREMENT COMMENT 'id', data_id varchar(255) NOT NULL,
   group_id varchar(128), content longtext NOT NULL, md5 varchar(32), gmt_modified datetime DEFAULT now(),
@@ -203,7 +203,7 @@ async fn mariadb_exports_are_imported_exactly() {
     }
 }
 
-/// Changes whose result the importer must compute as MariaDB does.
+/// SQL statements from which the importer must compute the same rows as MariaDB does.
 const SCRIPT: &str = r#"
 INSERT INTO config_info (id, data_id, group_id, content, gmt_modified) VALUES
   (1, 'escapes', 'G', '\a\f\%\_\Z\b\q\\n', now()), (2, 'updated', 'G', "old", DEFAULT),

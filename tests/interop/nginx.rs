@@ -30,7 +30,8 @@ const FORGERIES: &[&[(&str, &str)]] = &[
     &[("X-Forwarded-For", "é\""), ("X-Real-IP", "é"), ("Forwarded", "for=\"é")],
 ];
 
-/// Returns the nginx binary. A missing package is unpacked, because installing it would start a server on port 80.
+/// Returns the path of the nginx binary. If nginx is not installed, unpacks its package, because
+/// installing it would start a server on port 80.
 async fn install() -> PathBuf {
     let installed = install_once("nginx", async |directory| {
         if Path::new("/").join(NGINX).exists() {

@@ -22,7 +22,8 @@ fn key() -> Key {
 fn readme_properties(servers: &str) -> String {
     let (_, rest) = include_str!("../../README.md").split_once("```properties\n").unwrap();
     let (snippet, _) = rest.split_once("```").unwrap();
-    // Both clients must get an explicit address, or they would contact the default one.
+    // The config client and the discovery client must both get an explicit address, or they would
+    // contact the default one.
     assert_eq!(snippet.matches("server-addr=127.0.0.1:8848").count(), 2, "{snippet}");
     snippet.replace("127.0.0.1:8848", servers)
 }

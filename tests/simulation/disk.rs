@@ -38,7 +38,8 @@ struct TrackedFile {
     file: File,
     /// Durable content of each sector that was written since the last sync.
     durable: BTreeMap<u64, Vec<u8>>,
-    /// End offsets of the written data at the last two syncs that extended it.
+    /// The end offset of the written data at each of the last two syncs that extended the file,
+    /// older first.
     ends: [u64; 2],
     written_end: u64,
 }

@@ -47,8 +47,8 @@ pub(crate) enum Outcome {
     RemovedOrAbsent(Revision),
     /// Compare-and-set found different content.
     Mismatch(Revision),
-    /// Compare-and-set mismatch at an unknown revision. HTTP reports only the node's current
-    /// revision.
+    /// Compare-and-set found different content at an unknown revision, because the HTTP API reports
+    /// only the node's current revision.
     MismatchAtUnknownRevision,
     /// The config to remove did not exist.
     Absent(Revision),
@@ -86,7 +86,7 @@ pub(crate) struct Operation {
 #[derive(Debug, Default)]
 pub(crate) struct History {
     pub(crate) operations: Vec<Operation>,
-    /// Logical time at which each key and content was first observed.
+    /// For each key and content, the logical time at which a client first read it.
     pub(crate) observed: BTreeMap<(usize, String), u64>,
     logical_time: u64,
     last_value: Value,

@@ -170,7 +170,8 @@ pub(crate) async fn run_connected_instance(world: Arc<World>, port: u16) {
     }
 }
 
-/// Instances per service in the churn workload. They are registered in one call.
+/// Number of instances per service in the churn workload, which repeatedly registers and
+/// deregisters whole services. Each service takes one call.
 const CHURN_INSTANCES_PER_SERVICE: u16 = 500;
 
 /// Returns the services of the churn workload.
@@ -207,7 +208,7 @@ async fn set_churn_registered(
     done.await.is_some()
 }
 
-/// Registers and deregisters the churn instances on random nodes until the safety phase is over.
+/// Registers and deregisters the churn instances on random nodes until fault injection ends.
 pub(crate) async fn run_churn(world: Arc<World>) {
     let mut random = world.random("crowd");
     let services = churn_services(&world);

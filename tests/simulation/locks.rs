@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::trace::trace;
 use crate::world::World;
 
-/// Only a few names, to cause contention.
+/// The lock names. There are only a few, so that clients contend for them.
 const NAMES: [&str; 3] = ["a", "b", "c"];
 /// Range of lock TTLs, in milliseconds.
 const TTL_MILLIS: std::ops::Range<u64> = 300..5000;
@@ -82,7 +82,7 @@ pub(crate) async fn acquire(
     response.ok()?.ok()?
 }
 
-/// Acquires locks until the safety phase is over.
+/// Acquires locks until fault injection ends.
 pub(crate) async fn run_lock_client(world: Arc<World>, locks: Arc<Locks>, client: usize) {
     let mut random = world.random(&format!("locks {client}"));
     while !world.is_over.load(Ordering::Relaxed) {

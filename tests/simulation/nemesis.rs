@@ -31,7 +31,8 @@ const MAX_CONCURRENT_FAULTS: usize = 3;
 /// Time limit for a graceful shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Injects faults until the safety phase is over, then waits for the active ones to end.
+/// Injects faults for the duration of the plan's `safety_phase`, then waits for the active ones to
+/// end.
 pub(crate) async fn run(world: Arc<World>) {
     let mut random = world.random("nemesis");
     let mut active: Vec<tokio::task::JoinHandle<()>> = Vec::new();
@@ -208,7 +209,7 @@ async fn crash(world: &Arc<World>, index: usize, random: &mut Random) {
     world.restart(index).await;
 }
 
-/// Time limit for an unsynced rename to occur.
+/// How long `kill_during_rename` waits for the node to have an unsynced rename.
 const RENAME_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Kills a node during an unsynced rename, restarts it, then cuts its power. The restarted process
@@ -246,7 +247,7 @@ fn leader(world: &World) -> Option<(usize, Status)> {
     leaders(world).next()
 }
 
-/// Time limit for a vote to be cast.
+/// How long `voter_crash` waits for a node to cast a vote.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Kills the leader, then cuts the power of the first node that votes. The vote must be durable.

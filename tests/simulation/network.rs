@@ -54,7 +54,8 @@ impl Default for Link {
 #[derive(Debug)]
 struct NetworkState {
     links: Vec<Link>,
-    /// Time since which each pair of nodes has been disconnected, indexed by `pair`.
+    /// For each pair of nodes, the time since which they have been disconnected. `Network::pair`
+    /// computes the index.
     disconnected_since: Vec<Option<Instant>>,
     /// Per-pair counter, incremented when the pair's connections are reset.
     epochs: Vec<u64>,
@@ -85,7 +86,8 @@ impl Network {
         one.min(other) * self.nodes + one.max(other)
     }
 
-    /// Applies `change` to every link. `is_paused` identifies the unresponsive nodes.
+    /// Applies `change` to every link, then updates which pairs of nodes are disconnected. A node
+    /// for which `is_paused` is true is disconnected from all others.
     pub(crate) fn change(
         &self,
         is_paused: impl Fn(usize) -> bool,
@@ -249,7 +251,7 @@ pub(crate) async fn call(
     result
 }
 
-/// A frame and its arrival time.
+/// A body frame, an error or the end of a body, with its arrival time.
 type TimedPart = (Instant, Part);
 /// Response headers and a stream of body frames.
 type StreamedResponse = http::Response<mpsc::Receiver<TimedPart>>;
@@ -390,7 +392,8 @@ impl Call {
                 },
                 () = delivery.run(&mut sent, &arrive) => {}
             }
-            // Report a reset if the channel has capacity. A reader that saw the end ignores it.
+            // Report a connection reset if the channel has capacity. A reader that has already seen
+            // the end of the body ignores it.
             drop(arrive.try_send(Err(Status::unavailable("connection reset"))));
         });
         Incoming::new(arrived)

@@ -82,9 +82,11 @@ const RANDOM_FAULTS: [Fault; 18] = [
     Fault::BitFlip,
 ];
 
-/// First seed that adds the instance churn workload.
+/// The first seed whose run includes the churn workload, which registers and deregisters many
+/// instances at once.
 pub(crate) const FIRST_CHURN_SEED: u64 = 1 << 32;
-/// Dedicated seed ranges: the first seed of each, and the only faults that it uses.
+/// Seed ranges that are reserved for specific faults. Each entry is the first seed of a range and
+/// the only faults that its runs inject.
 const DEDICATED_SEEDS: [(u64, &[Fault]); 6] = [
     (1 << 33, &[Fault::HalfNamed]),
     (2 << 33, &[Fault::FullLeader]),

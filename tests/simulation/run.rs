@@ -27,7 +27,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(20);
 const NOTIFY_GRACE: Duration = Duration::from_secs(2);
 
 thread_local! {
-    /// Panics on this thread, which runs one simulation at a time.
+    /// The messages of the panics on this thread, which runs one simulation at a time.
     static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn run(seed: u64) -> Report {
         tail: world.trace.tail(),
     };
     drop(history);
-    // Drop the tasks first, because they use the world.
+    // Drop the runtime and its tasks before `world`, because the tasks use it.
     drop(runtime);
     report
 }

@@ -20,7 +20,7 @@ pub(crate) enum Part {
     End,
 }
 
-/// Reads a body to its end.
+/// A reader that splits a body into its frames, followed by its end or an error.
 pub(crate) struct Parts(Option<Body>);
 
 impl Part {

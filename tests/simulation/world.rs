@@ -50,12 +50,13 @@ pub(crate) struct World {
     pub(crate) replicas: Mutex<Replicas>,
     pub(crate) listeners: Mutex<ListenerStates>,
     pub(crate) instances: Mutex<Instances>,
-    /// The safety phase has ended: clients and faults stop.
+    /// Whether fault injection has ended. The clients then stop too.
     pub(crate) is_over: AtomicBool,
     /// Whether a disk is lost and the replacement node is not yet a voter. No second disk may be
     /// lost meanwhile.
     pub(crate) is_replacing: AtomicBool,
-    /// A term, and a channel that receives the first vote cast in a later term.
+    /// A term, and a channel that receives the first vote cast in a later term. The `VoterCrash`
+    /// fault waits on it.
     pub(crate) vote_waiter: Mutex<Option<(u64, oneshot::Sender<GrantedVote>)>>,
     slots: Vec<NodeSlot>,
     scheduler: Arc<Scheduler>,
@@ -72,7 +73,7 @@ struct NodeSlot {
 #[derive(Default)]
 struct SlotState {
     running: Option<RunningNode>,
-    /// Incremented at each start.
+    /// Number of times that the node has started.
     incarnation: u64,
     clock_offset_ms: i64,
     /// Whether the node may stop on its own because a disk fault was injected.
@@ -369,7 +370,8 @@ impl World {
         self.slots[index].state.lock().is_stopping = true;
     }
 
-    /// Reports a node's vote to a waiting fault, after the node has handled a vote request.
+    /// Reports a node's vote to the `VoterCrash` fault, if one is waiting for it. Called after the
+    /// node has handled a vote request.
     pub(crate) fn on_vote(&self, voter: usize) {
         let Some(running) = self.running(voter) else { return };
         let status = running.node.status();

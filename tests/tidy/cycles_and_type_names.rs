@@ -116,7 +116,7 @@ fn assert_unique_type_names(crates: &[&str]) {
     let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (module, code) in modules(crates) {
         for line in code.lines() {
-            // `pub(in a::b) struct` contains an extra space.
+            // Handle a restricted visibility separately, because `pub(in a::b)` contains a space.
             let part = || Some(line.strip_prefix("pub(")?.split_once(") ")?.1);
             let item = line.strip_prefix("pub ").or_else(part).unwrap_or(line);
             let Some((kind, rest)) = item.split_once(' ') else { continue };

@@ -1,4 +1,5 @@
-//! The import parser of the cycle and layer checks. Paths are relative to the crate root.
+//! Parses the imports of a Rust file, for the checks of import cycles and layers. Paths are
+//! relative to the crate root.
 
 /// Converts `a/b.rs` to `a::b`.
 pub(super) fn module_of(path: &str) -> Vec<String> {

@@ -110,7 +110,8 @@ impl GrpcClient {
         for _ in 0..MAX_SETUP_ATTEMPTS {
             let connection = RawConnection::open(address, &setup).await?;
             let mut client = Self { connection, token: String::new() };
-            // Some servers process the setup concurrently with the next request.
+            // Retry the health check, because some servers may handle it before they have finished
+            // the setup.
             for _ in 0..MAX_SETUP_ATTEMPTS {
                 if client.check_health().await.is_ok() {
                     return Ok(client);

@@ -12,10 +12,10 @@ use super::raw_connection::{
     WINDOW_UPDATE, frame,
 };
 
-/// The connection's flow-control window, which is grpc-java's default.
+/// The HTTP/2 flow-control window of a connection. The value is grpc-java's default.
 pub(super) const WINDOW_BYTES: u32 = 1 << 20;
 const FRAME_HEADER_BYTES: usize = 9;
-/// Size of the flag and length that precede a gRPC message.
+/// Size of the compression flag and the length that precede a gRPC message.
 const PREFIX_BYTES: usize = 5;
 
 /// A complete gRPC message.
@@ -38,7 +38,7 @@ struct PartialMessage {
 pub(super) struct Decoder {
     /// Maximum number of bytes to keep of each message.
     keep: usize,
-    /// The received part of the current frame's header.
+    /// The bytes received so far of the current HTTP/2 frame's header.
     header: Vec<u8>,
     /// Number of payload bytes received of the current frame.
     received: usize,

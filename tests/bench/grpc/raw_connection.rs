@@ -22,9 +22,9 @@ pub(super) const END_HEADERS: u8 = 4;
 
 /// ID of the long-lived bidirectional stream.
 pub(super) const BIDI_STREAM_ID: u32 = 1;
-/// HPACK header blocks: `:method` POST, `:scheme` http, `:authority`, `:path` and other fields.
-/// Like real clients, the first requests add fields to the dynamic table, and later ones refer to
-/// them with one byte each (62 is the newest entry).
+/// Pre-encoded HPACK header blocks: `:method` POST, `:scheme` http, `:authority`, `:path` and other
+/// fields. As with real clients, the first requests add fields to HPACK's dynamic table, and later
+/// requests refer to each with a one-byte index. Index 62 is the table's newest entry.
 pub(super) const STREAM_HEADERS: &[u8] =
     b"\x83\x86\x41\x09localhost\x04\x20/BiRequestStream/requestBiStream\
     \x40\x02te\x08trailers\x5f\x10application/grpc\x7a\x05bench";
@@ -40,8 +40,8 @@ pub(super) struct RawConnection {
     next: u32,
     /// Pushes that arrived while waiting for a unary response.
     pushes: VecDeque<Bytes>,
-    /// A partial message that continues in the next frame. Messages here are too short to be
-    /// interleaved with another stream's.
+    /// The start of a gRPC message that continues in the next frame. One buffer serves all streams,
+    /// because these messages are too short to be interleaved with another stream's.
     partial_message: BytesMut,
 }
 

@@ -26,7 +26,8 @@ use super::raw_connection::{
 };
 use crate::http::GROUP;
 
-/// Number of bytes at the start of a message that contain its type, request ID and service name.
+/// Number of bytes at the start of a message that are searched for its type, request ID and service
+/// name.
 pub(crate) const HEAD_BYTES: usize = 512;
 const READ_BYTES: usize = 64 * 1024;
 /// HTTP/2's initial flow-control window and maximum frame size.
@@ -61,7 +62,8 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Connects, checks the server and sets up the connection. `module` is `config` or `naming`.
+    /// Connects, sends Nacos's `ServerCheckRequest` and performs connection setup. `module` is
+    /// `config` or `naming`.
     pub(crate) async fn connect(
         address: SocketAddr,
         module: &str,
@@ -118,7 +120,8 @@ impl Session {
         Ok(session)
     }
 
-    /// Sends a request and returns its successful response. After an error, drop the session.
+    /// Sends a request and returns its successful response. After an error, the caller must drop
+    /// the session.
     pub(crate) async fn request(&mut self, kind: &str, body: String) -> anyhow::Result<Received> {
         let stream = self.next_stream;
         self.next_stream += 2;
@@ -152,7 +155,8 @@ impl Session {
         }
     }
 
-    /// Registers or deregisters an ephemeral instance. `action` is Nacos's name of the operation.
+    /// Registers or deregisters an ephemeral instance. `action` is the request's `type` field, such
+    /// as `registerInstance`.
     pub(crate) async fn update_instance(
         &mut self,
         action: &str,
@@ -206,7 +210,8 @@ impl Session {
                 continue;
             }
             if let Some(id) = received.text_after(r#""requestId":""#) {
-                // Quorate matches an acknowledgment by its ID, regardless of its type.
+                // Use one response type for every push, because Quorate matches an acknowledgment
+                // by its request ID alone.
                 self.send_on_stream(
                     "NotifySubscriberResponse",
                     format!(r#"{{"resultCode":200,"requestId":"{id}"}}"#),
@@ -224,7 +229,8 @@ pub(crate) fn instance_ip(number: u32) -> Ipv4Addr {
 }
 
 impl Received {
-    /// Returns the offset after the first occurrence of `text` in the head of the message.
+    /// Returns the offset after the first occurrence of `text` that starts within the message's
+    /// first `HEAD_BYTES` bytes.
     fn find(&self, text: &str) -> Option<usize> {
         let mut windows = self.bytes.windows(text.len()).take(HEAD_BYTES);
         Some(windows.position(|window| window == text.as_bytes())? + text.len())
@@ -236,13 +242,14 @@ impl Received {
         std::str::from_utf8(rest.split(|byte| *byte == b'"').next()?).ok()
     }
 
-    /// Returns the size of the instance list and the few bytes that follow it, or `None` if the
-    /// message has no list.
+    /// Returns the number of bytes from the start of the instance list to the end of the message,
+    /// or `None` if the message has no instance list.
     pub(crate) fn list_bytes(&self) -> Option<usize> {
         Some(self.length - self.find(r#""serviceInfo":"#)?)
     }
 
-    /// Parses the instance list. The session must keep whole messages.
+    /// Parses the instance list. This requires the whole message, so the session's `Profile::keep`
+    /// must not have truncated it.
     pub(crate) fn hosts(&self) -> anyhow::Result<Vec<ListedHost>> {
         #[derive(serde::Deserialize)]
         struct ServiceInfo {
@@ -255,7 +262,7 @@ impl Received {
     }
 }
 
-/// An instance in a list.
+/// One instance in a service's instance list.
 #[derive(serde::Deserialize)]
 pub(crate) struct ListedHost {
     pub(crate) ip: Ipv4Addr,

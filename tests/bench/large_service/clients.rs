@@ -10,11 +10,13 @@ use tokio::sync::watch;
 use crate::grpc::session::{Profile, Session};
 
 pub(super) const SERVICE: &str = "large";
-/// Versions before and after the rolling deploy. The new one is longer, so that the final list is
-/// larger than every earlier one, and subscribers can recognize it without parsing.
+/// The instances' `version` metadata before and after the rolling deploy. The new value is longer,
+/// so the final instance list is larger than every earlier one, and subscribers can recognize it by
+/// its size.
 pub(super) const OLD_VERSION: &str = "1";
 pub(super) const NEW_VERSION: &str = "2-0123456789abcdef0123456789abcdef01234567";
-/// Added to an instance's number to get the address of its replacement, which has the same length.
+/// Added to an instance's number to get the number, and thus the IP address, of its replacement.
+/// Both addresses have the same length as text.
 const REPLACEMENT_OFFSET: u32 = 1 << 22;
 
 /// One instance list that a subscriber received as a push.

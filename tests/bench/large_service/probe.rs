@@ -1,4 +1,5 @@
-//! An open-loop publisher on its own thread, so that reading pushes cannot delay it.
+//! Publishes configs at a fixed rate and records their latency. It runs on its own thread, so that
+//! reading pushes cannot delay it.
 
 use std::net::SocketAddr;
 use std::sync::OnceLock;
@@ -9,7 +10,8 @@ use tokio::task::JoinSet;
 use crate::fleet::{HttpFleet, Workload};
 use crate::load::{Client as _, Fleet as _};
 
-/// Enough connections that a publish waits for the previous one only after 320 ms.
+/// Number of connections, which take turns. Each publishes every 320 ms, so only a slower response
+/// delays a later publish.
 const CONNECTIONS: u32 = 32;
 /// Interval between publishes, over all connections.
 const INTERVAL: Duration = Duration::from_millis(10);
@@ -17,7 +19,7 @@ const INTERVAL: Duration = Duration::from_millis(10);
 /// One publish.
 pub(super) struct Sample {
     pub(super) due: Instant,
-    /// Measured from the time at which the publish was due.
+    /// Time from when the publish was due until its response arrived.
     pub(super) latency: Duration,
     pub(super) is_success: bool,
 }

@@ -1,9 +1,9 @@
 //! Clients that reconnect and restore their state as the Java SDK does.
 //!
-//! A client moves to the next node when its connection fails (`RpcClient.reconnect`). It listens to
-//! its configs again immediately, but registers and subscribes only when its redo task next runs
-//! (`NamingGrpcRedoService`). It keeps its access token. Unlike the SDK, it also reconnects after
-//! an error response.
+//! A client moves to the next node when its connection fails, like the SDK's `RpcClient.reconnect`.
+//! It listens to its configs again immediately, but registers and subscribes only when its periodic
+//! redo task next runs, like the SDK's `NamingGrpcRedoService`. It keeps its access token. Unlike
+//! the SDK, it also reconnects after an error response.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use crate::http::{self, GROUP};
 
 /// Size of each config, in bytes.
 pub(super) const CONFIG_BYTES: usize = 128;
-/// The SDK's timeout for the server check.
+/// The Java SDK's timeout for `ServerCheckRequest`, the first request on a new connection.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The SDK gives up on a connection after three attempts of 3 s.
+/// Request timeout. The Java SDK gives up on a connection after three attempts of 3 s each.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(9);
 const REDO_INTERVAL: Duration = Duration::from_secs(3);
 /// Idle time after which the SDK sends a health check.
@@ -30,7 +30,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// The delay after a failed attempt grows by this much with each pass over the nodes.
 const BACKOFF_STEP: Duration = Duration::from_millis(100);
 const MAX_BACKOFF_STEPS: usize = 50;
-/// Interval between the queries that check each node's lists.
+/// Interval between the queries that check each node's instance lists.
 const QUERY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The requests that a connection carries.
@@ -45,9 +45,9 @@ pub(super) enum Role {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Progress {
     pub(super) node: usize,
-    /// Whether it has listened and registered.
+    /// Whether the connection has listened to its configs and registered its instance.
     pub(super) is_registered: bool,
-    /// When it had also subscribed and first held complete lists.
+    /// Time at which the connection, having also subscribed, first had complete instance lists.
     pub(super) served_at: Option<Instant>,
 }
 
@@ -57,7 +57,8 @@ pub(super) struct Counts {
     pub(super) disconnects: usize,
     pub(super) failed_connects: usize,
     pub(super) lists: usize,
-    /// Lists that lacked a live instance, and the sum of the instances that they lacked.
+    /// Number of instance lists that lacked a live instance. The next field is the total number of
+    /// missing instances.
     pub(super) short_lists: usize,
     pub(super) missing_instances: usize,
     pub(super) last_error: Option<anyhow::Error>,
@@ -72,9 +73,10 @@ pub(super) struct SdkFleet {
     pub(super) subscriptions: usize,
     pub(super) listens: usize,
     pub(super) keys: u64,
-    /// Set when all instances are registered, so that the first start causes few pushes.
+    /// Whether clients may subscribe. It is set once all instances are registered, so that the
+    /// initial registrations cause few pushes.
     pub(super) may_subscribe: AtomicBool,
-    /// Matches once per healthy instance in a list.
+    /// A pattern that matches once for each healthy instance in the JSON of an instance list.
     pub(super) healthy: Regex,
     pub(super) counts: Mutex<Counts>,
 }
@@ -91,8 +93,8 @@ impl SdkFleet {
         counts.missing_instances += missing;
     }
 
-    /// Queries one node for each service in turn, and checks the address of every instance. The
-    /// clients only count the instances.
+    /// Queries one node for each service in turn, and records how many expected instance addresses
+    /// are missing. This is stricter than the clients' own check, which only counts the instances.
     pub(super) async fn audit(self: Arc<Self>, address: SocketAddr) {
         let mut service = 0;
         loop {
@@ -129,7 +131,8 @@ impl SdkClient {
     /// Stays connected to some node until the task is dropped.
     pub(super) async fn run(self) {
         let fleet = &self.fleet;
-        // Spread the phases of the redo tasks, as independent processes would.
+        // Offset each client's redo timer, because the timers of independent processes would not be
+        // aligned.
         let phase = REDO_INTERVAL.mul_f64((self.number as f64 * 0.618_034).fract());
         let mut redo = tokio::time::interval_at(tokio::time::Instant::now() + phase, REDO_INTERVAL);
         redo.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -183,7 +186,8 @@ impl SdkClient {
             }
             tokio::select! {
                 push = session.next_push() => self.check_list(&push?, &mut incomplete)?,
-                // A tick from before the connection is a run of the redo task that did nothing.
+                // Ignore a tick from before this connection was opened. The SDK's redo task would
+                // have done nothing then.
                 due = redo.tick(), if !is_subscribed => if due >= connected {
                     if !is_registered {
                         let service = service_name(self.number % fleet.services);

@@ -1,4 +1,5 @@
-//! Access control changes that would otherwise fail silently: revoked tokens, lock grants and the `auth` setting.
+//! Tests access control changes that could fail silently: token revocation, permissions on locks,
+//! and the `auth` setting.
 
 use serde_json::{Value, json};
 
@@ -19,7 +20,8 @@ async fn login_reports_ten_minute_ttl_to_java_clients() {
             client.post_form("/nacos/v1/auth/users/login", &headers, &form).await.unwrap();
         let body: Value = serde_json::from_str(response.text()).unwrap();
         assert_eq!(body["tokenTtl"], ttl, "{agent}");
-        // The token outlives the reported time, so a client survives a failed login.
+        // The token is valid for longer than the reported `tokenTtl`, so it still works if the
+        // client's next login fails.
         let path = format!(
             "/nacos/v3/auth/user/login?accessToken={}",
             body["accessToken"].as_str().unwrap()

@@ -26,7 +26,7 @@ async fn audit_lists_actions_from_all_nodes() {
         .assert_denied("dev", "GET", &config_path("prod", "app.yml"), "authorization failed")
         .await;
     assert_eq!(log_in(cluster.client(0), "dev", "wrong").await, None);
-    // Permissions reach the other node a moment later.
+    // Retry, because node 1 may not have applied the administrator's permissions yet.
     let create_path = "/nacos/v1/console/namespaces?customNamespaceId=n1&namespaceName=n";
     let header = [("accessToken", auth_cluster.token("nacos"))];
     wait_until("a namespace created through another node", READY_TIMEOUT, async || {

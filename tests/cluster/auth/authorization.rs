@@ -119,7 +119,7 @@ pub(crate) fn config_path(namespace: &str, data_id: &str) -> String {
     format!("/nacos/v1/cs/configs?dataId={data_id}&group={group}&tenant={namespace}")
 }
 
-/// gRPC is covered by a separate test below.
+/// Covers the HTTP APIs. A separate test in this file covers gRPC.
 #[tokio::test]
 async fn authorization_applies_in_every_api_version() {
     let auth_cluster = AuthCluster::start(1).await;
@@ -230,7 +230,7 @@ async fn lists_show_only_readable_resources() {
         let (_, text) = auth_cluster.request_as("dev", "GET", path).await;
         assert!(text.contains("\"dev\"") && !text.contains("\"public\""), "{text}");
     }
-    // A batch is authorized as a whole.
+    // One denied change rejects the whole batch, including the permitted change in `dev`.
     let part = |namespace: &str| json!({"publish": {"namespace": namespace, "group": "g", "dataId": "c", "content": "y"}});
     let body = json!({"changes": [part("dev"), part("prod")]}).to_string();
     let path = format!("/quorate/v1/changes?accessToken={}", auth_cluster.token("dev"));
@@ -286,7 +286,7 @@ async fn tokens_are_revoked_on_all_nodes_with_password_or_user() {
     assert_eq!(log_in(cluster.client(0), "dev", "another").await, None);
 }
 
-/// `interop` covers real clients.
+/// Uses the test client. `tests/interop` checks the same with real Nacos SDKs.
 #[tokio::test]
 async fn api_token_works_as_password() {
     let auth_cluster = AuthCluster::start(1).await;
@@ -324,8 +324,8 @@ async fn api_token_works_as_password() {
     );
 }
 
-/// A connection's authentication result is cached under the user name and credential ID, which are
-/// not secret.
+/// The server caches a connection's authentication result under the user name and credential ID.
+/// These are not secret, so the server must not accept them as a token.
 #[tokio::test]
 async fn credential_ids_are_rejected_as_tokens() {
     let auth_cluster = AuthCluster::start(1).await;
@@ -404,7 +404,8 @@ async fn grpc_enforces_permissions_and_revocations() {
     assert!(response.is_success(), "{:?}", response.body);
     let list = "/nacos/v1/ns/instance/list?serviceName=s&namespaceId=dev";
     assert!(auth_cluster.request_as("nacos", "GET", list).await.1.contains("127.0.0.1"));
-    // The connection stays open: a role change must not make services flap.
+    // Losing the role deregisters the instance, but the connection stays open, so that a role
+    // change does not make services flap.
     admin_ok(cluster, &["role", "unbind", "developer", "dev"]).await;
     wait_until("the instance to be deregistered", READY_TIMEOUT, async || {
         let (_, text) = auth_cluster.request_as("nacos", "GET", list).await;
@@ -484,7 +485,8 @@ async fn first_administrator_requires_local_operator_key() {
     }
 }
 
-/// A node on a non-loopback address serves no client until a user exists.
+/// A node on a non-loopback address serves no client until a user exists, so it creates the first
+/// administrator from a password file.
 #[tokio::test]
 async fn first_administrator_is_created_from_password_file() {
     let home = tempfile::tempdir().unwrap();

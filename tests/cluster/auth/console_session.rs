@@ -9,7 +9,8 @@ use crate::harness::{Client, Options, READY_TIMEOUT, TestResponse, wait_until, w
 const SESSION: &str = "/quorate/v1/session";
 const ME: &str = "/quorate/v1/me";
 
-/// A console tab: the user whom it shows, and the browser's cookie.
+/// A simulated browser tab of the console: its URL path prefix, its logged-in user and the session
+/// cookie.
 #[derive(Clone, Default)]
 struct Tab {
     prefix: &'static str,
@@ -127,7 +128,7 @@ async fn cookie_is_valid_only_for_same_origin_console_requests() {
         (vec![console, ("Cookie", &*among_others)], 200),
         (vec![console, cookie, ("Origin", &*origin)], 200),
         (vec![console, cookie, ("Sec-Fetch-Site", "same-origin")], 200),
-        // A proxy with its own Basic authentication.
+        // The cookie is valid even if a proxy adds its own Basic `Authorization` header.
         (vec![console, cookie, ("Authorization", "Basic YTpi")], 200),
         (vec![cookie], 403),
         (vec![console], 403),

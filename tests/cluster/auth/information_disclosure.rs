@@ -73,7 +73,7 @@ async fn secret_sent_as_user_name_is_not_recorded() {
             metadata.headers.extend(headers.map(|(name, value)| (name.into(), value.into())));
             grpc.call("/Request/request", request).await.unwrap();
         }
-        // "hunter2:dev"
+        // Base64 of `hunter2:dev`: a password typed in place of the user name.
         let basic = [("Authorization", "Basic aHVudGVyMjpkZXY=")];
         client.get_with(&config_path("dev", "a"), &basic).await.unwrap();
     }
@@ -198,7 +198,8 @@ async fn migration_skips_reserved_group() {
     call(old, "POST", &format!("{RULES}&content=%7B%7D")).await;
     call(new, "POST", &format!("{local_rules}&content=%7B%7D")).await;
     let following = start_follow(&migration);
-    // The second config arrives only after a complete pass.
+    // Once the second config has arrived, `migrate follow` has completed a full synchronization
+    // pass.
     for key in ["first", "second"].map(Key::new) {
         old.publish(&key, "x").await.acknowledged();
         wait_until("a synchronized config", READY_TIMEOUT, async || new.read(&key).await).await;

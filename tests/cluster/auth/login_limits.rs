@@ -56,7 +56,8 @@ async fn check_repeated_failures_skip_verification(auth_cluster: &AuthCluster) {
 }
 
 async fn check_unauthenticated_uploads_share_budget(auth_cluster: &AuthCluster) {
-    // The maximum body size. The budget fits one such body and part of another.
+    // The maximum size of a request body. The memory budget for bodies in flight fits one such body
+    // and part of another.
     const BODY: usize = 32 << 20;
     let client = auth_cluster.cluster.client(0);
     let path = config_path("dev", "upload");
@@ -95,7 +96,8 @@ async fn check_unauthenticated_uploads_share_budget(auth_cluster: &AuthCluster) 
     }
 }
 
-/// Many clients keep retrying with an outdated password.
+/// Many clients keep retrying with the same outdated password. The node must not hash it for each
+/// attempt.
 #[tokio::test]
 #[ignore = "long: ten thousand logins"]
 async fn wrong_password_is_verified_once_a_minute() {
@@ -113,7 +115,8 @@ async fn wrong_password_is_verified_once_a_minute() {
         }
     });
     join_all(fleet).await;
-    // The correct password is already cached.
+    // The node cached the correct password before this test started counting, so the count covers
+    // the wrong one.
     let (verified, minutes) =
         (password_checks(&auth_cluster).await - before, started.elapsed().as_secs() / 60);
     println!("{verified} checks in {minutes} min");
@@ -133,10 +136,12 @@ async fn guess(client: &Client, number: u32) -> TcpStream {
     stream
 }
 
-/// A 403 response would make clients discard their cached data.
+/// A 403 response would make clients discard their cached data, so an overloaded node must return
+/// 503.
 #[tokio::test]
 async fn login_returns_503_when_queue_is_full() {
-    // The default soft limit is about 1,000 open files on many systems.
+    // This test opens more than 1,000 connections, so raise the soft limit on open files, which is
+    // about 1,000 on many systems.
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
     let auth_cluster = AuthCluster::start(1).await;
@@ -159,7 +164,8 @@ async fn login_returns_503_when_queue_is_full() {
         for number in numbers.by_ref().take(20) {
             pending_logins.push(guess(client, number).await);
         }
-        // A login that gets a slot would wait behind all the others.
+        // A login that enters the queue waits behind all the others, so a quick response means that
+        // the queue was full.
         let response = timeout(Duration::from_secs(1), log_in(client, "late", PASSWORD)).await;
         if let Ok(response) = response {
             break response;

@@ -1,5 +1,5 @@
-//! `quorate access import` from a mock Nacos API, from Quorate and from table files, and tokens
-//! signed by Nacos.
+//! Tests `quorate access import`, with a mock Nacos API, a Quorate cluster and table files as
+//! sources. Also tests that Quorate accepts tokens signed by Nacos.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 use super::authorization::{AuthCluster, PASSWORD, admin_ok, config_path, log_in};
 use crate::harness::{Cluster, Options};
 
-/// A hash of the default password `nacos`.
+/// A bcrypt hash of Nacos's default password, `nacos`.
 const DEFAULT_HASH: &str = "$2a$10$EuWPZHzz32dJN7jexM34MOeYirDdFAZm2kuWj7VEOJhhZkDrxfvUu";
 const USERS: [&str; 3] = ["username", "password", "enabled"];
 const ROLES: [&str; 2] = ["username", "role"];
@@ -118,7 +118,7 @@ impl Drop for MockNacos {
 }
 
 impl MockNacos {
-    /// Starts a server with the routes of Nacos 3.x or 2.x.
+    /// Starts a server with the routes of Nacos 3.x if `is_v3` is set, and of Nacos 2.x otherwise.
     async fn start(tables: &NacosTables, is_v3: bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -130,7 +130,7 @@ impl MockNacos {
                     let tables = Arc::clone(&tables);
                     async move { Ok::<_, Infallible>(handle_request(&tables, is_v3, request).await) }
                 });
-                // The client disconnects after the response.
+                // Ignore connection errors, because the client disconnects after the response.
                 drop(http1::Builder::new().serve_connection(TokioIo::new(stream), response).await);
             }
         });
@@ -311,7 +311,7 @@ async fn import_rejects_invalid_hashes_and_names() {
         json!({"import": {"users": [{"name": "nacos", "hash": DEFAULT_HASH}], "replace": true}});
     let (_, report) = post("nacos", &demoted).await;
     assert!(report.contains("the last administrator"), "{report}");
-    // The same holds when one request demotes all administrators.
+    // If one request demotes all administrators, the last one keeps the role.
     let ops =
         json!({"import": {"users": [{"name": "ops", "hash": DEFAULT_HASH, "isAdmin": true}]}});
     assert_eq!(post("nacos", &ops).await.0, 200);
@@ -332,7 +332,7 @@ async fn nacos_tokens_are_valid_for_existing_users() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("key");
     let key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA384, b"a"), b"key of a Nacos cluster");
-    // Not Base64: Nacos 2.1 and earlier use the key verbatim.
+    // This key is not valid Base64, so its bytes are used verbatim, as in Nacos 2.1 and earlier.
     let key: String = key.as_ref().iter().map(|byte| format!("{byte:02x}-")).collect();
     std::fs::write(&file, format!("nacos.core.auth.plugin.nacos.token.secret.key={key}\n"))
         .unwrap();
@@ -347,7 +347,8 @@ async fn nacos_tokens_are_valid_for_existing_users() {
     let token = sign_token(key.as_bytes(), &json!({"sub": "dev", "exp": end}));
     assert_eq!(read(&token, &path).await, (200, "x".to_owned()));
     assert_eq!(read(&token, &config_path("prod", "app.yml")).await.0, 403);
-    // Quorate's own credential claim is ignored in a token signed by Nacos.
+    // A token signed by Nacos must not gain an LDAP user's roles through `cid`, the claim in which
+    // Quorate's own tokens identify their credential.
     let claim = ["--claim", "sub=ghost", "--role", "developer"];
     admin_ok(
         &guarded.cluster,

@@ -27,13 +27,14 @@ pub(crate) struct ProviderState {
     signer: Signer,
     /// The groups of the only user, `ada`. `None` means that the user was deleted.
     groups: Option<Vec<&'static str>>,
-    /// The newest refresh token. It and its predecessor are valid.
+    /// The newest refresh token, which is a sequence number. The provider accepts it and the
+    /// previous one.
     refresh_token: usize,
     /// The `redirect_uri` of the last token request.
     last_redirect_uri: String,
     /// Whether the provider advertises the `iss` authorization response parameter.
     sends_iss: bool,
-    /// `scopes_supported` of the discovery document.
+    /// The scopes that the provider's discovery document lists in `scopes_supported`.
     pub(crate) scopes: Vec<&'static str>,
     /// Claims that are added to, or replace those of, the ID token. `null` removes a claim.
     pub(crate) claims: Value,
@@ -86,7 +87,8 @@ impl MockProvider {
         Self { url, state, accept_task }
     }
 
-    /// Configures this provider for logins by members of the group `shop`.
+    /// Adds this provider to the cluster as the issuer `name`. Members of the group `shop` can log
+    /// in, and get the role `developer`.
     pub(crate) async fn add_to(&self, auth_cluster: &AuthCluster, name: &str) -> String {
         let add = ["issuer", "add", name, "--url", &self.url, "--audience", "console", "--login"];
         let extra = ["--claim", "groups=shop", "--role", "developer"];
@@ -146,7 +148,8 @@ impl ProviderState {
             let mut pairs = form.split('&').filter_map(|pair| pair.split_once('='));
             pairs.find(|(key, _)| *key == name).map(|(_, value)| value.to_owned())
         };
-        // The response to the previous request may have been lost when the node stopped.
+        // Also accept the previous refresh token, because a node that was stopped may have missed
+        // the response with the newest one.
         let is_valid = param("refresh_token")
             .is_none_or(|it| it.parse().is_ok_and(|it: usize| it + 1 >= self.refresh_token));
         let Some(groups) = self.groups.as_ref().filter(|_| is_valid) else {
@@ -176,7 +179,7 @@ async fn login_request(auth_cluster: &AuthCluster, step: &str, json: &Value) -> 
     (response.status, serde_json::from_str(response.text()).unwrap())
 }
 
-/// A login in progress, with its redirect URI.
+/// A login that has begun and is waiting for its authorization code.
 pub(crate) struct PendingLogin {
     /// The query of the authorization request.
     pub(crate) query: String,
@@ -278,14 +281,15 @@ async fn browser_login_connection_closes_when_token_expires() {
     let mut client = GrpcClient::set_up(auth_cluster.cluster.nodes()[0].grpc()).await.unwrap();
     let key = json!({"dataId": "a", "group": "g", "tenant": "dev"});
     assert!(client.request_as(&token, "ConfigQueryRequest", &key).await.unwrap().is_success());
-    // Acknowledging the server's probes leaves it no other reason to close the connection.
+    // `next_push` acknowledges the server's liveness probes while it waits for a push type that
+    // never comes, so a missed probe cannot be what closes the connection.
     let closed = client.next_push("NoSuchRequest");
     within("the connection to close", READY_TIMEOUT * 3, closed).await.unwrap_err();
     assert_eq!(read_status(&auth_cluster, &token).await, 403);
 }
 
-/// Mix-up attack: one provider could send users to log in at another and receive the resulting code
-/// (RFC 9700 §4.4).
+/// Guards against the mix-up attack (RFC 9700, section 4.4), in which one provider sends users to
+/// log in at another and then receives the resulting authorization code.
 #[tokio::test]
 async fn login_rejects_response_from_other_issuer() {
     let auth_cluster = AuthCluster::start(1).await;
@@ -312,7 +316,8 @@ async fn login_rejects_response_from_other_issuer() {
             "{response}"
         );
     }
-    // A provider's own redirect URI determines the `iss` that is passed to the console.
+    // The node identifies the provider by the path of its redirect URI, and passes it to the
+    // console in the `iss` parameter.
     let callback = async |path: &str| {
         auth_cluster.cluster.client(0).get_path(&format!("/console/login{path}")).await.unwrap()
     };

@@ -1,4 +1,5 @@
-//! Differences between OIDC providers, and rotation of the files that they depend on. Uses mock providers.
+//! Tests differences between OIDC providers, and rotation of the CA and client secret files. Uses
+//! mock providers.
 
 use std::path::Path;
 
@@ -35,7 +36,8 @@ async fn try_login(auth_cluster: &AuthCluster) -> (u16, String) {
     (status, body["message"].as_str().unwrap_or_default().to_owned())
 }
 
-/// Auth0's issuer ends with a slash.
+/// The URL must equal the issuer in the discovery document exactly. Auth0's issuer, for example,
+/// ends with a slash.
 #[tokio::test]
 async fn issuer_add_rejects_url_that_differs_from_discovery() {
     let signer = Signer::ec("key");
@@ -136,7 +138,8 @@ async fn group_overage_is_named_for_bearer_tokens() {
         let (status, text) = get_with_bearer(&auth_cluster, token, &config_path("dev", "a")).await;
         assert!(status == 403 && text.contains("group overage"), "{status} {text}");
     }
-    // Another entry admits the user, who then silently lacks the roles of the first.
+    // If a second issuer mapping admits the user, the roles that depend on groups are missing
+    // without any error, so the node must log it.
     issuer.add_to(&auth_cluster).await;
     assert_eq!(get_with_bearer(&auth_cluster, &tokens[0], &config_path("dev", "a")).await.0, 200);
     wait_for_log(&auth_cluster, "roles that depend on groups were not granted").await;

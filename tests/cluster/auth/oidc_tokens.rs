@@ -47,7 +47,7 @@ impl Signer {
     pub(crate) fn rsa(id: &'static str) -> Self {
         let pair = KeyPair::generate(KeySize::Rsa2048).unwrap();
         let pkcs8 = AsDer::<aws_lc_rs::encoding::Pkcs8V1Der<'_>>::as_der(&pair).unwrap();
-        // Skip the PKCS#8 header, which is 26 bytes long for 2048-bit keys (RFC 5208 §5).
+        // Skip the PKCS#8 header (RFC 5208, section 5), which is 26 bytes long for 2048-bit keys.
         let key = EncodingKey::from_rsa_der(&pkcs8.as_ref()[26..]);
         Self { id, algorithm: Algorithm::RS256, key }
     }

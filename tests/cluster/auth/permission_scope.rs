@@ -106,7 +106,8 @@ async fn last_administrator_cannot_be_disabled() {
     auth_cluster.assert_denied("dev", "GET", &config_path("dev", "a"), UNAUTHENTICATED).await;
 }
 
-/// A namespace's validation rules restrict what other users may publish there.
+/// A namespace's validation rules restrict what other users may publish there, so write permission
+/// alone must not allow changing them.
 #[tokio::test]
 async fn write_permission_cannot_change_validation_rules() {
     let auth_cluster = AuthCluster::start(1).await;
@@ -125,7 +126,7 @@ async fn write_permission_cannot_change_validation_rules() {
     assert_eq!(auth_cluster.request_as("dev", "POST", rules).await, (200, "true".to_owned()));
 }
 
-/// Write permission does not require read permission.
+/// Deleting a config by its numeric ID must not require read permission.
 #[tokio::test]
 async fn delete_by_id_works_with_write_only_permission() {
     let auth_cluster = AuthCluster::start(1).await;
@@ -157,7 +158,8 @@ async fn revoke_fails_when_target_does_not_exist() {
     admin_ok(&auth_cluster.cluster, &["role", "revoke", "developer", "dev:*:*", "rw"]).await;
 }
 
-/// A client-supplied address is not trusted.
+/// The denial records the TCP source address, not the one that the client claims in
+/// `X-Forwarded-For`.
 #[tokio::test]
 async fn denials_record_peer_address() {
     let auth_cluster = AuthCluster::start(1).await;
@@ -169,7 +171,9 @@ async fn denials_record_peer_address() {
     assert!(denials.contains("127.") && !denials.contains("203.0.113.9"), "{denials}");
 }
 
-/// A service provider authenticates when it registers, and then sends only heartbeats.
+/// A gRPC client sends its credentials when it registers an instance, and then only heartbeats.
+/// When enforcement is enabled, the server closes the connection, and must keep the instance listed
+/// while the client reconnects.
 #[tokio::test]
 async fn instances_survive_enabling_enforcement() {
     let auth_cluster = AuthCluster::start(1).await;

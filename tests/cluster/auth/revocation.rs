@@ -111,7 +111,8 @@ async fn denials_survive_restart_and_are_counted_per_client() {
     assert_eq!(counts, [("curl/8", &json!(1)), ("orders/1.0", &json!(2))]);
     let error = admin_command(&cluster, &["auth", "enforce"]).await.expect_failure();
     assert!(error.contains("orders/1.0: r prod:orders, last at "), "{error}");
-    // A list from which enforcement would filter rows also counts as a denial.
+    // In `observe` mode, a list request also counts as a denial if `enforce` mode would have
+    // filtered rows from its result.
     admin_ok(&cluster, &["role", "grant", "anonymous", "dev:*:*", "r"]).await;
     let published = format!("{}&content=x", config_path("prod", "app.yml"));
     assert_eq!(cluster.client(0).call("POST", &published).await.unwrap().status, 200);

@@ -55,7 +55,8 @@ async fn check_anonymous_caller_reaches_only_open_routes(auth_cluster: &AuthClus
             );
             closed += 1;
         }
-        // Cluster-level routes require an explicit grant.
+        // A user with only namespace permissions is denied every route that requires a
+        // cluster-level permission.
         if required_access.contains(' ') && required_access != "metrics read" {
             auth_cluster.assert_denied("dev", &method, &path, FORBIDDEN).await;
         }
@@ -89,7 +90,8 @@ async fn check_routes_hide_other_tenants(auth_cluster: &AuthCluster) {
             denied += 1;
             continue;
         }
-        // The remaining responses are empty lists and parameter errors.
+        // A request that is not denied, such as an empty list or a parameter error, must neither
+        // change nor reveal the other tenant's data.
         let is_applied = status < 300 && method != "GET" && required_access != "open";
         let markers = ["marked", "whispered", "hidden", "10.1.2.3", "theirs"];
         let is_leaked = markers.into_iter().any(|mark| text.contains(mark));
@@ -131,8 +133,8 @@ async fn check_paths_are_not_normalized(auth_cluster: &AuthCluster) {
     }
 }
 
-/// gRPC libraries add the leading slash, so the request is encoded by hand (RFC 9113, RFC
-/// 7541).
+/// Checks that a gRPC path without a leading slash is rejected. gRPC libraries always add the
+/// slash, so this writes the HTTP/2 frames (RFC 9113) and HPACK headers (RFC 7541) by hand.
 async fn check_grpc_path_requires_leading_slash(to: SocketAddr) {
     let mut request_head = Vec::new();
     for (name, value) in [
@@ -167,7 +169,7 @@ async fn check_grpc_path_requires_leading_slash(to: SocketAddr) {
         }
     };
     within("a response", READY_TIMEOUT, receive).await;
-    // Length-prefixed HPACK literals for the status UNIMPLEMENTED.
+    // The header `grpc-status: 12` (UNIMPLEMENTED), as two length-prefixed HPACK strings.
     let status = b"\x0bgrpc-status\x0212";
     assert!(response.windows(status.len()).any(|part| part == status), "{response:?}");
 }

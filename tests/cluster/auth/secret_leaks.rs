@@ -39,7 +39,7 @@ async fn start_recording_proxy(
             let (from, _) = listener.accept().await.unwrap();
             let captured = Arc::clone(&captured);
             lines.spawn(async move {
-                // The node may not have started yet.
+                // Drop the connection if the target node has not started yet.
                 let Ok(to) = TcpStream::connect(to).await else { return };
                 let (from, to) = (from.into_split(), to.into_split());
                 tokio::select! {
@@ -117,7 +117,7 @@ async fn secrets_never_leak() {
     let (captured, mut tasks) = (CapturedTraffic::default(), JoinSet::new());
     let mut auth_cluster = start(&captured, &mut tasks).await;
     let token = admin_ok(&auth_cluster.cluster, &["token", "add", "dev", "--expires", "1h"]).await;
-    // Earlier releases sent the secret in hexadecimal.
+    // Also search for the cluster secret in hexadecimal, which is how earlier releases sent it.
     let hex_secret: String = SECRET.bytes().map(|byte| format!("{byte:02x}")).collect();
     let mut secrets =
         vec![SECRET, &hex_secret, WRONG_PASSWORD, NEW_PASSWORD, PASSWORD, token.trim()];
@@ -262,7 +262,8 @@ async fn check_backup_cannot_sign_tokens(auth_cluster: &AuthCluster) {
     assert!(log_in(client, "nacos", PASSWORD).await.is_some(), "the backup contains the users");
 }
 
-/// A 403 response would make clients discard their cached data.
+/// Checks that a starting node returns 503 instead of 403, which would make clients discard their
+/// cached data.
 async fn check_starting_node_never_returns_403(auth_cluster: &mut AuthCluster) {
     auth_cluster.cluster.kill_all();
     auth_cluster.cluster.node(0).start();

@@ -92,7 +92,8 @@ async fn check_long_poll_reports_only_readable_keys(auth_cluster: &AuthCluster) 
     assert!(status == 403 && text.contains(FORBIDDEN), "{status} {text}");
 }
 
-/// The response also must not reveal whether the config has changed since.
+/// Checks that a rollback without write permission gets 403, whether or not the config has changed
+/// since that revision. A different error would reveal the change.
 async fn check_rollback_requires_write_permission(auth_cluster: &AuthCluster) {
     let write = async |content: &str| {
         let path = format!("{}&content={content}", config_path("prod", "undo"));
@@ -210,7 +211,7 @@ impl RedirectingInstance {
     }
 }
 
-/// Binds a listener that must receive no connection, on the first free port in `ports`.
+/// Binds a TCP listener on the first free port in `ports`. The test expects no connection to it.
 fn unused_listener_at(ports: &[u16]) -> Silent {
     let bound = ports.iter().find_map(|port| Silent::bind(("127.0.0.1", *port)).ok());
     let listener = bound.expect("a free port");
@@ -249,8 +250,8 @@ async fn health_check_skips_loopback_on_public_node() {
     let home = tempfile::tempdir().unwrap();
     let mut cluster =
         Cluster::prepare_standalone(&AuthCluster::options(&home, Options::default())).await;
-    // The resolver (inet_aton) maps this form to the same loopback address, but the node treats it
-    // as a host name that other machines can reach.
+    // Write the loopback address in a form such as `127.20.0x105`. The resolver (inet_aton) maps it
+    // to the same address, but the node treats it as a host name that other machines can reach.
     let http = cluster.client(0).address();
     let IpAddr::V4(ip) = http.ip() else { panic!("{http}") };
     let [a, b, c, d] = ip.octets().map(u32::from);
@@ -268,8 +269,8 @@ async fn health_check_skips_address_outside_allowlist() {
     assert_not_health_checked(&AuthCluster::start_with(1, options).await, unused_listener()).await;
 }
 
-/// Otherwise, a user who registers an instance could make a node send requests to itself or a peer
-/// from a trusted address.
+/// Health checks must skip the node's own port numbers. Otherwise, a user who registers an instance
+/// could make a node send requests to itself or another node from a trusted address.
 #[tokio::test]
 async fn health_check_skips_node_ports() {
     let options = Options::default().with("--probe-networks", "127.0.0.0/8");

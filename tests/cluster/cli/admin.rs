@@ -49,7 +49,7 @@ fn url(cluster: &Cluster) -> String {
     format!("http://{}", cluster.client(0).address())
 }
 
-/// A reverse proxy that strips a mount point from request paths and records the request headers.
+/// A reverse proxy that strips a path prefix from each request and records the request headers.
 struct Proxy {
     url: String,
     requests: Arc<Mutex<Vec<String>>>,
@@ -101,7 +101,8 @@ impl Proxy {
     }
 }
 
-/// Commands guessed from etcdctl, kubectl and consul, each with a part of its expected output.
+/// Commands that users of etcdctl, kubectl and consul are likely to try, each with a substring of
+/// its expected output.
 const GUESSES: &[(&str, &str)] = &[
     ("version", "\nserver "),
     ("version -o json", "\"client\""),
@@ -386,7 +387,8 @@ async fn replace_waits_for_the_learner_to_catch_up() {
     assert!(added.ends_with(&format!(" at {voter} as a voter\n")), "{added}");
     cluster_command(all.client(0), &["add", &learner, "--learner"]).await.expect_success();
 
-    // The leader considers a learner that is more than 1,000 entries behind as not caught up.
+    // Put the learner more than 1,000 entries behind, which is the lag at which the leader no
+    // longer considers it caught up.
     all.node(2).kill();
     let key = Key::new("key");
     for number in 0..1100 {

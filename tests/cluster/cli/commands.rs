@@ -86,7 +86,7 @@ async fn config_commands_publish_edit_and_roll_back() {
     }
 }
 
-/// A command can outlive its token.
+/// A command can run for longer than its token is valid.
 #[tokio::test]
 async fn cli_logs_in_again_when_token_expires() {
     let logins = Arc::new(AtomicUsize::new(0));
@@ -106,7 +106,8 @@ async fn cli_logs_in_again_when_token_expires() {
     assert_eq!(logins.load(Ordering::Relaxed), 2);
 }
 
-/// Each listener query waits for an unresponsive node.
+/// Each query for a config's listeners waits for an unresponsive node, so `apply` must not repeat
+/// the query once a response has reported such a node.
 #[tokio::test]
 async fn apply_waits_only_once_for_unresponsive_node() {
     let questions = Arc::new(AtomicUsize::new(0));
@@ -152,7 +153,8 @@ async fn config_history_shows_and_restores_versions() {
     assert!(output.contains("reverted the last change to public/DEFAULT_GROUP/a.json"), "{output}");
     let same = cli.run(&format!("config diff a.json --revision {first}")).await;
     assert_eq!(same, "");
-    // The user probably meant a file with the same name.
+    // Comparing a config with itself is an error, because the user probably meant a file with the
+    // same name.
     let itself = cli.run_with("config diff a.json a.json", &[], "").await;
     assert_eq!(itself.code, Some(2), "nothing was compared");
     assert!(itself.stderr.contains("to compare with a file, use --file"), "{itself:?}");
@@ -187,7 +189,7 @@ async fn apply_and_import_sync_a_directory() {
     {
         assert!(output.contains(want), "{output}");
     }
-    // The apply was a single revision.
+    // `quorate apply` wrote all its changes in one revision, so one rollback reverts them all.
     let revision = output.trim().rsplit(' ').next().unwrap();
     cli.run(&format!("config rollback --revision {revision}")).await;
     assert_eq!(cli.run("config get dev/orders/other.txt").await, "x");

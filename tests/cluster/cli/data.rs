@@ -106,7 +106,7 @@ async fn oversized_content_is_rejected_without_reading_it() {
     cli.publish("a", "1").await;
     cli.save("tree/public/G/big", "");
     let file = std::fs::File::create(cli.home.path().join("tree/public/G/big")).unwrap();
-    // The file is sparse.
+    // The file is sparse, so its 3 GiB use no disk space.
     file.set_len(3 << 30).unwrap();
     let expected = "big is too large (3221225472 bytes): the limit for a configuration is 10485760";
     for (line, code) in [("publish a", 1), ("gray start a --tag t", 1), ("diff a", 2)] {
@@ -197,7 +197,8 @@ async fn namespace_check_works_for_restricted_user() {
 async fn service_register_is_persistent_by_default() {
     let cluster = Cluster::start(1).await;
     let cli = Cli::new(&cluster);
-    // The node checks the health of persistent instances.
+    // Listen at both instance addresses, because the node checks the health of persistent
+    // instances.
     let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let [one, two] = listeners.each_ref().map(|it| it.local_addr().unwrap());
     cli.ok(&format!(

@@ -179,7 +179,7 @@ async fn prune_deletes_only_what_the_input_covers() {
 #[tokio::test]
 async fn oversized_file_is_rejected_with_name_size_and_limit() {
     let fixture = Fixture::new().await;
-    // The file is sparse, and too large to be read by mistake.
+    // The file is sparse, and so large that the CLI must reject it by its size without reading it.
     let path = fixture.write("tree/dev/G/huge", "");
     File::options().write(true).open(path).unwrap().set_len(64 << 30).unwrap();
     for (line, limit) in [
@@ -247,7 +247,7 @@ async fn export_fails_when_two_names_map_to_one_file() {
     let fixture = Fixture::new().await;
     fixture.write("a.properties", "G/A=1\nG/a=2\n");
     fixture.run("config import ~/a.properties").await.expect_success();
-    // A hard link has the same effect as a case-insensitive file system.
+    // A hard link makes `A` and `a` the same file, as on a case-insensitive file system.
     let upper = fixture.write("out/public/G/A", "");
     let lower = upper.with_file_name("a");
     if !lower.exists() {

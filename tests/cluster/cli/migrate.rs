@@ -1,5 +1,5 @@
-//! `quorate migrate`. A Quorate node stands in for Nacos 3.x, or, behind a proxy that passes only API v1, for
-//! Nacos 2.x.
+//! Tests of `quorate migrate`. A Quorate node stands in for Nacos 3.x. Behind a proxy that passes
+//! only API v1, it stands in for Nacos 2.x.
 //!
 //! Long file: it holds both the migration fixture and the end-to-end tests.
 
@@ -28,7 +28,8 @@ use crate::harness::{
 /// The query string of a persistent instance.
 const PERSISTENT_INSTANCE: &str = "serviceName=db&groupName=G&ip=127.0.0.1&port=9&ephemeral=false";
 
-/// The two clusters of a migration: `old` plays Nacos, at the URL `from`.
+/// The two clusters of a migration. `old` stands in for Nacos and is reached at the URL `from`.
+/// `new` is the target.
 pub(crate) struct MigrationFixture {
     pub(crate) old: Cluster,
     pub(crate) new: Cluster,
@@ -66,7 +67,8 @@ impl MigrationFixture {
         quorate_with(&line.split(' ').collect::<Vec<_>>(), &env_vars, "").await
     }
 
-    /// Returns the counts for each kind: found, same, copied, different and refused.
+    /// Runs `quorate migrate`, and returns its report's counts for each kind of data: found, same,
+    /// copied, different and refused.
     async fn counts(&self, line: &str) -> Value {
         let output = self.run(&format!("{line} --json")).await.expect_success();
         let report: Value = serde_json::from_str(&output).unwrap();
@@ -112,7 +114,8 @@ async fn populate(old: &Client) {
     call(old, "PUT", "/nacos/v1/ns/operator/switches?entry=healthCheckTimes&value=5").await;
 }
 
-/// Starts a server that responds with `answer(method, path)`, and returns its URL.
+/// Starts a server that responds with the status and body from `response(method, path)`, and
+/// returns its URL.
 pub(crate) async fn start_mock_server<F: Future<Output = (u16, Bytes)> + Send + 'static>(
     response: impl Fn(String, String) -> F + Clone + Send + Sync + 'static,
 ) -> String {
@@ -140,7 +143,8 @@ pub(crate) async fn start_mock_server<F: Future<Output = (u16, Bytes)> + Send + 
     url
 }
 
-/// Starts a proxy that passes only API v1.
+/// Starts a proxy that makes `upstream` look like Nacos 2.x by passing only API v1, and returns its
+/// URL.
 async fn start_v2_proxy(upstream: &Client) -> String {
     let address = upstream.address();
     start_mock_server(move |method, path| async move {
@@ -153,7 +157,8 @@ async fn start_v2_proxy(upstream: &Client) -> String {
     .await
 }
 
-/// Replays responses recorded from real Nacos servers, stored as `[status, body]` by request.
+/// Replays responses recorded from real Nacos servers. Each file maps a request's method and path
+/// to `[status, body]`.
 #[tokio::test]
 async fn copy_reads_recorded_nacos_versions() {
     let releases = [
@@ -318,7 +323,7 @@ async fn follow_syncs_both_ways_until_finish() {
     has(old, &other, Some("b")).await;
     assert!(old.remove(&other).await.is_acknowledged());
     has(new, &other, None).await;
-    // A second `start_follow` replaces the first.
+    // A second `migrate follow` process takes over, and the first one exits with code 1.
     let mut first = std::mem::replace(&mut following, start_follow(&migration));
     assert_eq!(first.wait().await.unwrap().code(), Some(1));
     let itself =
@@ -459,7 +464,7 @@ async fn verify_fails_until_hidden_data_is_copied() {
     assert!(call(new, "GET", &format!("{config}&beta=true")).await.contains("\"k2\""));
     migration.run("verify FROM").await.expect_success();
 
-    // Only a dump shows a gray release that has no base config.
+    // A gray release of a config without a formal version can be found only in a database dump.
     let dump = migration.new.nodes()[0].data_dir().join("beta.tsv");
     let rows = "data_id\tgroup_id\ttenant_id\tcontent\tbeta_ips\nalone\tG\t\tx\t127.0.0.9\n";
     std::fs::write(&dump, rows).unwrap();

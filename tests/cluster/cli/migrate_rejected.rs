@@ -40,7 +40,7 @@ async fn rejected_config_is_kept_and_blocks_nothing() {
     publish(new, "small", "3").await;
     let following = start_follow(&migration);
     wait_for_content(old, "small", "3").await;
-    // This arrives only after another pass.
+    // Once this config has arrived, `migrate follow` has run another synchronization pass.
     publish(new, "last", "1").await;
     wait_for_content(old, "last", "1").await;
     for name in ["first", "later"] {

@@ -1,4 +1,5 @@
-//! Two-way synchronization by `migrate follow`: the baseline, conflicts, logins and failures.
+//! Tests two-way synchronization by `migrate follow`: its saved state, conflicts, logins and
+//! failures.
 
 mod data_loss;
 
@@ -61,7 +62,8 @@ async fn assert_both(migration: &MigrationFixture, path: &str, text: &str, expec
     }
 }
 
-/// Waits until a complete pass has run, by syncing one config twice.
+/// Waits until `migrate follow` has completed a full synchronization pass, by syncing three
+/// successive values of one config.
 async fn full_pass(migration: &MigrationFixture) {
     let (nacos, quorate) = (migration.old.client(0), migration.new.client(0));
     let last: u32 = content(nacos, "probe").await.map_or(0, |text| text.parse().unwrap());
@@ -72,7 +74,7 @@ async fn full_pass(migration: &MigrationFixture) {
     }
 }
 
-/// A running `follow` whose output goes to a file.
+/// A running `quorate migrate follow` process whose output goes to a file.
 struct Follow {
     child: Child,
     log: tempfile::NamedTempFile,
@@ -114,7 +116,8 @@ struct Faults {
     /// The only valid token.
     token: u32,
     rejects_login: bool,
-    /// Requests whose path contains the text get this status and body, this many times.
+    /// Injected responses, as (text, status, body, count). The next `count` requests whose path
+    /// contains `text` get that status and body.
     responses: Vec<(&'static str, u16, &'static str, usize)>,
 }
 
@@ -124,7 +127,7 @@ impl Faults {
         if !path.starts_with("/nacos/v1/") {
             return Some((404, String::new()));
         }
-        // Nacos checks a token even in a login.
+        // Like Nacos, reject an invalid token even in a login request.
         if authorization.is_some_and(|value| value != format!("Bearer t{}", self.token)) {
             return Some((403, "token expired!".to_owned()));
         }
@@ -322,7 +325,8 @@ async fn state_of_previous_release_deletes_and_overwrites_nothing() {
         publish(client, "differs", value).await;
         publish(client, &format!("only-{value}"), value).await;
     }
-    // The second run reads the upgraded state.
+    // Run twice. The first run upgrades the previous release's saved state, and the second reads
+    // the result.
     for _ in 0..2 {
         assert!(Follow::once(&migration, &[]).await.contains("CONFLICT"));
         assert_contents(&migration, "differs", [Some("n"), Some("q")]).await;
@@ -405,7 +409,8 @@ async fn failed_or_partial_responses_are_not_deletions() {
 async fn copy_takes_ciphertext_and_ignores_rows_of_other_namespaces() {
     let (migration, faults) = with_faults().await;
     publish(migration.old.client(0), "cipher-a&encryptedDataKey=k", "1").await;
-    // An encryption plugin returns the plaintext, with the MD5 of the stored ciphertext.
+    // Simulate Nacos with an encryption plugin, which returns the plaintext with the MD5 of the
+    // stored ciphertext.
     let decrypted =
         r#"{"content":"plain","encryptedDataKey":"k","md5":"c4ca4238a0b923820dcc509a6f75849b"}"#;
     let list = r#"{"totalCount":2,"pagesAvailable":1,"pageItems":[

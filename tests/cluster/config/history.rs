@@ -54,7 +54,8 @@ async fn history_is_replicated_and_durable() {
     let lagging = catch_up_follower_from_snapshot(&mut cluster).await;
     assert_eq!(history(&cluster, lagging, &key).await, want, "after a snapshot");
     cluster.node(lagging).kill();
-    // The store is rebuilt after a snapshot, and has a temporary name until it is complete.
+    // Match by prefix: a store that is being rebuilt after a snapshot has a temporary name until it
+    // is complete.
     for copy in std::fs::read_dir(cluster.nodes()[lagging].data_dir()).unwrap() {
         let copy = copy.unwrap();
         if copy.file_name().as_encoded_bytes().starts_with(b"sled") {
@@ -116,7 +117,7 @@ async fn rollback_rejects_partial_history_and_superseded_delete() {
     let (status, error) =
         change(&cluster, ROLLBACK, &json!({"revision": created["revision"]})).await;
     assert_eq!((status, &error["change"]), (409, &json!(1)), "{error}");
-    // Evict the record with 100 newer ones.
+    // A key retains 100 history records, so these writes evict the record of its creation.
     for number in 1..100 {
         cluster.client(0).publish(&one, &number.to_string()).await.acknowledged();
     }
@@ -136,7 +137,8 @@ async fn rollback_rejects_partial_history_and_superseded_delete() {
     assert_eq!(cluster.client(0).read(&other).await.as_deref(), Some("x"));
 }
 
-/// The history record of a creation holds the created content.
+/// The history record of a creation holds the created content, while that of an update holds the
+/// previous content.
 #[tokio::test]
 async fn rollback_restores_history_record_content() {
     let cluster = Cluster::start_standalone(&Options::default()).await;
@@ -158,7 +160,7 @@ async fn rollback_restores_history_record_content() {
         assert_eq!(change(&cluster, ROLLBACK, &forced).await.0, 200);
         assert_eq!(cluster.client(0).read(&key).await.as_deref(), Some(shown), "{}", records[at]);
     }
-    // The creation can still be reverted, regardless of later changes.
+    // A forced rollback of the creation's revision deletes the config, regardless of later changes.
     let path = format!("/nacos/v3/admin/cs/history?dataId=k&groupName=G&nid={}", number(2));
     let record = cluster.client(0).get_path(&path).await.unwrap();
     let record: Value = serde_json::from_str(record.text()).unwrap();
@@ -171,7 +173,8 @@ async fn rollback_restores_history_record_content() {
     assert_eq!(cluster.client(0).read(&key).await, None);
 }
 
-/// A log entry too large for a Raft message would block replication permanently.
+/// A log entry that is too large for a Raft message would block replication permanently, so such a
+/// rollback must be rejected.
 #[tokio::test]
 async fn oversized_rollback_is_rejected_without_blocking_log() {
     const COUNT: usize = 8;
@@ -268,12 +271,14 @@ async fn history_survives_trim_restart_and_snapshot() {
     let mut cluster = Cluster::start_with(3, &short_log()).await;
     cluster.wait_for_feature_level().await;
     let key = Key::new("large");
-    // Records beyond 100 evict the oldest, which also causes the history file to be compacted.
+    // A key retains 100 history records. Evicting the older ones also causes the history file to be
+    // compacted.
     for number in 0..230 {
         cluster.client(number % 3).publish(&key, &version(number, KIB)).await.acknowledged();
     }
     cluster.wait_converged().await;
-    // The record of an update holds the previous content.
+    // Expect 100 records, for versions 129 to 228. Version 229 is not among them, because the
+    // record of an update holds the previous content.
     let want = (100, [129, 228]);
     for at in 0..3 {
         assert_eq!(history_bounds(&cluster, at, &key, KIB).await, want, "node {at}");
@@ -310,7 +315,7 @@ async fn corrupt_history_record_is_reported_and_repaired_on_restart() {
     .await;
     bytes[at] ^= 1;
     std::fs::write(&file, bytes).unwrap();
-    // There are three records: the creation and two updates.
+    // The corrupt record is the second of three: the creation and two updates.
     let list = "/nacos/v3/admin/cs/history/list?dataId=past&groupName=G";
     let response = cluster.client(0).get_path(list).await.unwrap();
     assert_eq!(response.status, 500, "{response:?}");

@@ -28,7 +28,7 @@ async fn listeners_miss_no_change_across_cluster_restarts() {
         let (nodes, keys, contents) = (nodes.clone(), Arc::clone(&keys), Arc::clone(contents));
         clients.spawn(async move {
             for at in (number..).map(|turn| turn % nodes.len()) {
-                // Returns when the connection fails.
+                // `listen_loop` returns when the connection fails. Ignore the error and reconnect.
                 drop(listen_loop(nodes[at], &keys, &contents).await);
                 tokio::task::yield_now().await;
             }

@@ -46,7 +46,7 @@ async fn publish_beta(
 }
 
 /// Returns whether every node reported its listeners. A node that takes more than a second is
-/// omitted and counted in a header.
+/// omitted, and counted in the `Quorate-Nodes-Silent` response header.
 fn covers_all_nodes(response: &TestResponse) -> bool {
     response.header("Quorate-Nodes-Silent").is_none()
 }
@@ -76,7 +76,8 @@ async fn listeners_are_listed_by_key_and_address_on_every_node() {
     let mut grpc = GrpcClient::set_up(cluster.nodes()[2].grpc()).await.unwrap();
     grpc.listen(&[(&key, &md5("now"))]).await.unwrap();
 
-    // A gRPC client reports its own address.
+    // A long poll is listed under its source address, and a gRPC client under the address that it
+    // reports.
     let (poll, stream) = ("127.0.0.1", "192.0.2.10");
     let client_md5s = json!({ poll: md5("now"), stream: md5("now") });
     let local = [json!({}), json!({ poll: md5("now") }), json!({ stream: md5("now") })];
@@ -167,7 +168,8 @@ async fn publish_waits_for_listeners_on_all_nodes() {
         wait_for_held_polls(cluster.client(at), 0).await;
     }
 
-    // A listener counts as reached once it has read the config, even before it polls again.
+    // A publish that waits for listeners counts one as reached once it has read the config, even
+    // before it polls again.
     let response = async |number: usize| {
         let alone = Key::new(format!("read-{number}"));
         let reader = cluster.client(1);
@@ -225,7 +227,8 @@ async fn publish_waits_for_listeners_on_all_nodes() {
     assert_ne!(created["listeners"]["reached"], json!(0), "{created}");
 }
 
-/// This covers listeners on a node that has not applied the write yet, and listeners with a pending
+/// A publish that waits for listeners must not count one that has not read the new content. This
+/// includes listeners on a node that has not applied the write yet, and listeners with a pending
 /// notification.
 #[tokio::test]
 async fn listener_is_not_reached_before_it_reads() {
@@ -244,8 +247,8 @@ async fn listener_is_not_reached_before_it_reads() {
         let options = "wait-for-listeners=all&wait-timeout-ms=50";
         let response =
             publish(cluster.client(number % 3), &key, &number.to_string(), options).await;
-        // A node that takes more than a second is counted in the header, and its listener is
-        // omitted.
+        // A node that takes more than a second to report its listener is missing from the total,
+        // and is counted in this response header instead.
         let silent = response.header("Quorate-Nodes-Silent").map_or(0, |it| it.parse().unwrap());
         let (reached_count, total) = listener_counts(&response);
         assert_eq!((reached_count, total + silent), (0, 3), "{number}");

@@ -12,7 +12,8 @@ use crate::harness::{
 
 /// The long poll timeout in these tests.
 pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(120);
-/// A notification takes milliseconds. This allows for a busy machine.
+/// Maximum wait for a notification. One normally takes milliseconds, and the rest allows for a busy
+/// machine.
 pub(crate) const NOTIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A long poll that runs in the background.

@@ -65,7 +65,8 @@ async fn listeners_on_all_nodes_are_notified_of_publish_on_any() {
     }
 }
 
-/// The Java SDK sends the type `text` whenever the caller specifies no type.
+/// The Java SDK sends the type `text` whenever the caller specifies no type, so `text` from that
+/// SDK must not replace the stored type.
 #[tokio::test]
 async fn publish_keeps_stored_type_when_unspecified() {
     let cluster = Cluster::start(3).await;
@@ -107,8 +108,8 @@ async fn publish_keeps_stored_type_when_unspecified() {
     assert_eq!(cluster.client(1).call("POST", text).await.unwrap().text(), "true");
 }
 
-/// A node that has not applied the previous write would validate against the wrong type, or treat
-/// the config as new.
+/// A node that has not applied the previous write must still validate against the type that it set,
+/// and must not treat the config as new.
 #[tokio::test]
 async fn validation_uses_type_just_set_through_other_node() {
     let cluster = Cluster::start(3).await;
@@ -245,7 +246,8 @@ async fn push_is_repeated_for_go_and_csharp_clients() {
     }
 }
 
-/// Some clients fetch the configs reported as changed, but do not then listen with the new MD5.
+/// Some clients fetch a config that is reported as changed, but do not then listen with the new
+/// MD5. They must still be notified when the content returns to the MD5 that they last sent.
 #[tokio::test]
 async fn listener_is_notified_when_content_reverts() {
     let cluster = Cluster::start(1).await;
@@ -275,7 +277,7 @@ async fn slow_reader_does_not_delay_other_clients() {
     for round in 0..3 {
         for (number, key) in keys.iter().enumerate().step_by(10) {
             cluster.client(0).publish(key, &format!("{round}")).await.acknowledged();
-            // The server closes connections that stay idle.
+            // Send health checks, because the server closes connections that stay idle.
             if number % 200 == 0 {
                 for client in [&mut slow, &mut other] {
                     client.request("HealthCheckRequest", &json!({})).await.unwrap();
@@ -336,7 +338,8 @@ async fn idle_connection_is_probed_then_closed() {
 async fn health_check_error_escalates_for_unregistered_connection() {
     let cluster = Cluster::start(1).await;
     let mut client = GrpcClient::connect(cluster.nodes()[0].grpc()).await.unwrap();
-    // The Python and Go SDKs treat 301 as a node that is starting, and do not reconnect.
+    // The Python and Go SDKs take error 301 to mean that the node is starting, and do not
+    // reconnect. Later health checks therefore get error 500.
     for code in [301, 500, 500] {
         let response = client.request("HealthCheckRequest", &json!({})).await.unwrap();
         assert_eq!(response.error_code(), code, "{response:?}");
@@ -349,7 +352,8 @@ async fn health_check_error_escalates_for_unregistered_connection() {
 async fn server_check_counts_as_activity() {
     let cluster = Cluster::start(1).await;
     let mut client = clients(&cluster).await.remove(0);
-    // The server probes a connection after 20 s without requests.
+    // The server probes a connection after 20 s without requests. A request every 4 s must prevent
+    // that.
     for _ in 0..6 {
         let response = tokio::time::timeout(Duration::from_secs(4), client.next()).await;
         assert!(response.is_err(), "{response:?}");
@@ -375,7 +379,8 @@ async fn push_streams_are_limited_per_connection() {
     assert!(client.request("HealthCheckRequest", &json!({})).await.unwrap().is_success());
 }
 
-/// A client may send its setup and its first request concurrently.
+/// A client may send its connection setup and its first request concurrently, so a request that
+/// arrives first must wait for the setup.
 #[tokio::test]
 async fn request_succeeds_when_it_arrives_before_setup() {
     let cluster = Cluster::start(1).await;
@@ -383,7 +388,7 @@ async fn request_succeeds_when_it_arrives_before_setup() {
     client.open_stream(payload("HealthCheckResponse", "{}")).await.unwrap();
     let sender = client.stream_sender();
     let setup = async {
-        // No event shows that the request has arrived and is waiting.
+        // Sleep, because no event shows that the request has arrived and is waiting for the setup.
         tokio::time::sleep(Duration::from_millis(50)).await;
         sender.send(payload("ConnectionSetupRequest", "{}")).await.unwrap();
     };
@@ -401,11 +406,13 @@ async fn streams_end_cleanly_on_shutdown() {
     let mut python =
         GrpcClient::set_up_with_version(address, "Nacos-Python-Client:v3.2.0").await.unwrap();
     cluster.node(0).signal("TERM");
-    // The Python SDK does not notice a stream that ends without an error.
+    // The Python SDK does not notice a stream that ends without an error, so its stream must end
+    // with UNAVAILABLE.
     let ended = within("the end of the stream", NOTIFY_TIMEOUT, python.next()).await.unwrap_err();
     let status = ended.downcast_ref::<tonic::Status>().map(tonic::Status::code);
     assert_eq!(status, Some(tonic::Code::Unavailable), "{ended:#}");
-    // Other clients reconnect to another server when their stream ends.
+    // Other clients reconnect to another server whenever their stream ends, so it ends without an
+    // error.
     let ended = within("the end of the stream", NOTIFY_TIMEOUT, client.next()).await;
     assert!(matches!(ended, Ok(None)), "{ended:?}");
     let status = cluster.node(0).wait_exit(Duration::from_secs(10)).await;

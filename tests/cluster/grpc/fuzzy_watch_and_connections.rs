@@ -79,7 +79,8 @@ async fn fuzzy_watch_syncs_in_batches_then_pushes_changes() {
     let finish = next_sync_batch(&mut grpc).await;
     assert_eq!(finish, ("FINISH_FUZZY_WATCH_INIT_NOTIFY".to_owned(), json!(0), json!(0), vec![]));
 
-    // Writes through other nodes are pushed. Content changes of known keys are not.
+    // Creations and deletions through other nodes are pushed. Content changes of keys that the
+    // client knows are not.
     cluster.client(0).publish(&key(3), "changed").await.acknowledged();
     cluster.client(2).publish(&Key::new("other2"), "x").await.acknowledged();
     cluster.client(2).publish(&key(60), "new").await.acknowledged();
@@ -232,7 +233,7 @@ async fn connections_are_listed_and_rebalanced() {
     // `reloadCurrent` resets one of the three clients. `smartReloadCluster` resets the two that
     // exceed the per-node average of one.
     assert_eq!(body(1, &format!("{path}/reloadCurrent?count=2")).await, json!("success"));
-    // The request fails without effect if a node does not respond.
+    // Retry, because the request fails without effect if a node does not respond.
     let smart = format!("{path}/smartReloadCluster");
     wait_until_eq(json!("Ok"), || body(0, &smart)).await;
     let (sender, mut reply) = mpsc::channel(16);

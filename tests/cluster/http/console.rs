@@ -103,7 +103,8 @@ async fn console_and_its_api_are_served_below_any_prefix() {
                 assert_eq!(response.status, 200, "{context}: {prefix}{route}");
             }
         }
-        // Other clients get no additional paths.
+        // Without the `Quorate-Console` header, the API is not served under the console's path
+        // prefix.
         assert_eq!(client.get_path("/tools/quorate/v1/me").await.unwrap().status, 404);
     }
 }

@@ -190,7 +190,7 @@ async fn check_clients(auth_cluster: &AuthCluster) {
         auth_cluster.token("dev")
     );
     let client = auth_cluster.cluster.client(2).clone();
-    // Dropping the set cancels the poll.
+    // Dropping this `JoinSet` cancels the long poll.
     let mut polls = JoinSet::new();
     polls.spawn(async move {
         let headers = [("Long-Pulling-Timeout", "60000"), ("Client-AppName", "shop")];

@@ -64,8 +64,9 @@ async fn cross_site_request_changes_nothing() {
     }
 }
 
-/// Prevents request smuggling: a proxy that uses the other length header would forward the second
-/// request as the body of the first.
+/// The server must close the connection after a request with both `Content-Length` and
+/// `Transfer-Encoding`. Otherwise, a proxy that uses the other header could smuggle a second
+/// request in the body of the first.
 #[tokio::test]
 async fn connection_closes_after_request_with_two_lengths() {
     let cluster = Cluster::start(1).await;
@@ -213,7 +214,8 @@ fn assert_error_path(page: &TestResponse, path: &str) {
     );
 }
 
-/// `delType=ids` in the body selects a batch deletion, which must not be counted as `remove`.
+/// `delType=ids` in the form body selects a batch deletion, which the metrics must not count as the
+/// single-config operation `remove`.
 #[tokio::test]
 async fn metrics_count_operation_selected_by_body() {
     let cluster = Cluster::start(1).await;
@@ -292,7 +294,8 @@ async fn response_lists_allowed_methods() {
     assert_eq!(unknown.status, 404);
 }
 
-/// The cluster name, weight and metadata are validated only on registration.
+/// The cluster name, weight and metadata are validated only on registration, so invalid values must
+/// not make a deregistration fail.
 #[tokio::test]
 async fn deregister_identifies_instance_by_address() {
     let cluster = Cluster::start(1).await;
@@ -310,7 +313,8 @@ async fn deregister_identifies_instance_by_address() {
     assert!(!list.text().contains("127.0.0.1"), "{list:?}");
 }
 
-/// Each response holds a copy of the content until it is read. The budget fits three at a time.
+/// Each response holds a copy of the content until the client reads it. The memory budget for
+/// responses fits three copies at a time.
 #[tokio::test]
 async fn large_config_is_served_to_concurrent_readers() {
     let options = Options::default()
@@ -343,7 +347,8 @@ async fn stalled_grpc_query(address: SocketAddr) -> impl Sized {
     (client, response.unwrap())
 }
 
-/// The budget fits two responses. Later requests wait and are eventually rejected.
+/// The memory budget for responses fits two of them. Later requests wait and are eventually
+/// rejected.
 #[tokio::test]
 async fn memory_stays_bounded_with_unread_grpc_responses() {
     const CONTENT: usize = 4 << 20;
@@ -392,7 +397,8 @@ async fn v3_instance_list_rejects_invalid_boolean() {
     }
 }
 
-/// Nacos requires an empty ID parameter to generate an ID. Scripts written for Quorate omit it.
+/// Nacos generates a namespace ID only if the ID parameter is present and empty. Quorate also
+/// generates one if it is missing, because scripts written for Quorate omit it.
 #[tokio::test]
 async fn v1_generates_namespace_id_when_omitted() {
     let cluster = Cluster::start(1).await;

@@ -23,8 +23,8 @@ async fn start() -> (Cluster, GrpcClient, SocketAddr) {
     let node = &cluster.nodes()[0];
     let server = dns_address(node).await;
     let mut client = GrpcClient::set_up(node.grpc()).await.expect("a connection");
-    // A new node delays list requests until its registry is synchronized. Until then, DNS returns
-    // SERVFAIL.
+    // Wait until the node's instance registry is synchronized, because DNS returns SERVFAIL until
+    // then. The node holds this list request until that moment.
     let list = client.request("ServiceListRequest", &json!({"pageNo": 1, "pageSize": 1})).await;
     assert!(list.expect("a list").is_success());
     (cluster, client, server)
@@ -116,7 +116,7 @@ async fn dns_returns_only_routable_instances() {
     }
 }
 
-/// Nacos uses these names since 3.3.
+/// Nacos has served service names in the `nacos.` DNS zone since version 3.3.
 #[tokio::test]
 async fn dns_resolves_services_in_nacos_zone() {
     let (_cluster, mut client, server) = start().await;

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use crate::config::long_poll::NOTIFY_TIMEOUT;
 use crate::harness::{Cluster, GrpcClient, Options, READY_TIMEOUT, wait_until};
 
-/// A node waits this long for an unresponsive peer and then continues without it. A faster request
-/// therefore reached all nodes.
+/// How long a node waits for an unresponsive peer before it continues without it. A request that
+/// completes in less time has therefore reached all nodes.
 const PEER_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends an instance request for service `h` to a node, and returns the response body.
@@ -66,7 +66,7 @@ async fn metadata_update_shortens_heartbeat_timeout() {
     let times = "&metadata=preserved.heart.beat.interval=1000,preserved.heart.beat.timeout=2000,\
                  preserved.ip.delete.timeout=4000";
     assert_eq!(instance_request(&cluster, 2, "PUT", 80, times).await, "ok");
-    // With the default timeouts, this would take 30 s.
+    // With the default timeouts, the instance would expire only after 30 s.
     wait_until("one instance", 3 * NOTIFY_TIMEOUT, async || {
         (hosts(&cluster, 1).await.len() == 1).then_some(())
     })
@@ -75,7 +75,8 @@ async fn metadata_update_shortens_heartbeat_timeout() {
     assert_eq!(hosts(&cluster, 1).await[0]["port"], json!(81));
 }
 
-/// Deregistered instances are retained for a minute, and must not keep the service listed.
+/// The registry retains a record of each deregistered instance for a minute. These records must not
+/// keep the service listed.
 #[tokio::test]
 async fn deleted_service_disappears_from_all_nodes_immediately() {
     let cluster = Cluster::start(3).await;
@@ -114,7 +115,8 @@ async fn deleted_service_disappears_from_all_nodes_immediately() {
     assert!(listed(2).await);
 }
 
-/// A new instance at a drained instance's address must not inherit its overrides.
+/// An operator's overrides, such as a changed weight, must not pass to a new instance at the same
+/// address.
 #[tokio::test]
 async fn instance_override_is_removed_on_deregister() {
     let cluster = Cluster::start(3).await;
@@ -190,7 +192,8 @@ async fn deregister_removes_persistent_instance_despite_ephemeral_flag() {
     }
 }
 
-/// Scripts deregister a service's instances and then delete the service.
+/// Scripts deregister a service's instances and then delete the service, so the service must still
+/// exist at that point.
 #[tokio::test]
 async fn service_exists_after_last_instance_deregisters() {
     let cluster = Cluster::start(1).await;
@@ -204,7 +207,8 @@ async fn service_exists_after_last_instance_deregisters() {
             assert_eq!(response.status, status, "{method}{kind}: {}", response.text());
         }
     }
-    // An empty service is neither ephemeral nor persistent.
+    // A service without instances accepts both ephemeral and persistent ones, whichever kind it had
+    // before.
     for (method, kind) in
         [("POST", "&ephemeral=false"), ("DELETE", "&ephemeral=false"), ("POST", "")]
     {
@@ -227,7 +231,8 @@ async fn heartbeat_registration_requires_ip() {
     assert_eq!((&hosts[0]["ip"], &hosts[0]["port"]), (&json!("10.0.0.1"), &json!(80)));
 }
 
-/// The instance has a cluster name that HTTP registration would reject.
+/// The instance has a cluster name that HTTP registration would reject. HTTP deregistration must
+/// accept it.
 #[tokio::test]
 async fn http_deregisters_instance_registered_over_grpc() {
     let cluster = Cluster::start(3).await;
@@ -280,7 +285,7 @@ async fn v3_list_returns_all_clusters_when_name_is_empty() {
     }
 }
 
-/// Dubbo providers send more metadata than Nacos accepts.
+/// Dubbo providers send more metadata than Nacos accepts, so the limit is configurable.
 #[tokio::test]
 async fn metadata_length_follows_max_metadata_setting() {
     let register = async |cluster: &Cluster, characters: usize| {

@@ -15,7 +15,8 @@ use crate::harness::{
 const NOTIFY: &str = "NotifySubscriberRequest";
 /// Long enough for the instances of a failed node to expire.
 const EXPIRY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longer than clients wait for a paused node.
+/// How long a test pauses a node. It is longer than a client waits for a response before it gives
+/// up on that node.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(6);
 const NONE: [u64; 0] = [];
 
@@ -168,7 +169,8 @@ async fn instances_of_killed_node_stay_during_grace_period() {
 #[tokio::test]
 async fn batch_register_accepts_both_request_types() {
     let cluster = Cluster::start(1).await;
-    // The C# SDK sends batches with the second request type.
+    // The C# SDK sends its batch registrations with the type `SubscribeServiceRequest`, so both
+    // types must work.
     for (service, kind) in [("a", "BatchInstanceRequest"), ("b", "SubscribeServiceRequest")] {
         let mut client = NamingClient::connect(&cluster, 0).await;
         let instances = json!([{"ip": "10.0.0.1", "port": 80}, {"ip": "10.0.0.1", "port": 81}]);
@@ -182,7 +184,8 @@ async fn batch_register_accepts_both_request_types() {
 #[tokio::test]
 async fn large_push_does_not_block_next_push() {
     let cluster = Cluster::start(1).await;
-    // The subscriber sends no window updates while it reads, so nothing from it wakes the server.
+    // With a large HTTP/2 window, the subscriber sends no window updates while it reads, so the
+    // server must send every push without being woken by the client.
     let address = cluster.nodes()[0].grpc();
     let mut subscriber = NamingClient(GrpcClient::set_up_with_large_window(address).await.unwrap());
     assert_eq!(subscriber.subscribe("large").await, NONE);
@@ -212,7 +215,7 @@ async fn changes_are_coalesced_within_merge_window() {
     for _ in 0..4 {
         clients.push(NamingClient::connect(&cluster, 0).await);
     }
-    // Let any open merge window close.
+    // Wait out the merge window, in which the server combines a service's changes into one push.
     tokio::time::sleep(window).await;
     let started = Instant::now();
     clients[0].register("s", 1).await;

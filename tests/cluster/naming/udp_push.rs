@@ -105,7 +105,7 @@ async fn udp_push_notifies_client_after_query() {
 }
 
 /// Some clients, such as the Node.js SDK, treat any difference between a push and a query result as
-/// an instance change.
+/// an instance change, so the two must be equal.
 #[tokio::test]
 async fn udp_push_matches_query_result() {
     let cluster = Cluster::start(1).await;

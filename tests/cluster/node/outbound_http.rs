@@ -93,7 +93,8 @@ async fn oidc_requests_use_https_proxy_except_for_loopback() {
 
     remote.add_to(&auth_cluster).await;
     assert_eq!(get_with_bearer(&auth_cluster, &signer.sign(&remote.claims()), &path).await.0, 200);
-    // Discovery and keys, for `issuer add` and for the token.
+    // Expect four requests: `issuer add` and the token check each fetch the discovery document and
+    // the keys.
     assert_eq!(proxy.request_lines(), ["CONNECT server.test:443 HTTP/1.1"; 4]);
     for headers in remote.requests.lock().iter() {
         assert_eq!(headers["host"], HOST);
@@ -164,7 +165,8 @@ async fn cli_fails_over_write_only_if_not_sent() {
     let failed = add("failed", [&closed, &closed]).await;
     assert!(failed.code == Some(1) && !failed.stderr.contains("unknown"), "{failed:?}");
 
-    // A read fails over in either case.
+    // A read moves on to the next server both when its response is lost and when the connection is
+    // refused.
     let servers = format!("{},{closed},{node}", broken.url);
     let listed = quorate(&["namespace", "list", "--server", &servers]).await.expect_success();
     assert!(listed.contains("unsent") && !listed.contains("lost"), "{listed}");

@@ -47,7 +47,8 @@ async fn second_process_reports_locked_data_directory() {
     assert_eq!(fs::read(data.join("node.json")).expect("an identity"), identity);
 }
 
-/// Clients must still be able to read, and the node itself may have to free the space.
+/// The node must start on a full disk, because clients still need to read, and the node itself may
+/// have to free the space.
 #[tokio::test]
 async fn node_starts_on_full_disk() {
     let mut cluster = Cluster::prepare_standalone(&Options::small_log()).await;
@@ -94,7 +95,8 @@ async fn ephemeral_ports_are_recorded_in_ports_file() {
     assert!(http != 0 && grpc != 0 && peer != 0 && http != grpc && grpc != peer, "{ports}");
 
     let client = Client::new((ip, http).into());
-    // The file appears once the HTTP port responds.
+    // The node writes `ports.json` only once the HTTP port responds, so this request needs no
+    // retry.
     client.state().await.expect("an answer");
     wait_until("readiness", READY_TIMEOUT, async || client.is_ready().await.then_some(())).await;
     client.publish(&Key::new("port"), "0").await.acknowledged();
@@ -112,7 +114,7 @@ async fn health_reports_readiness() {
     cluster.node(0).kill();
     check(&["health", "--http", &http], false);
 
-    // One node of three responds, but has no leader.
+    // Start only one node of three. It responds but has no leader, so the health check fails.
     let mut cluster = Cluster::prepare(3, &Options::default()).await;
     cluster.node(0).start();
     cluster.nodes()[0].wait_responding().await;
@@ -155,8 +157,8 @@ async fn sigterm_completes_long_polls_and_transfers_leadership() {
     cluster.wait_converged().await;
 }
 
-/// A client whose connection is refused knows that nothing was written, and can retry on another
-/// node immediately.
+/// A stopping node must refuse new connections. A client whose connection is refused knows that
+/// nothing was written, and can retry on another node immediately.
 #[tokio::test]
 async fn shutdown_refuses_new_connections_while_draining_requests() {
     let mut cluster = Cluster::start_standalone(&Options::default()).await;
@@ -218,7 +220,8 @@ fn version_flag_prints_version() {
     assert!(output.status.success() && text.contains(env!("CARGO_PKG_VERSION")), "{text}");
 }
 
-/// The sd_notify protocol, which systemd and other supervisors request with `NOTIFY_SOCKET`.
+/// Tests the sd_notify protocol, which systemd and other supervisors request by setting
+/// `NOTIFY_SOCKET`.
 #[tokio::test]
 async fn sd_notify_reports_ready_and_stopping() {
     let home = tempfile::tempdir().unwrap();

@@ -58,9 +58,9 @@ async fn all_settings_errors_are_reported_together() {
 
 #[tokio::test]
 async fn startup_rejects_unusable_settings() {
-    // The gRPC port would be 66000.
+    // The default gRPC port is the HTTP port plus 1000, which would be 66000.
     assert_startup_error(&["--http-listen", "127.0.0.1:65000"], &["grpc"]).await;
-    // The peer port would be -500.
+    // The default peer port is the HTTP port minus 1000, which would be -500.
     assert_startup_error(&["--http-listen", "127.0.0.1:500"], &["peer"]).await;
     // A non-loopback peer port requires a cluster secret.
     let open = ["--http-listen", "0.0.0.0:0", "--grpc-listen", "0.0.0.0:0"];
@@ -72,7 +72,8 @@ async fn startup_rejects_unusable_settings() {
         &["advertise"],
     )
     .await;
-    // With a key from the Nacos documentation, anyone could forge a token for any user.
+    // A token key from the Nacos documentation is rejected, because anyone could use it to forge a
+    // token for any user.
     let home = tempfile::tempdir().unwrap();
     let key = home.path().join("key");
     for (text, reason) in [
@@ -86,7 +87,7 @@ async fn startup_rejects_unusable_settings() {
         )
         .await;
     }
-    // `peers` does not include this node.
+    // Startup fails if `--peers` does not include this node's own address.
     let ports = ["--http-listen", "127.0.0.1:18848", "--peer-listen", "127.0.0.1:17848"];
     assert_startup_error(
         &[&ports[..], &["--peers", "127.0.0.1:1,127.0.0.1:2"]].concat(),
@@ -160,7 +161,7 @@ async fn standalone_node_keeps_peer_port_on_loopback() {
         Client::new(http).is_ready().await.then_some(())
     })
     .await;
-    // Linux prints the address as one native-endian number. State 0A is LISTEN.
+    // `/proc/net/tcp` shows each IP address as one native-endian number. State 0A is LISTEN.
     let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
     for (name, ip) in [
         ("http", Ipv4Addr::UNSPECIFIED),

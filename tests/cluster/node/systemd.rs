@@ -39,7 +39,8 @@ async fn join_does_not_notify_stopping() {
     notifications_until(&socket, "STOPPING=1").await;
 }
 
-/// `deploy/packages/systemd.sh` runs the same script under a real systemd.
+/// Runs the package's `postinst` script with a mock `systemctl`. `deploy/packages/systemd.sh` runs
+/// it under a real systemd.
 #[tokio::test]
 async fn postinst_bounds_wait_for_restart() {
     let home = tempfile::tempdir().unwrap();
@@ -51,8 +52,9 @@ async fn postinst_bounds_wait_for_restart() {
     {
         let systemctl = format!("[ \"$1\" = daemon-reload ] || {restart}");
         for (name, body) in [("systemctl", systemctl.as_str()), ("getent", "true")] {
-            // Written by a child process: a descriptor that this process has open for writing can leak into a
-            // concurrent fork and make the exec fail with ETXTBSY.
+            // Let a child process write the script. A descriptor that this process has open for
+            // writing could leak into a concurrent fork, and running the script would then fail
+            // with ETXTBSY.
             let path = home.path().join(name);
             let mut write = Command::new("sh");
             write.args(["-c", "printf '#!/bin/sh\\n%s\\n' \"$1\" >\"$2\"", "sh", body]).arg(&path);

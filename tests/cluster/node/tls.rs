@@ -188,7 +188,8 @@ async fn client_certificate_admits_but_does_not_authenticate() {
     let client_certificate = TlsClient::new("ca.pem", Some("client"), "http/1.1");
     let response = http_get(client_certificate.connect(http).await.unwrap(), HEALTH).await.unwrap();
     assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
-    // The certificate's subject is the administrator's name.
+    // A client certificate does not authenticate a user, even though this one's subject is the
+    // administrator's name.
     let path = "/nacos/v3/auth/user/list?pageNo=1&pageSize=9";
     let response = http_get(client_certificate.connect(http).await.unwrap(), path).await.unwrap();
     assert!(

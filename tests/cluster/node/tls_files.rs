@@ -87,7 +87,7 @@ async fn status(cluster: &Cluster, flags: &[&str], env_vars: &[(&str, &str)]) ->
     quorate_with(&[&["cluster", "status", "--server", &url], flags].concat(), env_vars, "").await
 }
 
-/// Fails with every error that lacks its expected reason.
+/// Asserts that each error contains its expected reason, and prints all that do not.
 fn assert_reasons(errors: &[(String, &str)]) {
     let wrong: Vec<_> = errors.iter().filter(|(error, reason)| !error.contains(reason)).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");

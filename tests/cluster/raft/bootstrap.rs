@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, Role, assert_holds, wait_until};
 
-/// Long enough for an unwanted bootstrap to happen.
+/// How long a test watches for an unwanted bootstrap. It is long enough for one to happen.
 const OBSERVATION_PERIOD: Duration = Duration::from_secs(3);
 
 #[tokio::test]
@@ -115,7 +115,8 @@ async fn wiped_majority_does_not_bootstrap_second_cluster() {
         cluster.node(at).start();
         cluster.nodes()[at].wait_responding().await;
     }
-    // The two empty nodes form a majority of their configured peers.
+    // The two wiped nodes are a majority of their configured peers, but must not bootstrap a
+    // cluster of their own.
     assert_holds("one cluster", OBSERVATION_PERIOD, async || {
         let states = cluster.states().await.expect("all answer");
         states[1..].iter().all(|state| {

@@ -11,7 +11,8 @@ use crate::harness::{
     cluster_command, cluster_status, quorate, wait_until,
 };
 
-/// Longer than a node waits for its peers before it serves alone.
+/// How long a test checks that something does not happen. It is longer than a node waits for its
+/// peers before it serves alone.
 const OBSERVATION_PERIOD: Duration = Duration::from_secs(5);
 
 /// Runs `quorate health` against one node.
@@ -142,7 +143,8 @@ async fn node_serves_and_warns_after_keep_command() {
     run(&suggested_command(&alarm_text, "keep")).await;
     cluster.nodes()[2].wait_ready().await;
     assert_eq!(cluster.client(2).read(&key).await.as_deref(), Some("of node 2"));
-    // The decision survives a restart, and `peers` is still reported as wrong.
+    // The choice of which data to keep survives a restart. `health` still warns that the configured
+    // peers belong to other clusters.
     cluster.node(2).stop().await;
     cluster.node(2).start();
     cluster.nodes()[2].wait_ready().await;
@@ -173,7 +175,8 @@ async fn node_serves_and_warns_after_keep_command() {
     assert_eq!(cluster.client(0).read(&key).await.as_deref(), Some("of node 2"));
 }
 
-/// Removes the peer history from `node.json`, because earlier releases did not record it.
+/// Removes the peer history from `node.json`, to simulate an earlier release that did not record
+/// it.
 fn remove_peer_history(data: &Path) {
     let path = data.join("node.json");
     let mut identity: Map<String, Value> =

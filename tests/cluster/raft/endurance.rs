@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use crate::harness::{Cluster, Options, TestRng, Writers};
 
 const WRITERS: usize = 12;
-/// Writes between the cluster's recovery and the next kill.
+/// Number of acknowledged writes to wait for between the cluster's recovery and the next kill.
 const WRITES_BETWEEN_KILLS: u64 = 200;
-/// Long enough for an election, a restart and those writes on a busy machine.
+/// Time limit for an election, a restart and `WRITES_BETWEEN_KILLS` writes on a busy machine.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Minimum acknowledged writes per second of the configured duration. The test runs longer until it
 /// reaches that total.

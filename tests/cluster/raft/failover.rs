@@ -13,8 +13,8 @@ use crate::harness::{
 
 /// Maximum response time of a write. The server's own deadline is 5 s.
 const MAX_WRITE_LATENCY: Duration = Duration::from_secs(6);
-/// The design target is under 3 s without writes after the leader fails. This allows for a busy
-/// machine.
+/// Longest accepted time without an acknowledged write after the leader fails. The design target is
+/// under 3 s, and the rest allows for a busy machine.
 const MAX_WRITE_GAP: Duration = Duration::from_secs(10);
 
 #[tokio::test]

@@ -37,7 +37,8 @@ async fn give_up_data_leaves_operator_files_in_place() {
         let (data, own) = (cluster.nodes()[0].data_dir(), cluster.nodes()[0].peer());
         fs::create_dir_all(data.join("tls")).unwrap();
         fs::write(data.join("tls/ca.pem"), "the operator's").unwrap();
-        // The name that a node without a cluster secret uses for a file of its own.
+        // Put the operator's secret at `secret`, a file name that a node without a cluster secret
+        // also uses for a file of its own.
         fs::write(data.join("secret"), SECRET).unwrap();
         cluster.node(0).set_flag("--cluster-secret-file", data.join("secret").to_str().unwrap());
         cluster.node(0).set_flag("--peers", &own);

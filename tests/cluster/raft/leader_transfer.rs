@@ -80,7 +80,7 @@ async fn former_leader_with_hung_disk_does_not_retain_failed_writes() {
         let writes = (0..WRITES_PER_BATCH).map(|_| node.client().publish(&key, &content));
         assert!(join_all(writes).await.iter().all(|outcome| !outcome.is_acknowledged()));
     };
-    // The first batch sizes the allocator's pools.
+    // Measure memory only after a first batch of writes, which grows the allocator's pools.
     batch().await;
     let before = node.resident_bytes();
     for _ in 0..BATCHES {

@@ -8,11 +8,13 @@ use tokio::time::sleep;
 use crate::harness::{Client, Cluster, READY_TIMEOUT, cluster_command, signal, timed, wait_until};
 
 const TTL: Duration = Duration::from_secs(8);
-/// Longer than `TTL`, so that a clock that counts the outage expires the lock at once.
+/// How long the nodes are down. It is longer than the lock's `TTL`, so a clock that counted the
+/// outage would expire the lock at once.
 const OUTAGE: Duration = Duration::from_secs(9);
 /// Maximum delay of a lock's expiry, not counting scheduling delays.
 const EXPIRY_SLACK: Duration = Duration::from_secs(3);
-/// Timestamps in the replicated state are whole milliseconds.
+/// Tolerance for comparing times, because timestamps in the replicated state are whole
+/// milliseconds.
 const ROUNDING: Duration = Duration::from_millis(2);
 
 /// A lock whose TTL started between `requested` and `granted`.
@@ -40,7 +42,8 @@ async fn acquire(client: &Client) -> Lock {
     .await
 }
 
-/// Competes for the lock, and checks that it is granted after its TTL and soon after.
+/// Tries to acquire the lock as a second owner, and checks that this succeeds only after the lock's
+/// TTL has passed, and not much later.
 async fn assert_expires_on_time(client: &Client, lock: &Lock) {
     let due = (lock.granted + TTL).max(Instant::now());
     let second = wait_until("the lock for a second owner", READY_TIMEOUT, async || {
@@ -73,7 +76,7 @@ async fn transfer_leadership(cluster: &Cluster, to: usize) {
     wait_until("the leadership transfer", READY_TIMEOUT, async || {
         let leader = cluster.leader().await;
         if leader != to {
-            // A failed transfer is retried.
+            // Ignore a failed transfer, because the loop retries it.
             drop(cluster_command(cluster.client(leader), &["transfer-leader", &id]).await);
         }
         (leader == to).then_some(())

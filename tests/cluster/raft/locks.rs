@@ -22,8 +22,8 @@ async fn grpc_lock_request(
     response.body["result"].clone()
 }
 
-/// Sends a lock request with an owner, as the Java SDK does since 3.3, and returns the response
-/// body.
+/// Sends a gRPC lock request with an owner ID, as the Java SDK does since 3.3, and returns the
+/// response body.
 async fn owned_lock_request(
     client: &mut GrpcClient,
     operation: &str,
@@ -71,7 +71,8 @@ async fn owned_lock_is_reentrant_and_notifies_waiter() {
         false
     );
     assert_eq!(owned_lock_request(&mut first, "RENEW", REENTRANT, "a", -1).await["result"], true);
-    // The owner may have reconnected to another node.
+    // The owner ID identifies the holder, so a client that has reconnected to another node can
+    // release its lock there.
     let left = owned_lock_request(&mut second, "RELEASE", REENTRANT, "a", -1).await;
     assert_eq!((&left["result"], &left["lockResult"]["reentrantCount"]), (&json!(true), &json!(1)));
     assert_eq!(
@@ -214,7 +215,7 @@ async fn lock_survives_leader_failure_and_expires_on_time() {
         assert!(acquired.elapsed() < TTL + NOTIFY_TIMEOUT, "it never expires");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // Timestamps in the replicated state are whole milliseconds.
+    // Allow 2 ms for rounding, because timestamps in the replicated state are whole milliseconds.
     assert!(
         requested_at.elapsed() + Duration::from_millis(2) >= TTL,
         "{:?}",

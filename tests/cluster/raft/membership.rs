@@ -31,7 +31,7 @@ async fn cluster_grows_and_shrinks_under_load() {
         wait_for_voters(&cluster, 0, count).await;
         writers.progress(100, READY_TIMEOUT).await;
     }
-    // Remove the leader, among others, but not the node that receives the writes.
+    // Remove two nodes, one of which is the leader. Node 0, which receives the writes, stays.
     let leaving = [2, 4];
     let leader = cluster.nodes()[4].peer();
     cluster_command(cluster.client(0), &["transfer-leader", &leader]).await.expect_success();
@@ -280,7 +280,7 @@ async fn bootstrap_logs_addresses_and_no_warnings() {
     let _disks: Vec<_> =
         cluster.nodes().iter().map(|node| SmallDisk::mount(node.data_dir())).collect();
     for node in cluster.nodes().iter().filter(|node| node.data_dir().exists()) {
-        // A new tmpfs is world-writable, which is worth a warning.
+        // Restrict the mode, because a new tmpfs is world-writable and would cause a warning.
         std::fs::set_permissions(node.data_dir(), PermissionsExt::from_mode(0o700)).unwrap();
     }
     for at in [1, 0] {
@@ -346,7 +346,8 @@ async fn leader_logs_quorum_loss_last() {
     assert_quorum_loss_is_logged(cluster, leader).await;
 }
 
-/// openraft does not tell a follower that there is no leader.
+/// openraft does not tell a follower that there is no leader, so the follower must detect the
+/// quorum loss itself.
 #[tokio::test]
 async fn follower_logs_quorum_loss_last() {
     let cluster = Cluster::start(3).await;
@@ -362,7 +363,8 @@ async fn slow_first_election_raises_no_alarm() {
     }
 }
 
-/// The term does not change, so no election announces the leader.
+/// When the paused leader resumes, the term is unchanged and there is no election. The follower
+/// must recognize the leader from its next message.
 #[tokio::test]
 async fn follower_recognizes_resumed_leader_on_first_contact() {
     let mut cluster = Cluster::start(3).await;

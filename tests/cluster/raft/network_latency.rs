@@ -20,9 +20,10 @@ use crate::harness::{
     cluster_command, cluster_status, free_addresses, wait_until,
 };
 
-/// Bootstrap and elections take many round trips, and split votes are common.
+/// Time limit for the cluster to have a leader. With added latency, bootstrap and elections take
+/// many round trips, and split votes are common.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
-/// Reads that one direction of a connection holds back at most.
+/// Maximum number of data chunks that a proxy holds back in one direction of a connection.
 const MAX_DELAYED_READS: usize = 1024;
 
 /// The round-trip time that the proxies add, in milliseconds.
@@ -187,7 +188,8 @@ async fn status_and_metrics_report_round_trip_to_each_peer() {
     delayed.delay.set(160);
     let leader = delayed.leader().await;
     let client = delayed.all.client(leader);
-    // The upper bound excludes a measurement that includes connection setup.
+    // Accepted round-trip times, in milliseconds. A measurement that included connection setup
+    // would exceed the upper bound.
     let expected = 160.0..320.0;
     let status = wait_until("the round trip to both peers", READY_TIMEOUT, async || {
         let status = cluster_status(client).await;

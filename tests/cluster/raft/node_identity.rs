@@ -9,7 +9,8 @@ use crate::harness::{
     free_addresses, quorate, wait_until,
 };
 
-/// Long enough for an unwanted replacement to happen.
+/// How long a test watches for the unwanted replacement of a member. It is long enough for one to
+/// happen.
 const OBSERVATION_PERIOD: Duration = Duration::from_secs(4);
 
 fn quick_replace() -> Options {

@@ -78,8 +78,8 @@ async fn consistency_options_work_in_all_api_versions() {
     }
 }
 
-/// Each read makes the leader confirm its leadership with the followers, which respond at different
-/// times.
+/// For each read, the leader confirms its leadership with the followers, which respond at different
+/// times. The requests to the slower follower must not use up the HTTP/2 streams of its connection.
 #[tokio::test]
 async fn linearizable_reads_do_not_exhaust_peer_streams() {
     let cluster = Cluster::start(3).await;

@@ -66,7 +66,8 @@ async fn killed_node_catches_up_from_snapshot() {
     cluster.node(lagging).start();
     cluster.wait_ready().await;
     let state = cluster.wait_converged().await;
-    // The snapshot's data is readable before the node reports the snapshot.
+    // Wait for the snapshot index, because the node serves the snapshot's data before it reports
+    // the snapshot.
     let own = wait_until("the received snapshot", READY_TIMEOUT, async || {
         let own = cluster.client(lagging).state().await.ok()?;
         (own.snapshot_index >= leader_state.purged_index).then_some(own)
@@ -147,7 +148,7 @@ async fn log_size_stays_bounded() {
     }
     cluster.wait_converged().await;
     for node in cluster.nodes() {
-        // The purge follows the snapshot, which is built in the background.
+        // Wait, because the log is purged only after a snapshot, which is built in the background.
         wait_until("a bounded log", READY_TIMEOUT, async || {
             let segments = files_under(&node.data_dir().join("raft"));
             let bytes: u64 =
@@ -155,7 +156,8 @@ async fn log_size_stays_bounded() {
             (bytes <= 4 * 1024 * 1024).then_some(())
         })
         .await;
-        // The newest two are retained. A third exists between its rename and the next pruning.
+        // The node retains the newest two snapshots. Wait, because a third exists from the
+        // completion of a new snapshot until the oldest is deleted.
         wait_until("two snapshots at most", READY_TIMEOUT, async || {
             let snapshots = files_under(&node.data_dir().join("snapshot"));
             let complete =

@@ -43,7 +43,8 @@ async fn writes_resume_within_3s_when_freed_follower_is_needed_for_quorum() {
     cluster.node(full).start();
     cluster.wait_ready().await;
 
-    // Several snapshots become outdated while the follower cannot take them.
+    // Write until several snapshots have become outdated while the follower has no space to receive
+    // them.
     let client = cluster.client(leader).clone();
     let transfers = || cluster.nodes()[leader].log().matches("sending a snapshot").count();
     let earlier = transfers();
@@ -81,7 +82,7 @@ async fn failing_snapshots_raise_alarm_until_one_succeeds() {
     assert!(problems.contains("snapshots keep failing"), "{problems}");
     assert!(problems.contains("No such file or directory"), "{problems}");
 
-    // The retry needs no further writes.
+    // Once the directory exists again, the node retries the snapshot without any further write.
     fs::create_dir(&dir).unwrap();
     wait_for_metric(client, "quorate_problems", |count| count == 0.0).await;
     wait_for_metric(client, "quorate_raft_purged_index", |index| index > 0.0).await;
@@ -103,7 +104,8 @@ async fn snapshot_size_threshold_counts_writes_before_restart() {
 async fn snapshot_interval_counts_time_before_restart() {
     let mut cluster = Cluster::start_standalone(&Options::default().long_write_deadline()).await;
     let mut previous = 0.0;
-    // First the age of the log counts, then the age of the newest snapshot.
+    // The snapshot interval is measured from the age of the log while there is no snapshot, and
+    // from the newest snapshot afterward. Backdate each in turn.
     for dir in ["raft", "snapshot"] {
         cluster.client(0).publish(&Key::new("key"), dir).await.acknowledged();
         cluster.node(0).stop().await;

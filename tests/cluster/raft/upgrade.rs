@@ -149,8 +149,8 @@ async fn data_directories_from_earlier_releases_load() {
         unpack.args(["--strip-components=1", "-xzf"]).arg(&archive).arg("-C").arg(&data);
         assert!(unpack.status().expect("tar runs").success(), "{unpack:?}");
         quorate(&["check", data.to_str().unwrap()]).await.expect_success();
-        // Start with the original store, then with the writes of the first start, then from only
-        // the snapshot and log.
+        // Start three times: with the archive's own store, with the writes of the first start
+        // added, and with the store deleted, so that only the snapshot and log remain.
         for number in 0..3 {
             if number == 2 {
                 std::fs::remove_dir_all(data.join("sled")).unwrap();
@@ -168,7 +168,8 @@ async fn data_directories_from_earlier_releases_load() {
                 assert_eq!(cluster.client(0).metric("quorate_auth_enabled").await.unwrap(), 0.0);
             }
             if number == 0 && level >= 4 {
-                // The ephemeral instances that were cached when the node was killed.
+                // The node restores the ephemeral instances that were in its cache file when the
+                // fixture's node was killed.
                 let path = "/nacos/v1/ns/instance/list?groupName=old&serviceName=lively";
                 let ephemeral = json(cluster.client(0), path).await;
                 assert_eq!(ephemeral["hosts"][0]["weight"], 7.0, "{ephemeral}");
@@ -225,7 +226,7 @@ async fn assert_anonymous_access(cluster: &Cluster) {
 
 const PUBLISH_WITH_NOTE: &str = "/nacos/v1/cs/configs?group=kinds&dataId=noted&content=x&note=n";
 
-/// The upgrade runs under load.
+/// Replaces an earlier release with this one, a node at a time, while clients keep writing.
 #[tokio::test]
 async fn rolling_upgrade_works_under_load() {
     let Some(old) = old_binary() else { return };
@@ -266,7 +267,8 @@ async fn rolling_upgrade_works_under_load() {
         }
         if !old.is_empty() {
             assert_eq!(feature_level(&cluster, at).await, old_level);
-            // An old node would store the history without the note, and diverge.
+            // An old node would store the history without the change note and diverge, so the write
+            // is rejected until the cluster's feature level supports notes.
             let response = cluster.client(at).call("POST", PUBLISH_WITH_NOTE).await.unwrap();
             let expected = if old_level < u64::from(NOTE_LEVEL) { 503 } else { 200 };
             assert_eq!(response.status, expected, "{response:?}");

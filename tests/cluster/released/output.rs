@@ -1,4 +1,5 @@
-//! Released output: `--json` fields, exit codes, audit records and metrics.
+//! Tests that the output of the last release stays compatible: `--json` fields, exit codes, audit
+//! records and metrics.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Released data: a data directory and a backup with users, tokens, services, configs and audit records.
+//! Tests that this build reads a data directory and a backup from the last release, with users,
+//! tokens, services, configs and audit records.
 
 use std::process::Command;
 

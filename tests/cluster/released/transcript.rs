@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use crate::auth::authorization::admin_command;
 use crate::harness::{Client, Cluster};
 
-/// Fields with a fixed set of values that scripts match on.
+/// Fields with a fixed set of values that scripts match on. Their values are always compared, not
+/// only their types.
 const ENUMERATED: [&str; 8] =
     ["action", "cause", "code", "mode", "operation", "outcome", "role", "type"];
 
@@ -107,12 +108,14 @@ impl<'a> Replay<'a> {
     }
 }
 
-/// Describes the first part of `released` that `actual` lacks.
+/// Describes the first field or value in the recorded output `released` that is missing or
+/// different in `actual`.
 fn difference(released: &Value, actual: &Value, level: Match) -> Option<String> {
     match (released, actual) {
         (Value::Object(fields), Value::Object(found)) => fields.iter().find_map(|(name, value)| {
             let Some(found) = found.get(name) else { return Some(format!(".{name} is missing")) };
-            // A running node keeps appending to its audit log.
+            // The number of audit records may exceed the recorded one, because a running node keeps
+            // appending to its audit log.
             if name == "records" && value.is_u64() && found.as_u64() >= value.as_u64() {
                 return None;
             }
@@ -125,7 +128,8 @@ fn difference(released: &Value, actual: &Value, level: Match) -> Option<String> 
             .iter()
             .find(|item| found.iter().all(|found| difference(item, found, level).is_some()))
             .map(|item| format!(" has no element like {item}")),
-        // The type of an optional field is unknown while it is null.
+        // When only types are compared, a recorded null matches any value, because it does not show
+        // the field's type.
         (Value::Null, _)
         | (Value::Bool(_), Value::Bool(_))
         | (Value::String(_), Value::String(_))

@@ -88,7 +88,8 @@ async fn restore_reproduces_state_at_backup_revision() {
     assert_eq!(new.client(at).read(&key(7)).await.as_deref(), Some("again"));
 }
 
-/// A backup chunk is larger than the entire memory budget for responses.
+/// With these settings, one backup chunk is larger than the entire memory budget for responses. The
+/// node must send it anyway.
 #[tokio::test]
 async fn backup_is_exempt_from_response_budget() {
     let options = Options::default()
@@ -116,7 +117,8 @@ async fn events(cluster: &Cluster, after: Option<&Value>) -> Value {
     serde_json::from_str(response.text()).unwrap()
 }
 
-/// The restored cluster's revision is lower than the client's event cursor.
+/// The restored cluster's revision is lower than the client's event cursor, so the event feed must
+/// tell the client to reload.
 #[tokio::test]
 async fn event_feed_requests_reload_after_restore() {
     let cluster = Cluster::start_standalone(&Options::default()).await;
@@ -178,7 +180,8 @@ async fn restore_rejects_corrupt_backup_without_leaving_files() {
     assert!(missing.contains("absent"), "{missing}");
 }
 
-/// A mount point cannot be renamed or replaced, and a new volume contains `lost+found`.
+/// Restore must work although a mount point cannot be renamed or replaced, and a new volume
+/// contains `lost+found`.
 #[tokio::test]
 async fn restore_works_on_mounted_volume() {
     let cluster = Cluster::start_standalone(&Options::small_log()).await;

@@ -106,7 +106,7 @@ fn end_of_log(data: &Path) -> (PathBuf, Vec<u8>, usize) {
         .rev()
         .find_map(|path| {
             let bytes = fs::read(&path).unwrap();
-            // A preallocated segment contains at most a header.
+            // Skip a preallocated segment, which contains at most its file header.
             let end = last(&bytes).filter(|end| *end > 512)?;
             Some((path, bytes, end))
         })
@@ -145,7 +145,8 @@ async fn partial_trailing_record_is_truncated() {
     let (path, mut bytes, end) = end_of_log(&cluster.nodes()[0].data_dir());
     // A length prefix followed by garbage.
     let partial_record = [0x40, 0x01, 0x00, 0x00, 0xde, 0xad, 0xbe, 0xef, 1, 2, 3, 4, 5, 6, 7, 8];
-    // A checksum or length may end in zeros, so leave a gap to keep the previous record intact.
+    // The last record's checksum or length may end in zero bytes, so leave a gap after the last
+    // nonzero byte to keep that record intact.
     bytes[end + 16..end + 16 + partial_record.len()].copy_from_slice(&partial_record);
     fs::write(&path, bytes).unwrap();
     assert_restarts_with(&mut cluster, &configs).await;

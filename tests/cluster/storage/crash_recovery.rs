@@ -11,7 +11,8 @@ use crate::harness::{
 use crate::raft::snapshot_catch_up::write_until_purged;
 
 const SIGABRT: i32 = 6;
-/// Long enough for a few hundred writes on a busy machine.
+/// Time limit for a node to reach its failpoint. It allows for a few hundred writes on a busy
+/// machine.
 const CRASH_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Returns options that trigger a snapshot, segment roll and purge within a few hundred writes.
@@ -37,7 +38,8 @@ async fn crash_under_load(point: &str) {
     let mut cluster = Cluster::start_with(3, &tiny_log()).await;
     let leader = cluster.leader().await;
     cluster.node(leader).kill();
-    // Crash on the second hit, which builds on the state that the first one left.
+    // Crash the second time that the failpoint is reached, so that the operation starts from the
+    // files that its first run left.
     cluster.node(leader).crash_at(Some(&format!("{point}:2")));
     cluster.node(leader).start();
     let writers = Writers::start(&cluster.clients(), 8);

@@ -83,8 +83,8 @@ async fn write_past_log_retention(client: &Client) {
     }
 }
 
-/// Waits until a node's log is purged. The bound covers the retained entries, writes until the next
-/// snapshot, and the active and preallocated segments.
+/// Waits until the files of a node's log total at most `MAX_BYTES`. That size allows for the
+/// retained entries, the writes until the next snapshot, and the active and preallocated segments.
 async fn wait_for_log_purge(cluster: &Cluster, at: usize) {
     const MAX_BYTES: u64 = 5 * 262_144;
     let before = Cell::new(0);
@@ -242,7 +242,7 @@ async fn store_works_on_separate_volume() {
     cluster.start_all();
     cluster.wait_ready().await;
     assert_store_layout(&cluster).await;
-    // A full store disk does not block writes.
+    // A full disk under `sled/` does not block writes.
     let key = Key::new("kept");
     disk.fill();
     write_past_log_retention(cluster.client(0)).await;

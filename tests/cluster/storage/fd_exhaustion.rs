@@ -72,7 +72,7 @@ async fn connection_limit_reserves_descriptors_for_log() {
     for to in [node.client().address(), node.grpc(), node.peer_address()] {
         open.extend(connect(to, FD_LIMIT).await);
     }
-    // The node has processed all of them once a new connection gets a 503 response.
+    // Once a new connection gets a 503 response, the node has processed all the idle connections.
     let late = Client::new(node.client().address());
     let overloaded = wait_until("the connection limit", READY_TIMEOUT, async || {
         late.get_path("/nacos/v1/cs/configs?dataId=k&group=G").await.ok()
@@ -84,8 +84,8 @@ async fn connection_limit_reserves_descriptors_for_log() {
     assert!((FD_LIMIT / 2..FD_LIMIT - FD_LIMIT / 8).contains(&used), "{used} files are open");
 
     write_until_new_segment_and_snapshot(node).await;
-    // A node at its connection limit stays healthy. A restart would move its clients to the next
-    // node.
+    // A node at its connection limit must stay healthy, because a supervisor's restart would only
+    // move its clients to the next node.
     let http = node.client().address().to_string();
     wait_until("health", READY_TIMEOUT, async || {
         let health = quorate(&["health", "--http", &http]).await;
@@ -114,7 +114,8 @@ async fn writes_recover_after_descriptor_exhaustion() {
     for round in 0..3 {
         let key = Key::new(format!("round-{round}"));
         node.client().publish(&key, &content).await.acknowledged();
-        // Below the number already open, so not even a directory can be opened for fsync.
+        // Set the limit below the number of open descriptors, so that the node cannot even open a
+        // directory for fsync.
         limit(3);
         wait_until("a write that fails with too many open files", READY_TIMEOUT, async || {
             let response = node.client().try_publish(&Key::new("filler"), &content).await.ok()?;
@@ -141,7 +142,7 @@ async fn writes_recover_after_descriptor_exhaustion() {
     assert_eq!(node.log().matches("---- start").count(), 1);
 }
 
-/// Otherwise, unauthenticated clients could take and hold every connection.
+/// Unauthenticated clients must not be able to take and hold every connection.
 #[tokio::test]
 async fn authenticated_client_connects_during_anonymous_flood() {
     let home = tempfile::tempdir().unwrap();

@@ -76,7 +76,7 @@ async fn data_and_backups_are_private_under_umask_022() {
 async fn startup_warning_gives_command_that_fixes_wide_modes() {
     let mut cluster = Cluster::prepare_standalone(&Options::small_log()).await;
     let data = cluster.nodes()[0].data_dir();
-    // Like a new Docker volume.
+    // Create an empty directory with mode 755, like a new Docker volume.
     shell(&format!("mkdir -m 755 {}", data.display()));
     assert_eq!(suggested_fix(&mut cluster).await, None);
     assert_private(&data);

@@ -19,7 +19,7 @@ async fn acquire(cluster: &Cluster, name: &str) -> u64 {
     lock_request(cluster, "acquire", &body).await["token"].as_u64().unwrap()
 }
 
-/// Acquires and releases one lock 20 times, and returns the first and the last token.
+/// Acquires and releases one lock 20 times, and returns the first and the last fencing token.
 async fn issue_tokens(cluster: &Cluster) -> (u64, u64) {
     let mut tokens = Vec::new();
     for _ in 0..20 {
@@ -46,7 +46,8 @@ async fn fencing_tokens_increase_across_repeated_restores() {
     let (first, second) = (home.path().join("first"), home.path().join("second"));
     backup(&original, 0, &first).await.expect_success();
     let (_, mut highest) = issue_tokens(&original).await;
-    // The same backup twice, then a backup of a restored cluster twice.
+    // Restore the same backup twice, and then a backup of a restored cluster twice. Each time, new
+    // fencing tokens must exceed all earlier ones.
     for (round, file) in [&first, &first, &second, &second].into_iter().enumerate() {
         let restored = start_restored(&original, file).await;
         if round == 1 {

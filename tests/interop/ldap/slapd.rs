@@ -68,7 +68,7 @@ pub(super) fn user(name: &str) -> String {
     )
 }
 
-/// Returns the LDIF of a group. DNs are relative to the suffix.
+/// Returns the LDIF of a group. `dn` and `members` are DNs relative to `SUFFIX`.
 pub(super) fn group(dn: &str, members: &[&str]) -> String {
     let members: Vec<_> = members.iter().map(|it| format!("member: {it},{SUFFIX}\n")).collect();
     // slapadd adds the `cn` from the DN.
@@ -99,7 +99,7 @@ async fn unpacked() -> PathBuf {
 pub(super) struct Slapd {
     pub(super) plain: String,
     pub(super) secure: String,
-    /// The TLS port at an address that the certificate does not cover.
+    /// The URL of the TLS port, at an address that the server certificate does not cover.
     pub(super) wrong_name: String,
     _process: Child,
     home: tempfile::TempDir,
@@ -209,7 +209,8 @@ impl Slapd {
         self.as_admin(async |ldap| ldap.delete(&format!("{dn},{SUFFIX}")).await.unwrap()).await;
     }
 
-    /// Replaces the values of an attribute. The relax control permits writing operational attributes.
+    /// Replaces the values of an attribute. It sends LDAP's Relax Rules control, which permits
+    /// writing operational attributes.
     pub(super) async fn replace(&self, dn: &str, attribute: &str, values: &[&str]) {
         let change = Mod::Replace(attribute, values.iter().copied().collect::<HashSet<_>>());
         let dn = format!("{dn},{SUFFIX}");

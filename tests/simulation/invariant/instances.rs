@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep};
 use crate::instances::{churn_services, service};
 use crate::world::World;
 
-/// Time for a registration to be replicated and persisted on all nodes, even if they restart or are
-/// unreachable in turn. Longer than any fault.
+/// Time allowed for a registration to be replicated and persisted on all nodes, even if they
+/// restart or are unreachable in turn. It is longer than any fault lasts.
 const PROPAGATION_TIME: Duration = Duration::from_secs(15);
 /// Time limit, after the last fault, for the instances of lost connections to expire.
 const EXPIRY_TIMEOUT: Duration = Duration::from_secs(70);

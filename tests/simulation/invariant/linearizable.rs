@@ -99,8 +99,9 @@ type OperationSet = Vec<u64>;
 struct Order {
     linearized: OperationSet,
     register: Option<Value>,
-    /// If the last operation's outcome is unknown, the register value before it. Such an operation
-    /// is tried only where the next one needs it, so the next one must be invalid for this value.
+    /// If the last linearized operation has an unknown outcome, the register value before it. The
+    /// search tries such an operation only where the next one needs it, so the next one must be
+    /// invalid for this value.
     without_last: Option<Option<Value>>,
 }
 
@@ -108,8 +109,8 @@ fn contains(linearized: &OperationSet, at: usize) -> bool {
     linearized[at / 64] & (1 << (at % 64)) != 0
 }
 
-/// The orders visited so far, grouped by their operations with known outcomes and their register
-/// value.
+/// The partial linearizations visited so far, grouped by their operations with known outcomes and
+/// their register value.
 struct VisitedOrders {
     known: OperationSet,
     orders: HashMap<(OperationSet, Option<Value>), Vec<OperationSet>>,
@@ -124,8 +125,8 @@ impl VisitedOrders {
         Self { known, orders: HashMap::new() }
     }
 
-    /// Records an order. Returns false if another reached the same state with a subset of its
-    /// unknown operations.
+    /// Records a partial linearization. Returns false if another one reached the same state with a
+    /// subset of its operations with unknown outcomes.
     fn record_if_minimal(&mut self, Order { linearized, register, .. }: &Order) -> bool {
         let known = linearized
             .iter()
@@ -279,7 +280,7 @@ mod tests {
         }
     }
 
-    /// Without pruning, the search would try each write at every position and hit its limit.
+    /// Without pruning, the search would try each write at every position and exceed `MAX_STATES`.
     #[test]
     fn search_terminates_with_many_unknown_writes() {
         let unknown = |value| operation(Action::Publish(value), 1, 2, Outcome::Unknown);

@@ -26,7 +26,7 @@ pub(crate) struct HeldPoll {
 pub(crate) struct ListenerStates {
     /// Held long polls, by listener.
     pub(crate) polls: BTreeMap<usize, HeldPoll>,
-    /// Node and client MD5s of each listener.
+    /// For each listener, the index of its node and its MD5 of each watched key.
     pub(crate) client_md5s: BTreeMap<usize, (usize, ClientMd5s)>,
 }
 

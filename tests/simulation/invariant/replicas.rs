@@ -6,7 +6,8 @@ use quorate_core::store::Fingerprint;
 
 #[derive(Debug, Default)]
 pub(crate) struct Replicas {
-    /// The first fingerprint seen at each revision, and its node.
+    /// The first fingerprint (revision and state hash) seen at each revision, and the node that had
+    /// it.
     fingerprints: BTreeMap<u64, (Fingerprint, usize)>,
     pub(crate) compared: u64,
 }

@@ -15,7 +15,8 @@ use crate::locks::{ROUNDING, acquire};
 use crate::random::Random;
 use crate::world::World;
 
-/// Lets the clients work before a fault that may last for the rest of the run.
+/// Time for which the clients work undisturbed before a fault that may last for the rest of the
+/// run.
 const WARM_UP: Duration = Duration::from_secs(2);
 const TTL: Duration = Duration::from_secs(6);
 /// How late a lock may expire.

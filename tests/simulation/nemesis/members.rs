@@ -28,7 +28,7 @@ pub(super) async fn administer(
     let deadline = Instant::now() + CHANGE_TIMEOUT;
     let request = async move { node.change_membership(change, deadline).await };
     let request = world.host(index).run(request).expect("a simulated host");
-    // The node may be killed or paused.
+    // Time out, because the node may be killed or paused before it responds.
     timeout(CHANGE_TIMEOUT * 5, request).await.ok()?.ok()
 }
 
@@ -36,7 +36,8 @@ pub(super) async fn administer(
 /// removed.
 pub(super) async fn replace(world: &Arc<World>, index: usize, random: &mut Random) {
     let Some(running) = world.running(index) else { return };
-    // Losing two of three disks could lose acknowledged writes.
+    // Replace only one node at a time, because losing two of three disks could lose acknowledged
+    // writes.
     if world.is_replacing.swap(true, Ordering::Relaxed) {
         return;
     }

@@ -1,4 +1,4 @@
-//! `quorate config gray`
+//! Tests of `quorate config gray`, which manages gray releases.
 
 use serde_json::json;
 
@@ -44,7 +44,7 @@ async fn tag_release_is_never_confused_with_other_versions() {
     for (tag, content) in [("blue", "old"), ("blue", "blue"), ("green", "green")] {
         cli.run(&format!("config gray start a --tag {tag}"), content).await.expect_success();
     }
-    // This beta release also selects the CLI itself.
+    // This beta release targets 127.0.0.1, so it also applies to the CLI's own reads.
     cli.run("config gray start a --ips 127.0.0.1", "beta").await.expect_success();
     let listed = cli.json("config gray list").await;
     let names = [0, 1, 2].map(|at| listed[at]["release"].as_str().unwrap());

@@ -1,4 +1,5 @@
-//! `--note`, and its display in `quorate config history`.
+//! Tests of the `--note` flag, which attaches a note to a change, and of the notes in `quorate
+//! config history`.
 
 use super::Cli;
 use crate::harness::{Cluster, quorate_with};
@@ -41,7 +42,7 @@ async fn note_is_recorded_for_gray_releases() {
     cli.run("config gray start a --ips 127.0.0.2 --note a&b=测", "1").await.expect_success();
     cli.ok("config gray stop a --note stop").await;
     cli.run("config gray start a --tag blue --note tag", "2").await.expect_success();
-    // The release is listed although the configuration has no regular version.
+    // The gray release is listed although the config has no formal version.
     assert_eq!(cli.json("config gray list").await[0]["tag"], "blue");
     cli.ok("config gray promote a --tag blue --note promote").await;
     assert_eq!(notes(&cli).await, ["a&b=测", "stop", "tag", "promote", "promote"]);

@@ -1,4 +1,4 @@
-//! `quorate config rollback`
+//! Tests of `quorate config rollback`.
 
 use serde_json::json;
 

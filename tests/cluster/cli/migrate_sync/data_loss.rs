@@ -41,7 +41,8 @@ async fn export_and_apply_skip_the_baseline() {
     let reserved = directory.path().join("public/QUORATE");
     assert!(directory.path().join("public/G/a").exists() && !reserved.exists());
 
-    // An export of an earlier release contains the baseline.
+    // An export made by an earlier release contains `migration.json`, the saved state of `migrate
+    // follow`.
     let state = "/nacos/v1/cs/configs?dataId=migration.json&group=QUORATE";
     let old_state = call(quorate, "GET", state).await;
     std::fs::create_dir(&reserved).unwrap();

@@ -44,13 +44,14 @@ async fn gray_list_shows_active_releases_and_their_edits() {
     // The audit log distinguishes the stopped gray release from a deleted config.
     let audit = auth_cluster.get_json("nacos", 0, "audit?action=remove&resource=config/a").await;
     assert_eq!(column(&audit, "records", "grayName"), ["beta"]);
-    // Deleting the config withdraws its remaining release.
+    // Deleting the config also stops its remaining gray release.
     auth_cluster.expect_ok("DELETE", path).await;
     assert_eq!(auth_cluster.get_json("dev", 0, "gray").await["total"], 0);
 }
 
 /// The Python SDK 3.2.0 acknowledges a notification, listens with its old MD5, fetches the content,
-/// and then does not listen again for minutes.
+/// and then does not listen again for minutes. The listener list must therefore count the fetch as
+/// making it current.
 #[tokio::test]
 async fn grpc_listener_is_current_only_after_fetch() {
     let cluster = Cluster::start(1).await;
@@ -63,7 +64,8 @@ async fn grpc_listener_is_current_only_after_fetch() {
     };
     http.publish(&key, "old").await.acknowledged();
     client.listen(&[(&key, &md5("old"))]).await.unwrap();
-    // The return to the fetched content must also be notified.
+    // The client must also be notified when the config returns to content that the client had
+    // before.
     for content in [Some("new"), Some("old"), Some("new"), None] {
         match content {
             Some(content) => http.publish(&key, content).await.acknowledged(),
@@ -83,7 +85,7 @@ async fn grpc_listener_is_current_only_after_fetch() {
 async fn listeners_by_address_span_nodes_and_respect_permissions() {
     let auth_cluster = AuthCluster::start(3).await;
     auth_cluster.catch_up().await;
-    // Dropping the set cancels the polls.
+    // Dropping this `JoinSet` cancels the long polls.
     let mut polls = JoinSet::new();
     for (at, data_id, group, namespace) in [(1, "a", "g", "dev"), (2, "app.yml", "orders", "prod")]
     {

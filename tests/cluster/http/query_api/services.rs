@@ -58,7 +58,8 @@ async fn service_status_counts_what_clients_receive() {
     assert_eq!(found["instances"][1]["unhealthy"], Value::Null);
 }
 
-/// Waits until every node reports this reason for a service's instance, and returns the cause.
+/// Waits until every node reports `reason` as the reason why the service's instance is unhealthy,
+/// and returns the JSON that describes the cause.
 async fn wait_for_reason(cluster: &Cluster, service: &str, reason: &str) -> Value {
     let path = format!("/quorate/v1/services/instances?group=g&service={service}");
     let mut cause = Value::Null;

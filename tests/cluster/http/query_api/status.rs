@@ -94,7 +94,8 @@ async fn series_counts_requests_and_publishes() {
     let points = async || {
         auth_cluster.get_json("nacos", 0, "series").await["points"].as_array().unwrap().clone()
     };
-    // Returns the points once one has been added, which then covers all earlier requests.
+    // Waits for a new point in the traffic series, and returns all points. They then cover every
+    // earlier request.
     let after_next_point = async || {
         let before = points().await.len();
         wait_until("a new point", READY_TIMEOUT, async || {

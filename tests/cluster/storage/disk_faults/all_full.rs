@@ -31,7 +31,8 @@ async fn fill_all(disks: &[SmallDisk], cluster: &Cluster) {
                 return None;
             }
             assert_eq!(response.status, 503);
-            // The write that first runs out of space may wait longer.
+            // Retry after a slow rejection, because the first write to run out of space may wait
+            // longer.
             (took < Duration::from_secs(2) + scheduling_delay).then_some(())?;
         }
         Some(())
@@ -41,8 +42,8 @@ async fn fill_all(disks: &[SmallDisk], cluster: &Cluster) {
 
 /// Fills every disk without a change of leader, and returns the leader.
 ///
-/// A node can take the space that its own cleanup frees, and then becomes the leader. That is a
-/// different scenario, in which not all disks are full, so the attempt is repeated.
+/// A node may use the space that its own cleanup frees, and then become the leader. In that case
+/// not all disks are full, so this function tries again.
 async fn fill_all_under_one_leader(disks: &[SmallDisk], cluster: &Cluster) -> usize {
     for _ in 0..5 {
         let leader = cluster.leader().await;
@@ -76,7 +77,8 @@ async fn cluster_rejects_only_writes_when_all_disks_are_full() {
     let mut up_to_date = 0;
     for client in cluster.clients() {
         assert_eq!(client.read(&key).await.as_deref(), Some("before"));
-        // Readiness is a second request, and it follows the node's state with a delay.
+        // Retry until both agree, because readiness takes a separate request and lags behind the
+        // node's state.
         let serves =
             wait_until("readiness that matches a linearizable read", READY_TIMEOUT, async || {
                 let serves =
@@ -85,7 +87,7 @@ async fn cluster_rejects_only_writes_when_all_disks_are_full() {
             });
         up_to_date += usize::from(serves.await);
     }
-    // The last write may have had space on two disks only.
+    // One node may be behind, because the last write may have fit on only two disks.
     assert!(up_to_date >= 2, "{up_to_date} nodes serve");
     // The free space in the last segment is enough to elect another leader.
     cluster.node(leader).kill();

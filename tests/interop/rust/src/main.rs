@@ -33,7 +33,7 @@ fn report(name: &str, done: CaseResult) {
     }
 }
 
-/// Returns a credential from the environment, or the default.
+/// Returns the user name or password in the environment variable `name`, or `nacos` if it is unset.
 fn given(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| "nacos".to_owned())
 }
@@ -180,7 +180,8 @@ impl Fixture {
         // Wait before publishing. The client sends the listen request before it records the key
         // locally, and loses a push that arrives in between.
         sleep(Duration::from_secs(1)).await;
-        // The client does not notify listeners of the first content or of a removal.
+        // Create the config and then change it, because the client does not notify listeners of the
+        // first content or of a removal.
         publish(&self.other, "watched", "created").await?;
         await_value(&self.client, "watched", "created").await?;
         sleep(Duration::from_secs(1)).await;
